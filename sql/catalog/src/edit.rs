@@ -96,7 +96,7 @@ impl<'a> Edit<'a> {
     /// Begins a change on a copy of `base`. The transaction holds [`lock`].
     pub fn new(shard: &'a mut Shard, txn: &'a mut Txn, base: &Catalog) -> Self {
         let mut catalog = base.clone();
-        catalog.version += 1;
+        catalog.renew_version();
         Self { shard, txn, catalog, temporary: false, creator: OWNER }
     }
 

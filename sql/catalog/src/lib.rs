@@ -38,6 +38,7 @@ pub mod load;
 pub mod name_list;
 pub mod notes;
 pub mod operator_class;
+pub mod outline;
 pub mod prepared;
 pub mod replica_sets;
 pub mod rights;

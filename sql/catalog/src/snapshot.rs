@@ -1,6 +1,7 @@
 //! The catalog as one statement sees it: an immutable value, shared by `Arc`, replaced as a whole when DDL commits.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use cairn_base::Timestamp;
 
@@ -12,6 +13,7 @@ use crate::routine::Routines;
 use crate::schema::{Oid, Relation, Schema, Sequence, Table, TableKey, TableKind, View};
 use crate::shared::Home;
 use crate::shared_map::SharedMap;
+use crate::temporary::VERSIONS_BITS;
 
 /// Everything that names can mean, at one moment. Copies share all that they have in common, so a transaction with DDL
 /// works on its own copy.
@@ -346,6 +348,14 @@ impl Catalog {
     #[must_use]
     pub fn only(&self, relations: Vec<Oid>) -> Self {
         Self { listed: Some(relations.into()), ..self.clone() }
+    }
+
+    /// Gives it a version that no other catalog has had. The next number would not do: a change that was taken back may have had that,
+    /// and a statement that was prepared meanwhile would count as fresh.
+    pub fn renew_version(&mut self) {
+        static NEXT: AtomicU64 = AtomicU64::new(2);
+        let own = (1 << VERSIONS_BITS) - 1;
+        self.version = self.version & !own | NEXT.fetch_add(1, Ordering::Relaxed) & own;
     }
 
     /// The relations of this name, in any schema.

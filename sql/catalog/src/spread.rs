@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::schema::{Distribution, ForeignAction, ForeignKey, Table};
+use crate::schema::{Deferral, Distribution, ForeignAction, ForeignKey, Index, Table};
 
 /// Shares that a table is cut into.
 pub const BUCKETS: u16 = 3_000;
@@ -25,7 +25,8 @@ pub fn is_apart(own: &Table, key: &ForeignKey, target: &Table) -> bool {
         let has_copy = |cluster: &Arc<str>| target.copies.contains(cluster);
         return !(refuses(key.on_delete) && refuses(key.on_update) && own.clusters.iter().all(has_copy));
     }
-    if own.clusters != target.clusters || own.spread != target.spread {
+    if own.clusters != target.clusters || own.spread != target.spread || own.spread.is_some() && own.tier != target.tier
+    {
         return true;
     }
     let (by_own, by_target) = (by(own), by(target));
@@ -35,6 +36,21 @@ pub fn is_apart(own: &Table, key: &ForeignKey, target: &Table) -> bool {
             && pairs.any(|pair| pair == (own_column, target_column))
     };
     own.spread.is_some() && !(by_own.len() == by_target.len() && by_own.iter().zip(&by_target).all(refers))
+}
+
+/// Can rows be spread by these columns, where they have these indexes?
+pub fn can_spread_by<'a>(columns: &[usize], indexes: impl IntoIterator<Item = &'a Index>) -> bool {
+    !columns.is_empty() && indexes.into_iter().all(|index| holds_apart(index, columns))
+}
+
+/// Can an index keep what it promises of rows that are spread by these columns? Either each cluster does for its own rows, or it is a
+/// unique one that is looked at after each statement.
+pub fn holds_apart(index: &Index, by: &[usize]) -> bool {
+    let compares = |column: &usize| {
+        let is_equal = |at: usize| index.exclusion.get(at).is_none_or(|operator| &**operator == "=");
+        index.columns.iter().enumerate().any(|(at, part)| part.column() == Some(*column) && is_equal(at))
+    };
+    !index.is_exclusion() && index.deferral == Deferral::Never || by.iter().all(compares)
 }
 
 /// The schema of tables that the database keeps for itself, as PostgreSQL's `pg_toast`: dumps leave it out.
@@ -128,6 +144,12 @@ impl Shares {
     pub fn without(&self, gone: usize) -> Self {
         let moved = |cluster: u16| cluster - u16::from(usize::from(cluster) > gone);
         Self(self.0.iter().map(|(end, cluster)| (*end, moved(*cluster))).collect())
+    }
+
+    /// The same where so many other clusters stand in front of the list.
+    #[must_use]
+    pub fn behind(&self, others: usize) -> Self {
+        Self(self.0.iter().map(|(end, cluster)| (*end, cluster + others as u16)).collect())
     }
 
     fn of(owners: &[usize]) -> Self {

@@ -64,7 +64,7 @@ impl Temporary {
 }
 
 /// Catalog versions count from here on for every stamp.
-const VERSIONS_BITS: u32 = 40;
+pub(crate) const VERSIONS_BITS: u32 = 40;
 
 impl Catalog {
     /// This catalog with a session's temporary objects.

@@ -14,6 +14,24 @@ use super::names::{find_relation, relation_name, split_name};
 use super::{Answer, Call};
 use crate::check_text::{self, with_schemas};
 use crate::schema::{Check, Deferral, ForeignAction, ForeignKey, Index, Oid, Relation, Table, TableKey};
+use crate::snapshot::Catalog;
+
+impl Catalog {
+    /// A stored text or a type's name with the names of users' types, and with schemas where the path does not lead to a function.
+    pub fn with_all_names<'t>(&self, text: &'t str, path: &[Oid]) -> Cow<'t, str> {
+        let text = self.with_type_names(text, path);
+        let is_hidden = |schema: Oid| schema != Oid::PG_CATALOG && !path.contains(&schema);
+        if !self.extensions().any(|extension| is_hidden(extension.schema)) {
+            return text;
+        }
+        let schema_of = |name: &str| {
+            let extension = functions::by_name(name).iter().find_map(|function| home_of(function.oid))?;
+            let schema = self.extension_schema(Some(extension)).filter(|schema| is_hidden(*schema))?;
+            self.schema_by_oid(schema).map(|schema| schema.name.to_string())
+        };
+        Cow::Owned(with_schemas(&text, &schema_of))
+    }
+}
 
 impl Call<'_> {
     /// A type as definitions name it.
@@ -116,20 +134,9 @@ impl Call<'_> {
         }
     }
 
-    /// A stored text or a type's name with the names of users' types, and with schemas where the path does not lead to a function.
+    /// See [`Catalog::with_all_names`].
     pub(super) fn with_type_names<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        let path = &self.facts.search_path;
-        let text = self.catalog.with_type_names(text, path);
-        let is_hidden = |schema: Oid| schema != Oid::PG_CATALOG && !path.contains(&schema);
-        if !self.catalog.extensions().any(|extension| is_hidden(extension.schema)) {
-            return text;
-        }
-        let schema_of = |name: &str| {
-            let extension = functions::by_name(name).iter().find_map(|function| home_of(function.oid))?;
-            let schema = self.catalog.extension_schema(Some(extension)).filter(|schema| is_hidden(*schema))?;
-            self.catalog.schema_by_oid(schema).map(|schema| schema.name.to_string())
-        };
-        Cow::Owned(with_schemas(&text, &schema_of))
+        self.catalog.with_all_names(text, &self.facts.search_path)
     }
 
     /// Is it the first type of its name along the search path?
@@ -214,33 +221,7 @@ impl Call<'_> {
 
     fn foreign_definition(&self, table: &Table, key: &ForeignKey) -> Option<String> {
         let target = self.catalog.table(key.target)?;
-        let mut text = format!(
-            "FOREIGN KEY ({}) REFERENCES {}({})",
-            column_list(table, &key.columns),
-            relation_name(self.catalog, self.facts, target.oid)?,
-            column_list(target, &key.target_columns)
-        );
-        if key.match_full {
-            text.push_str(" MATCH FULL");
-        }
-        for (event, action) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
-            let action = match action {
-                ForeignAction::NoAction => continue,
-                ForeignAction::Restrict => "RESTRICT",
-                ForeignAction::Cascade => "CASCADE",
-                ForeignAction::SetNull => "SET NULL",
-                ForeignAction::SetDefault => "SET DEFAULT",
-            };
-            text.push_str(&format!(" ON {event} {action}"));
-        }
-        if !key.set_on_delete.is_empty() {
-            text.push_str(&format!(" ({})", column_list(table, &key.set_on_delete)));
-        }
-        text.push_str(deferral_words(key.deferral));
-        if key.not_valid {
-            text.push_str(" NOT VALID");
-        }
-        Some(text)
+        Some(foreign_definition(table, key, target, &relation_name(self.catalog, self.facts, target.oid)?))
     }
 
     /// A stored query; relations have their schemas where the search path does not lead to them.
@@ -329,7 +310,7 @@ fn check_text_definition(expression: &str, pretty: bool) -> String {
     if pretty && is_wrapped(expression) { format!("CHECK {expression}") } else { format!("CHECK ({expression})") }
 }
 
-fn check_definition(check: &Check, pretty: bool) -> String {
+pub(crate) fn check_definition(check: &Check, pretty: bool) -> String {
     let expression = check.expression.trim();
     let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
     let not_valid = if check.not_valid { " NOT VALID" } else { "" };
@@ -339,8 +320,39 @@ fn check_definition(check: &Check, pretty: bool) -> String {
     }
 }
 
+/// FOREIGN KEY, for who calls its target by this name.
+pub(crate) fn foreign_definition(table: &Table, key: &ForeignKey, target: &Table, target_name: &str) -> String {
+    let mut text = format!(
+        "FOREIGN KEY ({}) REFERENCES {}({})",
+        column_list(table, &key.columns),
+        target_name,
+        column_list(target, &key.target_columns)
+    );
+    if key.match_full {
+        text.push_str(" MATCH FULL");
+    }
+    for (event, action) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
+        let action = match action {
+            ForeignAction::NoAction => continue,
+            ForeignAction::Restrict => "RESTRICT",
+            ForeignAction::Cascade => "CASCADE",
+            ForeignAction::SetNull => "SET NULL",
+            ForeignAction::SetDefault => "SET DEFAULT",
+        };
+        text.push_str(&format!(" ON {event} {action}"));
+    }
+    if !key.set_on_delete.is_empty() {
+        text.push_str(&format!(" ({})", column_list(table, &key.set_on_delete)));
+    }
+    text.push_str(deferral_words(key.deferral));
+    if key.not_valid {
+        text.push_str(" NOT VALID");
+    }
+    text
+}
+
 /// UNIQUE or PRIMARY KEY, by the index behind it.
-fn key_definition(table: &Table, index: &Index) -> String {
+pub(crate) fn key_definition(table: &Table, index: &Index) -> String {
     let kind = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
     let nulls = if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" };
     let columns = index.plain_columns().unwrap_or_default();
@@ -351,7 +363,7 @@ fn key_definition(table: &Table, index: &Index) -> String {
     format!("{kind}{nulls} ({}){include}{}", column_list(table, &columns), deferral_words(index.deferral))
 }
 
-fn deferral_words(deferral: Deferral) -> &'static str {
+pub(crate) fn deferral_words(deferral: Deferral) -> &'static str {
     match deferral {
         Deferral::Never => "",
         Deferral::Immediate => " DEFERRABLE",

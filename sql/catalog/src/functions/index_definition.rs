@@ -19,7 +19,7 @@ pub(crate) fn index_definition(catalog: &Catalog, path: &[Oid], table: &Table, i
 }
 
 /// `EXCLUDE USING gist (room WITH =, during WITH &&) WHERE (NOT cancelled)`
-pub(super) fn exclusion_definition(
+pub(crate) fn exclusion_definition(
     catalog: &Catalog,
     path: &[Oid],
     table: &Table,

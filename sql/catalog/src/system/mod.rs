@@ -25,7 +25,7 @@ mod routines;
 mod row;
 pub mod session;
 mod statistics;
-mod storage;
+pub(crate) mod storage;
 mod triggers;
 mod types;
 mod usage;

@@ -98,7 +98,7 @@ fn own_options(table: &Table) -> impl Iterator<Item = &(String, String)> {
 }
 
 /// Is this a parameter of the table's engine?
-pub(super) fn is_own(table: &Table, option: &str) -> bool {
+pub(crate) fn is_own(table: &Table, option: &str) -> bool {
     option.strip_prefix(&*table.engine).is_some_and(|rest| rest.starts_with('.'))
 }
 

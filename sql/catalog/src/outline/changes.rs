@@ -1,0 +1,240 @@
+//! What lets a cluster follow the catalog. Definitions are compared, so it does not matter which statement has changed them, or by
+//! how many steps of CASCADE.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cairn_sql_types::SqlError;
+use cairn_sql_types::functions::quote_ident;
+
+use super::{Outline, Part, PartKind, assignments, engine_options, stays_here};
+use crate::functions::definition::deferral_words;
+use crate::schema::{Column, Deferral, Oid, Table, TableKind};
+
+/// What a statement gives to rows that are there. No definition says it afterwards.
+#[derive(Clone, Debug)]
+pub enum FirstValue {
+    /// A stored text: the default that a new column came with, or USING of a new type.
+    Text(String),
+    /// The rows get the new column's values from here, between the two halves of [`Changes`].
+    FromHere,
+}
+
+/// Commands for one cluster.
+#[derive(Default, Debug)]
+pub struct Changes {
+    /// What goes, and all about names and columns.
+    pub columns: Vec<String>,
+    /// What must hold for the values of the columns.
+    pub rules: Vec<String>,
+}
+
+/// One table, before and after.
+struct Changed<'a> {
+    was: &'a Table,
+    is: &'a Table,
+    old_parts: Vec<Part>,
+    new_parts: Vec<Part>,
+}
+
+impl Outline<'_> {
+    /// What makes this outline of an earlier one. Tables that are new on the cluster are not made, and `remade` is as it must be.
+    /// `values`: by table and column.
+    pub fn changes_since(
+        self,
+        before: Self,
+        values: &BTreeMap<(Oid, usize), FirstValue>,
+        remade: Option<Oid>,
+    ) -> Result<Changes, SqlError> {
+        let (mut gone, mut changed, mut kept) = (Vec::new(), Vec::new(), Vec::new());
+        for was in before.tables() {
+            let Some(is) = self.catalog.table(was.oid).filter(|is| is.is_on(self.cluster)) else {
+                gone.push(before.name(was));
+                continue;
+            };
+            if Some(is.oid) == remade {
+                continue;
+            }
+            kept.push(is);
+            let is_renamed = || before.schema(was.schema) != self.schema(is.schema);
+            if !Arc::ptr_eq(was, is) || is_renamed() {
+                let (old_parts, new_parts) = (before.parts(was, &|_| false), self.parts(is, &|_| false));
+                changed.push(Changed { was, is, old_parts, new_parts });
+            }
+        }
+        let mut changes = Changes::default();
+        for kind in [PartKind::Reference, PartKind::Constraint, PartKind::Index] {
+            changes.columns.extend(changed.iter().flat_map(|table| table.drops(before, kind)));
+        }
+        if !gone.is_empty() {
+            changes.columns.push(format!("DROP TABLE IF EXISTS {} CASCADE", gone.join(", ")));
+        }
+        changes.columns.extend(self.types_since(before, &kept)?);
+        for table in &changed {
+            changes.columns.extend(table.renames(before, self));
+            table.columns(self, values, &mut changes);
+            changes.columns.extend(table.storage(self));
+        }
+        for references in [false, true] {
+            changes.rules.extend(changed.iter().flat_map(|table| table.additions(self, references)));
+        }
+        changes.rules.extend(self.unneeded_types(before));
+        let is_needed = !(changes.columns.is_empty() && changes.rules.is_empty())
+            || self.catalog.extensions().any(|extension| before.catalog.extension(&extension.name).is_none());
+        if is_needed && !kept.is_empty() {
+            changes.columns.splice(0..0, self.extensions_and_collations());
+        }
+        Ok(changes)
+    }
+}
+
+impl Changed<'_> {
+    /// Parts of one kind that are no more.
+    fn drops(&self, before: Outline<'_>, kind: PartKind) -> Vec<String> {
+        let is_gone = |part: &&Part| part.kind == kind && !self.new_parts.iter().any(|new| new.oid == part.oid);
+        let table = before.name(self.was);
+        let drop = |part: &Part| match kind {
+            PartKind::Index => format!("DROP INDEX IF EXISTS {} CASCADE", before.name_in(self.was.schema, &part.name)),
+            _ => format!("ALTER TABLE {table} DROP CONSTRAINT IF EXISTS {} CASCADE", quote_ident(&part.name)),
+        };
+        self.old_parts.iter().filter(is_gone).map(drop).collect()
+    }
+
+    /// Of the table and of its parts.
+    fn renames(&self, before: Outline<'_>, after: Outline<'_>) -> Vec<String> {
+        let (was, is, mut commands) = (self.was, self.is, Vec::new());
+        if before.schema(was.schema) != after.schema(is.schema) {
+            commands.push(after.provide_schema(is.schema));
+            commands.push(format!("ALTER TABLE {} SET SCHEMA {}", before.name(was), after.schema(is.schema)));
+        }
+        if was.name != is.name {
+            let old = after.name_in(is.schema, &was.name);
+            commands.push(format!("ALTER TABLE {old} RENAME TO {}", quote_ident(&is.name)));
+        }
+        for (old, new) in self.kept_parts().filter(|(old, new)| old.name != new.name) {
+            let name = quote_ident(&new.name);
+            commands.push(match new.kind {
+                PartKind::Index => format!("ALTER INDEX {} RENAME TO {name}", after.name_in(is.schema, &old.name)),
+                _ => format!("ALTER TABLE {} RENAME CONSTRAINT {} TO {name}", after.name(is), quote_ident(&old.name)),
+            });
+        }
+        commands
+    }
+
+    fn kept_parts(&self) -> impl Iterator<Item = (&Part, &Part)> {
+        self.old_parts.iter().filter_map(|old| Some((old, self.new_parts.iter().find(|new| new.oid == old.oid)?)))
+    }
+
+    fn columns(&self, after: Outline<'_>, values: &BTreeMap<(Oid, usize), FirstValue>, changes: &mut Changes) {
+        let alter = |action: String| format!("ALTER TABLE {} {action}", after.name(self.is));
+        let (mut first, mut types, mut last) = (Vec::new(), Vec::new(), Vec::new());
+        for (at, is) in self.is.columns.iter().enumerate() {
+            let was = self.was.columns.get(at);
+            let name = quote_ident(&is.name);
+            let value = match values.get(&(self.is.oid, at)) {
+                Some(FirstValue::Text(text)) => Some(text.as_str()),
+                Some(FirstValue::FromHere) | None => None,
+            };
+            // The default and NOT NULL that the column has there when it has its name and type.
+            let (default, not_null) = match was {
+                Some(was) if is.dropped && !was.dropped => {
+                    first.push(format!("DROP COLUMN IF EXISTS {} CASCADE", quote_ident(&was.name)));
+                    continue;
+                }
+                _ if is.dropped => continue,
+                None => {
+                    last.push(format!("ADD COLUMN {}", after.column(is, value)));
+                    (value.filter(|default| !stays_here(default)), false)
+                }
+                Some(was) => {
+                    first.extend(Self::before_new_type(was, is, value.is_some()));
+                    let ty = || after.type_text(is.declared(), is.notes.collation);
+                    let using =
+                        |using| if is.generated { String::new() } else { format!(" USING {}", after.text(using)) };
+                    types.extend(value.map(|value| format!("ALTER COLUMN {name} TYPE {}{}", ty(), using(value))));
+                    (default_there(was).filter(|_| value.is_none()), was.not_null)
+                }
+            };
+            match default_there(is) {
+                _ if is.generated => {}
+                same if same == default => {}
+                Some(new) => last.push(format!("ALTER COLUMN {name} SET DEFAULT ({})", after.text(new))),
+                None => last.push(format!("ALTER COLUMN {name} DROP DEFAULT")),
+            }
+            match (not_null, is.not_null) {
+                (false, true) => changes.rules.push(alter(format!("ALTER COLUMN {name} SET NOT NULL"))),
+                (true, false) => last.push(format!("ALTER COLUMN {name} DROP NOT NULL")),
+                _ => {}
+            }
+        }
+        // Each new value may use the old ones of all.
+        let types = (!types.is_empty()).then(|| types.join(", "));
+        changes.columns.extend(first.into_iter().chain(types).chain(last).map(alter));
+    }
+
+    /// What a column that stays loses, and its new name.
+    fn before_new_type(was: &Column, is: &Column, is_retyped: bool) -> Vec<String> {
+        let name = quote_ident(&is.name);
+        let loses = [
+            (was.generated && !is.generated, "EXPRESSION"),
+            // Earlier versions have made identities there.
+            (was.identity.is_some() && is.identity.is_none(), "IDENTITY IF EXISTS"),
+            (is_retyped && default_there(was).is_some(), "DEFAULT"),
+        ];
+        let loses = loses.iter().filter(|(does, _)| *does).map(|(_, what)| format!("ALTER COLUMN {name} DROP {what}"));
+        let rename = (was.name != is.name).then(|| format!("RENAME COLUMN {} TO {name}", quote_ident(&was.name)));
+        rename.into_iter().chain(loses).collect()
+    }
+
+    /// Engine, its parameters, and the like.
+    fn storage(&self, after: Outline<'_>) -> Vec<String> {
+        let (was, is, mut actions) = (self.was, self.is, Vec::new());
+        let (old, new) = (engine_options(was), engine_options(is));
+        if old != new && !old.is_empty() {
+            let names: Vec<&str> = old.iter().map(|(name, _)| name.as_str()).collect();
+            actions.push(format!("RESET ({})", names.join(", ")));
+        }
+        if old != new && !new.is_empty() {
+            actions.push(format!("SET ({})", assignments(&new)));
+        }
+        if was.engine != is.engine {
+            actions.push(format!("SET ACCESS METHOD {}", quote_ident(&is.engine)));
+        }
+        if was.kind != is.kind {
+            actions.push(format!("SET {}LOGGED", if is.kind == TableKind::Unlogged { "UN" } else { "" }));
+        }
+        if was.references_off != is.references_off {
+            actions.push(format!("{} TRIGGER ALL", if is.references_off { "DISABLE" } else { "ENABLE" }));
+        }
+        actions.into_iter().map(|action| format!("ALTER TABLE {} {action}", after.name(is))).collect()
+    }
+
+    /// Parts that are new or stricter: foreign keys, or all others.
+    fn additions(&self, after: Outline<'_>, references: bool) -> Vec<String> {
+        let (table, mut commands) = (after.name(self.is), Vec::new());
+        for new in self.new_parts.iter().filter(|part| (part.kind == PartKind::Reference) == references) {
+            let name = quote_ident(&new.name);
+            let Some(old) = self.old_parts.iter().find(|old| old.oid == new.oid) else {
+                if new.kind == PartKind::Index {
+                    // An earlier try may have left it.
+                    commands.push(format!("DROP INDEX IF EXISTS {}", after.name_in(self.is.schema, &new.name)));
+                }
+                commands.push(new.add(&table));
+                continue;
+            };
+            if old.deferral != new.deferral {
+                let words =
+                    if new.deferral == Deferral::Never { " NOT DEFERRABLE" } else { deferral_words(new.deferral) };
+                commands.push(format!("ALTER TABLE {table} ALTER CONSTRAINT {name}{words}"));
+            }
+            if old.not_valid && !new.not_valid {
+                commands.push(format!("ALTER TABLE {table} VALIDATE CONSTRAINT {name}"));
+            }
+        }
+        commands
+    }
+}
+
+fn default_there(column: &Column) -> Option<&str> {
+    column.default.as_deref().filter(|default| !column.generated && !stays_here(default))
+}

@@ -1,0 +1,259 @@
+//! What definitions of tables speak of: types, extensions and collations.
+//!
+//! A cluster has a user's type as long as one of its tables needs it. Its numbers are that cluster's own.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::user::{Attribute, Domain, DomainCheck, Form, Labels, UserType, is_named};
+use cairn_sql_types::{SqlError, Type, TypeId};
+
+use super::{Outline, literal, stays_here};
+use crate::schema::{IndexKey, Oid, Table};
+use crate::snapshot::Catalog;
+
+impl Catalog {
+    /// The users' types that these tables need, each behind those that it needs itself.
+    pub fn types_needed<'a>(&self, tables: impl IntoIterator<Item = &'a Arc<Table>>) -> Vec<Arc<UserType>> {
+        let mut found = Vec::new();
+        if self.user_types().next().is_none() {
+            return found;
+        }
+        for table in tables {
+            table.live_columns().for_each(|(_, column)| self.add_needed(column.declared().id, &mut found));
+            let keys = table.indexes.iter().flat_map(|index| &index.columns).filter_map(|column| match &column.key {
+                IndexKey::Expression(expression) => Some(&expression.text),
+                IndexKey::Column(_) => None,
+            });
+            let defaults = table.live_columns().filter_map(|(_, column)| column.default.as_ref());
+            let predicates = table.indexes.iter().filter_map(|index| index.predicate.as_ref());
+            for text in table.checks.iter().map(|check| &check.expression).chain(keys).chain(defaults).chain(predicates)
+            {
+                self.add_named(text, None, &mut found);
+            }
+        }
+        found
+    }
+
+    /// Is it the type of a table's or a view's rows, or made of one? No other cluster can have it.
+    pub fn needs_relation(&self, ty: TypeId) -> bool {
+        let ty = ty.element().unwrap_or(ty);
+        let Some(known) = self.user_type(ty) else { return false };
+        ty.object().is_some_and(|object| self.relation_by_oid(Oid(object)).is_some())
+            || made_of(&known).into_iter().any(|inner| self.needs_relation(inner))
+    }
+
+    fn add_needed(&self, ty: TypeId, found: &mut Vec<Arc<UserType>>) {
+        let ty = ty.element().unwrap_or(ty);
+        let Some(known) = self.user_type(ty).filter(|_| found.iter().all(|other| other.id != ty)) else { return };
+        made_of(&known).into_iter().for_each(|inner| self.add_needed(inner, found));
+        if let Some(domain) = known.domain() {
+            for text in domain.checks.iter().map(|check| &check.expression).chain(&domain.default) {
+                self.add_named(text, Some(ty), found);
+            }
+        }
+        found.push(known);
+    }
+
+    /// Types that a stored text names, but for the one that it belongs to.
+    fn add_named(&self, text: &str, own: Option<TypeId>, found: &mut Vec<Arc<UserType>>) {
+        let named = self.user_types().map(|ty| ty.id).filter(|ty| is_named(text, *ty) && Some(*ty) != own);
+        let mut named: Vec<TypeId> = named.collect();
+        named.sort_by_key(|ty| ty.object());
+        named.into_iter().for_each(|ty| self.add_needed(ty, found));
+    }
+}
+
+fn made_of(ty: &UserType) -> Vec<TypeId> {
+    match &ty.form {
+        Form::Enum(_) => Vec::new(),
+        Form::Domain(domain) => vec![domain.parent.unwrap_or(domain.base.id)],
+        Form::Composite(attributes) => attributes.iter().map(|attribute| declared(attribute).id).collect(),
+    }
+}
+
+fn declared(attribute: &Attribute) -> Type {
+    attribute.domain.map_or(attribute.ty, Type::plain)
+}
+
+impl Outline<'_> {
+    /// What makes all extensions and users' collations, unless they are there.
+    pub fn extensions_and_collations(self) -> Vec<String> {
+        let mut commands = Vec::new();
+        for extension in self.catalog.extensions().filter(|extension| &*extension.name != "plpgsql") {
+            let (name, schema) = (quote_ident(&extension.name), self.schema(extension.schema));
+            commands.extend((extension.schema != Oid::PG_CATALOG).then(|| self.provide_schema(extension.schema)));
+            // It may have been in another schema before.
+            let is_elsewhere = format!(
+                "extname = {} AND extnamespace <> {}::regnamespace",
+                literal(&extension.name),
+                literal(&schema)
+            );
+            let make_room = format!(
+                "BEGIN IF EXISTS (SELECT FROM pg_extension WHERE {is_elsewhere}) THEN DROP EXTENSION {name}; END IF; END"
+            );
+            commands.push(format!("DO {}", literal(&make_room)));
+            commands.push(format!("CREATE EXTENSION IF NOT EXISTS {name} SCHEMA {schema}"));
+        }
+        for collation in self.catalog.collations().filter(|collation| collation.schema != Oid::PG_CATALOG.0) {
+            let name = self.name_in(Oid(collation.schema), &collation.name);
+            let (collate, ctype) = (literal(&collation.collate), literal(&collation.ctype));
+            commands.push(self.provide_schema(Oid(collation.schema)));
+            commands
+                .push(format!("CREATE COLLATION IF NOT EXISTS {name} (LC_COLLATE = {collate}, LC_CTYPE = {ctype})"));
+        }
+        commands
+    }
+
+    /// The types that the cluster lacks for these tables. Whatever it has under their names, no other table needs.
+    pub fn types_lacking(self, tables: &[Arc<Table>]) -> Vec<Arc<UserType>> {
+        let others = self.tables().filter(|other| tables.iter().all(|table| table.oid != other.oid));
+        let there = ids(&self.catalog.types_needed(others));
+        self.catalog.types_needed(tables).into_iter().filter(|ty| !there.contains(&ty.id)).collect()
+    }
+
+    /// Schema and name of a type.
+    pub fn type_name(self, ty: &UserType) -> String {
+        self.name_in(Oid(ty.schema), &ty.name)
+    }
+
+    /// What makes a type in the place of any that was left there.
+    pub fn make_type(self, ty: &UserType) -> Vec<String> {
+        let name = self.type_name(ty);
+        let mut commands = vec![self.provide_schema(Oid(ty.schema)), format!("DROP TYPE IF EXISTS {name} CASCADE")];
+        match &ty.form {
+            Form::Enum(labels) => {
+                let labels: Vec<String> = labels.iter().map(|label| literal(&label.text)).collect();
+                commands.push(format!("CREATE TYPE {name} AS ENUM ({})", labels.join(", ")));
+            }
+            Form::Composite(attributes) => {
+                let attribute =
+                    |own: &Attribute| format!("{} {}", quote_ident(&own.name), self.type_text(declared(own), None));
+                let attributes: Vec<String> = attributes.iter().map(attribute).collect();
+                commands.push(format!("CREATE TYPE {name} AS ({})", attributes.join(", ")));
+            }
+            Form::Domain(domain) => {
+                let base = domain.parent.map_or(domain.base, Type::plain);
+                let collation = Some(domain.collation).filter(|collation| *collation != 0);
+                commands.push(format!("CREATE DOMAIN {name} AS {}", self.type_text(base, collation)));
+                let bare = Domain { not_null: false, default: None, checks: Vec::new(), ..domain.clone() };
+                commands.extend(self.new_rules(&bare, domain).iter().map(|rule| format!("ALTER DOMAIN {name} {rule}")));
+            }
+        }
+        commands
+    }
+
+    /// The types that tables which stay on the cluster need now and did not need before.
+    pub fn types_new_since(self, before: Self, remade: Option<Oid>) -> Vec<Arc<UserType>> {
+        let there = ids(&before.catalog.types_needed(before.tables()));
+        let stays = |table: &&Arc<Table>| {
+            Some(table.oid) != remade && before.catalog.table(table.oid).is_some_and(|was| was.is_on(self.cluster))
+        };
+        let mut needed = self.catalog.types_needed(self.tables().filter(stays));
+        needed.retain(|ty| !there.contains(&ty.id));
+        needed
+    }
+
+    /// What makes those, and changes the others that the tables need.
+    pub(super) fn types_since(self, before: Self, tables: &[&Arc<Table>]) -> Result<Vec<String>, SqlError> {
+        let there = before.catalog.types_needed(before.tables());
+        let mut commands = Vec::new();
+        for is in self.catalog.types_needed(tables.iter().copied()) {
+            match there.iter().find(|was| was.id == is.id) {
+                Some(was) => commands.extend(self.type_since(before, was, &is)?),
+                None => commands.extend(self.make_type(&is)),
+            }
+        }
+        Ok(commands)
+    }
+
+    /// What takes types away that no table on the cluster needs any more.
+    pub(super) fn unneeded_types(self, before: Self) -> Vec<String> {
+        let needed = ids(&self.catalog.types_needed(self.tables()));
+        let there = before.catalog.types_needed(before.tables());
+        let gone = there.iter().rev().filter(|ty| !needed.contains(&ty.id));
+        gone.map(|ty| format!("DROP TYPE IF EXISTS {} CASCADE", before.type_name(ty))).collect()
+    }
+
+    fn type_since(self, before: Self, was: &UserType, is: &UserType) -> Result<Vec<String>, SqlError> {
+        let (schema, name, mut commands) = (Oid(is.schema), self.type_name(is), Vec::new());
+        if before.schema(Oid(was.schema)) != self.schema(schema) {
+            commands.push(self.provide_schema(schema));
+            commands.push(format!("ALTER TYPE {} SET SCHEMA {}", before.type_name(was), self.schema(schema)));
+        }
+        if was.name != is.name {
+            commands.push(format!(
+                "ALTER TYPE {} RENAME TO {}",
+                self.name_in(schema, &was.name),
+                quote_ident(&is.name)
+            ));
+        }
+        let (word, actions) = match (&was.form, &is.form) {
+            (Form::Enum(was), Form::Enum(is)) => ("TYPE", new_labels(was, is)),
+            (Form::Domain(was), Form::Domain(is)) => ("DOMAIN", self.new_rules(was, is)),
+            (Form::Composite(old), Form::Composite(new)) if old.iter().map(declared).eq(new.iter().map(declared)) => {
+                let rename = |(old, new): (&Attribute, &Attribute)| {
+                    format!("RENAME ATTRIBUTE {} TO {}", quote_ident(&old.name), quote_ident(&new.name))
+                };
+                ("TYPE", old.iter().zip(new).filter(|(old, new)| old.name != new.name).map(rename).collect())
+            }
+            _ => {
+                let what = format!("changing the attributes of type {}, which tables of other tiers use,", is.name);
+                return Err(SqlError::unsupported(what));
+            }
+        };
+        commands.extend(actions.iter().map(|action| format!("ALTER {word} {name} {action}")));
+        Ok(commands)
+    }
+
+    /// Actions of ALTER DOMAIN.
+    fn new_rules(self, was: &Domain, is: &Domain) -> Vec<String> {
+        let mut actions = Vec::new();
+        match is.default.as_deref().filter(|default| !stays_here(default)) {
+            _ if was.default == is.default => {}
+            Some(default) => actions.push(format!("SET DEFAULT ({})", self.text(default))),
+            None => actions.push("DROP DEFAULT".to_owned()),
+        }
+        if was.not_null != is.not_null {
+            actions.push(format!("{} NOT NULL", if is.not_null { "SET" } else { "DROP" }));
+        }
+        let gone = was.checks.iter().filter(|old| is.checks.iter().all(|new| new.oid != old.oid));
+        actions.extend(gone.map(|old| format!("DROP CONSTRAINT {}", quote_ident(&old.name))));
+        for DomainCheck { oid, name, expression, not_valid } in &is.checks {
+            let quoted = quote_ident(name);
+            match was.checks.iter().find(|old| old.oid == *oid) {
+                None => {
+                    let not_valid = if *not_valid { " NOT VALID" } else { "" };
+                    actions.push(format!("ADD CONSTRAINT {quoted} CHECK ({}){not_valid}", self.text(expression)));
+                }
+                Some(old) if old.name != *name => {
+                    actions.push(format!("RENAME CONSTRAINT {} TO {quoted}", quote_ident(&old.name)));
+                }
+                Some(old) if old.not_valid && !not_valid => actions.push(format!("VALIDATE CONSTRAINT {quoted}")),
+                Some(_) => {}
+            }
+        }
+        actions
+    }
+}
+
+/// Actions of ALTER TYPE. A statement changes one label.
+fn new_labels(was: &Labels, is: &Labels) -> Vec<String> {
+    let labels: Vec<_> = is.iter().collect();
+    let action = |at: usize| {
+        let text = literal(&labels[at].text);
+        match (was.by_rank(labels[at].rank), labels.get(at + 1)) {
+            (Some(old), _) => {
+                (old.text != labels[at].text).then(|| format!("RENAME VALUE {} TO {text}", literal(&old.text)))
+            }
+            (None, Some(next)) => Some(format!("ADD VALUE {text} BEFORE {}", literal(&next.text))),
+            (None, None) => Some(format!("ADD VALUE {text}")),
+        }
+    };
+    (0..labels.len()).filter_map(action).collect()
+}
+
+fn ids(types: &[Arc<UserType>]) -> BTreeSet<TypeId> {
+    types.iter().map(|ty| ty.id).collect()
+}
