@@ -125,3 +125,13 @@ declare b cursor for with x as (select 5 as five) select * from x;
 fetch all from b;
 close all;
 commit;
+-- A statement that was prepared beside a change which is taken back knows nothing of that, whatever changes next.
+create table planned (id int primary key, v int);
+insert into planned values (1, 1);
+begin;
+create index on planned (v);
+prepare by_v as select id from planned where v = 1;
+execute by_v;
+rollback;
+create table unrelated (a int);
+execute by_v;

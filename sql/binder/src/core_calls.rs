@@ -81,9 +81,18 @@ impl Query {
 
 /// Can nobody but the core carry out this function?
 pub(crate) fn is_of_core(function: &str) -> bool {
-    matches!(function, "nextval" | "setval" | "currval" | "lastval")
-        || is_of_large_objects(function)
-        || procedure::is_call(function)
+    matches!(function, "nextval" | "setval" | "currval" | "lastval") || runs_statements(function)
+}
+
+fn runs_statements(function: &str) -> bool {
+    is_of_large_objects(function) || procedure::is_call(function)
+}
+
+impl Expr {
+    /// Is it a subquery, or a call that runs statements of its own? Only a query can compute it.
+    pub fn needs_query(&self) -> bool {
+        self.is_subquery() || matches!(self, Expr::Call { function, .. } if runs_statements(function.name))
+    }
 }
 
 fn is_call(expr: &Expr) -> bool {

@@ -407,8 +407,6 @@ pub struct CreateTable {
     pub distribution: Distribution,
     /// IN TIER
     pub tier: Option<String>,
-    /// LIKE: only this catalog knows all of its columns.
-    pub like: bool,
     /// The other clusters that will have its rows.
     pub clusters: Vec<Arc<str>>,
     /// Which of them will have which.
@@ -589,6 +587,8 @@ pub enum AlterTable {
         /// Columns.
         columns: Vec<usize>,
     },
+    /// From now on the rows are spread by the primary key, which has just come: the session's `default_table_access_method` says so.
+    SpreadByKey,
     /// ADD UNIQUE, and a PRIMARY KEY that cannot order the rows: see [`CreateTable::uniques`].
     AddUnique(Index),
     /// ADD UNIQUE or PRIMARY KEY USING INDEX: the index stays and gets the constraint's name.

@@ -1,27 +1,29 @@
 //! Statements about tables that other servers keep: what can be sent there as it is, to which of several, and rows in the place of a table.
 
-mod fetched;
+mod known;
+mod meaning;
+mod texts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_types::SqlError;
 use cairn_sql_types::comparison::Comparison;
-use cairn_sql_types::functions::quote_ident;
-use cairn_sql_types::kernel::{EvalContext, Volatility};
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::kernel::Volatility;
 
-pub use self::fetched::Fetched;
-use crate::bind::Binder;
-use crate::settings::BindSettings;
+pub use self::texts::{Writer, explained_text, with_named_types};
+use crate::files::FileRelation;
+use crate::key_query::ROW_ID_TYPE;
 use crate::stages::Visit;
 use crate::syntax::lexer::tokenize;
 use crate::syntax::token::TokenKind;
-use crate::tree::{Body, Expr, FromItem, InsertSource, JoinKind, Query, RelId, Select, Statement};
+use crate::tree::{
+    Body, Expr, FromItem, InsertSource, JoinKind, Query, ROW_ID_COLUMN, RelId, Select, Statement, Subquery,
+};
 
-/// Rows of tables.
-pub type TableRows = BTreeMap<RelId, Arc<Fetched>>;
+/// Rows of tables. Behind a table's columns stands its hidden row id.
+pub type TableRows = BTreeMap<RelId, Arc<dyn FileRelation>>;
 
 /// A column of a relation.
 pub type Place = (RelId, usize);
@@ -63,35 +65,34 @@ impl Mention {
             }
         })
     }
+
+    /// The values of which a column must have one, if the conditions say so.
+    pub fn among(&self, column: usize) -> Option<Among<'_>> {
+        let is_column = |expr: &Expr| matches!(expr, Expr::Column(rel, at, _) if *rel == self.rel && *at == column);
+        let listed = self.conditions.iter().find_map(|condition| match condition {
+            Expr::InList { arg, list, negated: false, .. } if is_column(arg) => {
+                list.iter().all(|value| value.columns().is_empty()).then_some(Among::Values(list))
+            }
+            Expr::Quantified { array, test, all: false } if array.columns().is_empty() => match sides(test)? {
+                [own, Expr::Element(_)] if is_column(own) => Some(Among::Array(array)),
+                _ => None,
+            },
+            _ => None,
+        });
+        self.pinned(column).map(|value| Among::Values(std::slice::from_ref(value))).or(listed)
+    }
+}
+
+/// See [`Mention::among`].
+#[derive(Clone, Copy, Debug)]
+pub enum Among<'a> {
+    /// `= value`, `IN (values)`
+    Values(&'a [Expr]),
+    /// `= ANY (array)`
+    Array(&'a Expr),
 }
 
 impl Statement {
-    /// Does its text mean the same on a server that has its tables and nothing else of this one? Views and system catalogs are this one's.
-    pub fn stands_alone(&mut self, text: &str, is_view: &dyn Fn(&str) -> bool) -> bool {
-        let (mut alone, mut subqueries) = (true, false);
-        self.visit(&mut Sources(&mut |item| match item {
-            FromItem::System { .. } | FromItem::Sequence { .. } | FromItem::File { .. } => alone = false,
-            FromItem::Subquery { .. } => subqueries = true,
-            _ => {}
-        }));
-        // A view looks like a subquery. Then its name stands in the text.
-        let names_view = || {
-            let tokens = tokenize(text).unwrap_or_default();
-            tokens.iter().any(|token| match &token.kind {
-                TokenKind::Word(name) | TokenKind::Quoted(name) => is_view(name),
-                _ => false,
-            })
-        };
-        alone && !(subqueries && names_view())
-    }
-
-    /// Does it draw numbers from a sequence, other than by a default?
-    pub fn draws_numbers(&self) -> bool {
-        let Statement::Update(update) = self else { return false };
-        let draws = |expr: &Expr| matches!(expr, Expr::Call { function, .. } if function.name == "nextval");
-        update.assignments.iter().any(|(_, value)| value.any(draws))
-    }
-
     /// Where it names tables, its target included.
     pub fn mentions(&mut self) -> Vec<Mention> {
         let mut found = Vec::new();
@@ -143,17 +144,6 @@ impl Statement {
         relations.iter().all(is_known)
     }
 
-    /// The tables that ON CONFLICT and RETURNING read.
-    pub fn tables_beside_rows(&mut self) -> Vec<Arc<Table>> {
-        let mut found = Vec::new();
-        self.visit_frame(&mut Sources(&mut |item| {
-            if let FromItem::Table { table, .. } = item {
-                found.push(table.clone());
-            }
-        }));
-        found
-    }
-
     /// The columns that it reads, by their relations.
     pub fn columns_read(&mut self) -> BTreeMap<RelId, BTreeSet<usize>> {
         let mut read = Columns::default();
@@ -163,6 +153,8 @@ impl Statement {
 
     /// Reads these rows wherever it names their tables.
     pub fn put_rows(&mut self, mut tables: TableRows) {
+        let row_ids = tables.iter().map(|(rel, rows)| (*rel, rows.columns().len() - 1)).collect();
+        self.visit(&mut RowIds(row_ids));
         self.visit(&mut Sources(&mut |item| {
             if let FromItem::Table { rel, .. } = item
                 && let Some(rows) = tables.remove(rel)
@@ -170,6 +162,14 @@ impl Statement {
                 *item = FromItem::File { rel: *rel, file: rows };
             }
         }));
+    }
+
+    /// The table that it changes.
+    pub fn target(&self) -> Option<&Arc<Table>> {
+        match self {
+            Statement::Merge(merge) => Some(&merge.table),
+            other => other.writes().map(|(table, _)| table),
+        }
     }
 }
 
@@ -179,7 +179,7 @@ impl InsertSource {
         match self {
             InsertSource::Query(query) => Some((**query).clone()),
             InsertSource::Values(rows) => {
-                let computed = rows.iter().flatten().any(|value| value.any(Expr::is_subquery));
+                let computed = rows.iter().flatten().any(|value| value.any(Expr::needs_query));
                 computed.then(|| Query::of_values(rows.clone()))
             }
         }
@@ -367,29 +367,6 @@ fn about(condition: Expr, (rel, column): Place) -> Expr {
     condition.map_children(&mut rename).expect("nothing here fails")
 }
 
-/// Conditions as text, with these values for parameters. `None`: they cannot be written down.
-pub fn condition_text(
-    mention: &Mention,
-    params: &[Datum],
-    (catalog, settings, eval): (&Catalog, &BindSettings, &EvalContext<'_>),
-) -> Option<String> {
-    let binder = Binder::new(catalog, settings, eval, Vec::new());
-    let name = |_, column: usize| mention.table.columns.get(column).map(|column| quote_ident(&column.name));
-    let texts = mention.conditions.iter().map(|condition| {
-        let condition = with_values(condition.clone(), params).ok()?;
-        binder.deparse(&condition, &name).ok()
-    });
-    let texts: Option<Vec<String>> = texts.collect();
-    texts.filter(|texts| !texts.is_empty()).map(|texts| texts.join(" AND "))
-}
-
-fn with_values(expr: Expr, params: &[Datum]) -> Result<Expr, SqlError> {
-    match expr {
-        Expr::Param(at, ty) => Ok(Expr::Const(params.get(at).cloned().unwrap_or(Datum::Null), ty)),
-        expr => expr.map_children(&mut |child| with_values(child, params)),
-    }
-}
-
 /// What an INSERT says beside its rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct InsertFrame<'t> {
@@ -446,10 +423,45 @@ struct Columns(BTreeMap<RelId, BTreeSet<usize>>);
 
 impl Visit for Columns {
     fn expr(&mut self, expr: &mut Expr) {
-        if let Expr::Column(rel, column, _) = expr {
-            self.0.entry(*rel).or_default().insert(*column);
+        match expr {
+            Expr::Column(rel, column, _) => drop(self.0.entry(*rel).or_default().insert(*column)),
+            Expr::RowId(rel) => drop(self.0.entry(*rel).or_default().insert(ROW_ID_COLUMN)),
+            _ => self.inside_expr(expr),
         }
-        self.inside_expr(expr);
+    }
+}
+
+/// Makes these columns of the hidden row ids of some relations.
+struct RowIds(BTreeMap<RelId, usize>);
+
+impl RowIds {
+    fn outer(&self, subquery: &mut Subquery) {
+        for (rel, column, _) in subquery.outer.iter_mut().filter(|(_, column, _)| *column == ROW_ID_COLUMN) {
+            *column = self.0.get(rel).copied().unwrap_or(*column);
+        }
+    }
+}
+
+impl Visit for RowIds {
+    fn source(&mut self, item: &mut FromItem) {
+        if let FromItem::Subquery { subquery, .. } = item {
+            self.outer(subquery);
+        }
+        self.inside_source(item);
+    }
+
+    fn subquery(&mut self, subquery: &mut Subquery) {
+        self.outer(subquery);
+        self.query(&mut subquery.query);
+    }
+
+    fn expr(&mut self, expr: &mut Expr) {
+        match expr {
+            Expr::RowId(rel) | Expr::Column(rel, ROW_ID_COLUMN, _) if let Some(column) = self.0.get(rel) => {
+                *expr = Expr::Column(*rel, *column, ROW_ID_TYPE);
+            }
+            _ => self.inside_expr(expr),
+        }
     }
 }
 

@@ -125,6 +125,16 @@ impl Merge {
         }
     }
 
+    /// The new values of columns in all clauses, defaults included.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Expr> {
+        let columns = self.clauses.iter().flat_map(|clause| match &clause.action {
+            MergeAction::Update(values) => [&values.columns[..], &[]],
+            MergeAction::Insert { values, defaults } => [&values.columns[..], defaults],
+            MergeAction::Nothing | MergeAction::Delete => [&[][..]; 2],
+        });
+        columns.flatten().map(|(_, value)| value)
+    }
+
     /// All expressions that are computed for its rows.
     pub(crate) fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
         let clauses = self.clauses.iter_mut().flat_map(|clause| {

@@ -146,6 +146,8 @@ pub struct Flags {
     pub moves_sequence: Option<&'static str>,
     /// Calls functions that nobody but the core can carry out: those of sequences and of large objects.
     pub on_core: bool,
+    /// Calls functions that run statements of their own.
+    pub procedures: bool,
     /// Reads pg_catalog or information_schema.
     pub system: bool,
     /// Reads where sequences stand.

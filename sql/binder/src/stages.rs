@@ -83,7 +83,7 @@ impl Statement {
         }
     }
 
-    /// A write whose RETURNING has subqueries as a stage, and the subqueries over what it returned:
+    /// A write whose RETURNING has subqueries, or calls that run statements, as a stage, and these over what it returned:
     ///
     /// ```text
     /// INSERT INTO t ... RETURNING id, (SELECT x FROM u WHERE u.id = t.u)
@@ -112,7 +112,7 @@ impl Statement {
             let own = target.expr.columns().iter().all(|(read, column, _)| *read == rel && *column < width);
             own && !target.expr.any(|part| matches!(part, Expr::RowId(_)))
         };
-        if !targets.iter().any(|target| target.expr.any(Expr::is_subquery)) || !targets.iter().all(apart) {
+        if !targets.iter().any(|target| target.expr.any(Expr::needs_query)) || !targets.iter().all(apart) {
             return None;
         }
         let value = |(at, column): (usize, &cairn_sql_catalog::schema::Column)| match column.dropped {

@@ -8,8 +8,9 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::schema::{Column, IndexColumn, Table};
+use cairn_sql_catalog::schema::{Column, Distribution, IndexColumn, Table};
 use cairn_sql_catalog::trigger::Event;
+use cairn_sql_types::io::send_built_in;
 use cairn_sql_types::{Datum, Type};
 
 use crate::bind::equality;
@@ -44,6 +45,33 @@ pub struct Triggered {
     pub write: Statement,
     /// How many columns RETURNING has.
     pub returned: usize,
+}
+
+impl Triggered {
+    /// [`Self::write`] without those columns of DISTRIBUTED BY that stay as they are in all rows, which are taken out of these: so no row
+    /// is taken for one that may leave its cluster.
+    pub fn write_of_changes(&self, given: &mut [Vec<Datum>], old: &[Vec<Datum>]) -> Statement {
+        let mut write = self.write.clone();
+        let (Statement::Update(update), Distribution::By(by)) = (&mut write, &self.table.distribution) else {
+            return write;
+        };
+        let may_stay =
+            |column: &usize| self.table.spread.is_some() && by.contains(column) && !self.assigned.contains(column);
+        for (at, column) in self.new.iter().enumerate().rev().filter(|(_, column)| may_stay(column)) {
+            let Some(was) = self.old.iter().position(|old| old == column) else { continue };
+            // Equal values may be written differently.
+            let bytes = |value: &Datum| {
+                let mut bytes = Vec::new();
+                send_built_in(self.table.columns[*column].ty.id, value, &mut bytes);
+                (value.is_null(), bytes)
+            };
+            if given.iter().zip(old).all(|(new, old)| bytes(&new[self.key + at]) == bytes(&old[was])) {
+                update.assignments.remove(at);
+                given.iter_mut().for_each(|row| drop(row.remove(self.key + at)));
+            }
+        }
+        write
+    }
 }
 
 impl Statement {

@@ -99,8 +99,8 @@ pub(crate) struct Savepoint {
     pub(crate) talk: TalkMark,
     /// How many advisory locks the transaction had.
     pub(crate) locks: usize,
-    /// What was to go elsewhere once it has gone here.
-    pub(crate) later: usize,
+    /// References between clusters that were put off before it.
+    pub(crate) due: usize,
 }
 
 impl State {

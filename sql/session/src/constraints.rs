@@ -72,7 +72,7 @@ impl Session {
     /// 55006 for a definition that would change a table under checks that are still due.
     pub(crate) fn check_nothing_due(&self, command: &str, table: &Table) -> Result<(), SqlError> {
         match self.state.active_ref() {
-            Some(active) if active.deferrals.concern(table.oid) => Err(SqlError::new(
+            Some(active) if active.deferrals.concern(table.oid) || self.far.has_due(table) => Err(SqlError::new(
                 SqlState::OBJECT_IN_USE,
                 format!("cannot {command} \"{}\" because it has pending trigger events", table.name),
             )),

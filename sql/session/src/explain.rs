@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_analytics::{Actual, Measured as Operators};
+use cairn_sql_binder::elsewhere::explained_text;
 use cairn_sql_binder::tree::{Body, Expr, InsertSource, OutputColumn, Query, Statement};
 use cairn_sql_binder::utility::{ExplainFormat, Utility};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{Datum, SqlError};
 
-use crate::client::Client;
+use crate::client::{Client, Formats};
 use crate::command::command_name;
 use crate::explain_estimate::{Estimate, Estimates, Known, KnownTable, estimates, width};
 use crate::explain_format::{Measured, formatted};
 use crate::failure::Failure;
+use crate::own_statement::Nobody;
 use crate::prepared::Prepared;
 use crate::query::Route;
 use crate::run::{Completed, Wish};
@@ -57,20 +59,22 @@ impl Session {
         if *analyze && prepared.tables().iter().any(|used| used.write || used.locked) {
             self.check_writes(command_name(statement), prepared.tables())?;
         }
-        if let Some(lines) = self.explain_far(&prepared, statement, params, deadline).await? {
-            let columns: Vec<OutputColumn> = prepared.columns().unwrap_or(&[]).to_vec();
-            self.answer(&columns, &lines, wish, client)?;
-            return Ok(Completed::tag("EXPLAIN"));
-        }
         let mut inner = self.explained(&prepared, statement)?;
         let operators = Arc::<Operators>::default();
         inner.measured = analyze.then(|| operators.clone());
         let inner = Rc::new(inner);
-        let mut lines = self.plan_lines(&inner, deadline).await?;
+        let is_far = self.reaches_out(&inner) && !matches!(**statement, Statement::Ddl(_));
+        let mut lines = match is_far {
+            true => Box::pin(self.explain_far(&inner, params, deadline)).await?,
+            false => self.plan_lines(&inner, deadline).await?,
+        };
         let mut measured = None;
         if *analyze {
             let began = Instant::now();
-            let rows = self.run_explained(&inner, params, deadline).await?;
+            let rows = match is_far || self.calls_triggers(&inner) {
+                true => self.run_for_nobody(inner.clone(), params).await?,
+                false => self.run_explained(&inner, params, deadline).await?,
+            };
             let millis = began.elapsed().as_secs_f64() * 1e3;
             let ran = operators.lines();
             let nodes = match ran.is_empty() {
@@ -82,7 +86,8 @@ impl Session {
             }
             measured = Some(Measured { nodes, millis });
         }
-        let estimates = costs.then(|| estimates(&lines, &self.known(&inner, params)));
+        // Other clusters have not said what they expect.
+        let estimates = (*costs && !is_far).then(|| estimates(&lines, &self.known(&inner, params)));
         match format {
             ExplainFormat::Text => annotate(&mut lines, estimates.as_ref(), measured),
             format => lines = vec![formatted(&lines, *format, estimates.as_ref(), measured.as_ref())],
@@ -97,11 +102,15 @@ impl Session {
     fn explained(&self, prepared: &Prepared, statement: &Statement) -> Result<Prepared, SqlError> {
         let mut bound = prepared.bound.clone().ok_or_else(|| SqlError::internal("EXPLAIN was not bound"))?;
         bound.statement = statement.clone();
-        bound.columns = match statement {
-            Statement::Query(query) => Some(query.columns.clone()),
-            _ => None,
-        };
-        Ok(Prepared::new(prepared.text.clone(), Some(bound), prepared.catalog_version))
+        bound.columns = statement.returned_columns().map(<[_]>::to_vec);
+        Ok(Prepared::new(explained_text(prepared.text_as_bound())?.into(), Some(bound), prepared.catalog_version))
+    }
+
+    /// Runs a statement as any other. Answers how many rows it has returned or changed.
+    async fn run_for_nobody(&mut self, prepared: Rc<Prepared>, params: &[Datum]) -> Result<u64, Failure> {
+        let wish = Wish { formats: &Formats::default(), rows_max: None, describe: false, alone: false };
+        let Completed::Tag(tag) = Box::pin(self.run(prepared, params, wish, &mut Nobody)).await? else { return Ok(0) };
+        Ok(tag.parts().1.unwrap_or(0))
     }
 
     /// What the estimates are made from.

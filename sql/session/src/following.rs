@@ -95,7 +95,7 @@ impl Core {
         for (oid, database) in &newer {
             if let Some(known) = databases.get(oid) {
                 let mut catalog = Arc::unwrap_or_clone(database.catalog());
-                catalog.version = known.version() + 1;
+                catalog.renew_version();
                 known.publish(catalog);
             }
         }

@@ -48,6 +48,10 @@ pub(crate) struct Prepared {
     pub(crate) has_constants: OnceCell<bool>,
     /// Can a core that only reads answer it?
     pub(crate) suits_hosts: OnceCell<bool>,
+    /// Does its text mean the same on other clusters that have its tables?
+    pub(crate) stands_alone: OnceCell<bool>,
+    /// The same for ON CONFLICT and RETURNING alone.
+    pub(crate) has_plain_frame: OnceCell<bool>,
 }
 
 impl Prepared {
@@ -69,6 +73,8 @@ impl Prepared {
             calls_triggers: OnceCell::new(),
             has_constants: OnceCell::new(),
             suits_hosts: OnceCell::new(),
+            stands_alone: OnceCell::new(),
+            has_plain_frame: OnceCell::new(),
         }
     }
 
@@ -91,6 +97,11 @@ impl Prepared {
     /// The statement.
     pub(crate) fn statement(&self) -> Option<&Statement> {
         self.bound.as_ref().map(|bound| &bound.statement)
+    }
+
+    /// The text that has its parameters: with them in the place of literals that were lifted out.
+    pub(crate) fn text_as_bound(&self) -> &str {
+        self.lifted.as_ref().map_or(&self.text, |lifted| &lifted.text)
     }
 
     /// Its parameters.
@@ -125,6 +136,11 @@ impl Prepared {
     /// Does it lock rows by name, or write some inside a query?
     pub(crate) fn locks(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.locking)
+    }
+
+    /// Does it call functions that run statements of their own?
+    pub(crate) fn calls_procedures(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.procedures)
     }
 
     /// Do parts of it have to be carried out first?

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cairn_sql_binder::ddl::{AlterTable, Ddl};
+use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::plan_constants;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::Catalog;
@@ -44,6 +44,15 @@ pub(crate) struct Wish<'a> {
     pub(crate) describe: bool,
     /// Nothing else will run in this implicit transaction.
     pub(crate) alone: bool,
+}
+
+impl Wish<'_> {
+    /// Tells the client which columns will come, if any do and it wants to know.
+    pub(crate) fn describe_to(&self, prepared: &Prepared, client: &mut impl Client) {
+        if let Some(columns) = prepared.columns().filter(|_| self.describe) {
+            client.row_description(columns, self.formats);
+        }
+    }
 }
 
 /// A statement that ended well.
@@ -189,17 +198,10 @@ impl Session {
                 }
                 let ddl = ddl.clone();
                 let completed = self.run_ddl(prepared, params, deadline, client).await?;
-                let has_rows = !matches!(*ddl, Ddl::CreateTable(_) | Ddl::Truncate { .. });
-                // Rows with other values are there only when the others have changed them.
-                let changes_rows = retypes(&ddl);
-                if !changes_rows {
-                    Box::pin(self.keep_lists(has_rows, deadline)).await?;
+                Box::pin(self.after_change(&ddl, deadline)).await?;
+                if let Ddl::SetTier(new) = &*ddl {
+                    Box::pin(self.until_moved(new, deadline, client)).await?;
                 }
-                Box::pin(self.change_there(&ddl, deadline)).await?;
-                if changes_rows {
-                    Box::pin(self.keep_lists(has_rows, deadline)).await?;
-                }
-                Box::pin(self.check_new_references(&ddl, deadline)).await?;
                 // Rows that were only written anew have not changed.
                 self.begin_witness();
                 completed
@@ -624,12 +626,6 @@ impl Session {
     pub(crate) fn facts<'a>(&'a self, catalog: &'a Catalog) -> LazyFacts<'a> {
         LazyFacts::new(&self.core, catalog, &self.settings, &self.presence, self.modes(), self.own_shared())
     }
-}
-
-/// Does a change of the schema change values of rows?
-fn retypes(ddl: &Ddl) -> bool {
-    let is_type = |action: &AlterTable| matches!(action, AlterTable::SetTypes { .. });
-    matches!(ddl, Ddl::AlterTable { actions, .. } if actions.iter().any(is_type))
 }
 
 /// A SELECT that neither locks nor changes anything.

@@ -9,6 +9,7 @@
 use std::rc::Rc;
 use std::time::Instant;
 
+use cairn_sql_binder::LockQuery;
 use cairn_sql_binder::tree::{Cte, Expr, Query, Statement};
 use cairn_sql_short::{ExecContext, eval_constant, lock_named};
 use cairn_sql_types::kernel::EvalContext;
@@ -78,16 +79,21 @@ impl Session {
     /// Does the short executor take the statement whole, locks and all?
     fn locks_on_its_way(&self, prepared: &Prepared) -> bool {
         let locks_at_top = prepared.query().is_some_and(|query| !query.locking.is_empty());
-        self.short_plan(prepared, locks_at_top).is_ok_and(|plan| plan.row_query().is_none())
+        !self.reaches_out(prepared)
+            && self.short_plan(prepared, locks_at_top).is_ok_and(|plan| plan.row_query().is_none())
     }
 
-    /// SELECT ... FOR UPDATE with its rows found and locked, where the short executor does not do that.
+    /// SELECT ... FOR UPDATE with its rows found and locked, where the short executor does not do that; any query with the rows that other
+    /// clusters have.
     pub(crate) async fn with_rows_locked(
         &mut self,
-        prepared: Rc<Prepared>,
+        mut prepared: Rc<Prepared>,
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Rc<Prepared>, Failure> {
+        if self.reaches_out(&prepared) {
+            prepared = Box::pin(self.with_far_rows(prepared, params, deadline)).await?;
+        }
         let Some(query) = prepared.query().filter(|query| !query.locking.is_empty()) else { return Ok(prepared) };
         if self.locks_on_its_way(&prepared) {
             return Ok(prepared);
@@ -107,12 +113,7 @@ impl Session {
     ) -> Result<Held, Failure> {
         let refused = || SqlError::unsupported("FOR UPDATE/SHARE in this query");
         let wanted = query.lock_query().ok_or_else(refused)?;
-        let (mut skip, most) = match wanted.skips {
-            true => {
-                (self.count(query.offset.as_ref(), params)?.unwrap_or(0), self.count(query.limit.as_ref(), params)?)
-            }
-            false => (0, None),
-        };
+        let (mut skip, most) = self.window_of(query, &wanted, params)?;
         'again: loop {
             let running = self.start_query(&wanted.query, prepared, params, deadline).await?;
             let rows: Vec<Vec<Datum>> = self.collect(running, deadline).await?.rows.into();
@@ -143,6 +144,21 @@ impl Session {
             }
             return Ok(held);
         }
+    }
+
+    /// OFFSET and LIMIT, where they count only rows that were locked.
+    pub(crate) fn window_of(
+        &self,
+        query: &Query,
+        wanted: &LockQuery,
+        params: &[Datum],
+    ) -> Result<(usize, Option<usize>), SqlError> {
+        Ok(match wanted.skips {
+            true => {
+                (self.count(query.offset.as_ref(), params)?.unwrap_or(0), self.count(query.limit.as_ref(), params)?)
+            }
+            false => (0, None),
+        })
     }
 
     /// The value of LIMIT or OFFSET; `None` without a limit.
@@ -186,7 +202,13 @@ impl Session {
                 }
             };
             let rows = match stage {
-                Some(stage) => self.run_stage(prepared, stage, &mut done, params, deadline).await?,
+                Some(stage) => {
+                    if self.reaches_out(prepared) {
+                        let items = done.iter_mut().chain(&mut waiting);
+                        Box::pin(self.bring_before(&stage, items, &mut rest, params, deadline)).await?;
+                    }
+                    self.run_stage(prepared, stage, &mut done, params, deadline).await?
+                }
                 None => Rows::new(),
             };
             let columns = item.query.columns.clone();
@@ -216,12 +238,15 @@ impl Session {
         let mut part = Rc::new(part(prepared, stage)?);
         if part.query().is_some() {
             part = self.with_rows_locked(part, params, deadline).await?;
+        } else if self.reaches_out(&part) && !self.writes_there(&part) {
+            part = Box::pin(self.gather(part, params, deadline)).await?;
         }
         let rows = match part.query() {
             Some(_) => self.collect_query(&part, params, deadline).await?.rows,
             None if self.calls_triggers(&part) => {
                 Box::pin(self.stage_with_triggers(&part, params, deadline)).await?.into()
             }
+            None if self.writes_there(&part) => Box::pin(self.write_far(&part, params, deadline)).await?.rows.into(),
             None => {
                 let plan = self.short_plan(&part, false).map_err(|reason| SqlError::unsupported(reason.0))?;
                 // The rows that it returns belong to one attempt.
@@ -238,6 +263,7 @@ impl Session {
             }
         };
         self.scratch.begin_again();
+        self.aside.forget();
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
         core.with_shard(|shard| shard.settle_statement(&mut active.txn));

@@ -100,11 +100,14 @@ impl Session {
         let scratch = std::mem::take(&mut self.scratch);
         let before_stages = self.before_stages.take();
         let calls = std::mem::take(&mut self.aside.calls);
+        let (far, mark) = (self.far.interrupt(), self.witness.mark);
         let answer = match procedure::is_call(call.name) {
             true => Box::pin(self.call_procedure(&call.args, deadline)).await,
             false => self.large_object(call.name, &call.args, deadline).await,
         };
         (self.scratch, self.before_stages, self.aside.calls) = (scratch, before_stages, calls);
+        self.far.resume(far);
+        self.witness.mark = mark;
         self.aside.calls.done.borrow_mut().push((call, answer?));
         self.aside.calls.any.set(true);
         let core = self.core.clone();

@@ -20,6 +20,12 @@ impl Tag {
         Self { words: Cow::Borrowed(words), rows: Some(rows) }
     }
 
+    /// The same words about so many rows.
+    #[must_use]
+    pub fn with_rows(self, rows: u64) -> Self {
+        Self { rows: Some(rows), ..self }
+    }
+
     /// The words, and the number of rows.
     pub fn parts(&self) -> (&str, Option<u64>) {
         (&self.words, self.rows)

@@ -466,11 +466,11 @@ impl Session {
     /// SAVEPOINT
     pub(crate) fn savepoint(&mut self, name: String) -> Result<(), SqlError> {
         let (settings, talk, locks) = (self.settings.mark(), self.talk.mark(), self.transaction_locks.len());
-        let later = self.far.later();
-        let core = self.core.clone();
+        let (core, due) = (self.core.clone(), self.far.count_due());
         let active = self.block("SAVEPOINT")?;
         let id = core.with_shard(|shard| shard.savepoint(&mut active.txn));
         active.savepoints.push(Savepoint {
+            due,
             name,
             id,
             settings,
@@ -481,7 +481,6 @@ impl Session {
             deferrals: active.deferrals.clone(),
             talk,
             locks,
-            later,
         });
         Ok(())
     }
@@ -527,7 +526,8 @@ impl Session {
         let (id, settings, catalog) = (savepoint.id, savepoint.settings, savepoint.catalog.clone());
         let temporary = savepoint.temporary.clone();
         (active.shared, active.access) = (savepoint.shared.clone(), savepoint.access);
-        let (talk, locks, later) = (savepoint.talk, savepoint.locks, savepoint.later);
+        let (talk, locks) = (savepoint.talk, savepoint.locks);
+        self.far.take_back_due(at, savepoint.due);
         let result = self.core.with_shard(|shard| shard.rollback_to(&mut active.txn, id)).map_err(txn_error);
         (active.catalog, active.temporary) = (catalog, temporary);
         active.deferrals = active.savepoints[at].deferrals.clone();
@@ -536,7 +536,6 @@ impl Session {
         self.cursors.retain(|_, cursor| !cursor.fresh || cursor.depth <= at);
         self.talk.rollback_to(talk);
         self.release_transaction_locks(locks);
-        self.far.keep_later(later);
         for (name, value) in self.settings.rollback_to(settings) {
             self.tell(name, &value, client);
         }

@@ -34,7 +34,7 @@ use crate::result::CollectSink;
 use crate::run::{Completed, Wish};
 use crate::session::Session;
 use crate::stages::part;
-use crate::write::{Found, Manner, execute, tag};
+use crate::write::{Found, Manner, execute};
 
 /// Values that a statement can be given.
 const PARAMETERS_MAX: usize = 60_000;
@@ -118,12 +118,7 @@ impl Session {
     ) -> Result<Completed, Failure> {
         let statement = prepared.statement().ok_or_else(|| SqlError::internal("a write without a statement"))?;
         self.check_writes(command_name(statement), prepared.tables())?;
-        let columns = prepared.columns();
-        if wish.describe
-            && let Some(columns) = columns
-        {
-            client.row_description(columns, wish.formats);
-        }
+        wish.describe_to(prepared, client);
         let mut inside = Inside::default();
         let implicit = self.open_block();
         let work = Work { whole: prepared, params, deadline };
@@ -131,12 +126,15 @@ impl Session {
         self.close_block(implicit);
         inside.tell(client);
         let rows = done?;
-        let count = rows.len() as u64;
-        let Some(columns) = columns else { return Ok(Completed::Tag(tag(prepared, count)?)) };
-        let mut held = Held { rows: rows.into(), ..Held::default() };
-        let most = wish.rows_max.unwrap_or(u64::MAX);
-        self.send_held(&mut held, columns, wish.formats, most, deadline, client).await?;
-        if held.rows.is_empty() { Ok(Completed::Tag(tag(prepared, count)?)) } else { Ok(Completed::Suspended(held)) }
+        self.finish_write(
+            prepared,
+            rows.len() as u64,
+            Held { rows: rows.into(), ..Held::default() },
+            wish,
+            deadline,
+            client,
+        )
+        .await
     }
 
     /// The same as a part of a larger statement. Answers what RETURNING says.
@@ -158,21 +156,21 @@ impl Session {
         done
     }
 
-    /// Writes rows of COPY, which give these columns.
+    /// Writes rows of COPY, which give these columns. Answers how many the triggers have let in.
     pub(crate) async fn insert_with_triggers(
         &mut self,
         table: &Table,
         columns: &[usize],
         rows: &[Vec<Datum>],
         deadline: Option<Instant>,
-    ) -> Result<(), Failure> {
+    ) -> Result<usize, Failure> {
         let names: Vec<String> = columns.iter().map(|at| quote_ident(&table.columns[*at].name)).collect();
         let types: Vec<TypeId> = columns.iter().map(|at| table.columns[*at].ty.id).collect();
         let insert =
             format!("INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE VALUES", self.full_name(table), names.join(", "));
         let mut inside = Inside::default();
         let implicit = self.open_block();
-        let mut done = Ok(());
+        let (mut done, mut written) = (Ok(()), 0);
         for rows in rows.chunks(PARAMETERS_MAX / columns.len().max(1)) {
             let places = |row: usize| {
                 let places = (1..=columns.len()).map(|at| format!("${}", row * columns.len() + at));
@@ -182,14 +180,17 @@ impl Session {
             let types: Vec<TypeId> = types.iter().copied().cycle().take(rows.len() * columns.len()).collect();
             let values: Vec<Datum> = rows.iter().flatten().cloned().collect();
             done = Box::pin(self.run_text(&text, &types, &values, 0, &mut inside)).await;
+            written += inside.row_count();
+            if done.is_ok() {
+                done = self.breathe(deadline).await.map_err(Failure::from);
+            }
             if done.is_err() {
                 break;
             }
-            self.breathe(deadline).await?;
         }
         self.close_block(implicit);
         self.told.append(&mut inside.notices);
-        done
+        done.map(|()| written)
     }
 
     /// Answers what RETURNING says of each row that was written. `alone`: it is the whole statement, whose triggers are called, too.
@@ -223,7 +224,8 @@ impl Session {
         let written = match upsert {
             Some(upsert) => self.insert_or_update(work, &upsert, (&parts, &hooks), given, inside).await?,
             None => {
-                let written = self.write_given(work, parts.write.clone(), given).await?;
+                let write = parts.write_of_changes(&mut given, &old);
+                let written = self.write_given(work, write, given).await?;
                 self.called_after(&hooks, &parts, written, &old, work.deadline, inside).await?
             }
         };
@@ -377,10 +379,29 @@ impl Session {
             let message = format!("{what} because it is being used by active queries in this session");
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, message).into());
         }
-        let options = PlanOptions { away: true, triggers_called: true, ..PlanOptions::default() };
-        let plan =
-            cairn_sql_short::plan(&write, &catalog, options).map_err(|reason| SqlError::unsupported(reason.0))?;
         let write = part(whole, write)?;
+        if self.core.has_far_tiers() {
+            self.note_writes(&write);
+        }
+        let done = match self.writes_there(&write) {
+            true => Box::pin(self.write_found(&write, rows, params, deadline)).await?.rows,
+            false => self.write_given_here(&write, rows, params, deadline).await?,
+        };
+        self.keep_statement(deadline).await?;
+        Ok(done)
+    }
+
+    async fn write_given_here(
+        &mut self,
+        write: &Prepared,
+        rows: Vec<Vec<Datum>>,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Vec<Vec<Datum>>, Failure> {
+        let statement = write.statement().ok_or_else(|| SqlError::internal("a write without a statement"))?;
+        let options = PlanOptions { away: true, triggers_called: true, ..PlanOptions::default() };
+        let plan = cairn_sql_short::plan(statement, &self.catalog(), options);
+        let plan = plan.map_err(|reason| SqlError::unsupported(reason.0))?;
         let manner = Manner { whole: true, escalates: false };
         let attempt = |session: &mut Self, rows: &[Vec<Datum>]| {
             let attempt = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
@@ -390,10 +411,8 @@ impl Session {
             session.on_core(attempt, params)
         };
         let found = Found::given(rows);
-        let done = self.carry_out_for(found, &plan, &write, params, deadline, attempt).await?;
-        let done = done.ok_or_else(|| SqlError::internal("a write of given rows escalated"))?;
-        self.keep_statement(deadline).await?;
-        Ok(done.into())
+        let done = self.carry_out_for(found, &plan, write, params, deadline, attempt).await?;
+        Ok(done.ok_or_else(|| SqlError::internal("a write of given rows escalated"))?.into())
     }
 
     /// ON CONFLICT DO UPDATE with triggers for UPDATE: a row at a time is inserted, or else the one that is in its way is changed.

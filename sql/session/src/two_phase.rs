@@ -185,7 +185,7 @@ impl Core {
             });
             match read {
                 Ok(mut catalog) => {
-                    catalog.version = database.version() + 1;
+                    catalog.renew_version();
                     database.publish(catalog);
                 }
                 // The next start reads it.

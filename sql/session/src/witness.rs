@@ -32,7 +32,7 @@ const STEP_ROWS: usize = 512;
 #[derive(Default)]
 pub(crate) struct Witness {
     /// Where the statement began to write.
-    mark: WriteMark,
+    pub(crate) mark: WriteMark,
     heard: Option<Rc<Watched>>,
 }
 

@@ -16,6 +16,7 @@ use crate::command::command_name;
 use crate::failure::Failure;
 use crate::prepared::Prepared;
 use crate::query::CORE_TIME_MAX;
+use crate::rest::Held;
 use crate::result::ClientSink;
 use crate::run::{Completed, Wish};
 use crate::session::Session;
@@ -108,7 +109,7 @@ impl Session {
     }
 
     /// The write with values in the place of ON CONFLICT's subqueries, which analytics computes first. `None`: it has none.
-    async fn conflict_settled(
+    pub(crate) async fn conflict_settled(
         &mut self,
         prepared: &Prepared,
         params: &[Datum],
@@ -129,8 +130,7 @@ impl Session {
             let (Expr::Scalar(subquery, _) | Expr::Exists { subquery, .. }) = &expr else { continue };
             let mut query = subquery.query.clone();
             query.with.splice(0..0, items.iter().cloned());
-            let query = part(prepared, Statement::Query(Box::new(query)))?;
-            let rows: Vec<Vec<Datum>> = self.collect_query(&query, params, deadline).await?.rows.into();
+            let rows = self.rows_wherever(query, prepared, params, deadline).await?;
             values.push(match &expr {
                 Expr::Scalar(..) if rows.len() > 1 => {
                     let message = "more than one row returned by a subquery used as an expression";
@@ -150,7 +150,7 @@ impl Session {
     }
 
     /// A write whose RETURNING the core does not compute: the rest of the statement reads what it returned.
-    async fn write_and_read(
+    pub(crate) async fn write_and_read(
         &mut self,
         prepared: &Prepared,
         apart: Statement,
@@ -159,16 +159,31 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<Completed, Failure> {
-        let columns = prepared.columns().unwrap_or(&[]);
-        if wish.describe {
-            client.row_description(columns, wish.formats);
-        }
+        wish.describe_to(prepared, client);
         let rest = self.carry_out_stages(&part(prepared, apart)?, params, deadline).await?;
-        let mut held = self.collect_query(&rest, params, deadline).await?;
-        let count = held.rows.len() as u64;
-        let most = wish.rows_max.unwrap_or(u64::MAX);
-        self.send_held(&mut held, columns, wish.formats, most, deadline, client).await?;
-        if held.rows.is_empty() { Ok(Completed::Tag(tag(prepared, count)?)) } else { Ok(Completed::Suspended(held)) }
+        let rest = Box::pin(self.with_rows_locked(rest, params, deadline)).await?;
+        let held = self.collect_query(&rest, params, deadline).await?;
+        self.finish_write(prepared, held.rows.len() as u64, held, wish, deadline, client).await
+    }
+
+    /// Ends a write of so many rows, whose answer to RETURNING is at hand.
+    pub(crate) async fn finish_write(
+        &mut self,
+        prepared: &Prepared,
+        count: u64,
+        mut held: Held,
+        wish: Wish<'_>,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        if let Some(columns) = prepared.columns() {
+            let most = wish.rows_max.unwrap_or(u64::MAX);
+            self.send_held(&mut held, columns, wish.formats, most, deadline, client).await?;
+            if !held.rows.is_empty() {
+                return Ok(Completed::Suspended(held));
+            }
+        }
+        Ok(Completed::Tag(tag(prepared, count)?))
     }
 
     /// Tries a write until it is done, however often it must wait. `None`: it was taken back, and analytics has to find its rows.

@@ -6,7 +6,7 @@ use cairn_base::SpaceId;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{ForeignKey, Oid, Table, TableKey};
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::eval::Source;
 use crate::shape::{Entry, TableShape, Which};
@@ -39,11 +39,6 @@ impl UniqueKey {
     /// Where its entries are: elsewhere when they have been computed anew.
     pub fn space(&self) -> SpaceId {
         self.shape.space(self.which)
-    }
-
-    /// Does it wait for the end of the transaction?
-    pub fn is_deferrable(&self) -> bool {
-        self.shape.index(self.which).is_some_and(|own| own.index.deferral.is_deferrable())
     }
 
     /// Do rows with equal keys have equal values in all of these columns?
@@ -106,6 +101,23 @@ pub fn no_parent(
 ) -> SqlError {
     let parent = catalog.table(key.target).map_or("", |parent| &parent.name);
     messages::no_parent(Words { catalog, context }, table, &key.name, &key.columns, values, parent)
+}
+
+/// 21000
+pub fn merged_twice() -> SqlError {
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
+        .hint("Ensure that not more than one source row matches any one target row.")
+}
+
+/// 44000 for a row that was written through a view, and is none of its rows.
+pub fn outside_view(
+    table: &Table,
+    view: &str,
+    row: &[Datum],
+    catalog: &Catalog,
+    context: &EvalContext<'_>,
+) -> SqlError {
+    messages::check_option(Words { catalog, context }, table, view, &Source::Values(row))
 }
 
 /// 23503 for a row that others still refer to.

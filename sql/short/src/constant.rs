@@ -24,6 +24,9 @@ pub(crate) fn eval(
     params: &[Datum],
     context: &EvalContext<'_>,
 ) -> Result<Datum, SqlError> {
+    if expr.any(Expr::is_subquery) {
+        return Err(SqlError::unsupported("a subquery in this place"));
+    }
     let planner = Planner::new(catalog, PlanOptions::default());
     let code = Compiler::new(&planner).expr(expr).map_err(|reason| SqlError::unsupported(reason.0))?;
     code.eval(&Frame::new(context, params, &[]))

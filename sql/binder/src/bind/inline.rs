@@ -97,7 +97,7 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("a function in PL/pgSQL that returns rows"));
         }
         let (ty, _) = self.base_type(Type::plain(TypeId(routine.result)))?;
-        (self.flags.on_core, self.flags.read_only) = (true, false);
+        (self.flags.on_core, self.flags.procedures, self.flags.read_only) = (true, true, false);
         self.note_volatility(Volatility::Volatile);
         let number = Expr::Const(Datum::Oid(routine.oid), Type::plain(TypeId::OID));
         let args = std::iter::once(number).chain(args).collect();
@@ -319,7 +319,7 @@ impl Binder<'_> {
         };
         if TypeId(routine.result) == TypeId::TRIGGER {
             let message = "trigger functions can only be called as triggers";
-            return Err(SqlError::unsupported_message(message).at(pos + 1));
+            return Err(SqlError::unsupported_message(message));
         }
         let who = self.asking();
         if !who.superuser && !self.catalog.may(who, Kind::Function, routine.oid(), Privileges::EXECUTE) {

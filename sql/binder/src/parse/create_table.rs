@@ -168,6 +168,9 @@ impl Parser<'_> {
             return Ok(Distribution::Globally);
         }
         self.expect_word("by")?;
+        if self.eat_word("primary") {
+            return self.expect_word("key").map(|()| Distribution::ByPrimaryKey);
+        }
         self.parenthesized(Self::name).map(Distribution::By)
     }
 

@@ -236,6 +236,7 @@ impl CreateTable {
 #[derive(Clone, Debug)]
 pub(crate) enum Distribution {
     By(Vec<Name>),
+    ByPrimaryKey,
     Globally,
 }
 

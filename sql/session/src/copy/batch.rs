@@ -32,11 +32,14 @@ impl Session {
             return Ok(());
         }
         self.begin_statement()?;
-        if self.copied_far(&target.table, target.plan.columns(), &batch.rows, deadline).await? {
+        if target.table.calls_triggers(Event::Insert) {
+            let written =
+                self.insert_with_triggers(&target.table, target.plan.columns(), &batch.rows, deadline).await?;
+            target.left_out += (batch.rows.len() - written) as u64;
             return Ok(());
         }
-        if target.table.calls_triggers(Event::Insert) {
-            return self.insert_with_triggers(&target.table, target.plan.columns(), &batch.rows, deadline).await;
+        if self.copied_far(&target.table, target.plan.columns(), &batch.rows, deadline).await? {
+            return Ok(());
         }
         loop {
             let done = self.on_core(|exec, _| target.plan.insert(exec, &batch.rows), &[]);

@@ -64,7 +64,7 @@ impl Session {
                 }
             }
             if last {
-                return Ok(Tag::rows("COPY", copied));
+                return Ok(Tag::rows("COPY", copied - target.left_out));
             }
         }
     }

@@ -74,7 +74,7 @@ impl Session {
                 let done = self.copy(copy, &prepared, params, deadline, &mut end).await;
                 end.finish(done).await?
             }
-            None => match self.copy_far(&prepared, deadline, client).await? {
+            None => match self.copy_far(copy, &prepared, deadline, client).await? {
                 Some(tag) => tag,
                 None => self.copy(copy, &prepared, params, deadline, client).await?,
             },
@@ -136,7 +136,7 @@ impl Session {
             // After an error the client goes on sending until it hears of it; the connection ignores that.
             copied += self.copy_lines(&mut reader, last, &mut header, target, format, deadline).await?;
             if last {
-                return Ok(Tag::rows("COPY", copied));
+                return Ok(Tag::rows("COPY", copied - target.left_out));
             }
         }
     }
@@ -225,6 +225,8 @@ struct Target {
     columns: Vec<usize>,
     filter: Option<(RelId, Expr)>,
     room: Room,
+    /// Rows that triggers have left out.
+    left_out: u64,
 }
 
 impl Target {
@@ -255,7 +257,7 @@ impl Session {
         let plan = self.copy_plan(table, columns, filter, &self.catalog())?;
         let types = columns.iter().map(|column| table.columns[*column].ty).collect();
         let (table, columns, filter) = (table.clone(), columns.to_vec(), filter.cloned());
-        Ok(Target { table, types, plan, columns, filter, room: Room::default() })
+        Ok(Target { table, types, plan, columns, filter, room: Room::default(), left_out: 0 })
     }
 
     fn copy_plan(

@@ -106,7 +106,7 @@ impl Session {
             (reader, rows) = self.interruptible(deadline, next).await??;
             let Some(rows) = rows? else {
                 self.keep_room(&target, deadline, client).await?;
-                return Ok(Tag::rows("COPY", copied));
+                return Ok(Tag::rows("COPY", copied - target.left_out));
             };
             for rows in rows.chunks(BATCH_ROWS) {
                 let mut batch = Batch::default();

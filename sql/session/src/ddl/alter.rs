@@ -6,7 +6,8 @@ use cairn_base::SpaceId;
 use cairn_sql_binder::ddl::AlterTable;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::notes::ColumnNotes;
-use cairn_sql_catalog::schema::{Check, Column, Table, TableKey, TableKind};
+use cairn_sql_catalog::schema::{Check, Column, Distribution, Table, TableKey, TableKind};
+use cairn_sql_catalog::spread::{Shares, Spread, can_spread_by};
 use cairn_sql_catalog::{Oid, check_text};
 use cairn_sql_short::ddl::{NewValues, Task};
 use cairn_sql_short::{Stop, ddl as data};
@@ -47,6 +48,7 @@ impl Work<'_> {
             }
             AlterTable::SetNotNull { column, not_null } => self.set_not_null(table, *column, *not_null),
             AlterTable::AddPrimaryKey { name, columns } => self.add_primary_key(table, name, columns),
+            AlterTable::SpreadByKey => self.spread_by_key(table),
             AlterTable::AddUnique(index) => self.add_index(table, index, true).map(drop),
             AlterTable::AddKeyUsing { index, name, primary, deferral } => {
                 self.add_key_using(table, *index, name, *primary, *deferral)
@@ -266,10 +268,21 @@ impl Work<'_> {
             changed.columns[*column].not_null = true;
         }
         changed.key = TableKey::Primary { oid, name: name.into(), columns: columns.to_vec() };
-        if changed.distribution == cairn_sql_catalog::schema::Distribution::By(Vec::new()) {
-            changed.distribution = cairn_sql_catalog::schema::Distribution::By(columns.to_vec());
+        if changed.distribution == Distribution::By(Vec::new()) {
+            changed.distribution = Distribution::By(columns.to_vec());
         }
         self.move_rows(table, changed)
+    }
+
+    /// The rows of a table on one cluster will find their places by its primary key, unless a constraint needs them together.
+    fn spread_by_key(&mut self, table: &Table) -> Result<(), Stop> {
+        if !can_spread_by(table.primary_key(), table.indexes.iter().map(|index| &**index)) {
+            return Ok(());
+        }
+        let distribution = Distribution::By(table.primary_key().to_vec());
+        let spread = Table { distribution, spread: Some(Spread::at_rest(Shares::new(&[1]))), ..table.clone() };
+        self.set_tier(&spread, false)?;
+        self.part_references(&spread)
     }
 
     fn without_primary_key(&mut self, table: &Table) -> Result<Table, Stop> {

@@ -25,6 +25,7 @@ use crate::aside::Patience;
 use crate::client::{Client, Severity};
 use crate::facts::LazyFacts;
 use crate::failure::Failure;
+use crate::far::Load;
 use crate::host::SessionHost;
 use crate::prepared::Prepared;
 use crate::session::Session;
@@ -197,8 +198,13 @@ impl Session {
         let mut running = self.start_query(query, prepared, params, deadline).await?;
         let mut count = 0;
         while let Some(rows) = self.interruptible(deadline, running.rows.next()).await? {
-            let rows = Arc::new(rows?);
+            let rows = rows?;
             count += rows.len() as u64;
+            if !table.clusters.is_empty() {
+                Box::pin(self.load(&Load::of(table.clone()), rows, deadline)).await?;
+                continue;
+            }
+            let rows = Arc::new(rows);
             match self.carry_out_task(&Task::InsertRows { table: table.clone(), rows }, deadline).await {
                 Ok(()) => {}
                 Err(Setback::Failed(failure)) => return Err(failure),

@@ -326,6 +326,7 @@ impl Session {
         self.change_catalog(deadline, client, temporary, &[change]).await?;
         let table = made.get().and_then(|oid| self.catalog().table(oid).cloned());
         let table = table.ok_or_else(|| SqlError::internal("the new table is not there"))?;
+        Box::pin(self.make_new(new.schema, &new.name, deadline)).await?;
         let count = self.fill(&table, query, prepared, params, deadline).await?;
         Ok(Completed::rows("SELECT", count))
     }

@@ -104,7 +104,6 @@ impl Session {
             Box::pin(self.check_object(object.0, deadline)).await?;
         }
         for table in self.tables_of(ddl) {
-            self.check_outline(&table)?;
             if table.schema == Oid::PG_CATALOG {
                 let message = format!("permission denied: \"{}\" is a system catalog", table.name);
                 return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).into());
@@ -112,6 +111,9 @@ impl Session {
             self.lock_table(&table, Wait::Wait, deadline).await?;
         }
         self.check_not_due(ddl)?;
+        if self.core.has_far_tiers() && self.far.before.is_none() {
+            self.far.before = Some(self.catalog());
+        }
         match &**ddl {
             Ddl::CreateTableAs { table, query: Some(query) } => {
                 return self.create_table_as(&prepared, table, query, params, temporary, deadline, client).await;

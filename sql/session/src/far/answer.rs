@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_binder::elsewhere::with_named_types;
 use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_types::io::{receive, send};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
@@ -10,7 +11,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use super::branch::{Portion, RawRow};
 use super::gather::too_many;
 use super::join::{Joined, after_loss};
-use crate::client::Client;
+use crate::client::{Client, Formats};
 use crate::failure::Failure;
 use crate::prepared::Prepared;
 use crate::rest::Held;
@@ -33,11 +34,14 @@ pub(super) struct Answer<'a> {
 
 impl<'a> Answer<'a> {
     pub(super) fn begin(prepared: &'a Prepared, wish: Wish<'a>, client: &mut impl Client) -> Self {
-        let columns = prepared.columns();
-        if let Some(columns) = columns.filter(|_| wish.describe) {
-            client.row_description(columns, wish.formats);
-        }
-        let columns = columns.unwrap_or(&[]);
+        wish.describe_to(prepared, client);
+        let columns = prepared.columns().unwrap_or(&[]);
+        Self { columns, wish, held: Held::default(), sent: 0, words: String::new(), rows: None }
+    }
+
+    /// One that no client hears of: its rows stay in `held`.
+    pub(super) fn kept(columns: &'a [OutputColumn], formats: &'a Formats) -> Self {
+        let wish = Wish { formats, rows_max: Some(0), describe: false, alone: false };
         Self { columns, wish, held: Held::default(), sent: 0, words: String::new(), rows: None }
     }
 
@@ -55,13 +59,21 @@ impl<'a> Answer<'a> {
     pub(super) fn end(self) -> Completed {
         match (self.held.rows.is_empty(), self.rows) {
             (false, _) => Completed::Suspended(self.held),
-            (true, Some(rows)) => Completed::Tag(Tag::from(format!("{} {rows}", self.words))),
+            (true, Some(rows)) => Completed::Tag(Tag::from(self.words).with_rows(rows)),
             (true, None) => Completed::Tag(Tag::from(self.words)),
         }
     }
 }
 
 impl Session {
+    /// Gives a branch a statement with its parameters.
+    pub(super) fn start(&self, joined: &mut Joined, (text, values): (&str, &[Value])) -> Result<(), SqlError> {
+        let mut types: Vec<TypeId> = values.iter().map(|(ty, _)| *ty).collect();
+        let text = with_named_types(text, &mut types, &self.catalog())?;
+        joined.branch.start(&text, &types, values.iter().map(|(_, value)| value.as_deref()));
+        Ok(())
+    }
+
     /// Lets a branch run a statement, and passes its rows on.
     #[expect(clippy::too_many_arguments, reason = "two call sites")]
     pub(super) async fn send(
@@ -75,7 +87,7 @@ impl Session {
         client: &mut impl Client,
     ) -> Result<(), Failure> {
         self.with_branch(set, alone, deadline, async |session, joined| {
-            joined.branch.start(text, values);
+            session.start(joined, (text, values))?;
             session.pass_on_rows(joined, alone, answer, deadline, client).await
         })
         .await
@@ -164,8 +176,10 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<(), SqlError> {
         let mut joined = self.join_in(set, false, deadline).await?;
-        joined.branch.start(text, values);
-        let sent = self.interruptible(deadline, joined.branch.go_on()).await;
+        let sent = match self.start(&mut joined, (text, values)) {
+            Ok(()) => self.interruptible(deadline, joined.branch.go_on()).await,
+            Err(error) => Err(error),
+        };
         asked.push(joined);
         sent?.map_err(|error| after_loss(error, false))
     }
@@ -179,9 +193,28 @@ impl Session {
         most: usize,
         deadline: Option<Instant>,
     ) -> Result<Vec<Vec<Datum>>, Failure> {
+        let mut answers: Vec<Vec<Vec<Datum>>> = vec![Vec::new(); sets.len()];
+        let mut count = 0;
+        let keep = async |_: &mut Self, at: usize, rows: Vec<Vec<Datum>>| {
+            count += rows.len();
+            answers[at].extend(rows);
+            if count > most { Err(too_many()) } else { Ok(()) }
+        };
+        self.each_answer(sets, question, types, deadline, keep).await?;
+        Ok(answers.into_iter().flatten().collect())
+    }
+
+    /// Hands on what clusters answer to the same query, as it comes: which of them it is, and some rows.
+    pub(super) async fn each_answer(
+        &mut self,
+        sets: &[Arc<str>],
+        question: (&str, &[Value]),
+        types: &[TypeId],
+        deadline: Option<Instant>,
+        mut take: impl AsyncFnMut(&mut Self, usize, Vec<Vec<Datum>>) -> Result<(), SqlError>,
+    ) -> Result<(), Failure> {
         self.ask_all(sets, question, deadline, async |session, asked| {
-            let mut answers: Vec<Vec<Vec<Datum>>> = asked.iter().map(|_| Vec::new()).collect();
-            let (mut count, mut at_work) = (0, vec![true; asked.len()]);
+            let mut at_work = vec![true; asked.len()];
             while at_work.contains(&true) {
                 for at in 0..asked.len() {
                     if !at_work[at] {
@@ -194,16 +227,18 @@ impl Session {
                         let sent = session.interruptible(deadline, asked[at].branch.go_on()).await?;
                         sent.map_err(|error| after_loss(error, false))?;
                     }
-                    count += portion.rows.len();
-                    if count > most {
-                        return Err(too_many().into());
-                    }
-                    answers[at].extend(session.values(&portion.rows, types.iter().copied())?);
+                    let rows = session.values(&portion.rows, types.iter().copied())?;
+                    take(session, at, rows).await?;
                 }
             }
-            Ok(answers.into_iter().flatten().collect())
+            Ok(())
         })
         .await
+    }
+
+    /// A statement's parameters as they travel.
+    pub(super) fn params_of(&self, prepared: &Prepared, params: &[Datum]) -> Result<Vec<Value>, SqlError> {
+        self.binary(prepared.params().iter().map(|ty| ty.id).zip(params))
     }
 
     /// Values as they travel.

@@ -91,25 +91,41 @@ impl Step {
                 whole = whole.or(other.map(|(other, _)| Self::Whole(table.clone(), other.clone())));
             }
         }
-        let step = |((name, clusters, _), mut tables): (Family<'_>, Vec<Arc<Table>>)| {
-            let tier = tiers.iter().find(|tier| tier.name == name)?;
+        let step = |((name, clusters, types), tables): (&Family<'_>, &Vec<Arc<Table>>)| {
+            let (tier, mut tables) = (tiers.iter().find(|tier| tier.name == *name)?, tables.clone());
+            // Tables that come from another tier take the places of those that are there: so joins find their rows together.
+            let is_there = |((own, others, alike), _): &(&Family<'_>, _)| {
+                (own, alike) == (name, types)
+                    && others.iter().all(|one| tier.weight(one) > 0 && !clusters.contains(one))
+            };
+            let is_new = clusters.iter().all(|one| tier.clusters.iter().all(|(own, _)| own != one));
+            let there = families.iter().find(is_there).filter(|_| is_new).map(|(_, tables)| &*tables[0]);
             // Not all are spread in the same way: some may have come, or been left behind, while others moved.
             while let Some(spread) = tables.first().and_then(|table| table.spread.clone()) {
                 let alike = tables.extract_if(.., |table| table.spread.as_ref() == Some(&spread)).collect();
-                let step = Self::of_family(alike, &spread, clusters, tier);
+                let step = Self::of_family(alike, &spread, clusters, tier, there);
                 if step.is_some() {
                     return step;
                 }
             }
             None
         };
-        families.into_iter().find_map(step).or(whole)
+        families.iter().find_map(step).or(whole)
     }
 
-    /// What to do next for tables that move together.
-    fn of_family(tables: Vec<Arc<Table>>, spread: &Spread, clusters: &[Arc<str>], tier: &FarTier) -> Option<Self> {
+    /// What to do next for tables that move together. `there`: they are to be spread as this one is, on other clusters.
+    fn of_family(
+        tables: Vec<Arc<Table>>,
+        spread: &Spread,
+        clusters: &[Arc<str>],
+        tier: &FarTier,
+        there: Option<&Table>,
+    ) -> Option<Self> {
         if spread.moving.is_some() {
             return Some(Self::Move(tables));
+        }
+        if let Some(Table { clusters: others, spread: Some(Spread { shares, moving: None }), .. }) = there {
+            return Some(Self::Begin(tables, [clusters, others].concat(), shares.behind(clusters.len())));
         }
         let mut all = clusters.to_vec();
         let others = tier.clusters.iter().filter(|(one, weight)| *weight > 0 && !clusters.contains(one));
@@ -129,7 +145,7 @@ impl Step {
         let has_rows = |cluster| catalog.tables().any(|other| other.clusters.contains(cluster));
         let all = || tiers.iter().flat_map(|tier| &tier.clusters);
         let all = || all().filter(|(cluster, weight)| *weight > 0 || has_rows(cluster)).map(|(cluster, _)| cluster);
-        let wanted = wants_copies(table);
+        let wanted = wants_copies(table, catalog);
         let extra = table.copies.iter().filter(|copy| !wanted || !all().any(|cluster| cluster == *copy));
         let extra: Vec<Arc<str>> = extra.cloned().collect();
         if !extra.is_empty() {
@@ -185,7 +201,8 @@ impl Core {
     }
 
     /// Does everything that is to be done in a database now. The first error comes back at the end.
-    async fn balance(self: &Rc<Self>, database: &str) -> Result<(), SqlError> {
+    pub(super) async fn balance(self: &Rc<Self>, database: &str) -> Result<(), SqlError> {
+        let _alone = self.undertakings.balances.lock().await;
         let mut stuck = BTreeSet::new();
         let mut done = Ok(());
         let mut session: Option<Session> = None;
@@ -315,7 +332,7 @@ impl Session {
     /// Clusters lose their tables when the transaction has committed.
     fn forget_there(&mut self, seat: Seat, tables: &[Arc<Table>]) {
         let names: Vec<String> = tables.iter().map(|table| self.full_name(table)).collect();
-        self.far.later = vec![(seat, vec![format!("DROP TABLE IF EXISTS {} CASCADE", names.join(", "))])];
+        self.far.later = vec![(seat, format!("DROP TABLE IF EXISTS {} CASCADE", names.join(", ")))];
     }
 
     /// Says in the catalog where these tables' rows are now.

@@ -110,20 +110,25 @@ impl Branch {
     }
 
     /// Sends a statement with its parameters in binary form. [`Self::next`] has its rows.
-    pub(crate) fn start(&mut self, statement: &str, params: &[(TypeId, Option<Vec<u8>>)]) {
+    pub(crate) fn start<'v>(
+        &mut self,
+        statement: &str,
+        types: &[TypeId],
+        values: impl Iterator<Item = Option<&'v [u8]>>,
+    ) {
         self.has_more = false;
         let out = &mut self.output;
         message(out, b'P', |out| {
             out.push(0);
             text(out, statement);
-            out.extend_from_slice(&(params.len() as u16).to_be_bytes());
-            params.iter().for_each(|(ty, _)| out.extend_from_slice(&ty.0.to_be_bytes()));
+            out.extend_from_slice(&(types.len() as u16).to_be_bytes());
+            types.iter().for_each(|ty| out.extend_from_slice(&ty.0.to_be_bytes()));
         });
         message(out, b'B', |out| {
             // The unnamed portal of the unnamed statement; one format for all parameters: binary.
             out.extend_from_slice(&[0, 0, 0, 1, 0, 1]);
-            out.extend_from_slice(&(params.len() as u16).to_be_bytes());
-            for (_, value) in params {
+            out.extend_from_slice(&(types.len() as u16).to_be_bytes());
+            for value in values {
                 match value {
                     Some(bytes) => {
                         out.extend_from_slice(&(bytes.len() as u32).to_be_bytes());

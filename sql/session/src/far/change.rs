@@ -1,109 +1,204 @@
 //! Data definition for tables that other clusters keep.
 //!
-//! In a transaction block other clusters change what they have as parts of the transaction.
+//! A statement changes the catalog here, which has the whole definitions. Then each cluster is told what differs in those that it has
+//! ([`Outline`]), as a part of the same transaction.
 //!
-//! A single statement that is not about rows needs less. The catalog here has the whole definition; the other clusters get the same statement
-//! before the transaction here commits, in a way that can be repeated. What goes is tried there, goes here, and there last. So whatever fails
-//! or is cut off in between leaves at most something there that the catalog here does not know: nobody reaches it, and the next table of that
-//! name takes its place.
+//! A single CREATE TABLE, or CREATE INDEX that rows cannot refuse, needs less: it is done there before the transaction here commits, in a way
+//! that can be repeated. So whatever fails or is cut off in between leaves at most something there that the catalog here does not know:
+//! nobody reaches it, and the next thing of that name takes its place.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::ddl::{AlterTable, Ddl, DropKind, NewColumn};
+use cairn_sql_binder::ddl::{AlterTable, Ddl};
+use cairn_sql_binder::elsewhere::Writer;
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_catalog::schema::{ForeignKey, Index, Table};
-use cairn_sql_catalog::spread::is_apart;
+use cairn_sql_catalog::outline::{FirstValue, Outline};
+use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_catalog::{Catalog, Oid};
-use cairn_sql_types::functions::quote_ident;
-use cairn_sql_types::{SqlError, SqlState};
+use cairn_sql_types::user::UserType;
+use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use super::join::{Joined, quoted};
-use super::refused;
 use super::seat::Seat;
 use crate::ddl::drop::referring_to;
 use crate::failure::Failure;
 use crate::prepared::Prepared;
 use crate::session::Session;
+use crate::stages::part;
 
-/// Does it change rows, or can rows of one cluster make it fail when others have done it? Then it happens everywhere or nowhere.
-pub(super) fn is_about_rows(ddl: &Ddl) -> bool {
-    match ddl {
-        Ddl::Truncate { .. } => true,
-        // References between clusters are looked after here.
-        Ddl::AlterTable { table, actions, .. } => !actions.iter().any(|action| is_apart_from(table, action)),
-        Ddl::CreateIndex { index, .. } => index.unique,
-        _ => false,
-    }
+/// By table and column.
+pub(super) type FirstValues = BTreeMap<(Oid, usize), FirstValue>;
+
+/// Can other clusters do it beside the transaction, as often as they like?
+fn is_repeatable(ddl: &Ddl) -> bool {
+    matches!(ddl, Ddl::CreateTable(_)) || matches!(ddl, Ddl::CreateIndex { index, .. } if !index.unique)
 }
 
-/// The tables that TRUNCATE empties.
-fn emptied(catalog: &Catalog, tables: &[Arc<Table>]) -> Vec<Arc<Table>> {
-    tables.iter().cloned().chain(referring_to(catalog, tables).into_iter().map(|(other, _)| other)).collect()
+/// The clusters that have rows or copies of any table.
+fn clusters_of(catalog: &Catalog) -> BTreeSet<Arc<str>> {
+    catalog.tables().flat_map(|table| table.clusters.iter().chain(&table.copies)).cloned().collect()
 }
 
 impl Session {
-    /// Finds out what a change of the schema means for other clusters. `alone`: no transaction has to end with it.
-    pub(crate) async fn change_far(
+    /// A change of the schema is about to run here; its query gets the rows of other clusters. `alone`: no transaction has to end with it.
+    pub(super) async fn before_change(
         &mut self,
-        prepared: &Prepared,
+        prepared: Rc<Prepared>,
+        params: &[Datum],
         alone: bool,
         deadline: Option<Instant>,
-    ) -> Result<(), Failure> {
-        let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(()) };
-        let mut orders = self.orders(ddl, prepared)?;
-        if let Ddl::Truncate { tables, .. } = &**ddl {
-            orders.splice(0..0, self.lists_to_empty(&emptied(&self.catalog(), tables)));
-        }
-        // What is known here alone needs nobody else.
-        let is_ours = matches!(
-            **ddl,
-            Ddl::CreateView { .. }
-                | Ddl::CreateIndex { exists: true, .. }
-                | Ddl::DropSchema { cascade: false, .. }
-                | Ddl::Statistics { .. }
-                | Ddl::Triggers { .. }
-                | Ddl::Cluster { .. }
-                | Ddl::Maintained { .. }
-                | Ddl::SetTier(_)
-                | Ddl::CreateTableAs { query: None, .. }
-                | Ddl::Refresh { query: None, .. }
-        );
-        // LIKE a table of others, foreign keys to one.
-        let is_own = match &**ddl {
-            Ddl::CreateTable(_) | Ddl::Drop { kind: DropKind::Table, .. } => true,
-            Ddl::AlterTable { table, actions, .. } => {
-                Seat::of_definition(table).is_none() || actions.iter().all(|action| is_apart_from(table, action))
-            }
-            _ => false,
+    ) -> Result<Rc<Prepared>, Failure> {
+        let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
+        (self.far.settled, self.far.shapes_inside) = (true, !(alone && is_repeatable(ddl)));
+        let (Ddl::CreateTableAs { query: Some(query), .. } | Ddl::Refresh { query: Some(query), .. }) = &**ddl else {
+            return Ok(prepared);
         };
-        self.far.settled = !orders.is_empty() || is_ours || is_own;
-        self.far.shapes_inside = !alone && !orders.is_empty();
-        if !alone && !orders.is_empty() {
-            let is_known = |table: &Arc<Table>| self.is_known(table.oid) && Seat::of_definition(table).is_some();
-            self.far.reshapes |= self.tables_of(ddl).iter().any(is_known);
+        let Some(brought) = self.brought_here(query, &prepared, params, deadline).await? else { return Ok(prepared) };
+        let mut ddl = ddl.clone();
+        if let Ddl::CreateTableAs { query, .. } | Ddl::Refresh { query, .. } = &mut *ddl {
+            *query = brought.query().cloned().map(Box::new);
         }
-        if let (Ddl::CreateTable(new), Some((seat, commands))) = (&**ddl, orders.first_mut())
-            && !new.like
-        {
-            let mark = self.mark_table(seat, &self.name_in(new.schema, &new.name), deadline).await?;
-            let made = format!("{}\n; {mark}", commands.pop().unwrap_or_default());
-            commands.push(made);
+        Ok(Rc::new(part(&brought, Statement::Ddl(ddl))?))
+    }
+
+    /// It has run here, and has not committed: the other clusters follow.
+    pub(crate) async fn after_change(&mut self, ddl: &Ddl, deadline: Option<Instant>) -> Result<(), Failure> {
+        let Some(before) = self.far.before.clone() else { return Ok(()) };
+        match ddl {
+            Ddl::CreateTable(new) | Ddl::CreateTableAs { table: new, query: None } if !new.exists => {
+                self.keep_lists(false, deadline).await?;
+                return self.make_new(new.schema, &new.name, deadline).await;
+            }
+            Ddl::CreateIndex { table, index, exists: false, .. } => {
+                self.check_index_free(table, &index.name, deadline).await?
+            }
+            Ddl::Truncate { tables, .. } => return self.empty_there(tables, &before, deadline).await,
+            // They have told them already.
+            Ddl::SetTier(_) | Ddl::CreateTableAs { .. } => return self.keep_lists(true, deadline).await,
+            _ => {}
         }
-        if let (Ddl::CreateIndex { table, index, .. }, Some((seat, _))) = (&**ddl, orders.first()) {
-            let name = self.name_in(table.schema, &index.name);
-            let others = format!(
-                "SELECT 1 FROM pg_class WHERE oid = to_regclass({0}) AND NOT EXISTS \
-                 (SELECT FROM pg_index WHERE indexrelid = to_regclass({0}) AND indrelid = to_regclass({1}))",
-                quoted(&name),
-                quoted(&self.full_name(table))
-            );
-            self.check_free(seat, &name, &others, deadline).await?;
+        let values = self.first_values(ddl)?;
+        let misplaced = self.loosen_misplaced(ddl, &before, deadline).await?;
+        self.follow(&before, &values, None, deadline).await?;
+        for table in misplaced {
+            self.spread_anew(table, deadline).await?;
         }
-        if alone && matches!(**ddl, Ddl::Drop { .. } | Ddl::DropSchema { .. }) {
-            return self.drop_later(orders, deadline).await;
+        self.keep_lists(true, deadline).await?;
+        self.check_new_references(ddl, deadline).await
+    }
+
+    /// Makes a table of this name on its clusters, if it has any.
+    pub(crate) async fn make_new(&mut self, schema: Oid, name: &str, deadline: Option<Instant>) -> Result<(), Failure> {
+        let catalog = self.catalog();
+        let made = catalog.relation(schema, name).and_then(|made| catalog.table(made.identity().2));
+        match made.and_then(|table| Some((table, Seat::of_table(table)?))) {
+            Some((table, seat)) => self.make_there(std::slice::from_ref(table), &seat, deadline).await,
+            None => Ok(()),
         }
-        self.far.next = orders;
+    }
+
+    /// Lets all clusters have what has changed since an earlier catalog. `remade`: a table that is as it must be wherever it is now.
+    pub(super) async fn follow(
+        &mut self,
+        before: &Catalog,
+        values: &FirstValues,
+        remade: Option<Oid>,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let catalog = self.catalog();
+        let fills: Vec<_> = values.iter().filter(|(_, value)| matches!(value, FirstValue::FromHere)).collect();
+        let mut last = Vec::new();
+        for cluster in clusters_of(before) {
+            let (was, is) =
+                (Outline { catalog: before, cluster: &cluster }, Outline { catalog: &catalog, cluster: &cluster });
+            let mut changes = is.changes_since(was, values, remade)?;
+            changes.columns.extend(self.mark_types(is, &is.types_new_since(was, remade), deadline).await?);
+            if fills.is_empty() {
+                changes.columns.append(&mut changes.rules);
+            }
+            self.far.reshapes |= self.far.shapes_inside && !changes.columns.is_empty();
+            self.command_on(&cluster, &changes.columns, deadline).await?;
+            last.push((cluster, changes.rules));
+        }
+        for ((table, column), _) in fills {
+            let (Some(was), Some(is)) = (before.table(*table), catalog.table(*table)) else { continue };
+            // Its clusters have lost an old primary key by now, and have no new one yet.
+            let key = if was.primary_key() == is.primary_key() { is.key.clone() } else { TableKey::RowId };
+            self.fill_column(&Table { key, ..(**is).clone() }, *column, deadline).await?;
+        }
+        for (cluster, rules) in last {
+            self.command_on(&cluster, &rules, deadline).await?;
+        }
+        Ok(())
+    }
+
+    /// What the statement gives to the rows that other clusters have.
+    fn first_values(&self, ddl: &Ddl) -> Result<FirstValues, SqlError> {
+        let (catalog, settings, mut values) = (self.catalog(), self.bind_settings(), FirstValues::new());
+        let Ddl::AlterTable { table, actions, .. } = ddl else { return Ok(values) };
+        let Some(now) = catalog.table(table.oid).filter(|now| Seat::of_definition(now).is_some()) else {
+            return Ok(values);
+        };
+        for action in actions {
+            match action {
+                AlterTable::AddColumn { column: new, exists: false } => {
+                    let Some((at, column)) = now.column(&new.name) else { continue };
+                    if catalog.needs_relation(column.declared().id) {
+                        return Err(super::refused("a column with rows of a table, in a table of another tier,"));
+                    }
+                    let is_of_here =
+                        new.sequence.is_some() || new.default_expr.as_ref().is_some_and(|value| value.needs_here());
+                    let value = match &new.default {
+                        // Copies get what has changed here.
+                        _ if is_of_here && now.clusters.is_empty() => {
+                            return Err(super::refused(
+                                "a new column with a sequence, in a table with copies everywhere,",
+                            ));
+                        }
+                        _ if is_of_here => Some(FirstValue::FromHere),
+                        default => default.clone().map(FirstValue::Text),
+                    };
+                    values.extend(value.map(|value| ((now.oid, at), value)));
+                }
+                AlterTable::SetTypes { columns, .. } => {
+                    for new in columns {
+                        let text = self.with_eval(|eval| {
+                            Writer { catalog: &catalog, settings: &settings, eval, params: &[] }
+                                .new_value(table, &new.value)
+                        })?;
+                        values.insert((now.oid, new.column), FirstValue::Text(text));
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(values)
+    }
+
+    /// TRUNCATE
+    async fn empty_there(
+        &mut self,
+        tables: &[Arc<Table>],
+        before: &Catalog,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let mut tables: Vec<Arc<Table>> =
+            tables.iter().cloned().chain(referring_to(before, tables).into_iter().map(|(other, _)| other)).collect();
+        // New spaces here have new lists.
+        self.keep_lists(false, deadline).await?;
+        tables.extend(self.lists_of(&tables));
+        for cluster in clusters_of(before) {
+            let names: Vec<String> =
+                tables.iter().filter(|table| table.is_on(&cluster)).map(|table| self.full_name(table)).collect();
+            if !names.is_empty() {
+                self.far.reshapes = true;
+                // Who refers to them there is among them.
+                self.command_on(&cluster, &[format!("TRUNCATE {} CASCADE", names.join(", "))], deadline).await?;
+            }
+        }
         Ok(())
     }
 
@@ -120,292 +215,139 @@ impl Session {
         }
     }
 
-    /// The command that marks a new table as this database's, to be given together with the one that makes it: a table without the mark is
-    /// somebody else's. 42P07 if there is one.
-    pub(super) async fn mark_table(
+    /// [`Self::make_there`] as a part of the running transaction.
+    pub(super) async fn make_inside(
         &mut self,
+        tables: &[Arc<Table>],
         seat: &Seat,
-        name: &str,
-        deadline: Option<Instant>,
-    ) -> Result<String, Failure> {
-        let mark = self.core.name_for_others().await?;
-        let others = format!(
-            "SELECT 1 WHERE to_regclass({0}) IS NOT NULL \
-             AND obj_description(to_regclass({0}), 'pg_class') IS DISTINCT FROM '{mark}'",
-            quoted(name)
-        );
-        self.check_free(seat, name, &others, deadline).await?;
-        Ok(format!("COMMENT ON TABLE {name} IS '{mark}'"))
-    }
-
-    /// 42P07 if a name belongs to somebody else there, as this query finds out. What this database has left behind gives way.
-    async fn check_free(
-        &mut self,
-        seat: &Seat,
-        name: &str,
-        others: &str,
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
-        for set in &seat.sets {
-            let ask = async |session: &mut Self, joined: &mut Joined| {
-                Ok(session.interruptible(deadline, joined.branch.command(others)).await??)
-            };
-            if !self.with_branch(set, true, deadline, ask).await?.is_empty() {
-                let message = format!("the cluster of tier \"{set}\" has another relation {name}");
-                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
-                    .hint("Somebody else has made it there. Choose another name, or drop it there.")
-                    .into());
+        let was_inside = std::mem::replace(&mut self.far.shapes_inside, true);
+        let made = self.make_there(tables, seat, deadline).await;
+        self.far.shapes_inside = was_inside;
+        made
+    }
+
+    /// Makes tables at a new place, empty. What this database has left behind under their names gives way.
+    pub(super) async fn make_there(
+        &mut self,
+        tables: &[Arc<Table>],
+        seat: &Seat,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let (catalog, mark) = (self.catalog(), self.core.name_for_others().await?);
+        for cluster in &seat.sets {
+            let outline = Outline { catalog: &catalog, cluster };
+            let mut commands = outline.extensions_and_collations();
+            for table in tables {
+                let name = outline.name(table);
+                self.check_free(cluster, &name, &is_others("class", &name, &mark), deadline).await?;
+                commands.extend([outline.provide_schema(table.schema), format!("DROP TABLE IF EXISTS {name} CASCADE")]);
             }
+            let types = outline.types_lacking(tables);
+            commands.extend(types.iter().flat_map(|ty| outline.make_type(ty)));
+            commands.extend(self.mark_types(outline, &types, deadline).await?);
+            // Foreign keys come when all tables are there.
+            let mut last = Vec::new();
+            for table in tables {
+                let (own, references) =
+                    outline.completion(table, &|other| tables.iter().any(|table| table.oid == other));
+                commands
+                    .extend([outline.create(table), format!("COMMENT ON TABLE {} IS '{mark}'", outline.name(table))]);
+                commands.extend(own);
+                last.extend(references);
+            }
+            self.command_on(cluster, &[commands, last].concat(), deadline).await?;
         }
         Ok(())
     }
 
-    /// The change works here, and has not committed.
-    pub(crate) async fn change_there(&mut self, ddl: &Ddl, deadline: Option<Instant>) -> Result<(), Failure> {
-        for (seat, commands) in std::mem::take(&mut self.far.next) {
-            match ddl {
-                Ddl::CreateTable(new) => {
-                    let catalog = self.catalog();
-                    let made = catalog.tables().find(|table| table.schema == new.schema && *table.name == *new.name);
-                    match made.filter(|made| new.like || made.foreign_keys.iter().any(|key| key.apart)) {
-                        Some(made) => self.make_there(std::slice::from_ref(made), &seat, deadline).await?,
-                        None => self.command_all(&seat, &commands, deadline).await?,
-                    }
-                }
-                Ddl::AlterTable { table, actions, .. } if actions.iter().any(|one| is_apart_from(table, one)) => {
-                    let commands = self.new_columns(table, deadline).await?;
-                    self.command_all(&seat, &commands, deadline).await?;
-                }
-                _ => self.command_all(&seat, &commands, deadline).await?,
-            }
-        }
-        Ok(())
-    }
-
-    /// What adds the columns that a table has got by the running statement.
-    async fn new_columns(&mut self, before: &Table, deadline: Option<Instant>) -> Result<Vec<String>, Failure> {
+    /// The commands that mark new types as this database's, to be given together with those that make them: one without the mark is
+    /// somebody else's. 42P07 if there is one.
+    async fn mark_types(
+        &mut self,
+        outline: Outline<'_>,
+        types: &[Arc<UserType>],
+        deadline: Option<Instant>,
+    ) -> Result<Vec<String>, Failure> {
         let mut commands = Vec::new();
-        let Some(table) = self.catalog().table(before.oid).cloned() else { return Ok(commands) };
-        for number in before.columns.len() + 1..=table.columns.len() {
-            let column = self.column_texts(&table, Some(number), deadline).await?;
-            commands.push(format!("ALTER TABLE {} ADD COLUMN {column}", self.full_name(&table)));
+        for name in types.iter().map(|ty| outline.type_name(ty)) {
+            let mark = self.core.name_for_others().await?;
+            self.check_free(&outline.cluster.into(), &name, &is_others("type", &name, &mark), deadline).await?;
+            commands.push(format!("COMMENT ON TYPE {name} IS '{mark}'"));
         }
         Ok(commands)
     }
 
-    /// Has all clusters of a seat carry out commands, outside of the running transaction if that is nothing else.
-    pub(super) async fn command_all(
+    /// 42P07 if the name of a new index is that of anything there but an index of its table.
+    async fn check_index_free(&mut self, table: &Table, index: &str, deadline: Option<Instant>) -> Result<(), Failure> {
+        let name = self.name_in(table.schema, index);
+        let others = format!(
+            "SELECT 1 FROM pg_class WHERE oid = to_regclass({0}) AND NOT EXISTS \
+             (SELECT FROM pg_index WHERE indexrelid = to_regclass({0}) AND indrelid = to_regclass({1}))",
+            quoted(&name),
+            quoted(&self.full_name(table))
+        );
+        for cluster in table.clusters.iter().chain(&table.copies) {
+            self.check_free(cluster, &name, &others, deadline).await?;
+        }
+        Ok(())
+    }
+
+    /// 42P07 if a name belongs to somebody else there, as this query finds out.
+    async fn check_free(
         &mut self,
-        seat: &Seat,
+        cluster: &Arc<str>,
+        name: &str,
+        others: &str,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let ask = async |session: &mut Self, joined: &mut Joined| {
+            Ok(session.interruptible(deadline, joined.branch.command(others)).await??)
+        };
+        if self.with_branch(cluster, true, deadline, ask).await?.is_empty() {
+            return Ok(());
+        }
+        let message = format!("the cluster of tier \"{cluster}\" has another relation or type {name}");
+        Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
+            .hint("Somebody else has made it there. Choose another name, or drop it there.")
+            .into())
+    }
+
+    /// Has a cluster carry out all of these commands or none, outside of the running transaction if that is nothing else.
+    pub(super) async fn command_on(
+        &mut self,
+        cluster: &Arc<str>,
         commands: &[String],
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
+        if commands.is_empty() {
+            return Ok(());
+        }
         let inside = self.far.shapes_inside;
-        for set in &seat.sets {
-            let work = async |session: &mut Self, joined: &mut Joined| {
-                joined.shaped |= inside;
-                for command in commands {
-                    session.interruptible(deadline, joined.branch.command(command)).await??;
-                }
-                Ok(())
-            };
-            self.with_branch(set, !inside, deadline, work).await?;
-        }
-        Ok(())
+        let work = async |session: &mut Self, joined: &mut Joined| {
+            joined.shaped |= inside;
+            session.interruptible(deadline, joined.branch.command(&commands.join(";\n"))).await??;
+            Ok(())
+        };
+        self.with_branch(cluster, !inside, deadline, work).await
     }
 
-    /// Looks whether these things can go, and lets them go once they have gone here.
-    async fn drop_later(&mut self, orders: Vec<(Seat, Vec<String>)>, deadline: Option<Instant>) -> Result<(), Failure> {
-        for (seat, commands) in &orders {
-            let trial = format!("BEGIN; {}; ROLLBACK", commands.join("; "));
-            for set in &seat.sets {
-                let work = async |session: &mut Self, joined: &mut Joined| {
-                    let tried = session.interruptible(deadline, joined.branch.command(&trial)).await?;
-                    if tried.is_err() {
-                        session.interruptible(deadline, joined.branch.command("ROLLBACK")).await??;
-                    }
-                    Ok(tried.map(drop)?)
-                };
-                self.with_branch(set, true, deadline, work).await?;
-            }
-        }
-        self.far.later = orders;
-        Ok(())
-    }
-
-    /// They have gone here.
+    /// Tables have gone here, and go there now.
     pub(crate) async fn drop_now(&mut self) {
-        for (seat, commands) in std::mem::take(&mut self.far.later) {
+        for (seat, command) in std::mem::take(&mut self.far.later) {
             for set in &seat.sets {
-                let work = async |_: &mut Self, joined: &mut Joined| {
-                    Ok(joined.branch.command(&commands.join("; ")).await.map(drop)?)
-                };
+                let work =
+                    async |_: &mut Self, joined: &mut Joined| Ok(joined.branch.command(&command).await.map(drop)?);
                 // Nobody can reach what stays.
                 let _ = self.with_branch(set, true, None, work).await;
             }
         }
     }
-
-    /// What makes room for a new table of this name.
-    pub(super) fn make_room(&self, schema: Oid, name: &str) -> Vec<String> {
-        vec![
-            format!("CREATE SCHEMA IF NOT EXISTS {}", self.schema_name(schema)),
-            format!("DROP TABLE IF EXISTS {} CASCADE", self.name_in(schema, name)),
-        ]
-    }
-
-    /// What is to be done where.
-    fn orders(&self, ddl: &Ddl, prepared: &Prepared) -> Result<Vec<(Seat, Vec<String>)>, SqlError> {
-        let text = prepared.text.to_string();
-        let catalog = self.catalog();
-        Ok(match ddl {
-            Ddl::CreateTable(new) => {
-                let seat = Seat::of(new.tier.as_deref(), &new.clusters);
-                let Some(seat) = seat.filter(|_| !new.exists) else { return Ok(Vec::new()) };
-                let draws_elsewhere =
-                    |column: &NewColumn| !draws(column) && column.default.as_deref().is_some_and(uses_sequence);
-                if !new.like && new.columns.iter().any(draws_elsewhere) {
-                    return Err(refused("DEFAULT nextval() in a new table of another tier")
-                        .hint("Use serial, or ALTER TABLE ... ALTER COLUMN ... SET DEFAULT afterwards."));
-                }
-                if new.like {
-                    // Made as the catalog has it, when it does.
-                    return Ok(vec![(seat, Vec::new())]);
-                }
-                let mut commands = self.make_room(new.schema, &new.name);
-                commands.push(text);
-                vec![(seat, commands)]
-            }
-            Ddl::CreateIndex { table, index, exists: false, .. } => {
-                let Some(seat) = Seat::of_definition(table) else { return Ok(Vec::new()) };
-                vec![(seat, vec![format!("DROP INDEX IF EXISTS {}", self.name_in(table.schema, &index.name)), text])]
-            }
-            Ddl::Truncate { tables, .. } => {
-                let mut seats: Vec<(Seat, Vec<String>)> = Vec::new();
-                for table in emptied(&catalog, tables) {
-                    let Some(seat) = Seat::of_definition(&table) else { continue };
-                    match seats.iter_mut().find(|(known, _)| *known == seat) {
-                        Some((_, names)) => names.push(self.full_name(&table)),
-                        None => seats.push((seat, vec![self.full_name(&table)])),
-                    }
-                }
-                // Who refers to them there is among them, perhaps at another seat.
-                let command = |names: Vec<String>| vec![format!("TRUNCATE {} CASCADE", names.join(", "))];
-                seats.into_iter().map(|(seat, names)| (seat, command(names))).collect()
-            }
-            Ddl::AlterTable { table, actions, .. } => {
-                let Some(seat) = Seat::of_definition(table) else { return Ok(Vec::new()) };
-                if actions.iter().any(|action| matches!(action, AlterTable::AddColumn { column, .. } if draws(column)))
-                {
-                    return Err(refused("a new column with a sequence, for a table of another tier,"));
-                }
-                if actions.iter().any(|action| is_apart_from(table, action)) {
-                    let is_column = |action: &AlterTable| matches!(action, AlterTable::AddColumn { .. });
-                    if actions.iter().all(|action| is_apart_from(table, action)) {
-                        return Ok(Vec::new());
-                    }
-                    if !actions.iter().all(|action| is_column(action) || is_apart_from(table, action)) {
-                        return Err(refused(
-                            "a foreign key to rows on other clusters, beside other changes of a table of another tier,",
-                        ));
-                    }
-                }
-                if let Some(column) = actions.iter().find_map(drawing_default) {
-                    if actions.len() > 1 {
-                        return Err(refused(
-                            "a default with a sequence, beside other changes of a table of another tier,",
-                        ));
-                    }
-                    // Sequences are known here alone, and so are the defaults that use them.
-                    let (table, column) = (self.full_name(table), quote_ident(&table.columns[column].name));
-                    return Ok(vec![(seat, vec![format!("ALTER TABLE {table} ALTER COLUMN {column} DROP DEFAULT")])]);
-                }
-                vec![(seat, vec![text])]
-            }
-            Ddl::RenameSchema { schema, .. }
-                if catalog.tables().any(|table| table.schema == *schema && Seat::of_definition(table).is_some()) =>
-            {
-                return Err(refused("renaming a schema with tables of other tiers"));
-            }
-            Ddl::Rename { relation, .. } => {
-                let table = catalog.table(*relation).or_else(|| indexed(&catalog, *relation).map(|(table, _)| table));
-                let Some(seat) = table.and_then(|table| Seat::of_definition(table)) else { return Ok(Vec::new()) };
-                vec![(seat, vec![text])]
-            }
-            Ddl::Drop { kind: DropKind::Index, relations, cascade, .. } => {
-                let cascade = if *cascade { " CASCADE" } else { "" };
-                let drop = |oid: &Oid| {
-                    let (table, index) = indexed(&catalog, *oid)?;
-                    let name = self.name_in(table.schema, &index.name);
-                    Some((Seat::of_definition(table)?, vec![format!("DROP INDEX IF EXISTS {name}{cascade}")]))
-                };
-                relations.iter().filter_map(drop).collect()
-            }
-            Ddl::Drop { kind: DropKind::Table, relations, cascade, .. } => {
-                self.drops(relations.iter().filter_map(|oid| catalog.table(*oid)), *cascade)
-            }
-            Ddl::DropSchema { schemas, cascade: true, .. } => {
-                self.drops(catalog.tables().filter(|table| schemas.contains(&table.schema)), true)
-            }
-            _ => Vec::new(),
-        })
-    }
-
-    /// Those of the tables go together that are in one place: they may depend on each other.
-    fn drops<'a>(&self, tables: impl Iterator<Item = &'a Arc<Table>>, cascade: bool) -> Vec<(Seat, Vec<String>)> {
-        let mut names: Vec<(Seat, Vec<String>)> = Vec::new();
-        for table in tables {
-            let Some(seat) = Seat::of_definition(table) else { continue };
-            match names.iter_mut().find(|(known, _)| *known == seat) {
-                Some((_, names)) => names.push(self.full_name(table)),
-                None => names.push((seat, vec![self.full_name(table)])),
-            }
-        }
-        let cascade = if cascade { " CASCADE" } else { "" };
-        let command = |names: Vec<String>| vec![format!("DROP TABLE IF EXISTS {}{cascade}", names.join(", "))];
-        names.into_iter().map(|(seat, names)| (seat, command(names))).collect()
-    }
 }
 
-fn indexed(catalog: &Catalog, oid: Oid) -> Option<(&Arc<Table>, &Arc<Index>)> {
-    catalog.tables().find_map(|table| Some((table, table.index(oid)?)))
-}
-
-/// Is this about a foreign key that a table's clusters do not know, because its rows may be on different ones?
-fn is_apart_from(table: &Table, action: &AlterTable) -> bool {
-    let is_known = |name: &str| table.foreign_keys.iter().any(|key| *key.name == *name && key.apart);
-    match action {
-        AlterTable::AddForeignKey(new) => {
-            let target = new.target.as_deref().unwrap_or(table);
-            let (columns, target_columns) = (new.columns.clone(), new.target_columns.clone());
-            let (on_delete, on_update) = (new.on_delete, new.on_update);
-            is_apart(
-                table,
-                &ForeignKey { columns, target_columns, on_delete, on_update, ..ForeignKey::default() },
-                target,
-            )
-        }
-        AlterTable::DropConstraint { name, .. }
-        | AlterTable::AlterConstraint { name, .. }
-        | AlterTable::ValidateConstraint { name } => is_known(name),
-        AlterTable::RenameConstraint { from, .. } => is_known(from),
-        _ => false,
-    }
-}
-
-fn uses_sequence(default: &str) -> bool {
-    default.contains("nextval")
-}
-
-/// The column that gets a default with a sequence.
-fn drawing_default(action: &AlterTable) -> Option<usize> {
-    match action {
-        AlterTable::SetDefault { column, default: Some(default) } if uses_sequence(default) => Some(*column),
-        _ => None,
-    }
-}
-
-/// Does a column take its values from a sequence?
-fn draws(column: &NewColumn) -> bool {
-    column.sequence.is_some() || column.identity.is_some()
+/// The query for a `class` or a `type` of this name without the mark.
+fn is_others(kind: &str, name: &str, mark: &str) -> String {
+    let object = format!("to_reg{kind}({})", quoted(name));
+    format!("SELECT 1 WHERE {object} IS NOT NULL AND obj_description({object}, 'pg_{kind}') IS DISTINCT FROM '{mark}'")
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use cairn_base::{Fate, LogIndex, fault};
 use cairn_sql_catalog::decided;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Access, Decision};
+use cairn_txn::Decision;
 use futures::future::join_all;
 
 use super::join::{Joined, after_loss};
@@ -60,7 +60,7 @@ impl Session {
             parts.into_iter().partition(|part| part.shaped && !promises);
         let changed = std::mem::take(&mut self.far.changed);
         let deadline = self.deadline();
-        let only_reads = self.state.active_ref().is_some_and(|active| active.access == Access::ReadOnly);
+        let only_reads = self.only_reads();
         if only_reads || !self.checks_reads() {
             // Nothing depends on those that were only asked.
             let mut asked: Vec<Joined> = parts.extract_if(.., |part| !part.works).collect();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_base::key::{KeyOrder, KeyReader};
+use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Distribution, Table, TableKey, TableKind};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::decode_key;
@@ -25,14 +26,14 @@ use crate::session::Session;
 /// Rows that are sent at a time.
 const ROWS_AT_ONCE: usize = 500;
 
-/// Should a table have copies? Those without a primary key, or with types that only this database has, cannot.
-pub(super) fn wants_copies(table: &Table) -> bool {
+/// Should a table have copies? Those without a primary key, or with rows of other tables as values, cannot.
+pub(super) fn wants_copies(table: &Table, catalog: &Catalog) -> bool {
     let has_key = matches!(table.key, TableKey::Primary { .. });
     table.distribution == Distribution::Globally
         && table.clusters.is_empty()
         && matches!(table.kind, TableKind::Plain | TableKind::Unlogged)
         && has_key
-        && table.live_columns().all(|(_, column)| !column.ty.id.is_users() && column.domain.is_none())
+        && table.live_columns().all(|(_, column)| !catalog.needs_relation(column.declared().id))
 }
 
 /// Does every cluster of a seat have a copy of a table?
@@ -214,7 +215,7 @@ impl Session {
     ) -> Result<(), Failure> {
         for set in &table.copies {
             let work = async |session: &mut Self, joined: &mut Joined| {
-                joined.branch.start(text, values);
+                session.start(joined, (text, values))?;
                 let done = session.hear(joined, deadline).await;
                 Ok(done.map(drop).map_err(|error| after_loss(error, false))?)
             };

@@ -2,11 +2,12 @@
 
 use std::time::Instant;
 
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::utility::{Copy, CopySource};
 use cairn_sql_catalog::schema::Column;
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::join::Joined;
-use super::refused;
 use super::seat::{Place, Seat};
 use crate::client::{Client, CopyInput, Format};
 use crate::failure::Failure;
@@ -15,9 +16,20 @@ use crate::session::Session;
 use crate::tag::Tag;
 
 impl Session {
+    /// Does it mean the same there? The binary form has the numbers of users' types.
+    fn is_whole_copy(&self, copy: &Copy, prepared: &Prepared) -> bool {
+        let has_own_types = self.catalog().user_types().next().is_some();
+        match &copy.source {
+            _ if copy.filter.is_some() || has_own_types && copy.format.binary => false,
+            CopySource::Table(table, _) => !table.columns.iter().any(|column| column.ty.id.is_registered()),
+            CopySource::Query(query) => self.is_whole(prepared, &mut Statement::Query(query.clone())),
+        }
+    }
+
     /// Runs a COPY that is about one other tier alone. `None`: it is not.
     pub(crate) async fn copy_far(
         &mut self,
+        copy: &Copy,
         prepared: &Prepared,
         deadline: Option<Instant>,
         client: &mut impl Client,
@@ -27,12 +39,10 @@ impl Session {
         let catalog = self.catalog();
         let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table).filter(|_| used.write));
         let has_defaults = |column: &Column| column.default.is_some() || column.identity.is_some();
-        if tables.any(|table| table.columns.iter().any(has_defaults)) {
-            // They are computed here.
+        // These are computed and called here.
+        let is_of_here = tables.any(|table| table.columns.iter().any(has_defaults) || !table.triggers.is_empty());
+        if is_of_here || !self.encoding().is_plain() || !self.is_whole_copy(copy, prepared) {
             return Ok(None);
-        }
-        if !self.encoding().is_plain() {
-            return Err(refused("COPY of another tier's table in an encoding other than UTF8").into());
         }
         self.with_branch(set, false, deadline, async |session, Joined { branch, .. }| {
             let (from, columns, binary) = session.interruptible(deadline, branch.copy(&prepared.text)).await??;

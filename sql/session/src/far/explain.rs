@@ -3,56 +3,67 @@
 use std::time::Instant;
 
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_types::Datum;
+use cairn_sql_catalog::spread::BUCKETS;
+use cairn_sql_types::{Datum, SqlError};
 
 use super::join::Joined;
+use super::route::Route;
 use super::seat::{Place, Seat};
 use crate::failure::Failure;
 use crate::prepared::Prepared;
 use crate::session::Session;
 
+/// How many clusters and buckets are asked.
+fn asked(route: &Route, seat: &Seat) -> String {
+    format!("clusters: {} of {}, buckets: {} of {BUCKETS}", route.sets.len(), seat.sets.len(), route.buckets)
+}
+
 impl Session {
-    /// How clusters of other tiers run a statement, in their words. `None`: they keep none of its tables.
+    /// Where a statement runs, and how, in the words of those who run it.
     pub(crate) async fn explain_far(
         &mut self,
-        prepared: &Prepared,
-        inner: &Statement,
+        inner: &Prepared,
         params: &[Datum],
         deadline: Option<Instant>,
-    ) -> Result<Option<Vec<Vec<Datum>>>, Failure> {
-        if !self.reaches_out(prepared) {
-            return Ok(None);
-        }
-        let mut inner = inner.clone();
-        let is_whole = self.is_whole(prepared, &mut inner);
-        let sets = match self.place(prepared) {
-            Place::Far(seat) if is_whole => self.sets_for(&seat, &mut inner, params)?,
-            _ => None,
-        };
+    ) -> Result<Vec<String>, Failure> {
+        let mut statement = inner.statement().cloned().ok_or_else(|| SqlError::internal("nothing to explain"))?;
         let mut lines = Vec::new();
-        for set in sets.iter().flatten() {
-            lines.push(format!("On {set}:"));
-            let explained = async |session: &mut Self, joined: &mut Joined| {
-                Ok(session.interruptible(deadline, joined.branch.command(&prepared.text)).await??)
-            };
-            let told = self.with_branch(set, false, deadline, explained).await?;
-            lines.extend(told.into_iter().flatten().flatten().map(|line| format!("  {line}")));
-        }
-        let merged = match self.place(prepared) {
-            Place::Far(seat) if is_whole && sets.is_none() => {
-                self.merge_of(&mut inner, prepared, params)?.map(|_| seat.sets.join(", "))
+        if let (Place::Far(seat), true) = (self.place(inner), self.is_whole(inner, &mut statement)) {
+            let (route, _) = self.route_within(&seat, &mut statement, params)?;
+            let is_alone = self.sets_for(&seat, inner, &mut statement, params)?.is_some();
+            if is_alone || self.merge_of(&mut statement, inner, params)?.is_some() {
+                let how = if route.sets.len() > 1 { ": each for its own rows, put together here" } else { "" };
+                lines.push(format!("On {}{how} ({})", route.sets.join(", "), asked(&route, &seat)));
+                let (text, values) =
+                    (format!("EXPLAIN (COSTS OFF) {}", inner.text_as_bound()), self.params_of(inner, params)?);
+                let explain = async |session: &mut Self, joined: &mut Joined| {
+                    session.start(joined, (&text, &values))?;
+                    Ok(session.hear(joined, deadline).await?.rows)
+                };
+                let told = self.with_branch(&route.sets[0], false, deadline, explain).await?;
+                lines
+                    .extend(told.iter().flatten().flatten().map(|line| format!("  {}", String::from_utf8_lossy(line))));
+                return Ok(lines);
             }
-            _ => None,
-        };
-        if let Some(all) = merged {
-            lines.push(format!("On {all}: each for its own rows, put together here"));
-        } else if sets.is_none() {
-            let seats = inner.mentions().into_iter().filter_map(|mention| {
-                let seat = Seat::of_table(&mention.table)?;
-                Some(format!("Rows of {} come here from {}", mention.table.name, seat.sets.join(", ")))
-            });
-            lines.extend(seats);
         }
-        Ok(Some(lines.into_iter().map(|line| vec![Datum::text(line)]).collect()))
+        if let Some((table, seat)) = statement.target().and_then(|table| Some((table, Seat::of_table(table)?))) {
+            let what = if matches!(statement, Statement::Insert(_)) {
+                "computed here and go to"
+            } else {
+                "found here and changed on"
+            };
+            lines.push(format!("Rows of {} are {what} {}", table.name, seat.sets.join(", ")));
+        }
+        for mention in statement.mentions() {
+            let Some(seat) = Seat::of_table(&mention.table) else { continue };
+            let route = self.route_of(&mention, params)?;
+            lines.push(format!(
+                "Rows of {} come here from {} ({})",
+                mention.table.name,
+                route.sets.join(", "),
+                asked(&route, &seat)
+            ));
+        }
+        Ok(lines)
     }
 }

@@ -11,17 +11,17 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
-use cairn_sql_binder::elsewhere::{Fetched, Mention, Place, TableRows, condition_text};
-use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::elsewhere::{Mention, Place, TableRows, Writer};
+use cairn_sql_binder::tree::{ROW_ID_COLUMN, RelId, Statement};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::functions::quote_ident;
-use cairn_sql_types::key::encode_key;
+use cairn_sql_types::key::{encode_key, is_indexable};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use super::answer::Value;
-use super::gather::ROWS_MAX;
-use super::seat::Seat;
-use super::spread::{names, parameters};
+use super::fetched::{Fetched, Pile};
+use super::keyed::row_id;
+use super::spread::{columns, parameters, set_of};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -29,13 +29,18 @@ use crate::session::Session;
 const VALUES_MAX: usize = 500;
 
 /// What has been asked, and the answer.
-type Answered = (String, Vec<Value>, Arc<Fetched>);
+type Answered = (Question, Arc<Fetched>);
+
+/// Whom, what, and with which parameters.
+type Question = (Vec<Arc<str>>, String, Vec<Value>);
 
 /// Tables on their way here.
 struct Fetch {
     /// Tables that are here anyway, and say something about others.
     near: Vec<Mention>,
-    found: TableRows,
+    /// Rows that the statement has with it.
+    given: BTreeMap<RelId, Vec<Vec<Datum>>>,
+    found: BTreeMap<RelId, Arc<Fetched>>,
     answered: Vec<Answered>,
 }
 
@@ -43,10 +48,12 @@ impl Fetch {
     /// Less for those that come first.
     fn rank(&self, mention: &Mention) -> usize {
         let says = |(_, (rel, _)): &(usize, Place)| {
-            self.found.contains_key(rel) || self.near.iter().any(|near| near.rel == *rel)
+            self.found.contains_key(rel)
+                || self.given.contains_key(rel)
+                || self.near.iter().any(|near| near.rel == *rel)
         };
         match () {
-            () if (0..mention.table.columns.len()).any(|column| mention.pinned(column).is_some()) => 0,
+            () if (0..mention.table.columns.len()).any(|column| mention.among(column).is_some()) => 0,
             () if mention.equal.iter().any(says) => 1,
             () => 2 + usize::from(mention.conditions.is_empty()),
         }
@@ -54,72 +61,93 @@ impl Fetch {
 }
 
 impl Session {
-    /// The rows of other clusters' tables that may count in a statement.
+    /// The rows of other clusters' tables that may count in a statement, as far as these are `wanted`.
     pub(super) async fn fetch_tables(
         &mut self,
         statement: &mut Statement,
+        wanted: impl Fn(&Mention) -> bool,
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<TableRows, Failure> {
+        let given = statement.take_in_constants();
         let read = statement.columns_read();
-        let is_far = |mention: &Mention| Seat::of_table(&mention.table).is_some();
+        let is_far = |mention: &Mention| !mention.table.clusters.is_empty();
         let (mut left, mut near): (Vec<Mention>, Vec<Mention>) = statement.mentions().into_iter().partition(is_far);
+        left.retain(wanted);
         near.retain(|mention| !mention.conditions.is_empty() && !mention.table.is_temporary());
         // Where a table stands twice, it may come once.
         let mut columns: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
+        let mut clusters = BTreeSet::new();
         for mention in &left {
             columns.entry(mention.table.oid).or_default().extend(read.get(&mention.rel).into_iter().flatten());
+            clusters.extend(self.route_of(mention, params)?.sets);
         }
-        let mut fetch = Fetch { near, found: TableRows::new(), answered: Vec::new() };
-        let mut rows_left = ROWS_MAX;
+        if !clusters.is_empty() {
+            self.see_one_moment(&Vec::from_iter(clusters), deadline).await?;
+        }
+        let mut fetch = Fetch { near, given, found: BTreeMap::new(), answered: Vec::new() };
         while let Some(next) = (0..left.len()).min_by_key(|at| fetch.rank(&left[*at])) {
             let mention = left.remove(next);
             let columns = columns_there(&mention.table, &columns[&mention.table.oid]);
-            let rows = self.fetch_table(&mention, columns, &mut fetch, params, &mut rows_left, deadline).await?;
+            let rows = self.fetch_table(&mention, &columns, &mut fetch, params, deadline).await?;
             fetch.found.insert(mention.rel, rows);
         }
-        Ok(fetch.found)
+        Ok(fetch.found.into_iter().map(|(rel, rows)| (rel, rows as _)).collect())
     }
 
     async fn fetch_table(
         &mut self,
         mention: &Mention,
-        columns: Vec<usize>,
+        read: &[usize],
         fetch: &mut Fetch,
         params: &[Datum],
-        rows_left: &mut usize,
         deadline: Option<Instant>,
     ) -> Result<Arc<Fetched>, Failure> {
         let table = &mention.table;
         let mut filters: Vec<String> = self.filter_of(mention, params)?.into_iter().collect();
-        let mut values = Vec::new();
+        let (mut sets, mut values) = (self.route_of(mention, params)?.sets, Vec::new());
         if let Some((column, matching)) = self.matching(mention, fetch, params, deadline).await? {
             if matching.is_empty() {
-                return Ok(Arc::new(Fetched::new(table, columns, Vec::new())));
+                return Ok(Arc::new(Fetched::new(table, read, Pile::default())));
+            }
+            if columns(table) == [column] {
+                let places =
+                    matching.chunks(1).map(|value| set_of(table, value)).collect::<Result<BTreeSet<_>, _>>()?;
+                sets.retain(|set| places.iter().any(|place| table.clusters[*place] == *set));
             }
             let ty = table.columns[column].ty.id;
             values = self.binary(matching.iter().map(|value| (ty, value)))?;
             let list = parameters(1, values.len(), 0);
             filters.push(format!("{} IN {list}", quote_ident(&table.columns[column].name)));
         }
+        let column = |at: &usize| match table.columns.get(*at) {
+            Some(column) => (quote_ident(&column.name), column.ty.id),
+            None => ("ctid".to_owned(), TypeId::TID),
+        };
+        let (names, types): (Vec<String>, Vec<TypeId>) = read.iter().map(column).unzip();
         let filter = if filters.is_empty() { String::new() } else { format!(" WHERE {}", filters.join(" AND ")) };
-        let text = format!("SELECT {} FROM {}{filter}", names(table, &columns), self.full_name(table));
-        let known = fetch.answered.iter().find(|(asked, with, _)| (asked, with) == (&text, &values));
-        if let Some((.., rows)) = known {
+        let question = (sets, format!("SELECT {} FROM {}{filter}", names.join(", "), self.full_name(table)), values);
+        if let Some((_, rows)) = fetch.answered.iter().find(|(asked, _)| *asked == question) {
             return Ok(rows.clone());
         }
-        let Some(seat) = Seat::of_table(table) else { return Err(SqlError::internal("no table of others").into()) };
-        let types: Vec<TypeId> = columns.iter().map(|column| table.columns[*column].ty.id).collect();
-        let rows = self.answers_of_all(&seat.sets, (&text, &values), &types, *rows_left, deadline).await?;
-        *rows_left -= rows.len();
-        let rows = Arc::new(Fetched::new(table, columns, rows));
-        fetch.answered.push((text, values, rows.clone()));
+        let (sets, text, values) = &question;
+        let mut pile = Pile::default();
+        let keep = async |session: &mut Self, at: usize, mut rows: Vec<Vec<Datum>>| {
+            let set = table.clusters.iter().position(|own| *own == sets[at]).unwrap_or_default();
+            for address in rows.iter_mut().filter_map(|row| row.last_mut()).filter(|_| read.contains(&ROW_ID_COLUMN)) {
+                *address = row_id(set, address)?;
+            }
+            pile.add(rows, session, deadline).await
+        };
+        self.each_answer(sets, (text, values), &types, deadline, keep).await?;
+        let rows = Arc::new(Fetched::new(table, read, pile));
+        fetch.answered.push((question, rows.clone()));
         Ok(rows)
     }
 
     fn filter_of(&self, mention: &Mention, params: &[Datum]) -> Result<Option<String>, SqlError> {
         let (catalog, settings) = (self.catalog(), self.bind_settings());
-        self.with_eval(|context| Ok(condition_text(mention, params, (&catalog, &settings, context))))
+        self.with_eval(|eval| Ok(Writer { catalog: &catalog, settings: &settings, eval, params }.conditions(mention)))
     }
 
     /// A column whose values are known from rows that are here, if they are few.
@@ -131,11 +159,16 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<Option<(usize, Vec<Datum>)>, Failure> {
         let mut fewest: Option<(usize, Vec<Datum>)> = None;
-        for (column, (rel, other)) in &mention.equal {
+        for (column, (rel, other)) in mention.equal.iter().filter(|(own, (_, other))| *own.max(other) != ROW_ID_COLUMN)
+        {
             let ty = mention.table.columns[*column].ty.id;
+            if !is_indexable(ty) {
+                continue;
+            }
             let values = match fetch.found.get(rel).map(|rows| rows.values(*other)) {
                 Some(Some(values)) => distinct(values, ty)?,
                 Some(None) => None,
+                None if let Some(rows) = fetch.given.get(rel) => distinct(rows.iter().map(|row| &row[*other]), ty)?,
                 None => match fetch.near.iter().find(|near| near.rel == *rel) {
                     Some(near) => self.values_here(near, *other, params, deadline).await?,
                     None => None,
@@ -171,14 +204,10 @@ impl Session {
     }
 }
 
-/// Those of a table's columns that are read. Rows need one, even where they are only counted.
+/// Those of a table's columns that are read; its hidden row id last.
 fn columns_there(table: &Table, read: &BTreeSet<usize>) -> Vec<usize> {
-    let mut columns: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
-    match columns.iter().any(|column| read.contains(column)) {
-        true => columns.retain(|column| read.contains(column)),
-        false => columns.truncate(1),
-    }
-    columns
+    let live = table.live_columns().map(|(at, _)| at);
+    live.chain([ROW_ID_COLUMN]).filter(|column| read.contains(column)).collect()
 }
 
 /// The different values that can equal something, if they are few.

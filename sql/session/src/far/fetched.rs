@@ -1,38 +1,93 @@
-//! Rows of a table that have come from elsewhere, as a relation.
+//! Rows of a table that have come from elsewhere, as a relation: in memory, or in a file where they are many.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
+use cairn_sql_analytics::Spool;
+use cairn_sql_binder::files::{FileRelation, FileRows};
+use cairn_sql_binder::tree::ROW_ID_COLUMN;
+use cairn_sql_binder::{Notice, ROW_ID_TYPE};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, Type};
 
-use crate::files::{FileRelation, FileRows};
-use crate::notice::Notice;
+use crate::session::Session;
 
-/// Rows that are read at a time.
+/// Rows that are read at a time, and written to a file.
 const ROWS_AT_ONCE: usize = 4_096;
+/// Rows that stay in memory.
+const ROWS_IN_MEMORY: usize = 50_000;
+
+/// Rows that are gathered.
+#[derive(Debug, Default)]
+pub(super) struct Pile {
+    /// The first ones, where there are many.
+    spool: Option<Arc<Mutex<Spool>>>,
+    spooled: usize,
+    rows: Vec<Vec<Datum>>,
+}
+
+impl Pile {
+    /// Adds some.
+    pub(super) async fn add(
+        &mut self,
+        rows: Vec<Vec<Datum>>,
+        session: &Session,
+        deadline: Option<Instant>,
+    ) -> Result<(), SqlError> {
+        self.rows.extend(rows);
+        if self.rows.len() < ROWS_IN_MEMORY {
+            return Ok(());
+        }
+        let analytics = &session.core.analytics;
+        let spool = self.spool.get_or_insert_with(|| Arc::new(Mutex::new(analytics.spool()))).clone();
+        self.spooled += self.rows.len();
+        let mut rows = std::mem::take(&mut self.rows).into_iter();
+        let write = move || {
+            let mut spool = spool.lock().unwrap_or_else(PoisonError::into_inner);
+            while rows.len() > 0 {
+                spool.push(rows.by_ref().take(ROWS_AT_ONCE).collect())?;
+            }
+            Ok(())
+        };
+        session.interruptible(deadline, analytics.compute(write)).await??
+    }
+
+    /// Some rows from this one on; none at the end. It may read a file.
+    pub(super) fn from(&self, first: usize) -> Result<Vec<Vec<Datum>>, SqlError> {
+        match &self.spool {
+            Some(spool) if first < self.spooled => {
+                let rows = spool.lock().unwrap_or_else(PoisonError::into_inner).get(first, ROWS_AT_ONCE)?;
+                rows.ok_or_else(|| SqlError::internal("rows that were written are not there"))
+            }
+            _ => Ok(self.rows[first - self.spooled..].iter().take(ROWS_AT_ONCE).cloned().collect()),
+        }
+    }
+}
 
 /// The rows, with some of the table's columns.
 #[derive(Debug)]
-pub struct Fetched {
+pub(super) struct Fetched {
+    /// All that the table has, and its hidden row id.
     columns: Vec<(Arc<str>, Type)>,
-    /// Which columns they have.
+    /// Which of them they have.
     read: Vec<usize>,
-    rows: Vec<Vec<Datum>>,
+    rows: Pile,
 }
 
 impl Fetched {
     /// Rows of a table that have these columns.
-    #[must_use]
-    pub fn new(table: &Table, read: Vec<usize>, rows: Vec<Vec<Datum>>) -> Self {
-        let columns = table.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
-        Self { columns, read, rows }
+    pub(super) fn new(table: &Table, read: &[usize], rows: Pile) -> Self {
+        let own = table.columns.iter().map(|column| (column.name.clone(), column.ty));
+        let columns = own.chain([("ctid".into(), ROW_ID_TYPE)]).collect();
+        let place = |column: &usize| if *column == ROW_ID_COLUMN { table.columns.len() } else { *column };
+        Self { columns, read: read.iter().map(place).collect(), rows }
     }
 
-    /// The values of a column, if it is there.
-    pub fn values(&self, column: usize) -> Option<impl Iterator<Item = &Datum>> {
-        let place = self.read.iter().position(|read| *read == column)?;
-        Some(self.rows.iter().map(move |row| &row[place]))
+    /// The values of a column, if they are in memory.
+    pub(super) fn values(&self, column: usize) -> Option<impl Iterator<Item = &Datum>> {
+        let place = self.read.iter().position(|read| *read == column).filter(|_| self.rows.spool.is_none())?;
+        Some(self.rows.rows.iter().map(move |row| &row[place]))
     }
 }
 
@@ -46,7 +101,7 @@ impl FileRelation for Fetched {
     }
 
     fn rows_about(&self) -> usize {
-        self.rows.len()
+        self.rows.spooled + self.rows.rows.len()
     }
 
     fn notices(&self) -> &[Notice] {
@@ -70,13 +125,13 @@ impl FileRows for Reading {
         _: &dyn Fn() -> Result<(), SqlError>,
     ) -> Result<Option<Vec<Vec<Datum>>>, SqlError> {
         let Fetched { columns, read, rows } = &*self.fetched;
-        let rows = &rows[self.at..rows.len().min(self.at + ROWS_AT_ONCE)];
+        let rows = rows.from(self.at)?;
         self.at += rows.len();
-        let whole = |row: &Vec<Datum>| {
+        let whole = |row: Vec<Datum>| {
             let mut whole = vec![Datum::Null; columns.len()];
-            read.iter().zip(row).for_each(|(column, value)| whole[*column] = value.clone());
+            read.iter().zip(row).for_each(|(column, value)| whole[*column] = value);
             whole
         };
-        Ok((!rows.is_empty()).then(|| rows.iter().map(whole).collect()))
+        Ok((!rows.is_empty()).then(|| rows.into_iter().map(whole).collect()))
     }
 }

@@ -1,12 +1,11 @@
 //! Queries about tables of several tiers: the others' rows come here first.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::TableUse;
-use cairn_sql_binder::tree::{Query, Statement};
+use cairn_sql_binder::elsewhere::Mention;
+use cairn_sql_binder::tree::{Cte, Query, Statement};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::functions::quote_ident;
@@ -19,7 +18,7 @@ use crate::prepared::Prepared;
 use crate::session::Session;
 use crate::stages::part;
 
-/// Rows of other tiers in one query.
+/// Rows of other clusters that are held in memory at a time.
 pub(super) const ROWS_MAX: usize = 1_000_000;
 
 impl Session {
@@ -37,30 +36,101 @@ impl Session {
     }
 
     /// The statement with the rows of other clusters' tables in their place.
-    pub(super) async fn gather(
+    pub(crate) async fn gather(
         &mut self,
         prepared: Rc<Prepared>,
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Rc<Prepared>, Failure> {
         let Some(mut statement) = prepared.statement().cloned() else { return Ok(prepared) };
-        if self.writes_there(&prepared) {
-            return Err(refused("this change of a table of another tier, together with rows of others,").into());
+        self.bring_into(&mut statement, |_| true, params, deadline).await?;
+        let rest = self.left_here(part(&prepared, statement)?);
+        // Only analytics reads those rows, and only the core makes these calls.
+        if let Some(query) = rest.query().filter(|query| query.calls_apart().is_some_and(|apart| apart.has_calls()))
+            && let Some(answer) = Box::pin(self.answer_found(&rest, params, deadline)).await?
+        {
+            self.aside.forget();
+            let answer = Query::of_rows(query.columns.clone(), answer.rows.into());
+            return Ok(Rc::new(part(&rest, Statement::Query(Box::new(answer)))?));
         }
-        if prepared.locks() {
-            return Err(refused("FOR UPDATE/SHARE, or a change in WITH, over several tiers").into());
+        Ok(rest)
+    }
+
+    /// The answer to a query that is a part of a statement, wherever its tables are.
+    pub(crate) async fn rows_wherever(
+        &mut self,
+        query: Query,
+        whole: &Prepared,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Vec<Vec<Datum>>, Failure> {
+        let mut query = Rc::new(part(whole, Statement::Query(Box::new(query)))?);
+        if self.reaches_out(&query) {
+            query = Box::pin(self.gather(query, params, deadline)).await?;
         }
-        let seats = statement.mentions().into_iter().filter_map(|mention| Seat::of_table(&mention.table));
-        let clusters: BTreeSet<Arc<str>> = seats.flat_map(|seat| seat.sets).collect();
-        if !clusters.is_empty() {
-            self.see_one_moment(&Vec::from_iter(clusters), deadline).await?;
-        }
-        let found = self.fetch_tables(&mut statement, params, deadline).await?;
-        if found.is_empty() {
-            return Ok(prepared);
+        let rows = self.collect_query(&query, params, deadline).await?.rows.into();
+        self.aside.forget();
+        Ok(rows)
+    }
+
+    /// Puts the rows of those tables into a statement that are elsewhere, and `wanted`.
+    async fn bring_into(
+        &mut self,
+        statement: &mut Statement,
+        wanted: impl Fn(&Mention) -> bool,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let found = self.fetch_tables(statement, wanted, params, deadline).await?;
+        if statement.locked_relations().iter().any(|rel| found.contains_key(rel)) {
+            return Err(refused("FOR UPDATE/SHARE in this subquery of a table of another tier").into());
         }
         statement.put_rows(found);
-        Ok(self.left_here(part(&prepared, statement)?))
+        Ok(())
+    }
+
+    /// A stage is about to write. The other parts of its statement must not see that, so they get now what they read of the tables that
+    /// it changes on other clusters.
+    pub(crate) async fn bring_before(
+        &mut self,
+        stage: &Statement,
+        items: impl Iterator<Item = &mut Cte>,
+        rest: &mut Statement,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let Some(target) = stage.target().filter(|table| !table.clusters.is_empty()) else { return Ok(()) };
+        for item in items {
+            match &mut item.write {
+                Some(write) => self.bring_changed(write, target, params, deadline).await?,
+                None => {
+                    let mut query = Statement::Query(item.query.clone());
+                    self.bring_changed(&mut query, target, params, deadline).await?;
+                    if let Statement::Query(query) = query {
+                        item.query = query;
+                    }
+                }
+            }
+        }
+        self.bring_changed(rest, target, params, deadline).await
+    }
+
+    async fn bring_changed(
+        &mut self,
+        statement: &mut Statement,
+        changed: &Table,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let target = statement.target().filter(|_| !matches!(statement, Statement::Insert(_))).map(|table| table.oid);
+        if target == Some(changed.oid) {
+            return Err(refused("a second change in WITH of the rows of one table of another tier").into());
+        }
+        // Foreign keys may follow.
+        let follows =
+            |table: Oid| Some(table) != target && changed.referenced_by.iter().any(|(other, _)| *other == table);
+        let is_changed = |mention: &Mention| mention.table.oid == changed.oid || follows(mention.table.oid);
+        self.bring_into(statement, is_changed, params, deadline).await
     }
 
     /// A part of a statement that has nothing to do with tables of other clusters any more.
@@ -84,13 +154,14 @@ impl Session {
         if !self.reaches_out(prepared) {
             return Ok(None);
         }
+        if let Some(rows) = self.settled_query(query, prepared, params, deadline).await? {
+            return Ok(Some(self.left_here(rows)));
+        }
         let inner = part(prepared, Statement::Query(Box::new(query.clone())))?;
         self.gather(Rc::new(inner), params, deadline).await.map(Some)
     }
 }
 
 pub(super) fn too_many() -> SqlError {
-    let message = format!("more than {ROWS_MAX} rows of other tiers in one query");
-    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
-        .hint("A statement about tables of one tier alone runs there, whatever its size.")
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("more than {ROWS_MAX} rows of other clusters at a time"))
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::utility::IsolationLevel;
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Timestamp};
 use tokio::io::AsyncWriteExt;
@@ -26,7 +26,7 @@ use crate::session::Session;
 use crate::witness::NAME;
 
 /// Settings that change what a statement means or how long it may take.
-const FOLLOWED: [&str; 13] = [
+const FOLLOWED: [&str; 12] = [
     "TimeZone",
     "DateStyle",
     "IntervalStyle",
@@ -38,7 +38,6 @@ const FOLLOWED: [&str; 13] = [
     "application_name",
     "default_transaction_isolation",
     "default_transaction_read_only",
-    "default_table_access_method",
     "session_replication_role",
 ];
 
@@ -52,12 +51,14 @@ pub(crate) struct Branches {
     pub(super) lost: bool,
     /// SET CONSTRAINTS of the running transaction: for branches that come later, too.
     pub(super) constraints: Vec<Constrain>,
-    /// What is to be done there before the change of the schema commits here.
-    pub(super) next: Vec<(Seat, Vec<String>)>,
+    /// The catalog as the running change of the schema has found it.
+    pub(crate) before: Option<Arc<Catalog>>,
     /// What is to go there once it has gone here.
-    pub(super) later: Vec<(Seat, Vec<String>)>,
+    pub(super) later: Vec<(Seat, String)>,
     /// The running statement has done there what it had to do.
     pub(super) settled: bool,
+    /// The transaction was not READ ONLY at its first statement. One that says so later may have written.
+    pub(super) began_writable: bool,
     /// The transaction sees one moment of all clusters: none can come later.
     pub(super) opened: bool,
     /// Others may see it, too.
@@ -66,7 +67,7 @@ pub(crate) struct Branches {
     pub(crate) imports: Option<Names>,
     /// The running statement sees one moment of all clusters.
     pub(super) holds: bool,
-    /// The transaction ends with the running statement.
+    /// The transaction ends with the running statement, which is about no rows but those that it names.
     pub(super) ends_here: bool,
     /// Rows that the running statement is about, and whether it changes them.
     pub(super) about: Option<(Rows, bool)>,
@@ -85,8 +86,6 @@ pub(crate) struct Branches {
     pub(super) claimed: BTreeMap<Oid, BTreeSet<Vec<u8>>>,
     /// Rows that the running transaction may have changed.
     pub(super) changed: Rows,
-    /// What is said to branches now is no part of the transaction, unless they have one.
-    pub(super) beside: bool,
     /// What is bound now is the database's own.
     pub(crate) as_owner: bool,
     /// It changes definitions as a part of the running transaction.
@@ -95,6 +94,15 @@ pub(crate) struct Branches {
     pub(super) reshapes: bool,
     /// ... or rows.
     pub(super) writes_rows: bool,
+}
+
+/// What is known of a statement while those of a function that it calls run.
+pub(crate) struct Interrupted {
+    about: Option<(Rows, bool)>,
+    heard: Vec<Heard>,
+    relocates: Option<Oid>,
+    hears_itself: bool,
+    claimed: BTreeMap<Oid, BTreeSet<Vec<u8>>>,
 }
 
 /// SET CONSTRAINTS, and the clusters that know the constraint; `None`: ALL.
@@ -146,7 +154,6 @@ impl Branches {
         self.joined.retain(|joined| !joined.takes_part);
         self.lost = false;
         self.later.clear();
-        self.next.clear();
         self.constraints.clear();
         self.end();
     }
@@ -154,8 +161,27 @@ impl Branches {
     /// Nothing is known of the next statement yet.
     pub(crate) fn begin_statement(&mut self) {
         (self.settled, self.holds, self.ends_here) = (false, false, false);
-        (self.about, self.relocates) = (None, None);
+        (self.about, self.relocates, self.before, self.shapes_inside) = (None, None, None, false);
         self.forget();
+    }
+
+    /// Other statements run in the middle of this one.
+    pub(crate) fn interrupt(&mut self) -> Interrupted {
+        Interrupted {
+            about: self.about.take(),
+            heard: std::mem::take(&mut self.heard),
+            relocates: self.relocates.take(),
+            hears_itself: std::mem::take(&mut self.hears_itself),
+            claimed: std::mem::take(&mut self.claimed),
+        }
+    }
+
+    /// The statement goes on.
+    pub(crate) fn resume(&mut self, statement: Interrupted) {
+        self.begin_statement();
+        let Interrupted { about, heard, relocates, hears_itself, claimed } = statement;
+        (self.about, self.heard, self.relocates) = (about, heard, relocates);
+        (self.hears_itself, self.claimed) = (hears_itself, claimed);
     }
 
     /// What was heard is of no interest.
@@ -177,7 +203,7 @@ impl Branches {
 
     /// The transaction ends.
     pub(crate) fn end(&mut self) {
-        (self.reshapes, self.writes_rows, self.opened) = (false, false, false);
+        (self.reshapes, self.writes_rows, self.opened, self.began_writable) = (false, false, false, false);
         (self.shares, self.imports) = (None, None);
         self.changed = Rows::default();
         self.due.clear();
@@ -185,17 +211,7 @@ impl Branches {
 
     /// Is there something to drop?
     pub(crate) fn drops(&self) -> bool {
-        self.later() > 0
-    }
-
-    /// How much there is to drop.
-    pub(crate) fn later(&self) -> usize {
-        self.later.len()
-    }
-
-    /// What came behind a savepoint stays.
-    pub(crate) fn keep_later(&mut self, count: usize) {
-        self.later.truncate(count);
+        !self.later.is_empty()
     }
 
     /// The branches on some clusters: those that take part, where there are several.
@@ -249,7 +265,6 @@ impl Session {
         beside: bool,
         deadline: Option<Instant>,
     ) -> Result<Joined, SqlError> {
-        let beside = beside || self.far.beside;
         // The cluster hears of everything up to here before it is asked. What commits later it may know or not.
         let newest = self.core.with_shard(|shard| shard.newest());
         let mut joined = self.reach(tier, beside, deadline).await?;
@@ -377,6 +392,11 @@ impl Session {
         Ok(())
     }
 
+    /// Is the running transaction READ ONLY, and has always been?
+    pub(super) fn only_reads(&self) -> bool {
+        !self.far.began_writable && self.state.active_ref().is_some_and(|active| active.access == Access::ReadOnly)
+    }
+
     /// Does the running transaction find out at its end whether what it has read still holds, if it writes?
     pub(super) fn checks_reads(&mut self) -> bool {
         match self.state.active_ref().map(|active| active.isolation) {
@@ -393,7 +413,7 @@ impl Session {
         let Some(active) = self.state.active_ref() else {
             return Err(SqlError::internal("no transaction to take part in"));
         };
-        let (isolation, only_reads) = (active.isolation, active.access == Access::ReadOnly);
+        let (isolation, only_reads) = (active.isolation, self.only_reads());
         let isolation = match isolation {
             IsolationLevel::Serializable if only_reads => IsolationLevel::RepeatableRead,
             _ if !only_reads && self.checks_reads() => IsolationLevel::Serializable,

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{Relation, Table};
+use cairn_sql_catalog::spread::holds_apart;
 use cairn_sql_short::apart::UniqueKey;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, TypeId};
@@ -27,51 +28,25 @@ fn keys_to_list(table: &Arc<Table>, session: &Session) -> Result<Vec<UniqueKey>,
         return Ok(Vec::new());
     }
     let by = columns(table);
-    let refuse = |what: &str| {
-        let names = names(table, by);
-        Err(refused(&format!("{what} without the columns of DISTRIBUTED BY ({names})")))
-    };
-    if table.indexes.iter().any(|index| index.is_exclusion() && !excludes_in(index.as_ref(), by)) {
-        return refuse("an EXCLUDE constraint");
+    if let Some(index) = table.indexes.iter().find(|index| !holds_apart(index, by)) {
+        let what = if index.is_exclusion() { "an EXCLUDE constraint" } else { "a deferrable unique constraint" };
+        return Err(refused(&format!("{what} without the columns of DISTRIBUTED BY ({})", names(table, by))));
     }
     let mut keys = UniqueKey::all(table, &session.catalog());
     keys.retain(|key| !key.decides(by));
-    if keys.iter().any(UniqueKey::is_deferrable) {
-        return refuse("a deferrable unique constraint");
-    }
     Ok(keys)
-}
-
-/// Can an EXCLUDE constraint only fail for rows with equal values in these columns?
-fn excludes_in(index: &cairn_sql_catalog::schema::Index, by: &[usize]) -> bool {
-    let compares = |column: &usize| {
-        let mut parts = index.columns.iter().zip(&index.exclusion);
-        parts.any(|(part, operator)| part.column() == Some(*column) && &**operator == "=")
-    };
-    by.iter().all(compares)
 }
 
 impl Session {
     /// The schema has changed here: keys that need a list get one, and lists that nobody needs go. `fills`: there are rows.
-    pub(crate) async fn keep_lists(&mut self, fills: bool, deadline: Option<Instant>) -> Result<(), Failure> {
-        if !self.core.has_far_tiers() {
-            return Ok(());
-        }
+    pub(super) async fn keep_lists(&mut self, fills: bool, deadline: Option<Instant>) -> Result<(), Failure> {
         let tables: Vec<Arc<Table>> = self.catalog().tables().filter(|table| table.spread.is_some()).cloned().collect();
         let mut wanted = BTreeSet::new();
         for table in &tables {
             let made = self.make_lists(table, deadline).await?;
             wanted.extend(keys_to_list(table, self)?.iter().map(|key| list_name(table, key)));
-            if fills && let Err(failure) = self.fill_lists(table, &made, deadline).await {
-                let lists: Vec<Arc<Table>> = made.iter().filter_map(|name| self.list(name)).collect();
-                for list in lists {
-                    let gone = format!("DROP TABLE IF EXISTS {}", self.full_name(&list));
-                    if let Some(seat) = Seat::of_table(&list) {
-                        // Nobody can reach what stays.
-                        let _ = self.command_all(&seat, &[gone], deadline).await;
-                    }
-                }
-                return Err(failure);
+            if fills {
+                self.fill_lists(table, &made, deadline).await?;
             }
         }
         let lists = self.catalog().schema(LISTS).map(|schema| schema.oid);
@@ -82,14 +57,11 @@ impl Session {
         Ok(())
     }
 
-    /// The lists of tables that are about to be emptied.
-    pub(super) fn lists_to_empty(&mut self, tables: &[Arc<Table>]) -> Vec<(Seat, Vec<String>)> {
+    /// The lists of some tables.
+    pub(super) fn lists_of(&mut self, tables: &[Arc<Table>]) -> Vec<Arc<Table>> {
         let (concerns, catalog) = (self.concerns(), self.catalog());
         let lists = tables.iter().filter_map(|table| concerns.tables.get(&table.oid)).flat_map(|concern| &concern.keys);
-        let lists = lists.filter_map(|(_, list)| catalog.table(*list));
-        lists
-            .filter_map(|list| Some((Seat::of_table(list)?, vec![format!("TRUNCATE {}", self.full_name(list))])))
-            .collect()
+        lists.filter_map(|(_, list)| catalog.table(*list).cloned()).collect()
     }
 
     /// Makes the lists that a table lacks. Answers their names.
@@ -102,10 +74,11 @@ impl Session {
         for key in keys_to_list(table, self)? {
             let name = list_name(table, &key);
             if let Some(known) = self.list(&name) {
-                if known.tier == table.tier {
-                    continue;
+                if known.tier != table.tier {
+                    // It goes where its table goes: see `balance`.
+                    self.put_apart(&Table { tier: table.tier.clone(), ..(*known).clone() }, deadline).await?;
                 }
-                self.drop_list(&known, deadline).await?;
+                continue;
             }
             if self.catalog().schema(LISTS).is_none() {
                 self.run_as_owner(&format!("CREATE SCHEMA {LISTS}"), deadline).await?;
@@ -138,8 +111,8 @@ impl Session {
     async fn drop_list(&mut self, list: &Arc<Table>, deadline: Option<Instant>) -> Result<(), Failure> {
         let name = self.full_name(list);
         self.run_as_owner(&format!("DROP TABLE {name}"), deadline).await?;
-        if let Some(seat) = Seat::of_table(list) {
-            self.far.later.push((seat, vec![format!("DROP TABLE IF EXISTS {name} CASCADE")]));
+        for cluster in &list.clusters {
+            self.command_on(cluster, &[format!("DROP TABLE IF EXISTS {name} CASCADE")], deadline).await?;
         }
         Ok(())
     }
@@ -169,18 +142,11 @@ impl Session {
         let read: Vec<usize> = table.live_columns().map(|(at, _)| at).filter(matters).collect();
         let types: Vec<TypeId> = read.iter().map(|column| table.columns[*column].ty.id).collect();
         let query = format!("SELECT {} FROM {}", names(table, &read), self.full_name(table));
-        // Nobody knows the lists yet, and nobody changes the table.
-        self.far.beside = !self.far.take_part();
-        let mut done = Ok(());
         for set in &table.clusters {
             let list = async |session: &mut Self, rows| session.list_rows(table, &keys, &read, rows, deadline).await;
-            done = self.in_batches(set, &query, &types, deadline, list).await;
-            if done.is_err() {
-                break;
-            }
+            self.in_batches(set, &query, &types, deadline, list).await?;
         }
-        self.far.beside = false;
-        done
+        Ok(())
     }
 
     /// Works through what a cluster answers to a query, however much it is.
@@ -192,7 +158,7 @@ impl Session {
         deadline: Option<Instant>,
         mut work: impl AsyncFnMut(&mut Self, Vec<Vec<Datum>>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let declare = format!("DECLARE \"cairn walks\" CURSOR WITH HOLD FOR {query}");
+        let declare = format!("DECLARE \"cairn walks\" NO SCROLL CURSOR FOR {query}");
         self.command_in(set, &declare, deadline).await?;
         let fetch = format!("FETCH {ROWS_AT_ONCE} FROM \"cairn walks\"");
         loop {

@@ -12,10 +12,11 @@
 //! The catalog here has the whole definition of such a table, and its sequences. Statements that know nothing of branches refuse these
 //! tables ([`Session::claim`]).
 //!
-//! Reading order: `seat` (who keeps a table), `branch` (the other end), `join` (when it takes part), `answer`, `spread`, `partial`, `gather` and
-//! `fetch` (statements), `moment` and `mark` (what is read or copied of several clusters), `commit`, `news` and `settle` (all or nothing),
-//! `deadlock`, `change` (the schema), `moved` (to another tier), `balance` (to other clusters of a tier), `copies`. Constraints: `concerns`,
-//! `keys`, `lists`, `conflicts`, `references`, `relocate`.
+//! Reading order: `seat` (who keeps a table), `branch` (the other end), `join` (when it takes part). Statements that run there: `spread`,
+//! `route`, `answer`, `partial`. Those that run here: `gather`, `fetch` and `fetched` (reads); `found_here`, `insert`, `merge`, `locking` and
+//! `keyed` (writes and locks). Then `moment` and `mark` (what is read or copied of several clusters), `commit`, `news` and `settle` (all or
+//! nothing), `deadlock`, `change` and `respread` (the schema), `moved` (to another tier), `balance` (to other clusters), `copies`.
+//! Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`.
 
 mod answer;
 mod balance;
@@ -29,18 +30,25 @@ mod copy;
 mod deadlock;
 mod explain;
 mod fetch;
+mod fetched;
 mod found_here;
 mod gather;
+mod insert;
 mod join;
+mod keyed;
 mod keys;
 mod lists;
+mod locking;
 mod mark;
+mod merge;
 mod moment;
 mod moved;
 mod news;
 mod partial;
 mod references;
 mod relocate;
+mod respread;
+mod route;
 mod seat;
 mod sets;
 mod settle;
@@ -50,21 +58,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::tree::{ConflictAction, Ddl, Statement};
+use cairn_sql_binder::plan_constants;
+use cairn_sql_binder::tree::{ConflictAction, Statement};
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::schema::Table;
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use self::answer::Answer;
 pub use self::branch::Line;
-use self::change::is_about_rows;
-use self::copies::is_copied_to;
 pub(crate) use self::join::Branches;
 pub use self::mark::{Mark, Marker};
 pub(crate) use self::moment::has_moved;
-pub(crate) use self::moved::parts;
+pub(crate) use self::moved::{Load, parts};
 use self::partial::Merge;
-use self::seat::{Place, Seat};
+use self::seat::Place;
 pub(crate) use self::sets::Sets;
 pub(crate) use self::settle::{Undertakings, is_undertaking};
 use self::spread::columns;
@@ -72,9 +78,9 @@ use crate::client::Client;
 use crate::command::command_name;
 use crate::failure::Failure;
 use crate::prepared::Prepared;
+use crate::rest::Held;
 use crate::run::{Completed, Wish};
 use crate::session::Session;
-use crate::stages::part;
 
 /// 0A000
 fn refused(what: &str) -> SqlError {
@@ -106,113 +112,132 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
-        if let Some(Statement::Ddl(ddl)) = prepared.statement() {
-            if let Ddl::CreateTableAs { query: Some(query), .. } | Ddl::Refresh { query: Some(query), .. } = &**ddl
-                && let Some(brought) = self.brought_here(query, &prepared, params, deadline).await?
-                && let Some(query) = brought.query()
-            {
-                let query = Some(Box::new(query.clone()));
-                let ddl = match &**ddl {
-                    Ddl::Refresh { table, .. } => Ddl::Refresh { table: table.clone(), query },
-                    Ddl::CreateTableAs { table, .. } => Ddl::CreateTableAs { table: table.clone(), query },
-                    other => other.clone(),
-                };
-                return Ok(Err(Rc::new(part(&brought, Statement::Ddl(Box::new(ddl)))?)));
-            }
-            let alone = wish.alone && !self.in_block() && !is_about_rows(ddl);
-            self.change_far(&prepared, alone, deadline).await?;
-            return Ok(Err(prepared));
+        let alone = wish.alone && !self.in_block();
+        if matches!(prepared.statement(), Some(Statement::Ddl(_))) {
+            return Ok(Err(self.before_change(prepared, params, alone, deadline).await?));
         }
         if !self.reaches_out(&prepared) {
             return Ok(Err(prepared));
         }
-        self.far.ends_here = wish.alone && !self.in_block();
         Box::pin(self.refresh_copies(deadline)).await?;
         self.check_reads_only(&prepared)?;
-        self.check_through_view(&prepared)?;
         let Some(mut statement) = prepared.statement().cloned() else { return Ok(Err(prepared)) };
-        let changes = !matches!(statement, Statement::Query(_));
         if prepared.tables().iter().any(|used| used.write) {
             self.check_writes(command_name(&statement), prepared.tables())?;
         }
+        let changes = !matches!(statement, Statement::Query(_));
         self.far.about = (!prepared.locks()).then(|| (self.rows_of(&mut statement, params), changes));
-        let is_whole = self.is_whole(&prepared, &mut statement);
-        let place = self.place(&prepared);
         self.far.relocates = moves_rows(&statement);
-        let (mut sets, mut merge) = (None, None);
-        if let (Place::Far(seat), true) = (&place, is_whole) {
-            sets = self.sets_for(seat, &mut statement, params)?;
-            if sets.is_none() {
-                merge = self.merge_of(&mut statement, &prepared, params)?;
-                sets = matches!(merge, Some(Merge::Append)).then(|| seat.sets.clone());
+        let runs_others = prepared.calls_procedures() || self.calls_triggers(&prepared);
+        self.far.ends_here = alone && !runs_others && !self.concerns_others(&prepared);
+        if let (Place::Far(seat), true) = (self.place(&prepared), self.is_whole(&prepared, &mut statement)) {
+            if let Some(sets) = self.sets_for(&seat, &prepared, &mut statement, params)? {
+                return Ok(Ok(self.run_on(&sets, &prepared, params, wish, deadline, client).await?));
             }
-        }
-        let text = prepared.lifted.as_ref().map_or(&*prepared.text, |lifted| &lifted.text);
-        if let Some(sets) = sets {
-            let values = self.binary(prepared.params().iter().map(|ty| ty.id).zip(params))?;
-            let mut answer = Answer::begin(&prepared, wish, client);
-            // What is a transaction of its own is one there, too.
-            let alone = sets.len() == 1
-                && wish.alone
-                && !self.in_block()
-                && !self.far.take_part()
-                && !(changes && self.concerns_others(&prepared));
-            if alone && changes {
-                self.core.between_moments().await;
-            }
-            if !changes && sets.len() > 1 && !prepared.locks() {
-                self.see_one_moment(&sets, deadline).await?;
-            }
-            match sets.as_slice() {
-                // Whoever changes or locks rows goes from cluster to cluster in one order.
-                [_, _, ..] if !changes && !prepared.locks() => {
-                    self.send_to_all(&sets, (text, &values), &mut answer, deadline, client).await?;
-                }
-                _ => {
-                    for set in &sets {
-                        self.send(set, alone, text, &values, &mut answer, deadline, client).await?;
-                    }
+            if let Some(merge) = self.merge_of(&mut statement, &prepared, params)? {
+                let sets = self.route_within(&seat, &mut statement, params)?.0.sets;
+                match Box::pin(self.run_merged((&sets, merge), &prepared, params, wish, deadline, client)).await {
+                    // Here they may lie in a file.
+                    Err(Failure::Sql(error)) if error.state() == SqlState::PROGRAM_LIMIT_EXCEEDED => {}
+                    done => return done,
                 }
             }
-            return Ok(Ok(answer.end()));
         }
-        if let (Place::Far(seat), Some(merge)) = (&place, merge) {
-            let values = self.binary(prepared.params().iter().map(|ty| ty.id).zip(params))?;
-            self.see_one_moment(&seat.sets, deadline).await?;
-            if let Merge::Parts(apart) = &merge {
-                return Ok(Err(self.rest_over_parts(&prepared, apart, seat, &values, deadline).await?));
-            }
-            let types: Vec<TypeId> = prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id).collect();
-            let rows = self.merged(seat, (text, &values), &types, &merge, deadline).await?;
-            let mut answer = Answer::begin(&prepared, wish, client);
-            answer.count(&format!("SELECT {}", rows.len()));
-            answer.held.rows = rows.into();
-            let most = wish.rows_max.unwrap_or(u64::MAX);
-            self.send_held(&mut answer.held, answer.columns, wish.formats, most, deadline, client).await?;
-            return Ok(Ok(answer.end()));
+        Box::pin(self.run_here(prepared, params, wish, deadline, client)).await
+    }
+
+    /// Clusters run a statement word for word, and their answers follow each other.
+    async fn run_on(
+        &mut self,
+        sets: &[Arc<str>],
+        prepared: &Prepared,
+        params: &[Datum],
+        wish: Wish<'_>,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        let (text, values) = (prepared.text_as_bound(), self.params_of(prepared, params)?);
+        let changes = prepared.query().is_none() || prepared.tables().iter().any(|used| used.write);
+        let mut answer = Answer::begin(prepared, wish, client);
+        // What is a transaction of its own is one there, too.
+        let alone = sets.len() == 1 && self.far.ends_here && !self.far.take_part();
+        if alone && changes {
+            self.core.between_moments().await;
         }
-        let beside = statement.tables_beside_rows();
-        match &statement {
-            Statement::Insert(insert) if Seat::of_table(&insert.table).is_some() => {
-                let seat = Seat::of_table(&insert.table);
-                let is_there = |table: &Arc<Table>| {
-                    let own = Seat::of_table(table);
-                    seat.as_ref().is_some_and(|seat| {
-                        is_copied_to(table, seat) || (seat.sets.len() == 1 && own == Some(seat.clone()))
-                    })
-                };
-                if !beside.iter().all(is_there) {
-                    return Err(refused("ON CONFLICT or RETURNING with rows of other clusters").into());
-                }
-                Ok(Ok(self.insert_far(insert, &prepared, params, wish, deadline, client).await?))
+        if sets.len() > 1 && !changes && !prepared.locks() {
+            self.see_one_moment(sets, deadline).await?;
+            self.send_to_all(sets, (text, &values), &mut answer, deadline, client).await?;
+        } else {
+            // Whoever changes or locks rows goes from cluster to cluster in one order.
+            for set in sets {
+                self.send(set, alone, text, &values, &mut answer, deadline, client).await?;
             }
-            _ if self.writes_there(&prepared) => {
-                match self.change_found(&prepared, params, wish, deadline, client).await? {
-                    Some(done) => Ok(Ok(done)),
-                    None => Ok(Err(self.gather(prepared, params, deadline).await?)),
-                }
-            }
-            _ => Ok(Err(self.gather(prepared, params, deadline).await?)),
         }
+        Ok(answer.end())
+    }
+
+    /// Clusters answer a query for their own rows, and that is put together.
+    async fn run_merged(
+        &mut self,
+        (sets, merge): (&[Arc<str>], Merge),
+        prepared: &Prepared,
+        params: &[Datum],
+        wish: Wish<'_>,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
+        if matches!(merge, Merge::Append) {
+            return Ok(Ok(self.run_on(sets, prepared, params, wish, deadline, client).await?));
+        }
+        let values = self.params_of(prepared, params)?;
+        self.see_one_moment(sets, deadline).await?;
+        if let Merge::Parts(apart) = &merge {
+            return Ok(Err(self.rest_over_parts(prepared, apart, sets, &values, deadline).await?));
+        }
+        let types: Vec<TypeId> = prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id).collect();
+        let rows = self.merged(sets, (prepared.text_as_bound(), &values), &types, &merge, deadline).await?;
+        let mut answer = Answer::begin(prepared, wish, client);
+        answer.count(&format!("SELECT {}", rows.len()));
+        answer.held.rows = rows.into();
+        let most = wish.rows_max.unwrap_or(u64::MAX);
+        self.send_held(&mut answer.held, answer.columns, wish.formats, most, deadline, client).await?;
+        Ok(Ok(answer.end()))
+    }
+
+    /// Any other statement runs here: clusters give it rows, and take its changes.
+    async fn run_here(
+        &mut self,
+        whole: Rc<Prepared>,
+        params: &[Datum],
+        wish: Wish<'_>,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
+        if let Some(write) =
+            whole.statement().filter(|_| self.writes_there(&whole) && whole.has_constants.get() != Some(&false))
+        {
+            // A constant part that fails ends a write before it draws numbers, as in PostgreSQL.
+            let computes = self.with_fold(|context| plan_constants(write, params, context))?;
+            whole.has_constants.get_or_init(|| computes);
+        }
+        let prepared = if whole.locks() { self.stage(whole, params, deadline).await? } else { whole };
+        let Some(statement) = prepared.statement().filter(|_| self.writes_there(&prepared)) else {
+            return Ok(Err(self.gather(prepared, params, deadline).await?));
+        };
+        if self.calls_triggers(&prepared) {
+            return Ok(Err(prepared));
+        }
+        if let Some(apart) = statement.returning_apart() {
+            return Ok(Ok(self.write_and_read(&prepared, apart, params, wish, deadline, client).await?));
+        }
+        if let Statement::Insert(insert) = statement
+            && self.has_plain_frame(insert, &prepared)
+        {
+            return Ok(Ok(self.insert_far(insert, &prepared, params, wish, deadline, client).await?));
+        }
+        let written = self.write_far(&prepared, params, deadline).await?;
+        wish.describe_to(&prepared, client);
+        let held = Held { rows: written.rows.into(), ..Held::default() };
+        Ok(Ok(self.finish_write(&prepared, written.count, held, wish, deadline, client).await?))
     }
 }

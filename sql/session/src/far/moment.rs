@@ -27,7 +27,6 @@ use futures::future::join_all;
 
 use super::join::{Joined, unreachable};
 use super::news::Rows;
-use crate::block::Active;
 use crate::core::Core;
 use crate::failure::{Failure, txn_error};
 use crate::prepared::Prepared;
@@ -71,20 +70,6 @@ impl Drop for Shares {
     }
 }
 
-/// Does a transaction see one moment all the time, without a check at its end?
-fn lasts(isolation: IsolationLevel, access: Access) -> bool {
-    match isolation {
-        IsolationLevel::Serializable => access == Access::ReadOnly,
-        IsolationLevel::RepeatableRead => true,
-        IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted => false,
-    }
-}
-
-/// Does a transaction find out at its end whether what it has read was one moment?
-fn is_proven(active: &Active) -> bool {
-    active.isolation == IsolationLevel::Serializable && !lasts(active.isolation, active.access)
-}
-
 /// 40001: a statement looks for rows where they were, or will be.
 pub(crate) fn has_moved(prepared: &Prepared) -> SqlError {
     let message = format!("rows moved to another cluster while the transaction ran: {}", prepared.text);
@@ -92,6 +77,15 @@ pub(crate) fn has_moved(prepared: &Prepared) -> SqlError {
 }
 
 impl Session {
+    /// Does the running transaction see one moment all the time, without a check at its end?
+    fn lasts(&self) -> bool {
+        match self.state.active_ref().map(|active| active.isolation) {
+            Some(IsolationLevel::Serializable) => self.only_reads(),
+            Some(IsolationLevel::RepeatableRead) => true,
+            Some(IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted) | None => false,
+        }
+    }
+
     /// The catalog says where rows are now. A snapshot that is older than their last move has them somewhere else: it is renewed, or the
     /// transaction ends.
     pub(crate) fn look_where_rows_are(&mut self, prepared: &Prepared) -> Result<(), SqlError> {
@@ -99,10 +93,8 @@ impl Session {
         if !self.has_old_places(prepared) {
             return Ok(());
         }
-        let core = self.core.clone();
-        if let Some(active) = self.state.active()
-            && (begins || !lasts(active.isolation, active.access))
-        {
+        let (core, lasts) = (self.core.clone(), self.lasts());
+        if let Some(active) = self.state.active().filter(|_| begins || !lasts) {
             core.with_shard(|shard| shard.see_newest(&mut active.txn));
         }
         if self.has_old_places(prepared) { Err(has_moved(prepared)) } else { Ok(()) }
@@ -112,7 +104,8 @@ impl Session {
     /// on clusters that it comes to now.
     fn has_old_places(&self, prepared: &Prepared) -> bool {
         let Some(active) = self.state.active_ref() else { return false };
-        let is_old = |table: &Table| match is_proven(active) && !table.clusters.is_empty() {
+        let is_proven = active.isolation == IsolationLevel::Serializable && !self.lasts();
+        let is_old = |table: &Table| match is_proven && !table.clusters.is_empty() {
             true => self.far.began_before(table.rewritten_at, &table.clusters),
             false => active.txn.snapshot() < table.rewritten_at,
         };
@@ -124,7 +117,8 @@ impl Session {
     /// Opens the snapshots of all clusters for a transaction that sees one moment. To be called when its first statement has begun.
     pub(crate) async fn open_moment(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
         let Some(active) = self.state.active_ref() else { return Ok(()) };
-        if self.far.opened || !lasts(active.isolation, active.access) {
+        self.far.began_writable |= active.access == Access::ReadWrite;
+        if self.far.opened || !self.lasts() {
             return Ok(());
         }
         self.far.opened = true;
@@ -201,8 +195,7 @@ impl Session {
         clusters: &[Arc<str>],
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
-        let level = self.state.active_ref().map(|active| active.isolation);
-        if !matches!(level, Some(IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted)) {
+        if !self.sees_each_commit() {
             return Ok(());
         }
         for cluster in clusters {

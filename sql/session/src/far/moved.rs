@@ -1,22 +1,22 @@
 //! ALTER TABLE SET TIER: a table's rows move to other clusters, or back.
 //!
-//! The table is made there first. Then one transaction over all that take part moves the rows and says in the catalog where they are now:
-//! whoever waits for the table finds it whole in one place. What is left at the old place goes last.
+//! A table that is spread, and stays so, only gets its new tier here: its rows find their places step by step while it is used (`balance`).
+//!
+//! Any other one is made there first. Then one transaction over all that take part moves the rows and says in the catalog where they are
+//! now: whoever waits for the table finds it whole in one place.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::ddl::SetTier;
-use cairn_sql_catalog::Catalog;
-use cairn_sql_catalog::schema::{ForeignKey, Table, TableKind};
+use cairn_sql_catalog::schema::{ForeignKey, Table};
 use cairn_sql_catalog::spread::{Shares, Spread, is_apart};
-use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
-use super::join::Joined;
+use super::change::FirstValues;
 use super::seat::Seat;
 use super::spread::{names, parameters};
-use crate::client::Client;
+use crate::client::{Client, Severity};
 use crate::ddl::Work;
 use crate::failure::Failure;
 use crate::rest::Held;
@@ -25,181 +25,120 @@ use crate::session::Session;
 /// Rows on their way at a time.
 const ROWS_AT_ONCE: usize = 2_000;
 
-/// Columns of the table with this number, as CREATE TABLE wants them. Sequences stay here.
-const COLUMNS: &str = "\
-SELECT pg_catalog.string_agg(pg_catalog.format('%I %s%s%s%s', a.attname, pg_catalog.format_type(a.atttypid, a.atttypmod), \
-  CASE WHEN a.attcollation <> t.typcollation THEN pg_catalog.format(' COLLATE pg_catalog.%I', c.collname) ELSE '' END, \
-  CASE WHEN a.attgenerated = 's' THEN pg_catalog.format(' GENERATED ALWAYS AS (%s) STORED', pg_catalog.pg_get_expr(d.adbin, d.adrelid)) \
-       WHEN pg_catalog.pg_get_expr(d.adbin, d.adrelid) NOT LIKE '%nextval(%' THEN ' DEFAULT ' || pg_catalog.pg_get_expr(d.adbin, d.adrelid) \
-       ELSE '' END, \
-  CASE WHEN a.attnotnull THEN ' NOT NULL' ELSE '' END), ', ' ORDER BY a.attnum) \
-FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
-LEFT JOIN pg_catalog.pg_collation c ON c.oid = a.attcollation \
-LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum \
-WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped";
-
-/// Its constraints, keys first, and its other indexes.
-const PARTS: &str = "\
-SELECT text, place = 4 FROM (\
-  SELECT pg_catalog.format('ALTER TABLE %s ADD CONSTRAINT %I %s', $2, conname, pg_catalog.pg_get_constraintdef(oid)) AS text, \
-    CASE contype WHEN 'p' THEN 1 WHEN 'u' THEN 2 WHEN 'f' THEN 4 ELSE 3 END AS place \
-  FROM pg_catalog.pg_constraint WHERE conrelid = $1 AND oid NOT IN (APART) \
-  UNION ALL \
-  SELECT pg_catalog.pg_get_indexdef(i.indexrelid), 5 FROM pg_catalog.pg_index i WHERE i.indrelid = $1 \
-    AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint c WHERE c.conindid = i.indexrelid AND c.contype IN ('p', 'u', 'x'))\
-) parts ORDER BY place, text";
-
 impl Session {
-    /// Answers false where the table is already there.
+    /// All of it that happens in the statement's transaction.
     pub(crate) async fn set_tier(
         &mut self,
         new: &SetTier,
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
-        let old = &new.table;
-        let stays = !old.clusters.is_empty() && old.clusters.iter().all(|cluster| new.clusters.contains(cluster));
-        let (clusters, spread) = match (&old.spread, &new.spread) {
-            // From there rows find their places by themselves: see `balance`.
-            (None, Some(_)) if stays => (&old.clusters, Some(Spread::at_rest(Shares::new(&[1])))),
-            (Some(own), Some(_)) if stays => (&old.clusters, Some(own.clone())),
-            _ => (&new.clusters, new.spread.clone()),
-        };
+        let (old, before) = (&new.table, self.catalog());
         let mut moved = Table {
             tier: Some(new.tier.as_str().into()),
-            clusters: clusters.clone(),
+            clusters: new.clusters.clone(),
             distribution: new.distribution.clone(),
-            spread,
+            spread: new.spread.clone(),
             copies: Vec::new(),
             ..(**old).clone()
         };
-        let (from, to) = (Seat::of_table(old), Seat::of_table(&moved));
-        let (catalog, copy) = (self.catalog(), moved.clone());
+        let is_spread_anew = old.spread.is_some() && old.distribution != new.distribution;
+        if !old.clusters.is_empty() && new.spread.is_some() {
+            // From there rows find their places by themselves.
+            moved.clusters = old.clusters.clone();
+            moved.spread = old.spread.clone().or_else(|| Some(Spread::at_rest(Shares::new(&[1]))));
+        }
+        let copy = moved.clone();
         let target = |key: &ForeignKey| match key.target == copy.oid {
             true => Some(&copy),
-            false => catalog.table(key.target).map(|target| &**target),
+            false => before.table(key.target).map(|target| &**target),
         };
         moved
             .foreign_keys
             .iter_mut()
             .for_each(|key| key.apart = target(key).is_none_or(|target| parts(&copy, key, target)));
-        if from != to || (old.distribution != moved.distribution && old.spread.is_some()) {
-            check_free_to_go(old, from.as_ref(), to.as_ref())?;
-            if let Some(seat) = &to {
-                // Where there are copies, they stay until the transaction has committed: whoever changes the table counts on them.
-                let new = [Arc::new(moved.clone())];
-                match old.copies.iter().any(|copy| seat.sets.contains(copy)) {
-                    true => self.make_inside(&new, seat, deadline).await?,
-                    false => self.make_there(&new, seat, deadline).await?,
-                }
-            }
+        let moves = old.clusters != moved.clusters;
+        if moves {
+            self.move_whole(old, &moved, deadline, client).await?;
+        } else if is_spread_anew {
+            self.distribute(&moved, moved.distribution.clone(), deadline).await?;
+        } else {
+            self.put_apart(&moved, deadline).await?;
         }
-        let change = |work: &mut Work<'_>| {
-            let tag = work.set_tier(&moved, from.is_none() && to.is_some())?;
-            work.part_references(&moved)?;
-            Ok(tag)
-        };
-        if from == to {
-            self.change_catalog(deadline, client, false, &[change]).await?;
-            self.far.later = self.keys_without_guard(&catalog, old);
-            return Ok(());
-        }
-        let load = Load::of(Arc::new(moved.clone()));
-        match &from {
-            None => {
-                self.send_all(old, &load, deadline).await?;
-                self.change_catalog(deadline, client, false, &[change]).await?;
-            }
-            Some(seat) => {
-                self.change_catalog(deadline, client, false, &[change]).await?;
-                for set in &seat.sets {
-                    self.bring_all(old, set, &load, deadline).await?;
-                }
-                let gone = format!("DROP TABLE IF EXISTS {} CASCADE", self.full_name(old));
-                self.far.later = vec![(seat.clone(), vec![gone])];
-            }
+        self.far.shapes_inside = true;
+        self.follow(&before, &FirstValues::new(), moves.then_some(old.oid), deadline).await?;
+        if is_spread_anew && !moves {
+            self.spread_anew(old.oid, deadline).await?;
         }
         Ok(())
     }
 
-    /// Foreign keys that the clusters of a table looked after, and do not any more: what makes them forget these.
-    fn keys_without_guard(&self, before: &Catalog, table: &Table) -> Vec<(Seat, Vec<String>)> {
-        let now = self.catalog();
-        let others = table.referenced_by.iter().filter(|(other, _)| *other != table.oid).map(|(other, _)| *other);
-        let children = others.chain([table.oid]).filter_map(|oid| Some((before.table(oid)?, now.table(oid)?)));
-        let mut orders = Vec::new();
-        for (was, is) in children {
-            let Some(seat) = Seat::of_table(is) else { continue };
-            let gone = was
-                .foreign_keys
-                .iter()
-                .filter(|key| !key.apart && is.foreign_keys.iter().any(|now| now.oid == key.oid && now.apart));
-            let drop = |key: &ForeignKey| {
-                format!("ALTER TABLE {} DROP CONSTRAINT IF EXISTS {}", self.full_name(is), quote_ident(&key.name))
-            };
-            let commands: Vec<String> = gone.map(drop).collect();
-            if !commands.is_empty() {
-                orders.push((seat, commands));
-            }
-        }
-        orders
-    }
-
-    /// [`Self::make_there`] as a part of the running transaction.
-    pub(super) async fn make_inside(
+    async fn move_whole(
         &mut self,
-        tables: &[Arc<Table>],
-        seat: &Seat,
+        old: &Table,
+        moved: &Table,
         deadline: Option<Instant>,
+        client: &mut impl Client,
     ) -> Result<(), Failure> {
-        self.far.shapes_inside = true;
-        let made = self.make_there(tables, seat, deadline).await;
-        self.far.shapes_inside = false;
-        made
-    }
-
-    /// Makes tables at a new place, empty.
-    pub(super) async fn make_there(
-        &mut self,
-        tables: &[Arc<Table>],
-        seat: &Seat,
-        deadline: Option<Instant>,
-    ) -> Result<(), Failure> {
-        // Foreign keys come when all tables are there.
-        let (mut commands, mut references) = (Vec::new(), Vec::new());
-        for table in tables {
-            let name = self.full_name(table);
-            let mark = self.mark_table(seat, &name, deadline).await?;
-            let oid = Datum::Oid(table.oid.0);
-            let columns = self.column_texts(table, None, deadline).await?;
-            let unlogged = if table.kind == TableKind::Unlogged { "UNLOGGED " } else { "" };
-            let engine = quote_ident(&table.engine);
-            commands.extend(self.make_room(table.schema, &table.name));
-            commands.push(format!("CREATE {unlogged}TABLE {name} ({columns}) USING {engine}; {mark}"));
-            let apart = table.foreign_keys.iter().filter(|key| key.apart).map(|key| key.oid.0);
-            let apart: Vec<String> = apart.chain([0]).map(|oid| oid.to_string()).collect();
-            let parts = PARTS.replace("APART", &apart.join(", "));
-            let parts = self.run_own(&parts, &[TypeId::OID, TypeId::TEXT], &[oid, Datum::text(name)], deadline).await?;
-            for part in parts {
-                let refers = matches!(part.get(1), Some(Datum::Bool(true)));
-                if refers { &mut references } else { &mut commands }.push(text(part));
-            }
+        if old.clusters.iter().any(|cluster| moved.clusters.contains(cluster)) {
+            let message = format!("cannot move table \"{}\" among clusters that have it already", old.name);
+            let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+            return Err(error.hint("Move it to another tier first, such as this cluster's own.").into());
         }
-        commands.extend(references);
-        self.command_all(seat, &commands, deadline).await
+        let load = Load::of(Arc::new(moved.clone()));
+        if let Some(seat) = Seat::of_table(moved) {
+            // Where there are copies, they stay until the transaction has committed: whoever changes the table counts on them.
+            self.far.shapes_inside = old.copies.iter().any(|copy| seat.sets.contains(copy));
+            self.make_there(std::slice::from_ref(&load.table), &seat, deadline).await?;
+        }
+        let is_here = old.clusters.is_empty();
+        if is_here {
+            self.send_all(old, &load, deadline).await?;
+        }
+        let change = |work: &mut Work<'_>| {
+            let tag = work.set_tier(moved, is_here)?;
+            work.part_references(moved).map(|()| tag)
+        };
+        self.change_catalog(deadline, client, false, &[change]).await?;
+        for set in &old.clusters {
+            self.bring_all(old, set, &load, deadline).await?;
+        }
+        Ok(())
     }
 
-    /// A table's columns as CREATE TABLE wants them, or the one with this number.
-    pub(super) async fn column_texts(
+    /// The rest, for a table that has rows outside of its tier: the transaction commits, and the client waits until they have arrived.
+    /// They go on their way whatever becomes of it.
+    pub(crate) async fn until_moved(
         &mut self,
-        table: &Table,
-        number: Option<usize>,
+        new: &SetTier,
         deadline: Option<Instant>,
-    ) -> Result<String, Failure> {
-        let only = number.map_or_else(String::new, |number| format!(" AND a.attnum = {number}"));
-        let columns = format!("{COLUMNS}{only}");
-        let columns = self.run_own(&columns, &[TypeId::OID], &[Datum::Oid(table.oid.0)], deadline).await?;
-        Ok(columns.into_iter().next().map(text).unwrap_or_default())
+        client: &mut impl Client,
+    ) -> Result<(), Failure> {
+        let is_outside = |session: &Self| {
+            let (catalog, tiers) = (session.catalog(), session.core.far_tiers());
+            let clusters = tiers.iter().filter(|tier| tier.name == new.tier).flat_map(|tier| &tier.clusters);
+            let is_inside = |cluster: &Arc<str>| clusters.clone().any(|(own, _)| own == cluster);
+            catalog
+                .table(new.table.oid)
+                .is_some_and(|table| table.tier.as_deref() == Some(&new.tier) && !table.clusters.iter().all(is_inside))
+        };
+        if !is_outside(self) {
+            return Ok(());
+        }
+        self.commit(client).await?;
+        let (core, database) = (self.core.clone(), self.presence.database_name.clone());
+        let moves = tokio::task::spawn_local(async move { core.balance(&database).await });
+        if let Ok(Err(reason)) = self.interruptible(deadline, moves).await?
+            && is_outside(self)
+        {
+            let message = format!("table \"{}\" has not arrived yet, and goes on moving", new.table.name);
+            client.notice(
+                Severity::Warning,
+                &SqlError::new(SqlState::WARNING, message).detail(reason.fields().message.clone()),
+            );
+        }
+        self.ensure_transaction(None)?;
+        Ok(self.begin_statement()?)
     }
 
     /// The rows that are here go where they belong.
@@ -233,29 +172,13 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
         let types: Vec<TypeId> = load.columns.iter().map(|column| table.columns[*column].ty.id).collect();
-        let declare = format!(
-            "DECLARE \"cairn moves\" NO SCROLL CURSOR FOR SELECT {} FROM {}",
-            load.names(),
-            self.full_name(table)
-        );
-        let begin = async |session: &mut Self, joined: &mut Joined| {
-            session.interruptible(deadline, joined.branch.command(&declare)).await??;
-            Ok(())
-        };
-        self.with_branch(set, false, deadline, begin).await?;
-        let fetch = format!("FETCH {ROWS_AT_ONCE} FROM \"cairn moves\"");
-        loop {
-            let rows = self.answers_of(set, (&fetch, &[]), &types, ROWS_AT_ONCE, deadline).await?;
-            let is_last = rows.len() < ROWS_AT_ONCE;
-            self.load(load, rows, deadline).await?;
-            if is_last {
-                return Ok(());
-            }
-        }
+        let query = format!("SELECT {} FROM {}", load.names(), self.full_name(table));
+        self.in_batches(set, &query, &types, deadline, async |session, rows| session.load(load, rows, deadline).await)
+            .await
     }
 
     /// Writes rows of a table at its new place.
-    pub(super) async fn load(
+    pub(crate) async fn load(
         &mut self,
         load: &Load,
         rows: Vec<Vec<Datum>>,
@@ -285,13 +208,13 @@ impl Session {
 }
 
 /// A table at its new place, and the columns that come with the rows.
-pub(super) struct Load {
+pub(crate) struct Load {
     table: Arc<Table>,
     columns: Vec<usize>,
 }
 
 impl Load {
-    pub(super) fn of(table: Arc<Table>) -> Self {
+    pub(crate) fn of(table: Arc<Table>) -> Self {
         Self { columns: Self::columns_of(&table), table }
     }
 
@@ -305,27 +228,9 @@ impl Load {
     }
 }
 
-fn text(row: Vec<Datum>) -> String {
-    match row.into_iter().next() {
-        Some(Datum::Text(text)) => text.to_string(),
-        _ => String::new(),
-    }
-}
-
 /// Is a foreign key of a table that has moved one between clusters?
 pub(crate) fn parts(own: &Table, key: &ForeignKey, target: &Table) -> bool {
     let is_here = own.clusters.is_empty() && target.clusters.is_empty();
     // Where both were kept together, they are not any more, or their cluster has forgotten the constraint.
     !is_here && (key.target != own.oid || is_apart(own, key, target))
-}
-
-fn check_free_to_go(table: &Table, from: Option<&Seat>, to: Option<&Seat>) -> Result<(), SqlError> {
-    if let (Some(from), Some(to)) = (from, to)
-        && from.sets.iter().any(|set| to.sets.contains(set))
-    {
-        let message = format!("cannot move table \"{}\" among clusters that have it already", table.name);
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .hint("Move it to another tier first, such as this cluster's own."));
-    }
-    Ok(())
 }

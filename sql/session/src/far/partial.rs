@@ -13,13 +13,12 @@ use cairn_sql_binder::groups_apart::{Combine, GroupsApart};
 use cairn_sql_binder::tree::{Body, Distinct, Expr, Grouping, Query, Select, SortKey, Statement};
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::compare::{compare, compare_ordered};
-use cairn_sql_types::key::KeyColumn;
+use cairn_sql_types::key::{KeyColumn, is_indexable};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::answer::Value;
 use super::gather::{ROWS_MAX, too_many};
 use super::join::{Joined, after_loss};
-use super::seat::Seat;
 use super::spread::columns;
 use crate::failure::Failure;
 use crate::prepared::Prepared;
@@ -46,7 +45,7 @@ impl Session {
         prepared: &Prepared,
         params: &[Datum],
     ) -> Result<Option<Merge>, SqlError> {
-        if !is_local(statement) {
+        if prepared.is_staged() || !is_local(statement) {
             return Ok(None);
         }
         let Statement::Query(query) = &*statement else { return Ok(None) };
@@ -66,6 +65,7 @@ impl Session {
         }
         let limit = match &query.limit {
             None => None,
+            Some(limit) if limit.any(Expr::is_subquery) => return Ok(None),
             Some(limit) => match self.with_eval(|context| eval_constant(limit, limit.ty(), params, context))? {
                 Datum::Int8(limit) => Some(usize::try_from(limit).unwrap_or(0)),
                 _ => None,
@@ -81,10 +81,13 @@ impl Session {
 
     /// Where clusters can compute parts of a query's groups.
     fn merge_of_parts(&mut self, query: &Query, prepared: &Prepared) -> Result<Option<Merge>, SqlError> {
-        let text = prepared.lifted.as_ref().map_or(&*prepared.text, |lifted| &lifted.text);
+        let text = prepared.text_as_bound();
         let (catalog, settings) = (self.catalog(), self.bind_settings());
         let apart = self.with_eval(|context| Ok(query.groups_apart(text, (&catalog, &settings, context))))?;
-        let Some(apart) = apart else { return Ok(None) };
+        let has_keys = |apart: &GroupsApart| {
+            apart.columns.iter().all(|(ty, combine)| *combine != Combine::Key || is_indexable(*ty))
+        };
+        let Some(apart) = apart.filter(has_keys) else { return Ok(None) };
         let types: Vec<TypeId> = prepared.params().iter().map(|ty| ty.id).collect();
         // It is a new text: does it say what was meant?
         let asks = self.prepare_one(&apart.text, &types);
@@ -97,13 +100,13 @@ impl Session {
         &mut self,
         prepared: &Prepared,
         apart: &GroupsApart,
-        seat: &Seat,
+        sets: &[Arc<str>],
         values: &[Value],
         deadline: Option<Instant>,
     ) -> Result<Rc<Prepared>, Failure> {
         let types: Vec<TypeId> = apart.columns.iter().map(|(ty, _)| *ty).collect();
         let combine: Vec<Combine> = apart.columns.iter().map(|(_, combine)| *combine).collect();
-        let answers = self.answers_of_all(&seat.sets, (&apart.text, values), &types, ROWS_MAX, deadline).await?;
+        let answers = self.answers_of_all(sets, (&apart.text, values), &types, ROWS_MAX, deadline).await?;
         let groups = groups(answers, &combine, &types)?;
         let rest = match prepared.query() {
             Some(query) => apart.rest(query, groups)?,
@@ -116,13 +119,13 @@ impl Session {
     /// The answers of all clusters, put together.
     pub(super) async fn merged(
         &mut self,
-        seat: &Seat,
+        sets: &[Arc<str>],
         (text, values): (&str, &[Value]),
         types: &[TypeId],
         merge: &Merge,
         deadline: Option<Instant>,
     ) -> Result<Vec<Vec<Datum>>, Failure> {
-        let answers = self.answers_of_all(&seat.sets, (text, values), types, ROWS_MAX, deadline).await?;
+        let answers = self.answers_of_all(sets, (text, values), types, ROWS_MAX, deadline).await?;
         let (mut rows, order, limit) = match merge {
             Merge::Append => (answers, &[][..], None),
             Merge::Sort { order, limit } => (answers, order.as_slice(), *limit),
@@ -144,7 +147,7 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<Vec<Vec<Datum>>, Failure> {
         self.with_branch(set, false, deadline, async |session, joined: &mut Joined| {
-            joined.branch.start(text, values);
+            session.start(joined, (text, values))?;
             let mut rows = Vec::new();
             loop {
                 let heard = session.hear(joined, deadline).await;
@@ -188,7 +191,7 @@ fn combined(select: &Select, grouping: &Grouping) -> Option<Vec<Combine>> {
     let mut keys = vec![false; grouping.keys.len()];
     let column = |target: &cairn_sql_binder::tree::Target| match &target.expr {
         _ if target.hidden => None,
-        Expr::Group(at, _) => {
+        Expr::Group(at, ty) if is_indexable(ty.id) => {
             keys[*at] = true;
             Some(Combine::Key)
         }

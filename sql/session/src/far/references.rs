@@ -7,7 +7,7 @@
 //! Both meet in the lock on the parent's row: who takes it away waits for the transactions that refer to it, and sees their rows; who comes
 //! later finds no parent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -23,6 +23,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::concerns::{Change, Concern};
 use super::gather::ROWS_MAX;
+use super::join::Branches;
 use super::news::Rows;
 use super::refused;
 use super::seat::Seat;
@@ -43,6 +44,28 @@ pub(super) struct Due {
     values: Values,
     /// The parent went.
     is_gone: bool,
+    /// It was found to hold behind so many savepoints. Going back to one of these may take back what made it hold.
+    held: Option<usize>,
+}
+
+impl Branches {
+    /// How many references wait: for a savepoint to remember.
+    pub(crate) fn count_due(&self) -> usize {
+        self.due.len()
+    }
+
+    /// The transaction goes back to one of its savepoints, which remembers this count.
+    pub(crate) fn take_back_due(&mut self, savepoint: usize, count: usize) {
+        self.due.truncate(count);
+        self.due.iter_mut().for_each(|due| due.held = due.held.filter(|savepoints| *savepoints <= savepoint));
+    }
+
+    /// Have references of changed rows of a table still to be looked at?
+    pub(crate) fn has_due(&self, table: &Table) -> bool {
+        let is_of_table =
+            |due: &Due| if due.is_gone { table.referenced_by.contains(&due.key) } else { due.key.0 == table.oid };
+        self.due.iter().any(|due| due.held.is_none() && is_of_table(due))
+    }
 }
 
 /// A key that rows may refer to, and that its row has no more.
@@ -124,33 +147,39 @@ impl Session {
             return false;
         }
         let values = std::mem::take(values);
-        let known = self.far.due.iter_mut().find(|due| due.key == (table.oid, key.oid) && due.is_gone == is_gone);
-        match known {
+        let newest = self.state.active_ref().and_then(|active| active.savepoints.last());
+        let mut since = self.far.due.iter_mut().skip(newest.map_or(0, |savepoint| savepoint.due));
+        match since.find(|due| due.key == (table.oid, key.oid) && due.is_gone == is_gone && due.held.is_none()) {
             Some(due) => due.values.extend(values),
-            None => self.far.due.push(Due { key: (table.oid, key.oid), values, is_gone }),
+            None => self.far.due.push(Due { key: (table.oid, key.oid), values, is_gone, held: None }),
         }
         true
     }
 
     /// Looks at what was put off; `at_end`: whatever was set since.
     pub(crate) async fn settle_due_apart(&mut self, at_end: bool, deadline: Option<Instant>) -> Result<(), Failure> {
-        for due in std::mem::take(&mut self.far.due) {
-            let catalog = self.catalog();
-            let Some(table) = catalog.table(due.key.0).cloned() else { continue };
+        let savepoints = self.state.active_ref().map_or(0, |active| active.savepoints.len());
+        for at in 0..self.far.due.len() {
+            let (catalog, due) = (self.catalog(), &self.far.due[at]);
+            let Some(table) = catalog.table(due.key.0).filter(|_| due.held.is_none()) else { continue };
             let Some(key) = table.foreign_keys.iter().find(|key| key.oid == due.key.1) else { continue };
             let waits = |active: &crate::block::Active| active.deferrals.is_deferred(key.oid, key.deferral);
             if !at_end && self.state.active_ref().is_some_and(waits) {
-                self.far.due.push(due);
                 continue;
             }
-            let missing = self.missing_parents(key, &due.values, deadline).await?;
-            let Some(values) = self.first_referring(&table, key, &missing, deadline).await? else { continue };
             let parent = catalog.table(key.target).filter(|_| due.is_gone);
-            return Err(match parent {
-                Some(parent) => self.still_referenced(parent, &values, &table, key)?,
-                None => self.no_parent(&table, key, &values)?,
+            let missing = self.missing_parents(key, &due.values.clone(), deadline).await?;
+            if let Some(values) = self.first_referring(table, key, &missing, deadline).await? {
+                return Err(match parent {
+                    Some(parent) => self.still_referenced(parent, &values, table, key)?,
+                    None => self.no_parent(table, key, &values)?,
+                }
+                .into());
             }
-            .into());
+            self.far.due[at].held = Some(savepoints);
+        }
+        if savepoints == 0 {
+            self.far.due.retain(|due| due.held.is_none());
         }
         Ok(())
     }
@@ -301,7 +330,12 @@ impl Session {
             self.ask_table(child, None, &key.columns, &text, &types, rows, &[], deadline).await?;
         }
         for (own, gone) in updated {
+            let old = one(child, key, &own)?;
             self.update_children(child, key, own, &gone, &types, deadline).await?;
+            if gone.action(key) == ForeignAction::SetDefault {
+                // The default may be the key that has gone.
+                self.check_no_children(table, child, key, old, false, deadline).await?;
+            }
         }
         Ok(())
     }
@@ -371,41 +405,50 @@ impl Session {
     }
 
     /// Looks at the rows that were there before a foreign key, if their clusters cannot.
-    pub(crate) async fn check_new_references(&mut self, ddl: &Ddl, deadline: Option<Instant>) -> Result<(), Failure> {
+    pub(super) async fn check_new_references(&mut self, ddl: &Ddl, deadline: Option<Instant>) -> Result<(), Failure> {
         let Ddl::AlterTable { table, actions, .. } = ddl else { return Ok(()) };
-        let named = |action: &AlterTable| match action {
-            AlterTable::AddForeignKey(new) if !new.not_valid => Some(new.name.clone()),
-            AlterTable::ValidateConstraint { name } => Some(name.clone()),
-            _ => None,
+        let catalog = self.catalog();
+        let Some(altered) = catalog.table(table.oid) else { return Ok(()) };
+        let is_asked = |own: &Table, key: &ForeignKey, action: &AlterTable| match action {
+            AlterTable::AddForeignKey(new) => own.oid == altered.oid && *new.name == *key.name,
+            AlterTable::ValidateConstraint { name } => own.oid == altered.oid && **name == *key.name,
+            AlterTable::SetTypes { columns, .. } => columns.iter().filter(|new| !new.keeps).any(|new| {
+                own.oid == altered.oid && key.columns.contains(&new.column)
+                    || key.target == altered.oid && key.target_columns.contains(&new.column)
+            }),
+            _ => false,
         };
-        let names_of_keys: Vec<String> = actions.iter().filter_map(named).collect();
-        let Some(table) = self.catalog().table(table.oid).cloned() else { return Ok(()) };
-        let keys =
-            table.foreign_keys.iter().filter(|key| key.apart && names_of_keys.iter().any(|name| **name == *key.name));
-        for key in keys {
+        let others: BTreeSet<Oid> =
+            altered.referenced_by.iter().map(|(other, _)| *other).chain([altered.oid]).collect();
+        let tables = others.into_iter().filter_map(|other| catalog.table(other));
+        let keys = tables.flat_map(|table| table.foreign_keys.iter().map(move |key| (table, key)));
+        let keys = keys.filter(|(table, key)| {
+            key.apart && !key.not_valid && actions.iter().any(|action| is_asked(table, key, action))
+        });
+        for (table, key) in keys {
             let types: Vec<TypeId> = key.columns.iter().map(|column| table.columns[*column].ty.id).collect();
             let given =
                 key.columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&table.columns[*column].name)));
             let query = format!(
                 "SELECT DISTINCT {} FROM {} WHERE {}",
-                names(&table, &key.columns),
-                self.full_name(&table),
+                names(table, &key.columns),
+                self.full_name(table),
                 given.collect::<Vec<_>>().join(" OR ")
             );
             let check = async |session: &mut Self, rows: Vec<Vec<Datum>>| {
                 let mut wanted = Values::new();
                 for values in rows {
-                    let row = whole_row(&table, &key.columns, values);
-                    if let Some(values) = session.referring(&table, key, &row)? {
-                        wanted.insert(bytes_of(&table, &key.columns, &values)?, values);
+                    let row = whole_row(table, &key.columns, values);
+                    if let Some(values) = session.referring(table, key, &row)? {
+                        wanted.insert(bytes_of(table, &key.columns, &values)?, values);
                     }
                 }
                 match session.missing_parents(key, &wanted, deadline).await?.into_values().next() {
-                    Some(values) => Err(session.no_parent(&table, key, &values)?.into()),
+                    Some(values) => Err(session.no_parent(table, key, &values)?.into()),
                     None => Ok(()),
                 }
             };
-            match Seat::of_table(&table) {
+            match Seat::of_table(table) {
                 None => {
                     let rows = self.run_own(&query, &[], &[], deadline).await?;
                     check(self, rows).await?;

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use cairn_sql_binder::Bound;
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_catalog::schema::{Relation, Table};
-use cairn_sql_types::{SqlError, Type};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_types::SqlError;
 
 use super::copies::is_copied_to;
 use super::refused;
@@ -74,20 +75,17 @@ impl Session {
 
     /// Does a statement's text mean the same where its tables are?
     pub(super) fn is_whole(&self, prepared: &Prepared, statement: &mut Statement) -> bool {
-        let Some(bound) = &prepared.bound else { return false };
-        // `regclass` and its kin are numbers of objects: another cluster has others.
-        let names_objects = |ty: &Type| ty.id.is_registered();
-        let catalog = self.catalog();
-        let is_view = |name: &str| {
-            catalog.relations().any(|relation| matches!(relation, Relation::View(view) if *view.name == *name))
-        };
-        let draws_here = bound.flags.sequences || bound.flags.moves_sequence.is_some();
-        // A cursor is open here: WHERE CURRENT OF.
-        !draws_here
-            && !bound.flags.sessions
-            && !bound.flags.numbers_tables
-            && !bound.params.iter().any(names_objects)
-            && statement.stands_alone(&prepared.text, &is_view)
+        let Some(Bound { flags, .. }) = &prepared.bound else { return false };
+        *prepared.stands_alone.get_or_init(|| {
+            let catalog = self.catalog();
+            let tables: Vec<Arc<Table>> =
+                prepared.tables().iter().filter_map(|used| catalog.table(used.table)).cloned().collect();
+            // Triggers are called here.
+            let hides_writes = flags.staged || matches!(statement, Statement::Merge(_));
+            let may_call = hides_writes && catalog.tables().any(|table| !table.triggers.is_empty());
+            !(flags.sessions || flags.numbers_tables || flags.through_view || may_call || self.calls_triggers(prepared))
+                && statement.stands_alone(&prepared.text, &catalog, &tables)
+        })
     }
 
     /// Does another cluster keep any of a statement's tables?
@@ -95,19 +93,9 @@ impl Session {
         self.core.has_far_tiers() && !matches!(self.place(prepared), Place::Here)
     }
 
-    /// Does a statement change a table that another cluster keeps?
-    pub(super) fn writes_there(&self, prepared: &Prepared) -> bool {
-        let catalog = self.catalog();
-        let mut written = prepared.tables().iter().filter(|used| used.write);
-        written.any(|used| catalog.table(used.table).is_some_and(|table| Seat::of_table(table).is_some()))
-    }
-
-    /// 0A000 for a change through a view: nobody knows its name where the table is.
-    pub(super) fn check_through_view(&self, prepared: &Prepared) -> Result<(), SqlError> {
-        match prepared.bound.as_ref().is_some_and(|bound| bound.flags.through_view) && self.writes_there(prepared) {
-            true => Err(refused("a change through a view of a table of another tier")),
-            false => Ok(()),
-        }
+    /// Does a statement itself, whatever its stages do, change a table that another cluster keeps?
+    pub(crate) fn writes_there(&self, prepared: &Prepared) -> bool {
+        prepared.statement().and_then(Statement::target).is_some_and(|table| !table.clusters.is_empty())
     }
 
     /// 0A000 where other clusters keep a statement's tables, and the statement does not know.
@@ -120,14 +108,6 @@ impl Session {
         match tables.find_map(|table| Some((Seat::of_table(table)?.tier, table.name.clone()))) {
             None => Ok(()),
             Some((tier, table)) => Err(refused(&format!("this command on \"{table}\" of tier \"{tier}\""))),
-        }
-    }
-
-    /// 0A000 for a change of a table that another cluster keeps, unless it was made there, too.
-    pub(crate) fn check_outline(&self, table: &Table) -> Result<(), SqlError> {
-        match Seat::of_definition(table).filter(|_| !self.far.settled) {
-            None => Ok(()),
-            Some(seat) => Err(refused(&format!("this change of \"{}\" of tier \"{}\"", table.name, seat.tier))),
         }
     }
 }

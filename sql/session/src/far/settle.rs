@@ -59,6 +59,8 @@ pub(crate) struct Undertakings {
     pub(super) seen: Cell<LogIndex>,
     pub(crate) shared: Shared,
     looked: Cell<Option<Instant>>,
+    /// Whoever moves rows has it.
+    pub(super) balances: tokio::sync::Mutex<()>,
     /// Why rows do not get to where they belong.
     pub(super) misplaced: RefCell<String>,
 }
@@ -78,6 +80,7 @@ impl Default for Undertakings {
             seen: Cell::new(LogIndex::ZERO),
             shared: Shared::default(),
             looked: Cell::default(),
+            balances: tokio::sync::Mutex::default(),
             misplaced: RefCell::default(),
         }
     }

@@ -68,6 +68,11 @@ impl Inside {
         }
     }
 
+    /// The rows that the last statement has returned or changed.
+    pub(crate) fn row_count(&self) -> usize {
+        self.answer.count
+    }
+
     /// A statement begins, of whose rows so many are wanted.
     pub(super) fn begin(&mut self, columns: &[OutputColumn], most: usize) {
         let columns = columns.iter().map(|column| (column.name.to_string(), column.ty)).collect();

@@ -1,6 +1,6 @@
 //! MERGE: each row comes with the key of its partner in the table, and a record of the clause and its values.
 
-use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::LockMode;
 
 use super::find::encode_given;
@@ -115,10 +115,7 @@ fn find(
     buffers.key.clear();
     encode_given(shape, row, &mut buffers.key)?;
     if !turns.met.insert(&buffers.key) {
-        let message = "MERGE command cannot affect row a second time";
-        return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message)
-            .hint("Ensure that not more than one source row matches any one target row.")
-            .into());
+        return Err(crate::apart::merged_twice().into());
     }
     let space = shape.table.space;
     writer.lock_row(space, &buffers.key, lock)?;

@@ -125,6 +125,11 @@ pub fn receive(context: &EvalContext<'_>, ty: TypeId, bytes: &[u8]) -> Result<Da
     }
 }
 
+/// Types that users define have other numbers on every server, so these say nothing.
+fn are_users(found: TypeId, expected: TypeId) -> bool {
+    found.is_users() && expected.is_users()
+}
+
 fn wrong(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message)
 }
@@ -249,6 +254,7 @@ impl<'a> Message<'a> {
             return Err(wrong("invalid array flags"));
         }
         let element = TypeId(self.take().map(u32::from_be_bytes)?);
+        let element = if are_users(element, expected) { expected } else { element };
         if element != expected {
             let message = format!(
                 "binary data has array element type {} ({:?}) instead of expected {} ({:?})",
@@ -301,7 +307,7 @@ impl<'a> Message<'a> {
         let mut fields = Vec::with_capacity(attributes.len());
         for (at, attribute) in attributes.iter().enumerate() {
             let (wanted, found) = (attribute.ty.id, TypeId(self.take().map(u32::from_be_bytes)?));
-            if found != wanted && Some(found) != attribute.domain {
+            if found != wanted && !are_users(found, attribute.domain.unwrap_or(wanted)) {
                 let message = format!(
                     "binary data has type {} ({}) instead of expected {} ({}) in record column {}",
                     found.0,

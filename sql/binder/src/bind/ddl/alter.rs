@@ -122,6 +122,12 @@ impl Binder<'_> {
                 bound.push(retyped);
             }
         }
+        let gets_key = |action: &AlterTable| {
+            matches!(action, AlterTable::AddPrimaryKey { .. } | AlterTable::AddKeyUsing { primary: true, .. })
+        };
+        if bound.iter().any(gets_key) && self.waits_for_key(&table)? {
+            bound.push(AlterTable::SpreadByKey);
+        }
         Ok(Ddl::AlterTable { table, actions: bound, tag })
     }
 

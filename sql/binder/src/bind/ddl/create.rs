@@ -1,5 +1,6 @@
 //! CREATE TABLE, CREATE TABLE AS, SELECT INTO, CREATE SCHEMA.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::{Distribution, Oid, TableKind};
@@ -53,7 +54,7 @@ pub(super) fn check_width(columns: usize) -> Result<(), SqlError> {
 
 impl Binder<'_> {
     pub(crate) fn create_table(&mut self, syntax: &Syntax) -> Result<CreateTable, SqlError> {
-        let syntax = &*self.with_default_storage(syntax)?;
+        let syntax = &*self.with_default_storage(syntax, &[])?;
         let mut table = self.table_shell(syntax).map_err(|error| match error.state() {
             SqlState::INSUFFICIENT_PRIVILEGE => error.at(syntax.name.pos() + 1),
             _ => error,
@@ -92,20 +93,7 @@ impl Binder<'_> {
         constraints.extend(syntax.constraints.iter().cloned());
         self.table_constraints(&mut table, &constraints, &mut taken)?;
         table.distribution = self.distribution(syntax, &table)?;
-        if let Some(tier) = table.tier.clone().filter(|tier| self.is_far(tier)) {
-            if let Some(column) = table.columns.iter().find(|column| column.ty.id.is_users() || column.domain.is_some())
-            {
-                return Err(super::tier::only_here(&column.name));
-            }
-            (table.clusters, table.spread) = match &table.distribution {
-                // Its rows are here, and all others get copies.
-                Distribution::Globally => (Vec::new(), None),
-                Distribution::By(columns) => {
-                    let types: Vec<TypeId> = columns.iter().map(|column| table.columns[*column].ty.id).collect();
-                    self.clusters_for(&tier, syntax.distribution.is_some().then_some(&types))
-                }
-            };
-        }
+        self.place(syntax, &mut table)?;
         Ok(table)
     }
 
@@ -127,7 +115,7 @@ impl Binder<'_> {
         let engine = self.engine(syntax.engine.as_ref())?;
         // A default for all tables may have named one, which a temporary table does without.
         let is_far = |name: &&Name| self.is_far(&name.text);
-        let temporary = syntax.persistence == Persistence::Temporary;
+        let temporary = schema.is_temporary_schema();
         let tier = syntax.tier.as_ref().filter(|name| !(temporary && is_far(name)));
         let tier = tier.map(|name| self.tier(name)).transpose()?;
         let options = self.storage_parameters(&syntax.options, true)?;
@@ -143,7 +131,6 @@ impl Binder<'_> {
             engine,
             distribution: Distribution::By(Vec::new()),
             tier,
-            like: !syntax.likes.is_empty(),
             clusters: Vec::new(),
             spread: None,
             options,
@@ -276,7 +263,7 @@ impl Binder<'_> {
     fn distribution(&self, syntax: &Syntax, table: &CreateTable) -> Result<Distribution, SqlError> {
         let names = match &syntax.distribution {
             Some(SyntaxDistribution::Globally) => return Ok(Distribution::Globally),
-            None => {
+            None | Some(SyntaxDistribution::ByPrimaryKey) => {
                 return Ok(Distribution::By(
                     table.primary_key.iter().flat_map(|(_, columns)| columns.clone()).collect(),
                 ));
@@ -302,15 +289,21 @@ impl Binder<'_> {
         query: &QuerySyntax,
         with_data: bool,
     ) -> Result<Ddl, SqlError> {
-        if let Some(tier) = &syntax.tier
-            && self.is_far(&tier.text)
-        {
-            return Err(SqlError::unsupported("CREATE TABLE AS, IN TIER of others,")
-                .hint("Create the table, then INSERT INTO it what the query finds."));
-        }
         let bound = self.query(query)?;
-        let table = self.table_from_query(syntax, names, &bound)?;
+        let mut table = self.table_from_query(syntax, names, &bound)?;
+        self.place(&*self.with_storage_for(syntax, names, &bound)?, &mut table)?;
         Ok(Ddl::CreateTableAs { table, query: with_data.then(|| Box::new(bound)) })
+    }
+
+    /// [`Self::with_default_storage`] for a table of a query's columns, the first of which have these names.
+    fn with_storage_for<'s>(
+        &self,
+        syntax: &'s Syntax,
+        names: &[Name],
+        query: &Query,
+    ) -> Result<Cow<'s, Syntax>, SqlError> {
+        let own = query.columns.iter().skip(names.len()).map(|column| &*column.name);
+        self.with_default_storage(syntax, &names.iter().map(|name| &*name.text).chain(own).collect::<Vec<_>>())
     }
 
     /// A table with the columns that a query returns.
@@ -323,6 +316,7 @@ impl Binder<'_> {
         if names.len() > bound.columns.len() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
         }
+        let syntax = &*self.with_storage_for(syntax, names, bound)?;
         let mut table = self.table_shell(syntax)?;
         for (index, column) in bound.columns.iter().enumerate() {
             let name: Arc<str> = names.get(index).map_or_else(|| column.name.clone(), |name| Arc::from(&*name.text));

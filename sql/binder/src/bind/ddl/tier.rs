@@ -3,16 +3,48 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::{Distribution, Table};
-use cairn_sql_catalog::spread::{Shares, Spread};
+use cairn_sql_catalog::spread::{Shares, Spread, can_spread_by};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use crate::bind::{Binder, at};
-use crate::ddl::{Ddl, SetTier};
+use crate::ddl::{CreateTable, Ddl, SetTier};
 use crate::settings::FarTier;
 use crate::syntax::ast::Name;
-use crate::syntax::ddl::Distribution as Written;
+use crate::syntax::ddl::{CreateTable as Syntax, Distribution as Written};
 
 impl Binder<'_> {
+    /// Says which other clusters will have the rows of a new table.
+    pub(super) fn place(&self, syntax: &Syntax, table: &mut CreateTable) -> Result<(), SqlError> {
+        let Some(tier) = table.tier.as_deref().filter(|tier| self.is_far(tier)) else { return Ok(()) };
+        for column in &table.columns {
+            self.check_travels(&column.name, column.domain.unwrap_or(column.ty.id))?;
+        }
+        // Its rows are here, and all others get copies.
+        let Distribution::By(columns) = &table.distribution else { return Ok(()) };
+        let types: Vec<TypeId> = columns.iter().map(|column| table.columns[*column].ty.id).collect();
+        let is_spread = match syntax.distribution {
+            Some(Written::ByPrimaryKey) => can_spread_by(columns, &table.uniques),
+            Some(Written::By(_)) => true,
+            Some(Written::Globally) | None => false,
+        };
+        (table.clusters, table.spread) = self.clusters_for(tier, is_spread.then_some(&types));
+        Ok(())
+    }
+
+    /// Is a table on one cluster of its tier only for want of a primary key? Dumps add these last.
+    pub(super) fn waits_for_key(&self, table: &Table) -> Result<bool, SqlError> {
+        let by_key = |default: Syntax| matches!(default.distribution, Some(Written::ByPrimaryKey));
+        Ok(!table.clusters.is_empty() && table.spread.is_none() && self.default_storage()?.is_some_and(by_key))
+    }
+
+    /// 0A000 for a column that another cluster cannot have.
+    fn check_travels(&self, column: &str, ty: TypeId) -> Result<(), SqlError> {
+        match self.catalog.needs_relation(ty) {
+            true => Err(SqlError::unsupported(format!("column \"{column}\" with rows of a table, IN TIER of others,"))),
+            false => Ok(()),
+        }
+    }
+
     pub(super) fn set_tier(
         &self,
         table: &Arc<Table>,
@@ -23,15 +55,16 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("SET TIER of a temporary table"));
         }
         let known = self.tier(tier)?;
-        let mut columns = table.live_columns().map(|(_, column)| column);
-        if self.is_far(&known)
-            && let Some(column) = columns.find(|column| column.ty.id.is_users() || column.domain.is_some())
-        {
-            return Err(only_here(&column.name));
+        for (_, column) in table.live_columns().filter(|_| self.is_far(&known)) {
+            self.check_travels(&column.name, column.declared().id)?;
         }
         let spread = match distribution {
             None => table.spread.is_some().then(|| table.distribution.clone()),
             Some(Written::Globally) => None,
+            Some(Written::ByPrimaryKey) => {
+                let key = table.primary_key();
+                can_spread_by(key, table.indexes.iter().map(|index| &**index)).then(|| Distribution::By(key.to_vec()))
+            }
             Some(Written::By(names)) => Some(Distribution::By(distributed_by(table, names)?)),
         };
         let types = match &spread {
@@ -103,9 +136,4 @@ fn distributed_by(table: &Table, names: &[Name]) -> Result<Vec<usize>, SqlError>
         columns.push(column);
     }
     Ok(columns)
-}
-
-/// 0A000 for a column that another cluster cannot have.
-pub(super) fn only_here(column: &str) -> SqlError {
-    SqlError::unsupported(format!("column \"{column}\" of a type that only this database has, IN TIER of others"))
 }

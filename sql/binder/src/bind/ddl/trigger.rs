@@ -69,9 +69,6 @@ impl Binder<'_> {
             }
             _ => return Err(wrong(format!("relation \"{}\" cannot have triggers", name.last()))),
         };
-        if !table.clusters.is_empty() {
-            return Err(SqlError::unsupported("a trigger on a table of another tier"));
-        }
         let who = self.asking();
         if !who.superuser && !self.catalog.may(who, Kind::Relation, table.oid, Privileges::TRIGGER) {
             return Err(denied("table", &table.name));

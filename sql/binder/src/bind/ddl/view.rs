@@ -143,6 +143,9 @@ impl Binder<'_> {
             self.query(query)?;
         }
         let mut table = self.table_from_query(syntax, names, &bound)?;
+        if table.tier.take_if(|tier| self.is_far(tier)).is_some() && syntax.tier.is_some() {
+            return Err(SqlError::unsupported("a materialized view IN TIER of others"));
+        }
         let columns: Vec<_> = table.columns.iter().map(|column| (Arc::from(column.name.as_str()), column.ty)).collect();
         let view = View {
             oid: Oid(0),

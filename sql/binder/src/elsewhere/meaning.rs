@@ -1,0 +1,136 @@
+//! Does a statement mean the same on a server that has its tables, the types that these need, and nothing else of this one?
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::schema::{Oid, Relation, Table};
+use cairn_sql_types::TypeId;
+use cairn_sql_types::functions::row_address;
+use cairn_sql_types::kernel::{Body as Kernel, Function};
+
+use crate::stages::Visit;
+use crate::syntax::lexer::tokenize;
+use crate::syntax::token::TokenKind;
+use crate::tree::{Expr, FromItem, Query, RelId, Statement};
+
+impl Statement {
+    /// Does its text mean the same there? `tables`: those that it uses.
+    pub fn stands_alone(&mut self, text: &str, catalog: &Catalog, tables: &[Arc<Table>]) -> bool {
+        let mut seen = Seen::default();
+        seen.statement(self);
+        // The fields of a record travel with the numbers of their types.
+        let is_record = |ty: TypeId| ty.element().unwrap_or(ty) == TypeId::RECORD;
+        let has_records = self.returned_columns().into_iter().flatten().any(|column| is_record(column.ty.id));
+        !(seen.needs_here || has_records && seen.users_types || names_own(text, catalog, tables, seen.subqueries))
+    }
+
+    /// The same for ON CONFLICT and RETURNING alone, which read no tables then.
+    pub fn frame_stands_alone(&mut self, text: &str, catalog: &Catalog, table: &Arc<Table>) -> bool {
+        let mut seen = Seen::default();
+        self.visit_frame(&mut seen);
+        let has_checks = matches!(self, Statement::Insert(insert) if insert.checks.iter().any(|check| check.view));
+        let is_own = seen.needs_here || seen.queries || seen.records || has_checks;
+        !is_own && !names_own(text, catalog, std::slice::from_ref(table), false)
+    }
+
+    /// The relations whose rows queries in it lock.
+    pub fn locked_relations(&mut self) -> Vec<RelId> {
+        let mut seen = Seen::default();
+        self.visit(&mut seen);
+        seen.locked
+    }
+}
+
+impl Expr {
+    /// Can only this server compute it, whatever its types?
+    pub fn needs_here(&self) -> bool {
+        self.any(is_of_here)
+    }
+}
+
+/// Functions about sessions, sequences and the catalog; numbers of objects; addresses of rows.
+fn is_of_here(expr: &Expr) -> bool {
+    let is_address = |function: &'static Function| {
+        [&row_address::ADDRESS, &row_address::VERSION, &row_address::KEY].iter().any(|own| std::ptr::eq(*own, function))
+    };
+    // Settings go with the statement, and time passes anywhere.
+    let asks = |function: &'static Function| {
+        matches!(function.body, Kernel::Host) && !matches!(function.name, "current_setting" | "pg_sleep")
+    };
+    let ty = expr.ty().id;
+    match expr {
+        Expr::Call { function, .. } | Expr::SetCall { function, .. } if asks(function) || is_address(function) => true,
+        _ => ty.element().unwrap_or(ty).is_registered(),
+    }
+}
+
+/// Has a text the name of something that the tables' clusters do not have? `views`: it may read some.
+fn names_own(text: &str, catalog: &Catalog, tables: &[Arc<Table>], views: bool) -> bool {
+    let needed = catalog.types_needed(tables);
+    let types = catalog.user_types().filter(|ty| needed.iter().all(|known| known.id != ty.id)).map(|ty| &*ty.name);
+    let collations = catalog.collations().filter(|own| own.schema != Oid::PG_CATALOG.0).map(|own| own.name.as_str());
+    let own: Vec<&str> = types.chain(collations).chain(catalog.routines().map(|own| own.name.as_str())).collect();
+    let is_view =
+        |name: &str| catalog.named(name).any(|oid| matches!(catalog.relation_by_oid(oid), Some(Relation::View(_))));
+    (views || !own.is_empty())
+        && tokenize(text).unwrap_or_default().iter().any(|token| match &token.kind {
+            TokenKind::Word(name) | TokenKind::Quoted(name) => own.contains(&&**name) || views && is_view(name),
+            _ => false,
+        })
+}
+
+/// What stands in a statement.
+#[derive(Default)]
+struct Seen {
+    needs_here: bool,
+    queries: bool,
+    /// In FROM: a view looks like one.
+    subqueries: bool,
+    records: bool,
+    users_types: bool,
+    locked: Vec<RelId>,
+}
+
+impl Seen {
+    /// With what its WITH writes, and with the defaults that it uses.
+    fn statement(&mut self, statement: &mut Statement) {
+        statement.visit(self);
+        let defaults = match statement {
+            Statement::Insert(insert) => &mut insert.defaults[..],
+            Statement::Merge(merge) => {
+                self.needs_here |= merge.table.columns.iter().any(|column| column.draws());
+                self.needs_here |= merge.values().any(|value| value.needs_here());
+                &mut []
+            }
+            _ => &mut [],
+        };
+        defaults.iter_mut().for_each(|(_, value)| self.expr(value));
+        if !matches!(statement, Statement::Insert(insert) if insert.source.to_query().is_none()) {
+            let writes = statement.with_items().into_iter().flatten().filter_map(|item| item.write.as_mut());
+            writes.for_each(|write| self.statement(write));
+        }
+    }
+}
+
+impl Visit for Seen {
+    fn query(&mut self, query: &mut Query) {
+        self.queries = true;
+        self.locked.extend(query.locking.iter().flat_map(|locking| &locking.relations));
+        query.with.iter_mut().for_each(|item| self.query(&mut item.query));
+        self.body(query);
+    }
+
+    fn source(&mut self, item: &mut FromItem) {
+        self.needs_here |= matches!(item, FromItem::System { .. } | FromItem::Sequence { .. } | FromItem::File { .. });
+        self.subqueries |= matches!(item, FromItem::Subquery { .. });
+        self.inside_source(item);
+    }
+
+    fn expr(&mut self, expr: &mut Expr) {
+        let ty = expr.ty().id;
+        self.needs_here |= is_of_here(expr);
+        self.records |= ty.element().unwrap_or(ty).is_record();
+        self.users_types |= ty.is_users();
+        self.inside_expr(expr);
+    }
+}

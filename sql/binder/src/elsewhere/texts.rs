@@ -1,0 +1,150 @@
+//! Parts of bound statements as SQL that another server reads.
+
+use std::borrow::Cow;
+
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::functions::index_key_text;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, TypeId};
+
+use super::Mention;
+use crate::bind::Binder;
+use crate::settings::BindSettings;
+use crate::syntax::lexer::tokenize;
+use crate::syntax::token::TokenKind;
+use crate::tree::{ConflictAction, Expr, Insert, RelId};
+
+/// Writes expressions down, with values in the place of parameters.
+pub struct Writer<'a> {
+    /// Names of types.
+    pub catalog: &'a Catalog,
+    /// The session's.
+    pub settings: &'a BindSettings,
+    /// How values are written.
+    pub eval: &'a EvalContext<'a>,
+    /// The statement's.
+    pub params: &'a [Datum],
+}
+
+impl Writer<'_> {
+    /// Those of a mention's conditions that the clusters of its table can compute. `None`: there is none.
+    pub fn conditions(&self, mention: &Mention) -> Option<String> {
+        let name = |_, column: usize| mention.table.columns.get(column).map(|column| quote_ident(&column.name));
+        let known = self.catalog.types_needed([&mention.table]);
+        let is_strange = |part: &Expr| {
+            let ty = part.ty().id;
+            ty.is_users() && known.iter().all(|own| own.id != ty.element().unwrap_or(ty))
+        };
+        let conditions = mention.conditions.iter().filter(|condition| !condition.any(is_strange));
+        let texts: Vec<String> = conditions.filter_map(|condition| self.named(condition, &name).ok()).collect();
+        (!texts.is_empty()).then(|| texts.join(" AND "))
+    }
+
+    /// The new value of a column, over the row as it was, as a stored text.
+    pub fn new_value(&self, table: &Table, value: &Expr) -> Result<String, SqlError> {
+        self.stored(as_assigned(value), &|_, column| table.columns.get(column).map(|column| quote_ident(&column.name)))
+    }
+
+    /// ON CONFLICT, where the table is called `own`.
+    pub fn conflict(&self, insert: &Insert) -> Result<String, SqlError> {
+        let Some(conflict) = &insert.on_conflict else { return Ok(String::new()) };
+        let table = &insert.table;
+        let column = |column: usize| quote_ident(&table.columns[column].name);
+        let arbiter = match conflict.arbiter.map(|arbiter| table.index(arbiter)) {
+            None => String::new(),
+            Some(None) => format!("({})", list(table.primary_key().iter().map(|at| column(*at)))),
+            Some(Some(index)) if index.is_exclusion() => format!("ON CONSTRAINT {}", quote_ident(&index.name)),
+            Some(Some(index)) => {
+                let keys = list(index.columns.iter().map(|key| index_key_text(table, key)));
+                let filter = index.predicate.as_ref().map_or_else(String::new, |only| format!(" WHERE {only}"));
+                self.catalog.with_all_names(&format!("({keys}){filter}"), &[]).into_owned()
+            }
+        };
+        let ConflictAction::Update { excluded, assignments, filter } = &conflict.action else {
+            return Ok(format!("ON CONFLICT {arbiter} DO NOTHING"));
+        };
+        let name = |rel: RelId, at: usize| {
+            let row = if rel == *excluded { "excluded" } else { "own" };
+            table.columns.get(at).map(|column| format!("{row}.{}", quote_ident(&column.name)))
+        };
+        let set =
+            |(at, value): &(usize, Expr)| Ok(format!("{} = {}", column(*at), self.named(as_assigned(value), &name)?));
+        let set = assignments.iter().map(set).collect::<Result<Vec<_>, SqlError>>()?.join(", ");
+        let filter = filter.as_ref().map(|filter| self.named(filter, &name)).transpose()?;
+        let filter = filter.map_or_else(String::new, |filter| format!(" WHERE {filter}"));
+        Ok(format!("ON CONFLICT {arbiter} DO UPDATE SET {set}{filter}"))
+    }
+
+    fn named(&self, expr: &Expr, column: &dyn Fn(RelId, usize) -> Option<String>) -> Result<String, SqlError> {
+        Ok(self.catalog.with_all_names(&self.stored(expr, column)?, &[]).into_owned())
+    }
+
+    fn stored(&self, expr: &Expr, column: &dyn Fn(RelId, usize) -> Option<String>) -> Result<String, SqlError> {
+        if expr.needs_here() || expr.any(Expr::is_subquery) {
+            return Err(SqlError::unsupported("this expression for each row of a table of another tier"));
+        }
+        let expr = with_values(expr.clone(), self.params)?;
+        Binder::new(self.catalog, self.settings, self.eval, Vec::new()).deparse(&expr, column)
+    }
+}
+
+fn list(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(", ")
+}
+
+/// A value without what an assignment does to it. Written down that would be a cast, which cuts texts off where an assignment fails.
+fn as_assigned(value: &Expr) -> &Expr {
+    let is_length = |part: &Expr| matches!(part, Expr::Length { explicit: false, .. });
+    match value {
+        Expr::Length { arg, explicit: false, .. } => arg,
+        Expr::ArrayCast { arg, element, .. } if element.any(is_length) => arg,
+        Expr::Call { function, args, .. } if function.name == "domain_check" => as_assigned(&args[0]),
+        value => value,
+    }
+}
+
+fn with_values(expr: Expr, params: &[Datum]) -> Result<Expr, SqlError> {
+    match expr {
+        Expr::Param(at, ty) => Ok(Expr::Const(params.get(at).cloned().unwrap_or(Datum::Null), ty)),
+        expr => expr.map_children(&mut |child| with_values(child, params)),
+    }
+}
+
+/// A text in which parameters of users' types say so by name: their numbers mean nothing elsewhere. Their `types` become 0, which stands
+/// for that of the text; or `bytea`, where the text does without them.
+pub fn with_named_types<'t>(text: &'t str, types: &mut [TypeId], catalog: &Catalog) -> Result<Cow<'t, str>, SqlError> {
+    if !types.iter().any(|ty| ty.is_users()) {
+        return Ok(text.into());
+    }
+    let given = types.to_vec();
+    types.iter_mut().filter(|ty| ty.is_users()).for_each(|ty| *ty = TypeId::BYTEA);
+    let (mut named, mut done) = (String::with_capacity(text.len()), 0);
+    for token in tokenize(text)? {
+        let TokenKind::Param(number @ 1..) = token.kind else { continue };
+        let ty = given.get(number as usize - 1).filter(|ty| ty.is_users());
+        if let Some(name) = ty.and_then(|ty| catalog.type_name(*ty, &[])) {
+            named.push_str(&text[done..token.start as usize]);
+            named.push_str(&format!("(${number}::{name})"));
+            (done, types[number as usize - 1]) = (token.end as usize, TypeId(0));
+        }
+    }
+    Ok((named + &text[done..]).into())
+}
+
+/// The statement in the text of an EXPLAIN.
+pub fn explained_text(text: &str) -> Result<&str, SqlError> {
+    let tokens = tokenize(text)?;
+    let is_among = |at: usize, words: &[&str]| matches!(tokens.get(at).map(|token| &token.kind), Some(TokenKind::Word(word)) if words.contains(&&**word));
+    let is = |at: usize, sign: char| {
+        tokens.get(at).is_some_and(|token| matches!(token.kind, TokenKind::Punct(own) if own == sign))
+    };
+    // A query may stand in parentheses, too.
+    let has_options = is(1, '(') && !is(2, '(') && !is_among(2, &["select", "values", "table", "with"]);
+    let first = match has_options {
+        true => (2..tokens.len()).find(|at| is(at - 1, ')')),
+        false => (1..tokens.len()).find(|at| !is_among(*at, &["analyze", "analyse", "verbose"])),
+    };
+    Ok(first.map_or("", |first| &text[tokens[first].start as usize..]))
+}

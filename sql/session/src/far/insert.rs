@@ -1,0 +1,269 @@
+//! INSERT into tables of other clusters: the rows are computed here, and go where they belong.
+//!
+//! ON CONFLICT and RETURNING go with them word for word, if they mean the same there. Otherwise ON CONFLICT is written anew, and RETURNING
+//! is computed here.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use cairn_sql_binder::elsewhere::{InsertFrame, Writer, insert_frame};
+use cairn_sql_binder::tree::{Expr, Insert, InsertSource, OutputColumn, Statement};
+use cairn_sql_catalog::schema::{ForeignKey, Table};
+use cairn_sql_short::eval_constant;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
+
+use super::answer::{Answer, Value};
+use super::found_here::{Returning, Written};
+use super::seat::Seat;
+use super::spread::{Placed, names, parameters, rows_at_once, whole_row, with_places};
+use crate::client::{Client, Formats};
+use crate::failure::Failure;
+use crate::own_statement::Nobody;
+use crate::prepared::Prepared;
+use crate::run::{Completed, Wish};
+use crate::session::Session;
+
+/// What clusters have told of the rows of a COPY before somebody looks at it.
+const MESSAGES_MAX: usize = 200;
+
+impl Session {
+    /// Do the clusters of its table understand ON CONFLICT and RETURNING as they are written?
+    pub(super) fn has_plain_frame(&self, insert: &Insert, prepared: &Prepared) -> bool {
+        *prepared.has_plain_frame.get_or_init(|| {
+            let is_renamed =
+                prepared.bound.as_ref().is_some_and(|bound| bound.flags.through_view || bound.flags.numbers_tables);
+            let mut statement = Statement::Insert(Box::new(insert.clone()));
+            !(prepared.is_part || is_renamed)
+                && statement.frame_stands_alone(&prepared.text, &self.catalog(), &insert.table)
+        })
+    }
+
+    /// An INSERT where they do.
+    pub(super) async fn insert_far(
+        &mut self,
+        insert: &Insert,
+        prepared: &Prepared,
+        params: &[Datum],
+        wish: Wish<'_>,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        let frame = insert_frame(prepared.text_as_bound())?;
+        let (into, rows) = self.new_rows(insert, prepared, params, deadline).await?;
+        let rows = self.claim_rows(insert, &into, with_places(&insert.table, &into, rows)?, deadline).await?;
+        let mut answer = Answer::begin(prepared, wish, client);
+        answer.count("INSERT 0 0");
+        let own = self.params_of(prepared, params)?;
+        self.send_rows(&insert.table, &into, rows, (frame, own), &mut answer, deadline, client).await?;
+        Ok(answer.end())
+    }
+
+    /// Any other one.
+    pub(super) async fn insert_computed(
+        &mut self,
+        insert: &Insert,
+        write: &Prepared,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Written, Failure> {
+        let settled = self.conflict_settled(write, params, deadline).await?;
+        let write = settled.as_ref().unwrap_or(write);
+        let insert = if let Some(Statement::Insert(settled)) = write.statement() { settled } else { insert };
+        let (into, rows) = self.new_rows(insert, write, params, deadline).await?;
+        self.insert_found(&Insert { columns: into, ..insert.clone() }, write, rows, params, deadline).await
+    }
+
+    /// Its rows are there, with values for all of `insert.columns`.
+    pub(super) async fn insert_found(
+        &mut self,
+        insert: &Insert,
+        write: &Prepared,
+        rows: Vec<Vec<Datum>>,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Written, Failure> {
+        let (table, into) = (&insert.table, &insert.columns);
+        self.expect_moves(write.statement())?;
+        let (catalog, settings) = (self.catalog(), self.bind_settings());
+        let mut tail =
+            self.with_eval(|eval| Writer { catalog: &catalog, settings: &settings, eval, params }.conflict(insert))?;
+        let returning = Returning { table, rel: insert.rel, targets: &insert.returning, checks: &insert.checks };
+        let live: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
+        let mut columns = Vec::new();
+        if returning.is_wanted() {
+            let returned = |ty: Type| OutputColumn { name: "".into(), ty, source: None };
+            columns.push(returned(Type::plain(TypeId::XID)));
+            columns.extend(live.iter().map(|column| returned(table.columns[*column].ty)));
+            tail += " RETURNING own.xmax";
+            tail.extend(live.iter().map(|column| format!(", own.{}", quote_ident(&table.columns[*column].name))));
+        }
+        let rows = self.claim_rows(insert, into, with_places(table, into, rows)?, deadline).await?;
+        let formats = Formats::default();
+        let (mut answer, frame) = (Answer::kept(&columns, &formats), InsertFrame { alias: "own", tail: &tail });
+        self.send_rows(table, into, rows, (frame, Vec::new()), &mut answer, deadline, &mut Nobody).await?;
+        // To RETURNING the proposed row is one column: `xmax`.
+        let proposed = insert.on_conflict.as_ref().and_then(|conflict| conflict.proposed());
+        let rows: Vec<_> =
+            answer.held.rows.iter().map(|row| whole_row(table, &live, row[1..].iter().cloned())).collect();
+        let xmax = answer.held.rows.iter().map(|row| proposed.map(|rel| ((rel, 0), &row[0])).into_iter().collect());
+        let written =
+            self.written(&returning, &rows.iter().map(Vec::as_slice).zip(xmax).collect::<Vec<_>>(), params)?;
+        Ok(Written { count: answer.rows.unwrap_or(0), ..written })
+    }
+
+    /// The rows of an INSERT with their defaults, and the columns that they have values for.
+    async fn new_rows(
+        &mut self,
+        insert: &Insert,
+        prepared: &Prepared,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<(Vec<usize>, Vec<Vec<Datum>>), Failure> {
+        let rows = match (insert.source.to_query(), &insert.source) {
+            (None, InsertSource::Values(rows)) => {
+                let types = || insert.columns.iter().map(|column| insert.table.columns[*column].ty);
+                let computed = |context: &EvalContext<'_>| {
+                    let row = |row: &Vec<Expr>| {
+                        let values = row.iter().zip(types());
+                        values.map(|(value, ty)| eval_constant(value, ty, params, context)).collect()
+                    };
+                    rows.iter().map(row).collect::<Result<Vec<Vec<Datum>>, SqlError>>()
+                };
+                self.on_core(|_, context| computed(context), params)?
+            }
+            (query, _) => {
+                let query = query.ok_or_else(|| SqlError::internal("an INSERT without rows"))?;
+                self.rows_wherever(query, prepared, params, deadline).await?
+            }
+        };
+        Ok(self.with_defaults(insert, rows, params)?)
+    }
+
+    /// Adds the values of columns that are not given, for each row anew.
+    fn with_defaults(
+        &mut self,
+        insert: &Insert,
+        mut rows: Vec<Vec<Datum>>,
+        params: &[Datum],
+    ) -> Result<(Vec<usize>, Vec<Vec<Datum>>), SqlError> {
+        let mut into = insert.columns.clone();
+        into.extend(insert.defaults.iter().map(|(column, _)| *column));
+        let ty = |column: &usize| insert.table.columns[*column].ty;
+        let mut add = |context: &EvalContext<'_>| {
+            rows.iter_mut().try_for_each(|row| {
+                insert.defaults.iter().try_for_each(|(column, value)| {
+                    row.push(eval_constant(value, ty(column), params, context)?);
+                    Ok::<_, SqlError>(())
+                })
+            })
+        };
+        self.on_core(|_, context| add(context), params)?;
+        Ok((into, rows))
+    }
+
+    /// Rows of COPY FROM, if other clusters keep their table. Answers whether they do.
+    pub(crate) async fn copied_far(
+        &mut self,
+        table: &Table,
+        into: &[usize],
+        rows: &[Vec<Datum>],
+        deadline: Option<Instant>,
+    ) -> Result<bool, Failure> {
+        if Seat::of_table(table).is_none() {
+            return Ok(false);
+        }
+        // What an INSERT of these columns would do about the others.
+        let nulls = vec!["NULL"; into.len()].join(", ");
+        let text = format!("INSERT INTO {} ({}) VALUES ({nulls})", self.full_name(table), names(table, into));
+        let prepared = self.prepare_one(&text, &[])?;
+        let Some(Statement::Insert(insert)) = prepared.statement() else {
+            return Err(SqlError::internal("an INSERT is one").into());
+        };
+        let (into, rows) = self.with_defaults(insert, rows.to_vec(), &[])?;
+        self.send_silently(table, &into, rows, deadline).await?;
+        let is_own = |key: &ForeignKey| key.target == table.oid;
+        if self.far.heard.len() >= MESSAGES_MAX && !table.foreign_keys.iter().any(is_own) {
+            // The rows that are still to come change nothing about these.
+            self.settle_heard(deadline).await?;
+        }
+        Ok(true)
+    }
+
+    /// Sends rows where they belong, and tells no client.
+    pub(super) async fn send_silently(
+        &mut self,
+        table: &Table,
+        into: &[usize],
+        rows: Vec<Vec<Datum>>,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let formats = Formats::default();
+        let mut answer = Answer::kept(&[], &formats);
+        let nothing = (InsertFrame::default(), Vec::new());
+        let rows = with_places(table, into, rows)?;
+        self.send_rows(table, into, rows, nothing, &mut answer, deadline, &mut Nobody).await
+    }
+
+    /// Sends rows where they belong, with what else their statement says, and the values of its parameters.
+    #[expect(clippy::too_many_arguments, reason = "two call sites")]
+    pub(super) async fn send_rows(
+        &mut self,
+        table: &Table,
+        into: &[usize],
+        rows: Vec<Placed>,
+        (InsertFrame { alias, tail }, own): (InsertFrame<'_>, Vec<Value>),
+        answer: &mut Answer<'_>,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<(), Failure> {
+        let Some(seat) = Seat::of_table(table) else { return Err(SqlError::internal("no table of others").into()) };
+        let mut by_set: BTreeMap<usize, Vec<(usize, Vec<Datum>)>> = BTreeMap::new();
+        let count = rows.len();
+        for (at, (set, row)) in rows.into_iter().enumerate() {
+            by_set.entry(set).or_default().push((at, row));
+        }
+        // What several clusters return is put into the order of the rows.
+        let types: Vec<TypeId> = answer.columns.iter().map(|column| column.ty.id).collect();
+        let mut returned = (by_set.len() > 1 && !types.is_empty()).then(BTreeMap::<usize, Vec<Datum>>::new);
+        let alias = if alias.is_empty() { String::new() } else { format!(" AS {alias}") };
+        let head = format!("INSERT INTO {}{alias}", self.full_name(table));
+        let values = |rows: usize| match into {
+            [] => format!("SELECT FROM generate_series(1, {rows})"),
+            _ => format!(
+                "({}) OVERRIDING SYSTEM VALUE VALUES {}",
+                names(table, into),
+                parameters(rows, into.len(), own.len())
+            ),
+        };
+        for (set, rows) in by_set {
+            for rows in rows.chunks(rows_at_once(into.len())) {
+                let text = format!("{head} {} {tail}", values(rows.len()));
+                let into_types = into.iter().map(|column| table.columns[*column].ty.id);
+                let mut values = own.clone();
+                for (_, row) in rows {
+                    values.extend(self.binary(into_types.clone().zip(row))?);
+                }
+                let set = &seat.sets[set];
+                let Some(returned) = &mut returned else {
+                    self.send(set, false, &text, &values, answer, deadline, client).await?;
+                    continue;
+                };
+                let found = self.answers_of(set, (&text, &values), &types, rows.len(), deadline).await?;
+                answer.count(&format!("INSERT 0 {}", found.len()));
+                // Where some have returned nothing, it is not known which.
+                let is_whole = found.len() == rows.len();
+                let places = rows.iter().map(|(at, _)| if is_whole { *at } else { count + at });
+                returned.extend(places.zip(found));
+            }
+        }
+        if let Some(returned) = returned {
+            answer.held.rows = returned.into_values().collect::<Vec<_>>().into();
+            let most = answer.wish.rows_max.unwrap_or(u64::MAX);
+            let (columns, formats) = (answer.columns, answer.wish.formats);
+            answer.sent += self.send_held(&mut answer.held, columns, formats, most, deadline, client).await?;
+        }
+        Ok(())
+    }
+}

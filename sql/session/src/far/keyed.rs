@@ -1,0 +1,239 @@
+//! Rows of other clusters that are known by their keys: they are locked, changed or deleted where they are.
+//!
+//! A table without a primary key has hidden row ids, which each cluster counts for itself and shows as `ctid`. Here a row's id has the
+//! cluster's place in the table's list in front of that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use cairn_sql_binder::tree::{LockStrength, LockWait};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_short::eval_constant;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{Datum, SqlError, TypeId};
+
+use super::spread::{as_key, columns, parameters, rows_at_once, set_of, types_of, whole_row};
+use crate::failure::Failure;
+use crate::prepare::default_of;
+use crate::session::Session;
+
+/// Bits of a row id that a cluster has.
+const ROW_ID_BITS: u32 = 47;
+
+/// The id of the row that has this `ctid` on one of its table's clusters.
+pub(super) fn row_id(set: usize, address: &Datum) -> Result<Datum, SqlError> {
+    let Datum::Packed(_, address) = address else { return Err(SqlError::internal("a row without an address")) };
+    let own = address.iter().fold(0, |own, byte| own << 8 | i64::from(*byte));
+    Ok(Datum::Int8((set as i64) << ROW_ID_BITS | own))
+}
+
+/// How the rows of a table are told apart. The rows that its methods get begin with these values.
+pub(super) struct Key<'t>(pub(super) &'t Table);
+
+impl Key<'_> {
+    /// How many values that takes.
+    pub(super) fn len(&self) -> usize {
+        self.0.primary_key().len().max(1)
+    }
+
+    /// The same for equal keys alone.
+    pub(super) fn bytes(&self, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
+        match (self.0.primary_key(), row) {
+            ([], [Datum::Int8(id), ..]) => Ok(id.to_be_bytes().to_vec()),
+            (key, _) => as_key(self.0, key, row),
+        }
+    }
+
+    /// As the clusters call them, where the table is `own`.
+    fn names(&self) -> Vec<String> {
+        match self.0.primary_key() {
+            [] => vec!["own.ctid".to_owned()],
+            key => key.iter().map(|column| format!("own.{}", quote_ident(&self.0.columns[*column].name))).collect(),
+        }
+    }
+
+    fn types(&self) -> Vec<TypeId> {
+        match self.0.primary_key() {
+            [] => vec![TypeId::TID],
+            key => types_of(self.0, key),
+        }
+    }
+
+    /// Makes the key that one of the clusters has sent what it is here.
+    fn take_in(&self, set: usize, row: &mut [Datum]) -> Result<(), SqlError> {
+        if self.0.primary_key().is_empty() {
+            row[0] = row_id(set, &row[0])?;
+        }
+        Ok(())
+    }
+
+    /// The condition for so many rows of parameters, of which each has `width`.
+    fn is_among(&self, rows: usize, width: usize) -> String {
+        let key = |row: usize| parameters(1, self.len(), row * width);
+        let keys = (0..rows).map(key).collect::<Vec<_>>().join(", ");
+        match self.0.primary_key() {
+            [] => format!("own.ctid = ANY (ARRAY[{keys}])"),
+            _ if rows == 1 => format!("({}) = {keys}", self.names().join(", ")),
+            _ => format!("({}) IN ({keys})", self.names().join(", ")),
+        }
+    }
+
+    /// Rows by the clusters that may have them, with their keys as these have them.
+    fn by_set(&self, rows: impl Iterator<Item = Vec<Datum>>) -> Result<BTreeMap<usize, Vec<Vec<Datum>>>, SqlError> {
+        let (table, key) = (self.0, self.0.primary_key());
+        let mut by_set: BTreeMap<usize, Vec<Vec<Datum>>> = BTreeMap::new();
+        for mut row in rows {
+            let value = |column: &usize| key.iter().position(|own| own == column).map(|at| row[at].clone());
+            let sets = match (key, &row[0], columns(table).iter().map(value).collect::<Option<Vec<_>>>()) {
+                ([], Datum::Int8(id), _) => {
+                    let (set, own) = ((id >> ROW_ID_BITS) as usize, id & ((1 << ROW_ID_BITS) - 1));
+                    row[0] = Datum::Packed(TypeId::TID, own.to_be_bytes()[2..].into());
+                    set..set + 1
+                }
+                (.., Some(place)) => set_of(table, &place).map(|set| set..set + 1)?,
+                (.., None) => 0..table.clusters.len(),
+            };
+            sets.for_each(|set| by_set.entry(set).or_default().push(row.clone()));
+        }
+        Ok(by_set)
+    }
+}
+
+/// What becomes of rows.
+#[derive(Clone, Copy)]
+pub(super) enum Change<'a> {
+    /// These columns get the values that stand behind the key.
+    Update(&'a [usize]),
+    Delete,
+}
+
+impl Session {
+    /// Locks rows. Answers the keys of those that it has got.
+    pub(super) async fn lock_by_key(
+        &mut self,
+        table: &Table,
+        rows: &[&[Datum]],
+        (strength, wait): (LockStrength, LockWait),
+        deadline: Option<Instant>,
+    ) -> Result<BTreeSet<Vec<u8>>, Failure> {
+        let strength = match strength {
+            LockStrength::KeyShare => "KEY SHARE",
+            LockStrength::Share => "SHARE",
+            LockStrength::NoKeyUpdate => "NO KEY UPDATE",
+            LockStrength::Update => "UPDATE",
+        };
+        let wait = match wait {
+            LockWait::Wait => "",
+            LockWait::NoWait => " NOWAIT",
+            LockWait::SkipLocked => " SKIP LOCKED",
+        };
+        let key = Key(table);
+        let (names, types, mut locked) = (key.names().join(", "), key.types(), BTreeSet::new());
+        for (set, keys) in key.by_set(rows.iter().map(|row| row[..key.len()].to_vec()))? {
+            for keys in keys.chunks(rows_at_once(key.len())) {
+                let (name, among) = (self.full_name(table), key.is_among(keys.len(), key.len()));
+                let text = format!("SELECT {names} FROM {name} AS own WHERE {among} FOR {strength}{wait}");
+                let values = self.binary(types.iter().copied().cycle().zip(keys.iter().flatten()))?;
+                for mut found in
+                    self.answers_of(&table.clusters[set], (&text, &values), &types, usize::MAX, deadline).await?
+                {
+                    key.take_in(set, &mut found)?;
+                    locked.insert(key.bytes(&found)?);
+                }
+            }
+        }
+        Ok(locked)
+    }
+
+    /// Gives all rows the default of a new column.
+    pub(super) async fn fill_column(
+        &mut self,
+        table: &Table,
+        column: usize,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let (catalog, settings, key) = (self.catalog(), self.bind_settings(), Key(table));
+        let default = self.with_fold(|context| default_of(&catalog, &settings, context, table, column))?;
+        let query = format!("SELECT {} FROM {} AS own", key.names().join(", "), self.full_name(table));
+        for (set, cluster) in table.clusters.iter().enumerate() {
+            let fill =
+                async |session: &mut Self, mut rows: Vec<Vec<Datum>>| {
+                    for row in &mut rows {
+                        key.take_in(set, row)?;
+                        row.push(session.on_core(
+                            |_, context| eval_constant(&default, table.columns[column].ty, &[], context),
+                            &[],
+                        )?);
+                    }
+                    session.change_by_key(table, Change::Update(&[column]), &rows, false, deadline).await.map(drop)
+                };
+            self.in_batches(cluster, &query, &key.types(), deadline, fill).await?;
+        }
+        // These rows were only written anew.
+        self.far.forget();
+        Ok(())
+    }
+
+    /// Changes rows, of which none stands twice. Answers those that were there, in their order: which of `rows` it is; and, where
+    /// `returns`, all columns of the table as they are now, or were.
+    pub(super) async fn change_by_key(
+        &mut self,
+        table: &Table,
+        change: Change<'_>,
+        rows: &[Vec<Datum>],
+        returns: bool,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<(usize, Vec<Datum>)>, Failure> {
+        let key = Key(table);
+        let assigned = if let Change::Update(assigned) = change { assigned } else { &[] };
+        let types = [key.types(), types_of(table, assigned), vec![TypeId::INT8]].concat();
+        let live: Vec<usize> = table.live_columns().map(|(at, _)| at).filter(|_| returns).collect();
+        let answers = [vec![TypeId::INT8], types_of(table, &live)].concat();
+        let numbered =
+            rows.iter().zip(0..).map(|(row, number)| [&row[..types.len() - 1], &[Datum::Int8(number)]].concat());
+        self.far.deletes = matches!(change, Change::Delete);
+        let mut changed = Vec::new();
+        for (set, rows) in key.by_set(numbered)? {
+            for rows in rows.chunks(rows_at_once(types.len())) {
+                let text = change.text(&key, &self.full_name(table), rows.len(), &live);
+                let values = self.binary(types.iter().copied().cycle().zip(rows.iter().flatten()))?;
+                for row in
+                    self.answers_of(&table.clusters[set], (&text, &values), &answers, usize::MAX, deadline).await?
+                {
+                    let mut row = row.into_iter();
+                    let Some(Datum::Int8(number)) = row.next() else {
+                        return Err(SqlError::internal("a row without its number").into());
+                    };
+                    changed.push((number as usize, if returns { whole_row(table, &live, row) } else { Vec::new() }));
+                }
+            }
+        }
+        changed.sort_by_key(|(number, _)| *number);
+        Ok(changed)
+    }
+}
+
+impl Change<'_> {
+    /// What a cluster is told about so many rows of parameters: key, new values, number. It returns the number and these columns.
+    fn text(self, key: &Key<'_>, name: &str, rows: usize, returned: &[usize]) -> String {
+        let quoted = |column: &usize| quote_ident(&key.0.columns[*column].name);
+        let assigned = if let Change::Update(assigned) = self { assigned } else { &[] };
+        let width = key.len() + assigned.len() + 1;
+        // One row needs no join.
+        let value = |at: usize| if rows == 1 { format!("${}", at + 1) } else { format!("found.column{}", at + 1) };
+        let mut filter = vec![key.is_among(rows, width)];
+        let mut found = String::new();
+        if rows > 1 {
+            filter.extend(key.names().iter().enumerate().map(|(at, name)| format!("{name} = {}", value(at))));
+            let word = if assigned.is_empty() { "USING" } else { "FROM" };
+            found = format!(" {word} (VALUES {}) AS found", parameters(rows, width, 0));
+        }
+        let set = assigned.iter().zip(key.len()..).map(|(column, at)| format!("{} = {}", quoted(column), value(at)));
+        let head = match self {
+            Change::Update(_) => format!("UPDATE {name} AS own SET {}", set.collect::<Vec<_>>().join(", ")),
+            Change::Delete => format!("DELETE FROM {name} AS own"),
+        };
+        let returned: String = returned.iter().map(|column| format!(", own.{}", quoted(column))).collect();
+        format!("{head}{found} WHERE {} RETURNING {}{returned}", filter.join(" AND "), value(width - 1))
+    }
+}

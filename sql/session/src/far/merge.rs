@@ -1,0 +1,100 @@
+//! MERGE into a table of other clusters: what to do is found here, and done there clause by clause.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use cairn_sql_binder::merge::{Merge, MergeAction, Values};
+use cairn_sql_binder::tree::{Expr, RelId};
+use cairn_sql_short::apart;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError};
+
+use super::found_here::{Written, value_of};
+use super::keyed::{Change, Key};
+use super::refused;
+use crate::failure::Failure;
+use crate::prepared::Prepared;
+use crate::session::Session;
+
+/// The columns that a clause gives values.
+fn given(action: &MergeAction) -> Vec<&(usize, Expr)> {
+    match action {
+        MergeAction::Update(values) => values.columns.iter().collect(),
+        MergeAction::Insert { values, defaults } => values.columns.iter().chain(defaults).collect(),
+        MergeAction::Nothing | MergeAction::Delete => Vec::new(),
+    }
+}
+
+impl Session {
+    pub(super) async fn merge_far(
+        &mut self,
+        merge: &Merge,
+        write: &Prepared,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Written, Failure> {
+        let table = &merge.table;
+        let is_followed =
+            |(other, _): &(_, _)| self.catalog().table(*other).is_some_and(|other| !other.triggers.is_empty());
+        if !table.triggers.is_empty() || table.referenced_by.iter().any(is_followed) {
+            return Err(refused("MERGE into a table with triggers").into());
+        }
+        self.expect_moves(write.statement())?;
+        let changes = |row: &[Datum]| !row[0].is_null() && row.last().is_some_and(|what| !what.is_null());
+        let found = self.rows_to_change(table, &merge.row_query(), write, params, deadline, changes).await?;
+        let by_clause = self.on_core(|_, context| by_clause(merge, &found, params, context), params)?;
+        let mut count = 0;
+        // Rows that go make room for those that change, and these for new ones.
+        let mut clauses: Vec<_> = merge.clauses.iter().zip(by_clause).filter(|(_, rows)| !rows.is_empty()).collect();
+        clauses.sort_by_key(|(clause, _)| (!clause.matched, !matches!(clause.action, MergeAction::Delete)));
+        for (clause, rows) in clauses {
+            let columns: Vec<usize> = given(&clause.action).iter().map(|(column, _)| *column).collect();
+            count += match clause.action {
+                MergeAction::Nothing => 0,
+                MergeAction::Delete => self.change_rows_far(table, Change::Delete, &rows, false, deadline).await?.len(),
+                MergeAction::Update(_) => {
+                    self.change_rows_far(table, Change::Update(&columns), &rows, false, deadline).await?.len()
+                }
+                MergeAction::Insert { .. } => {
+                    let new = rows.len();
+                    self.send_silently(table, &columns, rows, deadline).await?;
+                    new
+                }
+            };
+        }
+        Ok(Written { count: count as u64, rows: Vec::new() })
+    }
+}
+
+/// For each clause its rows: the key, unless they are new, and the values that it gives. 21000.
+fn by_clause(
+    merge: &Merge,
+    found: &[Vec<Datum>],
+    params: &[Datum],
+    context: &EvalContext<'_>,
+) -> Result<Vec<Vec<Vec<Datum>>>, SqlError> {
+    let key = Key(&merge.table);
+    let (mut all, mut seen) = (vec![Vec::new(); merge.clauses.len()], BTreeSet::new());
+    for row in found {
+        let Some(Datum::Record(what)) = row.last() else { continue };
+        let fields: Vec<&Datum> = what.typed().map(|(_, field)| field).collect();
+        let [Datum::Int4(at), inputs @ ..] = fields.as_slice() else {
+            return Err(SqlError::internal("no clause of MERGE"));
+        };
+        let clause = &merge.clauses[*at as usize];
+        if clause.matched && !seen.insert(key.bytes(row)?) {
+            return Err(apart::merged_twice());
+        }
+        let mut new = if clause.matched { row[..key.len()].to_vec() } else { Vec::new() };
+        if let MergeAction::Update(Values { rel, .. }) | MergeAction::Insert { values: Values { rel, .. }, .. } =
+            &clause.action
+        {
+            let input = |of: RelId, at: usize| inputs.get(at).filter(|_| of == *rel).map(|value| (*value).clone());
+            for (_, value) in given(&clause.action) {
+                new.push(value_of(value, &input, params, context)?);
+            }
+        }
+        all[*at as usize].push(new);
+    }
+    Ok(all)
+}

@@ -1,0 +1,106 @@
+//! What decides where a table's rows are has changed: a column of DISTRIBUTED BY has another type, or has gone. So all rows leave
+//! their clusters and go where they belong now, in the transaction that has changed it.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::ddl::{AlterTable, Ddl};
+use cairn_sql_catalog::schema::{Distribution, Table};
+use cairn_sql_catalog::spread::Spread;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_types::TypeId;
+
+use super::change::FirstValues;
+use super::fetched::Pile;
+use super::moved::Load;
+use super::spread::{columns, names, types_of};
+use crate::ddl::Work;
+use crate::failure::Failure;
+use crate::own_statement::Nobody;
+use crate::session::Session;
+
+impl Session {
+    /// The tables whose rows a statement has left at wrong places. Their clusters will not look after foreign keys any more, and they
+    /// are distributed by the columns that are left.
+    pub(super) async fn loosen_misplaced(
+        &mut self,
+        ddl: &Ddl,
+        before: &Catalog,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<Oid>, Failure> {
+        let is_rewritten = |table: &Table, column: usize| {
+            let Ddl::AlterTable { table: altered, actions, .. } = ddl else { return false };
+            let rewrites = |action: &AlterTable| matches!(action, AlterTable::SetTypes { columns, .. } if columns.iter().any(|new| new.column == column && !new.keeps));
+            altered.oid == table.oid && actions.iter().any(rewrites)
+        };
+        let (catalog, mut misplaced) = (self.catalog(), Vec::new());
+        for table in catalog.tables().filter(|table| table.spread.is_some()) {
+            let Some(was) = before.table(table.oid) else { continue };
+            let has_changed = |at: &usize| {
+                let (was, is) = (was.columns.get(*at), &table.columns[*at]);
+                was.is_some_and(|was| is.dropped || was.ty.id != is.ty.id) || is_rewritten(table, *at)
+            };
+            if was.spread.is_some() && columns(table).iter().any(has_changed) {
+                let left = columns(table).iter().copied().filter(|at| !table.columns[*at].dropped).collect();
+                self.distribute(table, Distribution::By(left), deadline).await?;
+                misplaced.push(table.oid);
+            }
+        }
+        Ok(misplaced)
+    }
+
+    /// Says in the catalog what decides from now on. Rows that were on their way will be at its end.
+    pub(super) async fn distribute(
+        &mut self,
+        table: &Table,
+        distribution: Distribution,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let at_rest =
+            |spread: &Spread| Spread::at_rest(spread.moving.as_ref().map_or(&spread.shares, |to| &to.shares).clone());
+        self.put_apart(&Table { distribution, spread: table.spread.as_ref().map(at_rest), ..table.clone() }, deadline)
+            .await
+    }
+
+    /// A table is somewhere else than those that foreign keys connect it with.
+    pub(super) async fn put_apart(&mut self, table: &Table, deadline: Option<Instant>) -> Result<(), Failure> {
+        let change = |work: &mut Work<'_>| {
+            let tag = work.set_tier(table, false)?;
+            work.part_references(table).map(|()| tag)
+        };
+        self.change_catalog(deadline, &mut Nobody, false, &[change]).await.map(drop)
+    }
+
+    /// Brings all rows of a table where they belong. Where no column is left to say so, that is its first cluster.
+    pub(super) async fn spread_anew(&mut self, table: Oid, deadline: Option<Instant>) -> Result<(), Failure> {
+        let before = self.catalog();
+        let Some(mut table) = before.table(table).cloned() else { return Ok(()) };
+        let all = Load::columns_of(&table);
+        // Rows without columns are counted, too.
+        let (returned, types) = match all.is_empty() {
+            true => ("true".to_owned(), vec![TypeId::BOOL]),
+            false => (names(&table, &all), types_of(&table, &all)),
+        };
+        let text = format!("DELETE FROM {} RETURNING {returned}", self.full_name(&table));
+        let (mut pile, from) = (Pile::default(), table.clusters.clone());
+        let keep = async |session: &mut Self, _, rows| pile.add(rows, session, deadline).await;
+        self.each_answer(&from, (&text, &[]), &types, deadline, keep).await?;
+        if columns(&table).is_empty() {
+            table = Arc::new(Table { clusters: from[..1].to_vec(), spread: None, ..(*table).clone() });
+            self.put_apart(&table, deadline).await?;
+            self.follow(&before, &FirstValues::new(), None, deadline).await?;
+        }
+        let (load, pile, mut done) = (Load::of(table), Arc::new(pile), 0);
+        loop {
+            let own = pile.clone();
+            let rows = self.interruptible(deadline, self.core.analytics.compute(move || own.from(done))).await???;
+            if rows.is_empty() {
+                // That they went and came concerns nobody.
+                self.far.forget();
+                return Ok(());
+            }
+            done += rows.len();
+            self.load(&load, rows, deadline).await?;
+        }
+    }
+}
