@@ -31,9 +31,12 @@ delete from stand where current of o;
 rollback;
 begin;
 declare s scroll cursor for select id from stand;
+-- in one place: order of rows
 fetch last from s;
+-- in one place: order of rows
 fetch prior from s;
 delete from stand where current of s;
+-- in one place: order of rows
 select id from stand order by 1;
 rollback;
 drop table stand;

@@ -51,7 +51,7 @@ create type r_pair as (a int, b int);
 create domain r_posint as int check (value > 0);
 create function r_f() returns int language sql as 'select 1';
 -- refused
-create function r_g(x int) returns int as $$ begin return x + 1; end $$ language plpgsql;
+create function r_g(x int) returns setof int as $$ begin return next x; end $$ language plpgsql;
 do $$ begin perform 1; end $$;
 -- refused
 call nosuch();

@@ -1,4 +1,5 @@
 -- Two-phase commit by name, in one session. Others that wait, and restarts: tests/two_phase.rs.
+-- all in one place: PREPARE TRANSACTION is refused where other clusters take part
 create table held (id int primary key, v int);
 begin;
 insert into held values (1, 1), (2, 2);

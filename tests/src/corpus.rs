@@ -1,7 +1,8 @@
 //! Files of the differential corpus: statements, and PostgreSQL's answers to them.
 //!
 //! A statement ends with `;` at the end of a line. Lines that begin with `--` are comments, but `-- refused` in front of a
-//! statement says that Cairn answers 0A000 where PostgreSQL does not. Behind `COPY ... FROM STDIN` stand its data, ended by
+//! statement says that Cairn answers 0A000 where PostgreSQL does not; `-- in one place`, that its answer is another one where tables are
+//! spread over clusters, which `-- all in one place` says of the rest of a file. Behind `COPY ... FROM STDIN` stand its data, ended by
 //! a line `\.`. Answers are separated by empty lines.
 
 use std::path::{Path, PathBuf};
@@ -15,6 +16,8 @@ pub struct Statement {
     pub data: Option<String>,
     /// Cairn does not support it, and says so.
     pub refused: bool,
+    /// Its answer depends on all rows being in one place: on their order, or on what is refused otherwise.
+    pub in_one_place: bool,
 }
 
 impl Statement {
@@ -44,10 +47,13 @@ pub fn statements(file: &Path) -> Vec<Statement> {
 
 fn parse(text: &str) -> Vec<Statement> {
     let (mut statements, mut current, mut refused) = (Vec::new(), String::new(), false);
+    let (mut in_one_place, mut all_in_one_place) = (false, false);
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
         if current.is_empty() && (line.starts_with("--") || line.trim().is_empty()) {
             refused |= line == "-- refused";
+            in_one_place |= line.starts_with("-- in one place");
+            all_in_one_place |= line.starts_with("-- all in one place");
             continue;
         }
         let Some(last) = line.strip_suffix(';') else {
@@ -56,7 +62,8 @@ fn parse(text: &str) -> Vec<Statement> {
         };
         let text = std::mem::take(&mut current) + last;
         let data = reads_stdin(&text).then(|| copy_data(&mut lines));
-        statements.push(Statement { text, data, refused: std::mem::take(&mut refused) });
+        let in_one_place = std::mem::take(&mut in_one_place) || all_in_one_place;
+        statements.push(Statement { text, data, refused: std::mem::take(&mut refused), in_one_place });
     }
     assert!(current.is_empty(), "a statement without its semicolon: {current}");
     statements

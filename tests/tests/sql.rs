@@ -7,7 +7,7 @@
 use std::fmt::Write;
 
 use cairn_tests::corpus::{Statement, answers, files, statements};
-use cairn_tests::{Answer, Client, Cluster, ENGINES, Failure, Server};
+use cairn_tests::{Answer, Client, Cluster, ENGINES, Failure, Server, Tiers};
 
 #[test]
 fn answers_are_those_of_postgresql() {
@@ -31,6 +31,16 @@ fn answers_are_the_same_on_three_instances() {
     compare(|| cluster.connect(follower), &["auto"]);
 }
 
+/// Every table lies on other clusters, by its primary key where it has one. So rows that no ORDER BY sorts may come in any order.
+#[test]
+fn answers_are_the_same_where_tables_are_spread() {
+    let tiers = Tiers::spread(&[]);
+    compare(|| tiers.home.connect(), &[SPREAD]);
+}
+
+/// The way of that test.
+const SPREAD: &str = "spread";
+
 /// Runs all files on both engines in these ways.
 fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
     let (mut wrong, mut compared, mut failures) = (String::new(), 0, 0);
@@ -40,12 +50,12 @@ fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
         let statements = statements(&file);
         assert_eq!(statements.len(), expected.len(), "{name}: run sql/record again");
         for engine in ENGINES {
-            for way in ways {
+            for way in ways.iter().filter(|way| **way != SPREAD || engine == ENGINES[0]) {
                 let mut run = Run::new(connect(), engine, way);
                 for (statement, expected) in statements.iter().zip(&expected) {
                     let answer = run.answer(statement);
                     compared += 1;
-                    if let Some(problem) = problem(statement, &answer, expected) {
+                    if let Some(problem) = problem(statement, &answer, expected, way) {
                         failures += 1;
                         wrong += &format!("--- {name} {engine} {way}: {problem}\n{}\n", statement.text);
                         wrong += &format!("PostgreSQL:\n{expected}Cairn:\n{answer}\n");
@@ -59,7 +69,17 @@ fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
 }
 
 /// What is wrong with an answer.
-fn problem(statement: &Statement, answer: &str, expected: &str) -> Option<&'static str> {
+fn problem(statement: &Statement, answer: &str, expected: &str, way: &str) -> Option<&'static str> {
+    let sorted = |text: &str| {
+        let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+        lines.sort();
+        lines
+    };
+    let is_same_but_for_order =
+        || !statement.text.to_ascii_lowercase().contains("order by") && sorted(answer) == sorted(expected);
+    if way == SPREAD && (statement.in_one_place || is_same_but_for_order()) {
+        return None;
+    }
     let refused = answer.starts_with("ERROR 0A000");
     match (statement.refused, answer == expected) {
         (false, true) => None,
@@ -77,7 +97,8 @@ struct Run<'a> {
 
 impl<'a> Run<'a> {
     fn new(mut client: Client, engine: &str, way: &'a str) -> Self {
-        client.ok(&format!("set default_table_access_method = {engine}"));
+        let place = if way == SPREAD { " DISTRIBUTED BY PRIMARY KEY IN TIER hot" } else { "" };
+        client.ok(&format!("set default_table_access_method = '{engine}{place}'"));
         prepare(&mut client);
         Self { client, way }
     }
@@ -88,7 +109,7 @@ impl<'a> Run<'a> {
         if self.way == "extended" {
             return answer(&mut self.client, statement, !has_parameter(statement));
         }
-        if self.way == "auto" || self.client.status != b'I' || is_begin(statement) {
+        if ["auto", SPREAD].contains(&self.way) || self.client.status != b'I' || is_begin(statement) {
             return answer(&mut self.client, statement, false);
         }
         self.force(self.way);
