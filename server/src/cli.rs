@@ -40,6 +40,29 @@ enum Command {
         #[arg(value_name = "N")]
         copies: u32,
     },
+    /// Makes a tier, or changes it, while the database works.
+    Tier {
+        #[command(flatten)]
+        peer: Peer,
+        /// What its instances give as --tier, and its tables as IN TIER.
+        name: String,
+        /// Copies of each of its rows. A new tier has as many as the database's own cluster.
+        #[arg(long, value_name = "N", visible_alias = "replication-factor")]
+        copies: Option<u32>,
+        /// May it keep tables? Otherwise its instances only take clients. A new tier may.
+        #[arg(long, value_name = "true|false")]
+        rows: Option<bool>,
+    },
+    /// Says how much of its tier's rows a replica set is to have.
+    Weight {
+        #[command(flatten)]
+        peer: Peer,
+        /// Its name: hot/2.
+        replicaset: String,
+        /// Others have 1. With 0 it gives all away.
+        #[arg(value_name = "N")]
+        weight: u32,
+    },
     /// Copies everything that a database has at one moment into a new data directory, of all its clusters.
     Backup {
         #[command(flatten)]
@@ -257,6 +280,10 @@ pub fn main(engines: &[Registration]) -> ! {
         Command::Status(peer) => peer.ask(&cluster::Command::Status),
         Command::Expel { peer, instance } => peer.ask(&cluster::Command::Expel(instance)),
         Command::Copies { peer, copies } => peer.ask(&cluster::Command::Copies(copies)),
+        Command::Tier { peer, name, copies, rows } => {
+            peer.ask(&cluster::Command::Tier(cluster::TierWish { name, copies, keeps_rows: rows }))
+        }
+        Command::Weight { peer, replicaset, weight } => peer.ask(&cluster::Command::Weight(replicaset, weight)),
         Command::Backup { peer, directory } => peer
             .configure()
             .and_then(|config| cluster::backup(&config, engines, &peer.peer, &directory))

@@ -255,7 +255,7 @@ fn alone(config: &Config, tcp: &TcpListener, log: Log) -> impl Fn() -> ClusterNo
     move || {
         let last = log.with(|wal| wal.synced()).0;
         let instances = vec![InstanceNow { matched: Some(last), ..instance.clone() }];
-        ClusterNow { term: None, copies_wanted: 1, last, instances }
+        ClusterNow { term: None, copies_wanted: 1, last, instances, ..ClusterNow::default() }
     }
 }
 

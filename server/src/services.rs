@@ -3,11 +3,12 @@
 use std::rc::Rc;
 
 use cairn_engine_api::EngineError;
-use cairn_sql_session::{ClusterNow, Line, LocalFuture, Services};
+use cairn_sql_session::{ClusterNow, Core, Line, LocalFuture, Services};
 use cairn_storage::Log;
 use cairn_txn::{Encoded, ReadTask};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::cluster::clusters_now;
 use crate::readers::Readers;
 use crate::tiers::Tiers;
 
@@ -91,5 +92,9 @@ impl Services for NodeServices {
 
     fn cluster(&self) -> ClusterNow {
         (self.cluster)()
+    }
+
+    fn other_clusters(&self, core: &Core) -> LocalFuture<Vec<ClusterNow>> {
+        Box::pin(clusters_now(&self.tiers, core))
     }
 }

@@ -14,7 +14,8 @@ use crate::cluster::Branches;
 /// The tiers that a configuration names. `hot/1=...`, `hot/2=...`: several clusters keep tier `hot`. Those that join by themselves are not
 /// known yet.
 pub(crate) fn of(config: &Config) -> Vec<FarTier> {
-    let own = |(name, _): (&str, u32)| FarTier { name: name.to_owned(), clusters: Vec::new() };
+    let keeps_rows = |name: &str| config.own_tiers.iter().any(|tier| tier.name == name && tier.keeps_rows);
+    let own = |(name, _): (&str, u32)| FarTier { keeps_rows: keeps_rows(name), ..FarTier::named(name) };
     let mut tiers: Vec<FarTier> = config.other_tiers().map(own).collect();
     for (set, _) in &config.tiers {
         let name = set.split_once('/').map_or(set.as_str(), |(name, _)| name);
@@ -23,7 +24,7 @@ pub(crate) fn of(config: &Config) -> Vec<FarTier> {
         match tiers.iter_mut().find(|tier| tier.name == name) {
             Some(tier) if tier.clusters.contains(&set) => {}
             Some(tier) => tier.clusters.push(set),
-            None => tiers.push(FarTier { name: name.to_owned(), clusters: vec![set] }),
+            None => tiers.push(FarTier { clusters: vec![set], ..FarTier::named(name) }),
         }
     }
     tiers
@@ -92,12 +93,10 @@ impl Tiers {
 
 /// Does what nobody waits for, as long as this core works: tells clusters what they have not heard, and moves rows to where they belong.
 pub(crate) fn look_after(core: &Rc<Core>) {
-    if core.has_far_tiers() {
-        let unsettled = "transactions over several tiers are not settled; trying again";
-        repeat(core, unsettled, async |core| core.settle_tiers().await);
-        let misplaced = "some rows do not get to where they belong; trying again";
-        repeat(core, misplaced, async |core| core.balance_tiers().await);
-    }
+    let unsettled = "transactions over several tiers are not settled; trying again";
+    repeat(core, unsettled, async |core| core.settle_tiers().await);
+    let misplaced = "some rows do not get to where they belong; trying again";
+    repeat(core, misplaced, async |core| core.balance_tiers().await);
 }
 
 fn repeat(core: &Rc<Core>, trouble: &'static str, work: impl AsyncFn(&Rc<Core>) -> Result<(), SqlError> + 'static) {
@@ -105,7 +104,9 @@ fn repeat(core: &Rc<Core>, trouble: &'static str, work: impl AsyncFn(&Rc<Core>) 
     tokio::task::spawn_local(async move {
         let mut told = String::new();
         while let Some(core) = core.upgrade().filter(|core| !core.has_failed()) {
-            let reason = work(&core).await.err().map(|error| error.fields().message.clone()).unwrap_or_default();
+            let has_others = core.has_far_tiers() || !core.replica_sets().is_empty();
+            let done = if has_others { work(&core).await } else { Ok(()) };
+            let reason = done.err().map(|error| error.fields().message.clone()).unwrap_or_default();
             if reason != told && !reason.is_empty() {
                 tracing::warn!(%reason, "{trouble}");
             }

@@ -1,9 +1,11 @@
 //! Instances of other tiers come and go, and their rows find places by themselves. `CAIRN_INSTANCES=6` lets more of them come.
 
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use cairn_tests::tools::require_program;
 use cairn_tests::{Client, Cluster, eventually, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -127,6 +129,28 @@ fn write(port: u16, writer: usize, seed: u64, stop: &AtomicBool) -> Told {
     told
 }
 
+/// A tier of one instance grows to so many, and back. Each time all rows get to their places.
+fn come_and_go(cluster: &mut Cluster, instances: usize) {
+    let mut client = cluster.connect(0);
+    let mut at_rest = |clusters: usize| {
+        let shares = format!(
+            "select bool_and(n = {clusters} and rests) from \
+             (select count(*) n, bool_and(buckets = buckets_wanted) rests from cairn_share group by tablename) each"
+        );
+        eventually(240, "rows are at their places", || client.ok(&shares).value() == "t");
+    };
+    for number in 2..=instances {
+        cluster.add_hot();
+        at_rest(number);
+    }
+    for number in (2..=instances).rev() {
+        cluster.command(&["expel", &format!("hot_{number}_1")]).expect("its rows can go");
+        at_rest(number - 1);
+        eventually(60, "nobody speaks of it", || !cluster.status().contains(&format!("hot_{number}_1")));
+        cluster.instances[number].kill();
+    }
+}
+
 #[test]
 fn nothing_is_lost_while_instances_come_and_go() {
     let instances = number("CAIRN_INSTANCES", 3) as usize;
@@ -138,12 +162,6 @@ fn nothing_is_lost_while_instances_come_and_go() {
     client.ok("create table item (id int primary key, v int not null) distributed by (id) in tier hot");
     client.ok(&format!("insert into item select i, 0 from generate_series(0, {}) i", WRITERS * ROWS_EACH - 1));
     let (stop, port) = (AtomicBool::new(false), cluster.instances[0].port());
-    let at_rest = |client: &mut Client, clusters: usize| {
-        eventually(120, "rows are at their places", || {
-            let shares = client.ok("select count(*), count(*) filter (where buckets <> buckets_wanted) from cairn_share where tablename = 'item'");
-            shares.text() == format!("{clusters},0")
-        });
-    };
     let told: Vec<Told> = thread::scope(|scope| {
         let write = |writer| {
             scope.spawn({
@@ -152,16 +170,7 @@ fn nothing_is_lost_while_instances_come_and_go() {
             })
         };
         let writers: Vec<_> = (0..WRITERS).map(write).collect();
-        for number in 2..=instances {
-            cluster.add_hot();
-            at_rest(&mut client, number);
-        }
-        for number in (2..=instances).rev() {
-            cluster.command(&["expel", &format!("hot_{number}_1")]).expect("its rows can go");
-            at_rest(&mut client, number - 1);
-            eventually(60, "nobody speaks of it", || !cluster.status().contains(&format!("hot_{number}_1")));
-            cluster.instances[number].kill();
-        }
+        come_and_go(&mut cluster, instances);
         stop.store(true, Ordering::Relaxed);
         writers.into_iter().map(|writer| writer.join().expect("no panic")).collect()
     });
@@ -177,4 +186,41 @@ fn nothing_is_lost_while_instances_come_and_go() {
     }
     let longest = told.iter().map(|told| told.longest).max().unwrap_or_default();
     println!("1 to {instances} instances and back: {changes} changes, none for {} ms at most", longest.as_millis());
+}
+
+#[test]
+fn pgbench_goes_on_while_instances_come_and_go() {
+    require_program("pgbench");
+    let instances = number("CAIRN_INSTANCES", 2) as usize;
+    let mut cluster = Cluster::with_hot_tier(1);
+    cluster.add_hot();
+    cluster.until("hot/1: 1 copy");
+    let mut client = cluster.connect(0);
+    client.ok("alter role all set default_table_access_method = 'memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot'");
+    let output = |command: &mut Command| {
+        let output = command.output().expect("pgbench can be run");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    output(cluster.instances[0].client_program("pgbench").args(["-i", "-q"]));
+    let logs = tempfile::tempdir().expect("a directory");
+    let mut pgbench = cluster.instances[0].client_program("pgbench");
+    pgbench.args(["-n", "-c", "4", "-T", "2", "--max-tries", "0", "-l"]).current_dir(logs.path());
+    thread::scope(|scope| {
+        let changes = scope.spawn(|| come_and_go(&mut cluster, instances));
+        while !changes.is_finished() {
+            output(&mut pgbench);
+        }
+    });
+    // A line for each transaction: the third word is its time in microseconds, or that it was given up at the end of a run.
+    let files = std::fs::read_dir(logs.path()).expect("it is there").flatten();
+    let lines: String = files.map(|file| std::fs::read_to_string(file.path()).expect("a log")).collect();
+    let times: Vec<u64> = lines.lines().filter_map(|line| line.split(' ').nth(2)?.parse().ok()).collect();
+    assert_eq!(client.ok("select count(*) from pgbench_history").value(), times.len().to_string());
+    let sums = "select (select sum(abalance) from pgbench_accounts), (select sum(tbalance) from pgbench_tellers), \
+                (select sum(bbalance) from pgbench_branches), (select count(distinct aid) from pgbench_accounts)";
+    let sum = client.ok("select sum(delta) from pgbench_history").value().to_owned();
+    assert_eq!(client.ok(sums).text(), format!("{sum},{sum},{sum},100000"));
+    let longest = times.iter().max().expect("there were some") / 1000;
+    println!("1 to {instances} instances and back: {} transactions, the longest took {longest} ms", times.len());
 }

@@ -62,7 +62,7 @@ fn tables_of_another_tier_are_like_others() {
     client.ok("begin; declare c cursor for select id from event order by id");
     assert_eq!(client.ok("fetch 2 from c").text(), "1;2");
     client.ok("commit");
-    assert!(client.ok("explain select * from event").text().starts_with("On cold:"));
+    assert!(client.ok("explain select * from event").text().starts_with("On cold (clusters: 1 of 1"));
 
     client.ok("insert into event (person, note) select id, name from person where id < 3");
     assert_eq!(client.ok("select count(*) from event where note = 'Ann'").value(), "1");
@@ -96,13 +96,10 @@ fn tables_of_another_tier_are_like_others() {
     assert_eq!(client.ok(named).text(), "107;8");
     client.ok("drop table piece, whole");
 
-    // What cannot be says so.
-    for (statement, state) in
-        [("alter table event add column x serial", "0A000"), ("create table lost (id int) in tier nowhere", "42704")]
-    {
-        assert_eq!(client.err(statement), state, "{statement}");
-        client.ok("rollback");
-    }
+    assert_eq!(client.err("create table lost (id int) in tier nowhere"), "42704");
+    client.ok("alter table event add column x serial");
+    assert_eq!(client.ok("select count(distinct x) = count(*) and count(*) > 1 from event").value(), "t");
+    client.ok("alter table event drop column x");
     client.ok("begin; update event set note = 'x'; alter table event add column x int; update event set x = 1; commit");
     assert_eq!(client.ok("select distinct x from event").value(), "1");
     client.ok("truncate event");
@@ -195,23 +192,18 @@ fn what_others_have_made_on_a_cluster_stays() {
     client.ok("create index on other (note)");
     assert_eq!(there.ok("select note from precious").value(), "kept");
 
-    // What cannot go on there is refused here, in words about the cause.
+    // What only this cluster knows of a table.
     client.ok("create schema one");
     client.ok("create table one.other (id int) in tier cold");
     client.ok("create table near (id int primary key)");
     client.ok("create view shown as select id, note as words from other");
     client.ok("create materialized view kept as select count(*) from other");
-    for statement in [
-        "alter schema one rename to two",
-        "create table taken in tier cold as select 1 as id",
-        "update shown set words = 'x'",
-        "insert into shown values (1, 'x') returning *",
-    ] {
-        assert_eq!(client.err(statement), "0A000", "{statement}");
-    }
-    client.ok("insert into other values (1, 'x')");
+    client.ok("alter schema one rename to two");
+    assert_eq!(client.ok("select count(*) from two.other").value(), "0");
+    assert_eq!(client.err("create table precious in tier cold as select 1 as id"), "42P07");
+    assert_eq!(client.ok("insert into shown values (1, 'x') returning *").text(), "1,x");
     client.ok("begin; declare c cursor for select id from other; fetch 1 from c");
-    assert_eq!(client.err("update other set note = 'y' where current of c"), "0A000");
+    assert_eq!(client.ok("update other set note = 'y' where current of c returning id, note").text(), "1,y");
     client.ok("rollback");
     client.ok("refresh materialized view kept");
     assert_eq!(client.ok("select * from kept").value(), "1");
@@ -222,7 +214,8 @@ fn what_others_have_made_on_a_cluster_stays() {
     client.ok("alter table only dumped alter column id set default nextval('public.dumped_id_seq'::regclass)");
     assert_eq!(client.ok("insert into dumped (note) values ('a'), ('b') returning id").text(), "1;2");
     client.ok("create materialized view later as select id from dumped with no data");
-    assert_eq!(client.err("create table drawn (id int default nextval('dumped_id_seq')) in tier cold"), "0A000");
+    client.ok("create table drawn (id int default nextval('dumped_id_seq')) in tier cold");
+    assert_eq!(client.ok("insert into drawn default values returning id").value(), "3");
 
     // A database that the cluster lacks ends no session.
     client.ok("create database second");
@@ -569,8 +562,9 @@ fn small_tables_are_everywhere() {
     client.ok("insert into person select i, 1 + i % 5 from generate_series(1, 1000) i");
     let joined = "select name, count(*) from person join country on country.id = country group by name order by name";
     assert_eq!(client.ok(joined).text(), "c1,200;c2,200;c3,200;c4,200;c5,200");
-    let put_together = "On hot/1, hot/2: each for its own rows, put together here";
-    assert_eq!(client.ok(&format!("explain {joined}")).text(), put_together);
+    let put_together =
+        "On hot/1, hot/2: each for its own rows, put together here (clusters: 2 of 2, buckets: 3000 of 3000)";
+    assert!(client.ok(&format!("explain {joined}")).text().starts_with(put_together));
     let one = "select name from person join country on country.id = country where person.id = 7";
     assert!(client.ok(&format!("explain {one}")).text().starts_with("On hot/"));
     assert_eq!(client.ok(one).value(), "c3");

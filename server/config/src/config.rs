@@ -358,18 +358,24 @@ impl Config {
 
     /// Is this instance to be part of a cluster?
     pub fn wants_cluster(&self) -> bool {
-        self.replication_factor > 1 || !self.peers.is_empty() || self.other_tiers().next().is_some()
+        self.replication_factor > 1
+            || !self.peers.is_empty()
+            || self.own_tiers.iter().any(|tier| tier.name != self.tier)
     }
 
-    /// Is this instance to vote in the cluster that it joins, and to keep no rows? A tier of this name that the configuration describes
-    /// is one like others.
+    /// Is this instance to vote in the cluster that it joins, and to keep no rows?
     pub fn is_arbiter(&self) -> bool {
-        self.tier == tier::ARBITER && self.own_tiers.iter().all(|tier| tier.name != tier::ARBITER)
+        self.has_arbiters_in(&self.tier)
+    }
+
+    /// Do instances of a tier do that? Where the configuration describes it, that counts; otherwise its name.
+    pub fn has_arbiters_in(&self, name: &str) -> bool {
+        self.own_tiers.iter().find(|tier| tier.name == name).map_or(name == tier::ARBITER, Tier::is_of_arbiters)
     }
 
     /// Tiers of the cluster beside this instance's own, and how many copies each keeps of its rows.
     pub fn other_tiers(&self) -> impl Iterator<Item = (&str, u32)> {
-        let others = self.own_tiers.iter().filter(|tier| tier.name != self.tier);
+        let others = self.own_tiers.iter().filter(|tier| tier.name != self.tier && !tier.is_of_arbiters());
         others.map(|tier| (tier.name.as_str(), tier.copies.unwrap_or(self.replication_factor)))
     }
 

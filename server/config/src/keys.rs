@@ -80,7 +80,8 @@ pub(crate) fn boolean(text: &str) -> Result<bool, String> {
     }
 }
 
-pub(crate) fn name(text: &str) -> Result<String, String> {
+/// A name of an instance, a cluster or a tier; or what is wrong with it.
+pub fn name(text: &str) -> Result<String, String> {
     let valid = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
     if text.is_empty() || text.len() > 63 || !text.chars().all(valid) {
         return Err("must be 1 to 63 letters, digits, '_', '-' or '.'".to_owned());
@@ -202,7 +203,7 @@ pub(crate) const KEYS: &[Key] = &[
         "instance.failure_domain",
         "CAIRN_FAILURE_DOMAIN",
         "",
-        "Where this instance stands: key=value, ... Shown to whoever looks after the cluster.",
+        "Where this instance stands: key=value, ... Copies of a tier's rows are put as far apart as they can be.",
         |config, text| {
             let pairs = text.trim_matches(['{', '}']).split(',').map(str::trim).filter(|pair| !pair.is_empty());
             let pair =

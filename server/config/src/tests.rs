@@ -55,11 +55,15 @@ fn tiers_are_written_as_picodata_writes_them() {
     let config = Config::from_sources(None, std::iter::empty(), assignments, &check).unwrap();
     assert_eq!((config.replication_factor, config.wants_cluster()), (3, true));
     assert_eq!(config.other_tiers().collect::<Vec<_>>(), [("hot", 3), ("cold", 3)]);
+    let rowless = ("cluster.tier", "{compute: {bucket_count: 0}, witness: {bucket_count: 0, can_vote: true}}");
+    let votes = |tier| configured(&[rowless, ("instance.tier", tier), ("instance.peer", "a:1")]).unwrap().is_arbiter();
+    assert_eq!((votes("witness"), votes("compute")), (true, false));
+    assert_eq!(configured(&[rowless]).unwrap().other_tiers().collect::<Vec<_>>(), [("compute", 1)]);
     let line = configured(&[("cluster.tier", "{hot: {replication_factor: 2}}"), ("instance.tier", "hot")]).unwrap();
     assert_eq!((line.replication_factor, line.other_tiers().count()), (2, 0));
     let wrong = [
         (vec![("cluster.tier.hot.replication_factor", "0")], "must be from 1 to 9"),
-        (vec![("cluster.tier.hot.bucket_count", "5")], "must be from 3000 to 3000"),
+        (vec![("cluster.tier.hot.bucket_count", "5")], "must be 3000, or 0"),
         (vec![("cluster.tier.hot.can_vote", "perhaps")], "must be true or false"),
         (vec![("cluster.tier.hot.weight", "5")], "a tier has replication_factor"),
         (vec![("cluster.tier.h t", "")], "letters, digits"),

@@ -18,6 +18,17 @@ pub struct Tier {
     pub name: String,
     /// Copies of its rows, where it says so itself.
     pub copies: Option<u32>,
+    /// Has it any buckets?
+    pub keeps_rows: bool,
+    /// `can_vote`
+    pub votes: bool,
+}
+
+impl Tier {
+    /// Do its instances vote in the database's own cluster, without rows?
+    pub(crate) fn is_of_arbiters(&self) -> bool {
+        self.votes && !self.keeps_rows
+    }
 }
 
 /// Is it one of their keys? Then this is what stands behind `cluster.tier`.
@@ -36,15 +47,20 @@ pub(crate) fn assign(config: &mut Config, path: &str, value: &str) -> Result<(),
     let (tier, setting) = path.rsplit_once('.').map_or((path, ""), |(tier, setting)| (tier, setting));
     let tier = name(tier)?;
     let at = config.own_tiers.iter().position(|known| known.name == tier).unwrap_or_else(|| {
-        config.own_tiers.push(Tier { name: tier, copies: None });
+        config.own_tiers.push(Tier { name: tier, copies: None, keeps_rows: true, votes: false });
         config.own_tiers.len() - 1
     });
     match setting {
         "" if value.is_empty() => Ok(()),
         "replication_factor" => number(value, 1, COPIES_MAX).map(|copies| config.own_tiers[at].copies = Some(copies)),
-        "bucket_count" => number(value, BUCKETS, BUCKETS).map(drop),
-        // For Picodata's files: instances vote about the rows that they have, and nothing else.
-        "can_vote" => boolean(value).map(drop),
+        "bucket_count" => match value.parse() {
+            Ok(count @ (0 | BUCKETS)) => {
+                config.own_tiers[at].keeps_rows = count > 0;
+                Ok(())
+            }
+            _ => Err(format!("must be {BUCKETS}, or 0 for a tier without rows")),
+        },
+        "can_vote" => boolean(value).map(|votes| config.own_tiers[at].votes = votes),
         _ => Err("a tier has replication_factor, bucket_count and can_vote".to_owned()),
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct Front {
     pub(super) gateways: Gateways,
     /// May it? One of the default tier has clients of its own, whatever else it keeps.
     is_tier: bool,
+    /// Has a database sent this instance here? Then no client is its own, also before the database has been heard of.
+    is_sent: bool,
 }
 
 impl Front {
@@ -49,6 +51,7 @@ impl Front {
             leader: RefCell::default(),
             gateways: Gateways::default(),
             is_tier: tier != Config::defaults().tier,
+            is_sent: identity.sent_to.is_some(),
         })
     }
 
@@ -107,10 +110,13 @@ impl Front {
         let mut belongs_elsewhere = false;
         while Instant::now() < deadline {
             if let Some(door) = self.door() {
-                let Some(database) = self.gateways.owner(door.core()).filter(|_| self.is_tier) else {
+                let database = self.gateways.owner(door.core()).filter(|_| self.is_tier || self.is_sent);
+                if database.is_none() && !self.is_sent {
                     return listener::welcome(stream, &door);
-                };
-                if let Some(mut onward) = self.gateways.next(&database).await {
+                }
+                if let Some(database) = database
+                    && let Some(mut onward) = self.gateways.next(&database).await
+                {
                     let _ = tokio::io::copy_bidirectional(&mut stream, &mut onward).await;
                     return;
                 }

@@ -80,7 +80,7 @@ impl Gateways {
 
 /// Serves the clients that come to clusters that keep tiers for this database, as long as this core works.
 pub(crate) fn serve_there(tiers: &Rc<Tiers>, core: &Rc<Core>, way: &Way) {
-    if !core.has_far_tiers() {
+    if tiers.way().is_none() {
         return;
     }
     let (tiers, core, way) = (tiers.clone(), Rc::downgrade(core), way.clone());

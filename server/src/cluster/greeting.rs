@@ -87,6 +87,20 @@ pub(super) enum Wish {
     Expel(String),
     /// To keep so many copies from now on.
     Copies(u32),
+    /// To have this tier from now on.
+    Tier(TierWish),
+    /// That a replica set gets so much of its tier's rows.
+    Weight(String, u32),
+}
+
+/// A tier as a command describes it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct TierWish {
+    pub(crate) name: String,
+    /// `None`: as before, or as many as the database's own cluster keeps.
+    pub(crate) copies: Option<u32>,
+    /// `None`: as before, or yes.
+    pub(crate) keeps_rows: Option<bool>,
 }
 
 /// An instance as it describes itself.

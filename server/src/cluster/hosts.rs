@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use cairn_config::COPIES_MAX;
 use cairn_replication::{HistoryEnd, Member};
-use cairn_sql_session::{Core, Place, Release, ReplicaSet};
-use cairn_sql_types::SqlError;
 use cairn_sql_wire::{Line, Stream};
 use rand::seq::IndexedRandom;
 use tokio::net::{TcpListener, TcpStream};
@@ -15,18 +13,16 @@ use tokio::time::Instant;
 
 use super::credentials::Credentials;
 use super::frames::{self, Kind};
-use super::greeting::{Answer, Guest, Hello, Newcomer, Sent, Wish};
-use super::home::{Identity, Part};
+use super::greeting::{Answer, Guest, Hello, Newcomer, Wish};
+use super::home::Identity;
 use super::links::{Packet, packet};
 use super::replica::Replica;
 use super::status::Status;
-use super::{history, image, marks};
+use super::{history, image, marks, tiers};
 use crate::listener;
 
 /// How long a change of members may take.
 const CHANGE: Duration = Duration::from_secs(20);
-/// Longest time for an instance of another tier to say how it is.
-const ANSWER: Duration = Duration::from_secs(2);
 /// Pause between two looks at a change.
 const LOOK: Duration = Duration::from_millis(10);
 
@@ -69,7 +65,10 @@ impl Host {
         let wish = match (std::mem::replace(&mut guest.hello.wish, Wish::Status), &self.database) {
             (Wish::Itself(wish), _) => *wish,
             // Whoever asks an instance means the whole database.
-            (Wish::Join(_) | Wish::Status | Wish::Expel(_) | Wish::Marks, Some(database)) if !knows => {
+            (
+                Wish::Join(_) | Wish::Status | Wish::Expel(_) | Wish::Marks | Wish::Tier(_) | Wish::Weight(..),
+                Some(database),
+            ) if !knows => {
                 return guest.answer(Answer::Elsewhere(database.choose(&mut rand::rng()).cloned())).await;
             }
             (wish, _) => wish,
@@ -124,15 +123,7 @@ impl Host {
                 }
             }
             Wish::Join(newcomer) => {
-                let mut tiers = self.replica.config.other_tiers();
-                let answer = match (tiers.find(|(tier, _)| *tier == newcomer.tier), &newcomer.brings) {
-                    (Some((_, copies)), _) => self.place(&newcomer, copies).await,
-                    (None, None) => self.join(newcomer).await,
-                    (None, Some(part)) => Err(format!(
-                        "you have the rows of {}, but the configuration here names no tier {} in cluster.tier",
-                        part.cluster, newcomer.tier
-                    )),
-                };
+                let answer = self.admit(newcomer).await;
                 let answer = answer.unwrap_or_else(Answer::Refused);
                 guest.answer(answer).await;
             }
@@ -148,6 +139,10 @@ impl Host {
             Wish::Expel(name) => {
                 let answer = self.send_away(&name).await;
                 guest.answer(answer.unwrap_or_else(Answer::Refused)).await;
+            }
+            Wish::Tier(tier) => guest.answer(self.describe_tier(tier).await.unwrap_or_else(Answer::Refused)).await,
+            Wish::Weight(set, weight) => {
+                guest.answer(self.weigh(&set, weight).await.unwrap_or_else(Answer::Refused)).await;
             }
             Wish::Copies(copies) => {
                 let answer = self.want(copies).await;
@@ -196,35 +191,12 @@ impl Host {
         }
     }
 
-    fn check_name(&self, newcomer: &Newcomer) -> Result<(), String> {
+    pub(super) fn check_name(&self, newcomer: &Newcomer) -> Result<(), String> {
         let cluster_name = &self.identity.cluster_name;
         if newcomer.cluster_name != *cluster_name {
             return Err(format!("this cluster is called {cluster_name}, not {}", newcomer.cluster_name));
         }
         Ok(())
-    }
-
-    /// A new instance of another tier hears whose rows it will keep.
-    async fn place(&self, newcomer: &Newcomer, copies: u32) -> Result<Answer, String> {
-        self.check_name(newcomer)?;
-        let Some(core) = self.replica.core() else {
-            return Ok(Answer::Later("the leader has only begun to lead".to_owned()));
-        };
-        let said = |error: SqlError| error.fields().message.clone();
-        let placed = match &newcomer.brings {
-            None => core.place_instance(&newcomer.tier, copies, &newcomer.peer).await.map_err(said)?,
-            Some(Part { database, cluster }) => {
-                if *database != core.name_for_others().await.map_err(said)? {
-                    return Err("you have rows of another database, or of another copy of this one".to_owned());
-                }
-                let placed = core.take_back_instance(cluster, copies, &newcomer.peer).await.map_err(said)?;
-                placed.ok_or_else(|| format!("the rows of {cluster} are here already: join with an empty directory"))?
-            }
-        };
-        let Place { set, name, copies, others } = placed;
-        tracing::info!(instance = %name, at = %newcomer.peer, "a new instance has its place in another tier");
-        let cluster_name = format!("{}.{}", self.identity.cluster_name, set.replace('/', "."));
-        Ok(Answer::Placed(Sent { cluster_name, name, copies, others }))
     }
 
     /// An arbiter that leads can say how things are, and nothing else.
@@ -237,70 +209,14 @@ impl Host {
         status.number = self.identity.cluster.clone();
         if let Some(core) = self.replica.core() {
             status.notes.extend(core.notes_on_tiers());
-            status.sets = self.sets(&core).await;
+            status.holdings = Some(core.holdings());
+            status.sets = tiers::statuses(&self.replica.tiers, &core, false).await;
         }
         status
     }
 
-    /// How the clusters are that instances of other tiers have formed.
-    async fn sets(&self, core: &Core) -> Vec<Status> {
-        let ask = |set: &ReplicaSet| {
-            let (set, replica) = (set.clone(), self.replica.clone());
-            tokio::task::spawn_local(async move {
-                let way = replica.tiers.way()?;
-                for instance in &set.instances {
-                    let asked = tokio::time::timeout(
-                        ANSWER,
-                        way.ask(&instance.address, || Wish::Itself(Box::new(Wish::Status))),
-                    );
-                    if let Ok(Ok((_, Answer::Status(mut status)))) = asked.await {
-                        status.cluster = set.name();
-                        return Some(status);
-                    }
-                }
-                Some(Status::silent(&set))
-            })
-        };
-        let mut found = Vec::new();
-        for asked in core.replica_sets().iter().map(ask).collect::<Vec<_>>() {
-            found.extend(asked.await.ok().flatten());
-        }
-        found
-    }
-
-    /// Sends an instance away, of this cluster or of another tier.
-    async fn send_away(&self, name: &str) -> Result<Answer, String> {
-        let sets = self.replica.core().map(|core| (core.replica_sets(), core));
-        let is_it = |set: &&ReplicaSet| set.instances.iter().any(|instance| instance.name == name);
-        let Some((set, core)) = sets.and_then(|(sets, core)| Some((sets.iter().find(is_it)?.clone(), core))) else {
-            return self.expel(name).await.map(|()| Answer::Welcome);
-        };
-        if set.instances.len() > 1 {
-            let way = self.replica.tiers.way().ok_or("there is no way to other clusters")?;
-            let others = set.instances.iter().filter(|instance| instance.name != name);
-            let mut done = Err("nobody is left to ask".to_owned());
-            for other in others {
-                done = way.ask(&other.address, || Wish::Itself(Box::new(Wish::Expel(name.to_owned())))).await.map(drop);
-                if done.is_ok() {
-                    break;
-                }
-            }
-            done?;
-        }
-        let released = core.release_instance(name).await.map_err(|error| {
-            let fields = error.fields();
-            [Some(&fields.message), fields.hint.as_ref()].into_iter().flatten().cloned().collect::<Vec<_>>().join(". ")
-        })?;
-        match released {
-            Some(Release::Last) => Ok(Answer::Done(format!(
-                "{name} gives its rows to others. When `cairn status` does not name it any more, it can be stopped."
-            ))),
-            _ => Ok(Answer::Welcome),
-        }
-    }
-
     /// A new instance gets a number, a name, and everything from now on.
-    async fn join(&self, newcomer: Newcomer) -> Result<Answer, String> {
+    pub(super) async fn join(&self, newcomer: Newcomer) -> Result<Answer, String> {
         self.check_name(&newcomer)?;
         if newcomer.arbiter && self.database.is_some() {
             return Err("arbiters vote in the database's own cluster, not in those of other tiers".to_owned());
@@ -329,7 +245,7 @@ impl Host {
         Ok(Answer::Joined { cluster: self.identity.cluster.clone(), id, name, arbiter })
     }
 
-    async fn expel(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn expel(&self, name: &str) -> Result<(), String> {
         let member = self.change(|group| {
             let member = group.members().named(name).cloned();
             let member = member.ok_or_else(|| format!("there is no instance called {name}"))?;
@@ -350,7 +266,7 @@ impl Host {
     }
 
     /// The cluster keeps so many copies from now on. Members get or lose their votes one by one: see [`Replica::govern`].
-    async fn want(&self, copies: u32) -> Result<(), String> {
+    pub(super) async fn want(&self, copies: u32) -> Result<(), String> {
         if !(1..=COPIES_MAX).contains(&copies) {
             return Err(format!("a cluster keeps 1 to {COPIES_MAX} copies"));
         }

@@ -37,6 +37,7 @@ mod recover;
 mod replica;
 mod secret;
 mod status;
+mod tiers;
 mod tls;
 
 use std::cell::RefCell;
@@ -63,6 +64,7 @@ pub(crate) use self::branches::Branches;
 use self::credentials::Credentials;
 use self::front::Front;
 pub(crate) use self::gateway::serve_there;
+pub(crate) use self::greeting::TierWish;
 use self::greeting::{Answer, Newcomer, NoGreeting, Sent, Wish, dial, random};
 use self::home::{Identity, image_dir};
 use self::hosts::Host;
@@ -70,6 +72,7 @@ use self::image::Received;
 use self::links::{Links, Packet};
 pub(crate) use self::recover::recover;
 use self::replica::{Parts, Replica, ReplicaSeat, open_shard};
+pub(crate) use self::tiers::clusters_now;
 use crate::applier::Appliers;
 use crate::engines::{Home, Registration};
 use crate::hosts::start_carriers;
@@ -685,6 +688,10 @@ pub(crate) enum Command {
     Expel(String),
     /// Keep so many copies.
     Copies(u32),
+    /// Have this tier.
+    Tier(TierWish),
+    /// Give a replica set so much of its tier's rows.
+    Weight(String, u32),
 }
 
 /// Carries out a command, and answers what to print.
@@ -696,6 +703,8 @@ pub(crate) fn command(config: &Config, peer: &str, command: &Command) -> Result<
         Command::Status => Wish::Status,
         Command::Expel(name) => Wish::Expel(name.clone()),
         Command::Copies(copies) => Wish::Copies(*copies),
+        Command::Tier(tier) => Wish::Tier(tier.clone()),
+        Command::Weight(set, weight) => Wish::Weight(set.clone(), *weight),
     };
     match (runtime.block_on(ask(peer, &credentials, wish))?.1, command) {
         (Answer::Status(status), _) => Ok(status.to_text()),

@@ -3,14 +3,14 @@
 use std::fmt::Write;
 
 use cairn_replication::{Group, Role};
-use cairn_sql_session::{ClusterNow, InstanceNow, ReplicaSet, SetInstance};
+use cairn_sql_session::{ClusterNow, Holdings, InstanceNow, ReplicaSet, SetInstance};
 use serde::{Deserialize, Serialize};
 
 /// An arbiter leads, and cannot help.
 const NOBODY_HAS_ALL: &str = "The copies that are here lack more than the arbiter keeps. Start the others again; if they are lost for good, see `cairn recover`.";
 
 /// A cluster as its leader sees it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Status {
     pub(super) cluster: String,
     /// What tells it from others of its name.
@@ -27,6 +27,9 @@ pub(super) struct Status {
     /// Clusters that instances of other tiers have formed.
     #[serde(default)]
     pub(super) sets: Vec<Status>,
+    /// What it has.
+    #[serde(default)]
+    pub(super) holdings: Option<Holdings>,
 }
 
 /// One of its instances.
@@ -57,7 +60,6 @@ impl Status {
         let instance = |member: &cairn_replication::Member| {
             let progress = group.progress(member.id);
             let votes = group.role(member.id) == Role::Voter;
-            let place = member.failure_domain.iter().map(|(key, value)| format!("{key}={value}"));
             let role = match group.role(member.id) {
                 _ if member.arbiter => ["spare arbiter", "arbiter"][usize::from(votes)],
                 _ if member.id == status.leader => "leader",
@@ -75,7 +77,7 @@ impl Status {
                 address: member.peer.clone(),
                 clients: member.clients.clone(),
                 tier: member.tier.clone(),
-                failure_domain: place.collect::<Vec<_>>().join(","),
+                failure_domain: place(&member.failure_domain),
                 online: progress.is_some_and(|progress| progress.active),
                 matched: progress.map(|progress| progress.matched).filter(|matched| *matched > 0),
             }
@@ -90,6 +92,7 @@ impl Status {
             instances: group.members().present().map(instance).collect(),
             notes: group.is_stuck().then(|| NOBODY_HAS_ALL.to_owned()).into_iter().collect(),
             sets: Vec::new(),
+            holdings: None,
         }
     }
 
@@ -104,21 +107,22 @@ impl Status {
             address: instance.address.clone(),
             clients: "?".to_owned(),
             tier: set.tier.clone(),
-            failure_domain: String::new(),
+            failure_domain: place(&instance.failure_domain),
             online: false,
             matched: None,
         };
-        Self {
-            cluster: set.name(),
-            number: String::new(),
-            term: 0,
-            last: 0,
-            leader: String::new(),
-            copies_wanted: set.copies as usize,
-            instances: set.instances.iter().map(instance).collect(),
-            notes: Vec::new(),
-            sets: Vec::new(),
-        }
+        let instances = set.instances.iter().map(instance).collect();
+        Self { copies_wanted: set.copies as usize, instances, ..Self::unknown(set.name()) }
+    }
+
+    /// One of which nothing is known but its name.
+    pub(super) fn unknown(cluster: String) -> Self {
+        Self::default().called(cluster)
+    }
+
+    /// By the name that the database has for it.
+    pub(super) fn called(self, cluster: String) -> Self {
+        Self { cluster, ..self }
     }
 
     /// Where the leader is.
@@ -143,7 +147,8 @@ impl Status {
             matched: instance.matched,
         };
         let instances = self.instances.into_iter().map(instance).collect();
-        ClusterNow { term: Some(self.term), copies_wanted: self.copies_wanted, last: self.last, instances }
+        let Self { term, copies_wanted, last, holdings, .. } = self;
+        ClusterNow { term: Some(term), copies_wanted, last, instances, holdings, ..ClusterNow::default() }
     }
 
     /// One screen: a table, and whether all is well.
@@ -209,11 +214,18 @@ impl Status {
                 offline.join(", ")
             )),
             online if online < self.copies_wanted => {
-                Some(format!("{online} of {} copies: start more instances with --peer.", self.copies_wanted))
+                let is_placed = self.instances.iter().any(|instance| !instance.failure_domain.is_empty());
+                let apart = if is_placed { ", in other failure domains" } else { "" };
+                Some(format!("{online} of {} copies: start more instances with --peer{apart}.", self.copies_wanted))
             }
             _ => None,
         }
     }
+}
+
+/// `key=value,...`
+fn place(failure_domain: &[(String, String)]) -> String {
+    failure_domain.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
 /// So many copies, in words.

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_types::SqlError;
 use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::Volatility;
+use cairn_sql_types::{SqlError, TypeId};
 
 pub use self::texts::{Writer, explained_text, with_named_types};
 use crate::files::FileRelation;
@@ -51,7 +51,7 @@ impl Mention {
 
     /// The value that a column must have, if the conditions say so.
     pub fn pinned(&self, column: usize) -> Option<&Expr> {
-        let is_column = |expr: &Expr| matches!(expr, Expr::Column(rel, at, _) if *rel == self.rel && *at == column);
+        let is_column = |expr: &Expr| as_column(expr).is_some_and(|(place, _)| place == (self.rel, column));
         self.conditions.iter().find_map(|condition| {
             let Expr::Call { function, args, .. } = condition else { return None };
             let [left, right] = args.as_slice() else { return None };
@@ -68,7 +68,7 @@ impl Mention {
 
     /// The values of which a column must have one, if the conditions say so.
     pub fn among(&self, column: usize) -> Option<Among<'_>> {
-        let is_column = |expr: &Expr| matches!(expr, Expr::Column(rel, at, _) if *rel == self.rel && *at == column);
+        let is_column = |expr: &Expr| as_column(expr).is_some_and(|(place, _)| place == (self.rel, column));
         let listed = self.conditions.iter().find_map(|condition| match condition {
             Expr::InList { arg, list, negated: false, .. } if is_column(arg) => {
                 list.iter().all(|value| value.columns().is_empty()).then_some(Among::Values(list))
@@ -309,14 +309,26 @@ fn outer_conditions<'a>(item: &'a FromItem, rel: RelId, found: &mut Vec<&'a Expr
 fn pinned(conditions: &[&Expr], outside: &Pins) -> Pins {
     let mut found = outside.clone();
     for condition in conditions {
-        if let Some([Expr::Column(rel, column, _), value] | [value, Expr::Column(rel, column, _)]) = sides(condition)
-            && value.columns().is_empty()
-        {
-            found.insert((*rel, *column), (*condition).clone());
+        let Some([left, right]) = sides(condition) else { continue };
+        for (own, value) in [(left, right), (right, left)] {
+            if let Some((place, _)) = as_column(own).filter(|_| value.columns().is_empty()) {
+                found.insert(place, (*condition).clone());
+            }
         }
     }
     follow(&equalities(conditions), &mut found, |condition, to| about(condition.clone(), to));
     found
+}
+
+/// The column that an operand is, and its type. A `varchar` is compared as text.
+fn as_column(operand: &Expr) -> Option<(Place, TypeId)> {
+    match operand {
+        Expr::Column(rel, column, ty) => Some(((*rel, *column), ty.id)),
+        Expr::Relabel(inner, ty) if ty.id == TypeId::TEXT => {
+            as_column(inner).filter(|(_, own)| *own == TypeId::VARCHAR)
+        }
+        _ => None,
+    }
 }
 
 /// Both sides of an equality.
@@ -331,11 +343,10 @@ fn sides(condition: &Expr) -> Option<&[Expr; 2]> {
 
 /// The columns that conditions say are equal.
 fn equalities(conditions: &[&Expr]) -> Vec<[Place; 2]> {
-    let columns = |condition: &&Expr| match sides(condition)? {
-        [Expr::Column(rel, column, ty), Expr::Column(other, others, their)] if ty.id == their.id => {
-            Some([(*rel, *column), (*other, *others)])
-        }
-        _ => None,
+    let columns = |condition: &&Expr| {
+        let [left, right] = sides(condition)?;
+        let ((one, ty), (other, their)) = (as_column(left)?, as_column(right)?);
+        (ty == their).then_some([one, other])
     };
     conditions.iter().filter_map(columns).collect()
 }
@@ -357,14 +368,11 @@ fn follow<T>(equal: &[[Place; 2]], known: &mut BTreeMap<Place, T>, about: impl F
 }
 
 /// The same about another column.
-fn about(condition: Expr, (rel, column): Place) -> Expr {
-    let mut rename = |part: Expr| {
-        Ok(match part {
-            Expr::Column(_, _, ty) => Expr::Column(rel, column, ty),
-            value => value,
-        })
-    };
-    condition.map_children(&mut rename).expect("nothing here fails")
+fn about(condition: Expr, place: Place) -> Expr {
+    match condition {
+        Expr::Column(_, _, ty) => Expr::Column(place.0, place.1, ty),
+        other => other.map_children(&mut |part| Ok(about(part, place))).expect("nothing here fails"),
+    }
 }
 
 /// What an INSERT says beside its rows.

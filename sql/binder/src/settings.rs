@@ -19,9 +19,16 @@ pub struct FarTier {
     pub name: String,
     /// The clusters by name, and how much of the rows each is to have in comparison. None: its instances have still to come.
     pub clusters: Vec<(Arc<str>, u32)>,
+    /// May new tables be there? Otherwise its instances only take clients.
+    pub keeps_rows: bool,
 }
 
 impl FarTier {
+    /// One that keeps rows, when it has clusters.
+    pub fn named(name: &str) -> Self {
+        Self { name: name.to_owned(), clusters: Vec::new(), keeps_rows: true }
+    }
+
     /// What a cluster is to have.
     pub fn weight(&self, cluster: &str) -> u32 {
         self.clusters.iter().find(|(name, _)| **name == *cluster).map_or(0, |(_, weight)| *weight)
@@ -154,7 +161,9 @@ pub struct Flags {
     pub sequences: bool,
     /// Shows what other sessions do, or what this one has open.
     pub sessions: bool,
-    /// Shows what they have locked.
+    /// Shows how the database's clusters are.
+    pub clusters: bool,
+    /// Shows what sessions have locked.
     pub locks: bool,
     /// Holds constants that were read under this session's settings, or now: `timestamptz '2020-01-01'`, `date 'today'`. The
     /// plan must not be shared with other sessions, nor outlive a SET.

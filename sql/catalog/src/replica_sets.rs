@@ -1,5 +1,5 @@
 //! Replica sets: clusters that instances form because the database told them to, each to keep rows of one tier. All of them stand in one
-//! row of the catalog, so whoever leads the database knows them.
+//! row of the catalog, so whoever leads the database knows them. Tiers that a command has made or changed stand in another one.
 //!
 //! ```text
 //!   a new instance of tier hot ---> place ---> member of hot/1, which lacks a copy; or the first of hot/2
@@ -9,6 +9,7 @@
 //! Older versions of cairn, which would not know where these rows are, refuse the kind of this one.
 
 use cairn_txn::{Shard, Txn};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
@@ -31,6 +32,9 @@ pub struct ReplicaSet {
     /// Its rows go to others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaves: bool,
+    /// How much of its tier's rows it is to have, where a command has said so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weight: Option<u32>,
 }
 
 /// One of them.
@@ -41,6 +45,30 @@ pub struct SetInstance {
     pub name: String,
     /// Where other instances reach it.
     pub address: String,
+    /// Where it stood when it came: `rack`, `7`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failure_domain: Vec<(String, String)>,
+}
+
+/// An instance that asks for a place.
+#[derive(Clone, Copy, Debug)]
+pub struct Applicant<'a> {
+    /// Where other instances reach it.
+    pub address: &'a str,
+    /// Where it stands.
+    pub failure_domain: &'a [(String, String)],
+}
+
+/// A tier as a command has described it. That counts before the configuration.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NamedTier {
+    /// Its name.
+    pub name: String,
+    /// Copies that each of its sets is to keep.
+    pub copies: u32,
+    /// May tables be there?
+    pub keeps_rows: bool,
 }
 
 /// Where a new instance belongs.
@@ -88,39 +116,61 @@ impl ReplicaSet {
         Some(Place { set: self.name(), name: own.name.clone(), copies: self.copies, others })
     }
 
-    fn add(&mut self, address: &str) -> Place {
+    /// In how many ways the nearest of its instances fails together with a new one. `None`: in all.
+    fn nearness(&self, new: Applicant<'_>) -> Option<usize> {
+        let shared =
+            |other: &SetInstance| other.failure_domain.iter().filter(|it| new.failure_domain.contains(it)).count();
+        let most = self.instances.iter().map(shared).max().unwrap_or(0);
+        (most == 0 || most < new.failure_domain.len()).then_some(most)
+    }
+
+    fn add(&mut self, new: Applicant<'_>) -> Place {
         let names = |number: usize| format!("{}_{}_{number}", self.tier, self.number);
         let free = (1..).map(names).find(|name| self.instances.iter().all(|other| other.name != *name));
         let name = free.unwrap_or_default();
         let others = self.instances.iter().map(|instance| instance.address.clone()).collect();
-        self.instances.push(SetInstance { name: name.clone(), address: address.to_owned() });
+        self.instances.push(SetInstance {
+            name: name.clone(),
+            address: new.address.to_owned(),
+            failure_domain: new.failure_domain.to_vec(),
+        });
         Place { set: self.name(), name, copies: self.copies, others }
     }
 }
 
-/// Gives an instance its place in a tier. One that asks again, because it has not come up, gets the same.
-pub fn place(sets: &mut Vec<ReplicaSet>, tier: &str, copies: u32, address: &str) -> Place {
-    if let Some(place) = sets.iter().filter(|set| set.tier == tier).find_map(|set| set.place(address)) {
+/// Gives an instance its place in a tier: with those that are farthest from it, and never beside one that stands where it does. One that
+/// asks again, because it has not come up, gets the same.
+pub fn place(sets: &mut Vec<ReplicaSet>, tier: &str, copies: u32, new: Applicant<'_>) -> Place {
+    if let Some(place) = sets.iter().filter(|set| set.tier == tier).find_map(|set| set.place(new.address)) {
         return place;
     }
     let lacks = |set: &ReplicaSet| set.tier == tier && !set.leaves && !set.is_awaited() && !set.is_complete();
-    let at = sets.iter().position(lacks).unwrap_or_else(|| {
+    let open = sets.iter().enumerate().filter(|(_, set)| lacks(set));
+    let farthest = open.filter_map(|(at, set)| Some((set.nearness(new)?, at))).min();
+    let at = farthest.map(|(_, at)| at).unwrap_or_else(|| {
         let number = sets.iter().filter(|set| set.tier == tier).map(|set| set.number).max().unwrap_or(0) + 1;
-        sets.push(ReplicaSet { tier: tier.to_owned(), number, copies, instances: Vec::new(), leaves: false });
+        sets.push(ReplicaSet {
+            tier: tier.to_owned(),
+            number,
+            copies,
+            instances: Vec::new(),
+            leaves: false,
+            weight: None,
+        });
         sets.len() - 1
     });
-    sets[at].add(address)
+    sets[at].add(new)
 }
 
 /// An instance has the rows of a set, in a copy of the database. `None`: others have them already, or nobody wants them.
-pub fn take_back(sets: &mut [ReplicaSet], name: &str, copies: u32, address: &str) -> Option<Place> {
+pub fn take_back(sets: &mut [ReplicaSet], name: &str, copies: u32, new: Applicant<'_>) -> Option<Place> {
     let set = sets.iter_mut().find(|set| set.name() == name)?;
     if !set.is_awaited() {
         // It asks again, because it has not come up.
-        return set.place(address).filter(|place| place.others.is_empty());
+        return set.place(new.address).filter(|place| place.others.is_empty());
     }
     set.copies = copies;
-    Some(set.add(address))
+    Some(set.add(new))
 }
 
 /// Lets an instance go. `None`: there is none of this name.
@@ -135,30 +185,58 @@ pub fn release(sets: &mut [ReplicaSet], name: &str) -> Option<Release> {
     Some(Release::Member(set.instances.iter().map(|instance| instance.address.clone()).collect()))
 }
 
+/// The row of sets, and that of tiers.
+const SETS: Oid = Oid(0);
+const TIERS: Oid = Oid(1);
+
 /// All of them.
 pub fn read(shard: &Shard, txn: &Txn) -> Result<Vec<ReplicaSet>, CatalogError> {
+    read_row(shard, txn, SETS)
+}
+
+/// Keeps them.
+pub fn write(shard: &Shard, txn: &mut Txn, sets: &[ReplicaSet]) -> Result<(), CatalogError> {
+    write_row(shard, txn, SETS, sets)
+}
+
+/// The tiers that commands have described.
+pub fn read_tiers(shard: &Shard, txn: &Txn) -> Result<Vec<NamedTier>, CatalogError> {
+    read_row(shard, txn, TIERS)
+}
+
+/// Makes a tier, or changes it and its sets.
+pub fn put_tier(shard: &Shard, txn: &mut Txn, tier: NamedTier) -> Result<(), CatalogError> {
+    let mut sets = read(shard, txn)?;
+    sets.iter_mut().filter(|set| set.tier == tier.name).for_each(|set| set.copies = tier.copies);
+    write(shard, txn, &sets)?;
+    let mut tiers = read_tiers(shard, txn)?;
+    tiers.retain(|other| other.name != tier.name);
+    tiers.push(tier);
+    write_row(shard, txn, TIERS, &tiers)
+}
+
+fn read_row<T: DeserializeOwned>(shard: &Shard, txn: &Txn, which: Oid) -> Result<Vec<T>, CatalogError> {
     let mut row = Vec::new();
-    match shard.get(txn, OBJECTS, &key(), &mut row)? {
+    match shard.get(txn, OBJECTS, &object_key(Kind::ReplicaSets, which), &mut row)? {
         true => stored::from_bytes(&row),
         false => Ok(Vec::new()),
     }
 }
 
-/// Keeps them.
-pub fn write(shard: &Shard, txn: &mut Txn, sets: &[ReplicaSet]) -> Result<(), CatalogError> {
-    Ok(shard.put_fresh(txn, OBJECTS, &key(), &stored::to_bytes(&sets)?)?)
-}
-
-fn key() -> Vec<u8> {
-    object_key(Kind::ReplicaSets, Oid(0))
+fn write_row(shard: &Shard, txn: &mut Txn, which: Oid, all: &[impl Serialize]) -> Result<(), CatalogError> {
+    Ok(shard.put_fresh(txn, OBJECTS, &object_key(Kind::ReplicaSets, which), &stored::to_bytes(&all)?)?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn at(address: &str) -> Applicant<'_> {
+        Applicant { address, failure_domain: &[] }
+    }
+
     fn placed(sets: &mut Vec<ReplicaSet>, copies: u32, address: &str) -> (String, String, usize) {
-        let place = place(sets, "hot", copies, address);
+        let place = place(sets, "hot", copies, at(address));
         (place.set, place.name, place.others.len())
     }
 
@@ -170,7 +248,21 @@ mod tests {
             [("hot/1", "hot_1_1", 0), ("hot/1", "hot_1_2", 1), ("hot/2", "hot_2_1", 0), ("hot/1", "hot_1_2", 1)];
         assert_eq!(found, expected.map(|(set, name, others)| (set.to_owned(), name.to_owned(), others)));
         assert_eq!(sets.iter().map(ReplicaSet::is_complete).collect::<Vec<_>>(), [true, false]);
-        assert_eq!(place(&mut sets, "cold", 1, "a:1").set, "cold/1", "tiers have nothing to do with each other");
+        assert_eq!(place(&mut sets, "cold", 1, at("a:1")).set, "cold/1", "tiers have nothing to do with each other");
+    }
+
+    #[test]
+    fn copies_stand_as_far_apart_as_they_can() {
+        let mut sets = Vec::new();
+        let mut set_of = |address: &str, site: &str, rack: &str| {
+            let failure_domain = &[("site".to_owned(), site.to_owned()), ("rack".to_owned(), rack.to_owned())];
+            place(&mut sets, "hot", 2, Applicant { address, failure_domain }).set
+        };
+        assert_eq!(set_of("a:1", "north", "n1"), "hot/1");
+        assert_eq!(set_of("b:1", "north", "n1"), "hot/2", "both would fail at once");
+        assert_eq!(set_of("c:1", "north", "n2"), "hot/1", "another rack is better than nothing");
+        assert_eq!(set_of("d:1", "south", "s1"), "hot/2");
+        assert_eq!([set_of("e:1", "north", "n1"), set_of("f:1", "north", "n1")], ["hot/3", "hot/4"]);
     }
 
     #[test]
@@ -190,11 +282,11 @@ mod tests {
         ["a:1", "b:1"].iter().for_each(|address| drop(placed(&mut sets, 1, address)));
         sets.iter_mut().for_each(|set| set.instances.clear());
         assert_eq!(placed(&mut sets, 2, "new:1").0, "hot/3", "it has nothing");
-        let back = take_back(&mut sets, "hot/2", 2, "d:1").expect("nobody else has them");
+        let back = take_back(&mut sets, "hot/2", 2, at("d:1")).expect("nobody else has them");
         assert_eq!((back.name.as_str(), back.copies, back.others.len()), ("hot_2_1", 2, 0));
-        assert_eq!(take_back(&mut sets, "hot/2", 2, "d:1"), Some(back), "it asks again");
-        assert_eq!(take_back(&mut sets, "hot/2", 2, "e:1"), None, "there is one already");
-        assert_eq!(take_back(&mut sets, "hot/4", 2, "e:1"), None);
+        assert_eq!(take_back(&mut sets, "hot/2", 2, at("d:1")), Some(back), "it asks again");
+        assert_eq!(take_back(&mut sets, "hot/2", 2, at("e:1")), None, "there is one already");
+        assert_eq!(take_back(&mut sets, "hot/4", 2, at("e:1")), None);
         assert_eq!(placed(&mut sets, 2, "f:1"), ("hot/2".to_owned(), "hot_2_2".to_owned(), 1));
         assert_eq!(placed(&mut sets, 2, "g:1"), ("hot/3".to_owned(), "hot_3_2".to_owned(), 1));
     }

@@ -42,6 +42,8 @@ pub(crate) struct Asked {
     backends: Backends,
     /// What all sessions did when the statement began, where it asks.
     pub(crate) scene: Option<Arc<Scene>>,
+    /// How other clusters were then.
+    pub(crate) clusters: Vec<cairn_sql_catalog::system::cluster::ClusterNow>,
     any: Arc<AtomicBool>,
     requests: Arc<Mutex<Requests>>,
 }
@@ -51,7 +53,7 @@ type Answer = Result<Datum, SqlError>;
 impl Asked {
     pub(crate) fn new(process: i32, database: Oid, advisory: Advisory, backends: Backends) -> Self {
         let (any, requests) = (Arc::default(), Arc::default());
-        Self { process, database, advisory, backends, scene: None, any, requests }
+        Self { process, database, advisory, backends, scene: None, clusters: Vec::new(), any, requests }
     }
 
     fn ask<T>(&self, request: impl FnOnce(&mut Requests) -> T) -> T {

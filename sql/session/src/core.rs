@@ -53,6 +53,10 @@ pub trait Services {
     fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>>;
     /// Says who keeps the data; a node that is alone names itself.
     fn cluster(&self) -> ClusterNow;
+    /// Asks the clusters that keep tiers how they are.
+    fn other_clusters(&self, _: &Core) -> LocalFuture<Vec<ClusterNow>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
     /// Waits for so long.
     fn pause(&self, time: Duration) -> LocalFuture<()> {
         Box::pin(tokio::time::sleep(time))
@@ -129,7 +133,7 @@ pub struct Core {
     /// Who keeps other tiers.
     pub(crate) sets: RefCell<Sets>,
     /// Does anybody, or may somebody come to?
-    pub(crate) has_far_tiers: bool,
+    pub(crate) has_far_tiers: Cell<bool>,
     /// Transactions over several tiers.
     pub(crate) undertakings: Undertakings,
     /// Does it follow what another instance commits? Then nobody writes here.
@@ -203,7 +207,7 @@ impl Core {
         let waits = Waits::default();
         waits.deliver([Event::Durable(shard.durable_point().index)]);
         Self {
-            has_far_tiers: !loaded.sets.tiers.is_empty(),
+            has_far_tiers: Cell::new(loaded.sets.reach_out()),
             sets: RefCell::new(loaded.sets),
             config,
             settings,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cairn_sql_analytics::Analytics;
 use cairn_sql_catalog::sequence::Sequences;
 use cairn_sql_catalog::shared::{Home, Shared};
-use cairn_sql_catalog::{Oid, load, replica_sets};
+use cairn_sql_catalog::{Oid, load};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Isolation, Shard, Txn};
 use rustc_hash::FxHashMap;
@@ -35,8 +35,8 @@ impl Loaded {
         let homes = std::iter::once(Home::default()).chain(shared.databases.iter().map(|made| made.home()));
         let catalogs = homes.map(|home| load::load_from(shard, txn, home).map_err(catalog_error));
         let catalogs = catalogs.collect::<Result<Vec<_>, SqlError>>()?;
-        let formed = replica_sets::read(shard, txn).map_err(catalog_error)?;
-        let sets = Sets::new(config, formed, |cluster| catalogs.iter().any(|catalog| catalog.has_rows_on(cluster)));
+        let has_rows = |cluster: &str| catalogs.iter().any(|catalog| catalog.has_rows_on(cluster));
+        let sets = Sets::read(config, shard, txn, has_rows).map_err(catalog_error)?;
         catalogs.iter().try_for_each(|catalog| check_places(catalog, config, &sets))?;
         let databases = catalogs.into_iter().map(|catalog| (catalog.home.database, Database::new(catalog))).collect();
         let sequences = Sequences::load(shard, txn).map_err(catalog_error)?;
@@ -112,7 +112,7 @@ impl Core {
         }
         *self.shared.borrow_mut() = Arc::new(shared);
         *self.sequences.borrow_mut() = sequences;
-        *self.sets.borrow_mut() = sets;
+        self.take_sets(sets);
         Ok(())
     }
 

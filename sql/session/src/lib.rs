@@ -91,8 +91,8 @@ mod write;
 pub use cairn_sql_binder::FarTier;
 pub use cairn_sql_catalog::CatalogError;
 pub use cairn_sql_catalog::copied::Copied;
-pub use cairn_sql_catalog::replica_sets::{Place, Release, ReplicaSet, SetInstance};
-pub use cairn_sql_catalog::system::cluster::{ClusterNow, InstanceNow};
+pub use cairn_sql_catalog::replica_sets::{Applicant, Place, Release, ReplicaSet, SetInstance};
+pub use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, InstanceNow};
 pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::Look;
 

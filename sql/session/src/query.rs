@@ -301,6 +301,9 @@ impl Session {
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Running, Failure> {
+        if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters) {
+            Box::pin(self.ask_clusters(deadline)).await?;
+        }
         self.look_around(prepared);
         let core = self.core.clone();
         let cached = prepared.analytics.borrow().clone();

@@ -13,10 +13,12 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{self, Activity, CursorNow, HeldLock, Locked};
+use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, rows_stored};
 use cairn_sql_types::functions::row_address::CURSOR_PLACES;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use cairn_txn::{LockMode, SeenLock, SpaceId, TxnId};
 use rustc_hash::{FxHashMap, FxHashSet};
+use std::time::Instant;
 
 use crate::cancel::CancelFlag;
 use crate::core::Core;
@@ -260,7 +262,7 @@ fn by_txn(sessions: &[Rc<Presence>]) -> ByTxn {
 
 impl Core {
     /// Looks at all sessions; `locks`: also at all that they have locked.
-    fn scene(&self, locks: bool) -> Scene {
+    fn scene(&self, locks: bool, others: Option<&[ClusterNow]>) -> Scene {
         let sessions = self.sessions.all();
         let by_txn = by_txn(&sessions);
         let blockers = sessions.iter().map(|session| (session.process, self.blockers(session, &by_txn)));
@@ -282,13 +284,21 @@ impl Core {
         let tls = |session: &Rc<Presence>| activity::tls(session.process, session.origin.tls.as_ref());
         scene.rows.insert(activity::TLS, sessions.iter().map(tls).collect());
         scene.rows.insert(activity::GSS, sessions.iter().map(|session| activity::gss(session.process)).collect());
-        scene.rows.extend(self.services.cluster().rows());
+        let own = ClusterNow { holdings: others.map(|_| self.holdings()), ..self.services.cluster() };
+        scene.rows.extend(own.rows(others.unwrap_or_default()));
         if locks {
             let advisory = self.advisory.seen();
             let all = advisory.iter().chain(&self.locks(&sessions, &homes)).map(HeldLock::row).collect();
             scene.rows.insert(activity::LOCKS, all);
         }
         scene
+    }
+
+    /// What this cluster has.
+    pub fn holdings(&self) -> Holdings {
+        let rows = self.databases.borrow().values().map(|it| rows_stored(&it.catalog(), &self.engines)).sum();
+        let table = self.prepared.table();
+        Holdings { rows, prepared: table.values().filter(|it| it.promised).map(|it| (it.gid.clone(), it.at)).collect() }
     }
 
     /// Spaces whose keys stand for whole tables.
@@ -398,12 +408,23 @@ impl Core {
 }
 
 impl Session {
+    /// Asks other clusters how they are, for a statement that shows it.
+    pub(crate) async fn ask_clusters(&mut self, deadline: Option<Instant>) -> Result<(), SqlError> {
+        let mut clusters = self.interruptible(deadline, self.core.services.other_clusters(&self.core)).await?;
+        let tiers = self.core.far_tiers();
+        for (name, weight) in tiers.iter().flat_map(|tier| &tier.clusters) {
+            clusters.iter_mut().filter(|it| it.name.as_deref() == Some(name)).for_each(|it| it.weight = Some(*weight));
+        }
+        self.asked.clusters = clusters;
+        Ok(())
+    }
+
     /// A statement begins that may show what sessions do: then this is the moment that it shows.
     pub(crate) fn look_around(&mut self, prepared: &Prepared) {
         let Some(flags) = prepared.bound.as_ref().map(|bound| bound.flags).filter(|flags| flags.sessions) else {
             return;
         };
-        let mut scene = self.core.scene(flags.locks);
+        let mut scene = self.core.scene(flags.locks, flags.clusters.then_some(&self.asked.clusters[..]));
         let cursor = |(name, it): (&String, &crate::cursor::Cursor)| {
             let (hold, binary, scroll, declared) = (it.hold, it.binary, it.scroll, it.declared);
             CursorNow { name, statement: &it.text, hold, binary, scroll, declared }.row()

@@ -56,6 +56,9 @@ impl Session {
     fn begin_active(&mut self, isolation: IsolationLevel, access: Access, lasting: Access) -> Result<Active, SqlError> {
         let after = self.newest_answer();
         let level = self.level_of(isolation, access);
+        if !self.core.has_far_tiers() {
+            self.far.begin_without_tiers();
+        }
         let (access, lasting) =
             if self.core.is_copy { (Access::ReadOnly, Access::ReadOnly) } else { (access, lasting) };
         let mut txn = self.core.with_shard(|shard| shard.begin_after(level, lasting, after)).map_err(txn_error)?;

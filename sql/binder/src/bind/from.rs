@@ -231,6 +231,7 @@ impl Binder<'_> {
         self.flags.system = true;
         self.flags.sequences |= relation.name.starts_with("pg_sequence");
         self.flags.sessions |= shows_sessions(relation);
+        self.flags.clusters |= cairn_sql_catalog::system::cluster::ASKED.contains(&relation.name);
         self.flags.locks |= relation.name == LOCKS;
         let rel = self.new_rel();
         let columns = relation.columns.iter().enumerate();

@@ -4,12 +4,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use cairn_sql_types::{Datum, TypeId};
+use cairn_txn::Engines;
+use serde::{Deserialize, Serialize};
 
 use super::activity::inet;
-use super::columns::{CAIRN_INSTANCE, CAIRN_RAFT, CAIRN_REPLICASET, CAIRN_SHARE, CAIRN_TABLE, PG_STAT_REPLICATION};
+use super::columns::{
+    CAIRN_INSTANCE, CAIRN_PREPARED, CAIRN_RAFT, CAIRN_REPLICASET, CAIRN_SHARE, CAIRN_TABLE, PG_STAT_REPLICATION,
+};
 use super::made_by;
 use super::row::{Row, array};
 use crate::functions::OWNER;
+use crate::functions::size::space_stats;
 use crate::schema::{Distribution, Oid, SystemRelation, SystemRows, Table};
 use crate::snapshot::Catalog;
 
@@ -21,12 +26,17 @@ pub const REPLICASETS: &str = CAIRN_REPLICASET.name;
 pub const RAFT: &str = CAIRN_RAFT.name;
 /// The same as PostgreSQL's tools know it.
 pub const REPLICATION: &str = PG_STAT_REPLICATION.name;
+/// Name of the relation of transactions that any cluster has promised to commit.
+pub const PREPARED: &str = CAIRN_PREPARED.name;
+/// Those for which other clusters are asked.
+pub const ASKED: [&str; 4] = [INSTANCES, REPLICASETS, RAFT, PREPARED];
 
 /// All of them.
 pub(super) static RELATIONS: &[SystemRelation] = &[
     made_by(CAIRN_INSTANCE, SystemRows::Session),
     made_by(CAIRN_REPLICASET, SystemRows::Session),
     made_by(CAIRN_RAFT, SystemRows::Session),
+    made_by(CAIRN_PREPARED, SystemRows::Session),
     made_by(PG_STAT_REPLICATION, SystemRows::Session),
     made_by(CAIRN_TABLE, SystemRows::Catalog(tables)),
     made_by(CAIRN_SHARE, SystemRows::Catalog(shares)),
@@ -79,6 +89,12 @@ const NEAR: u64 = 1_000;
 /// The instances that keep the data, as the one that leads sees them.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterNow {
+    /// What the database calls it, where it keeps a tier.
+    pub name: Option<String>,
+    /// How much of that tier's rows it is to have.
+    pub weight: Option<u32>,
+    /// What it has, if it answers.
+    pub holdings: Option<Holdings>,
     /// The leader's term; `None`: there is nobody to agree with.
     pub term: Option<u64>,
     /// So many copies are wanted.
@@ -87,6 +103,21 @@ pub struct ClusterNow {
     pub last: u64,
     /// All instances.
     pub instances: Vec<InstanceNow>,
+}
+
+/// What a cluster has.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Holdings {
+    /// Rows of all tables, as engines count them.
+    pub rows: u64,
+    /// Transactions that it has promised to commit, and since when.
+    pub prepared: Vec<(String, i64)>,
+}
+
+/// Rows that are stored here of all tables of a database.
+pub fn rows_stored(catalog: &Catalog, engines: &Engines) -> u64 {
+    let is_here = |table: &&Arc<Table>| table.schema != Oid::PG_CATALOG && table.clusters.is_empty();
+    catalog.tables().filter(is_here).map(|table| space_stats(engines, table.space).rows).sum()
 }
 
 /// One instance.
@@ -117,30 +148,60 @@ pub struct InstanceNow {
 }
 
 impl ClusterNow {
-    /// The rows of each relation.
-    pub fn rows(&self) -> [(&'static str, Vec<Vec<Datum>>); 4] {
-        let each = |row: fn(&Self, &InstanceNow) -> Vec<Datum>| self.instances.iter().map(|it| row(self, it)).collect();
-        let leader = self.instances.iter().find(|instance| instance.role == "leader");
-        let others = self.instances.iter().filter(|instance| instance.role != "leader" && instance.online);
+    /// The rows of each relation, with those of the clusters that keep this one's tiers.
+    pub fn rows(&self, others: &[Self]) -> [(&'static str, Vec<Vec<Datum>>); 5] {
+        let all = || std::iter::once(self).chain(others);
+        let each = |row: fn(&Self, &InstanceNow) -> Vec<Datum>| {
+            all().flat_map(|set| set.instances.iter().map(move |it| row(set, it))).collect()
+        };
+        let copies = self.instances.iter().filter(|instance| instance.role != "leader" && instance.online);
         [
-            (INSTANCES, each(|_, instance| instance.row())),
-            (REPLICASETS, leader.map(|leader| self.replicaset(leader)).into_iter().collect()),
+            (INSTANCES, each(|set, instance| instance.row(&set.name()))),
+            (
+                REPLICASETS,
+                all().filter(|set| set.name.is_some() || set.leader().is_some()).map(Self::replicaset).collect(),
+            ),
             (RAFT, each(Self::raft)),
-            (REPLICATION, others.map(|instance| self.replication(instance)).collect()),
+            (PREPARED, all().flat_map(Self::prepared).collect()),
+            (REPLICATION, copies.map(|instance| self.replication(instance)).collect()),
         ]
     }
 
-    fn replicaset(&self, leader: &InstanceNow) -> Vec<Datum> {
+    fn leader(&self) -> Option<&InstanceNow> {
+        self.instances.iter().find(|instance| instance.role == "leader")
+    }
+
+    fn tier(&self) -> &str {
+        match &self.name {
+            Some(name) => name.split_once('/').map_or(name, |(tier, _)| tier),
+            None => self.leader().map_or("", |leader| &leader.tier),
+        }
+    }
+
+    fn name(&self) -> String {
+        self.name.clone().unwrap_or_else(|| format!("{}_1", self.tier()))
+    }
+
+    fn replicaset(&self) -> Vec<Datum> {
         let (arbiters, copies): (Vec<_>, Vec<_>) =
             self.instances.iter().filter(|instance| instance.votes && instance.online).partition(|one| one.arbiter);
         Row::of(&CAIRN_REPLICASET)
-            .set("name", format!("{}_1", leader.tier))
-            .set("tier", leader.tier.as_str())
-            .set("leader", leader.name.as_str())
+            .set("name", self.name())
+            .set("tier", self.tier())
+            .set("leader", self.leader().map_or(Datum::Null, |leader| Datum::text(leader.name.as_str())))
             .set("copies", copies.len() as i32)
             .set("copies_wanted", self.copies_wanted as i32)
             .set("arbiters", arbiters.len() as i32)
+            .set("weight", self.weight.map_or(Datum::Null, |weight| Datum::Int4(weight as i32)))
+            .set("rows", self.holdings.as_ref().map_or(Datum::Null, |has| Datum::Int8(has.rows as i64)))
             .done()
+    }
+
+    fn prepared(&self) -> impl Iterator<Item = Vec<Datum>> {
+        self.holdings.iter().flat_map(|has| &has.prepared).map(|(gid, since)| {
+            let row = Row::of(&CAIRN_PREPARED).set("replicaset", self.name()).set("gid", gid.as_str());
+            row.set("prepared", Datum::Timestamptz(*since)).done()
+        })
     }
 
     fn raft(&self, instance: &InstanceNow) -> Vec<Datum> {
@@ -184,7 +245,7 @@ impl ClusterNow {
 }
 
 impl InstanceNow {
-    fn row(&self) -> Vec<Datum> {
+    fn row(&self, set: &str) -> Vec<Datum> {
         Row::of(&CAIRN_INSTANCE)
             .set("name", self.name.as_str())
             .set("number", self.number as i64)
@@ -194,6 +255,7 @@ impl InstanceNow {
             .set("clients_at", self.clients.as_str())
             .set("tier", self.tier.as_str())
             .set("failure_domain", self.failure_domain.as_str())
+            .set("replicaset", set)
             .done()
     }
 }

@@ -201,6 +201,11 @@ impl Branches {
         self.constraints.clear();
     }
 
+    /// A transaction begins while there are no other tiers. If one is made meanwhile, its clusters are no part of the moment that it sees.
+    pub(crate) fn begin_without_tiers(&mut self) {
+        self.opened = true;
+    }
+
     /// The transaction ends.
     pub(crate) fn end(&mut self) {
         (self.reshapes, self.writes_rows, self.opened, self.began_writable) = (false, false, false, false);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use cairn_sql_binder::FarTier;
 use cairn_sql_binder::ddl::Ddl;
-use cairn_sql_catalog::edit;
-use cairn_sql_catalog::replica_sets::{self, Place, Release, ReplicaSet};
+use cairn_sql_catalog::replica_sets::{self, Applicant, NamedTier, Place, Release, ReplicaSet};
+use cairn_sql_catalog::{CatalogError, edit};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Lock, Shard, Txn, TxnError};
 
@@ -18,27 +18,40 @@ use crate::core::{Core, CoreConfig, LocalFuture};
 pub(crate) struct Sets {
     /// Formed by instances.
     pub(crate) formed: Arc<[ReplicaSet]>,
+    /// Tiers that commands have described.
+    named: Arc<[NamedTier]>,
     /// With those that the configuration names, tier by tier.
     pub(crate) tiers: Arc<[FarTier]>,
 }
 
 impl Sets {
     /// `has_rows`: a cluster has some of ours. One that had all its copies once keeps its rows when it loses one.
-    pub(crate) fn new(config: &CoreConfig, formed: Vec<ReplicaSet>, has_rows: impl Fn(&str) -> bool) -> Self {
+    pub(crate) fn read(
+        config: &CoreConfig,
+        shard: &Shard,
+        txn: &Txn,
+        has_rows: impl Fn(&str) -> bool,
+    ) -> Result<Self, CatalogError> {
+        let (formed, named) = (replica_sets::read(shard, txn)?, replica_sets::read_tiers(shard, txn)?);
         let mut tiers = config.far_tiers.clone();
+        for tier in &named {
+            tier_in(&mut tiers, &tier.name).keeps_rows = tier.keeps_rows;
+        }
         for set in &formed {
             let name = set.name();
-            if !(set.leaves || set.is_complete() || has_rows(&name)) {
-                continue;
-            }
-            let configured = config.weights.iter().find(|(other, _)| *other == name).map_or(1, |(_, weight)| *weight);
-            let cluster = (name.into(), if set.leaves { 0 } else { configured });
-            match tiers.iter_mut().find(|tier| tier.name == set.tier) {
-                Some(tier) => tier.clusters.push(cluster),
-                None => tiers.push(FarTier { name: set.tier.clone(), clusters: vec![cluster] }),
+            let is_wanted = tiers.iter().all(|tier| tier.name != set.tier || tier.keeps_rows);
+            if has_rows(&name) || (is_wanted && (set.leaves || set.is_complete())) {
+                let configured = config.weights.iter().find(|(other, _)| *other == name).map(|(_, weight)| *weight);
+                let weight = if set.leaves { 0 } else { set.weight.or(configured).unwrap_or(1) };
+                tier_in(&mut tiers, &set.tier).clusters.push((name.into(), weight));
             }
         }
-        Self { formed: formed.into(), tiers: tiers.into() }
+        Ok(Self { formed: formed.into(), named: named.into(), tiers: tiers.into() })
+    }
+
+    /// Do other clusters keep rows, or may some come to?
+    pub(crate) fn reach_out(&self) -> bool {
+        self.tiers.iter().any(|tier| tier.keeps_rows || !tier.clusters.is_empty())
     }
 
     /// Does anybody keep this cluster?
@@ -47,7 +60,56 @@ impl Sets {
     }
 }
 
+/// The tier of a name, which is added where there is none.
+fn tier_in<'a>(tiers: &'a mut Vec<FarTier>, name: &str) -> &'a mut FarTier {
+    let at = tiers.iter().position(|tier| tier.name == name).unwrap_or_else(|| {
+        tiers.push(FarTier::named(name));
+        tiers.len() - 1
+    });
+    &mut tiers[at]
+}
+
 impl Core {
+    /// These are the sets from now on.
+    pub(crate) fn take_sets(&self, sets: Sets) {
+        // Transactions that have reached out end as they have begun.
+        self.has_far_tiers.set(self.has_far_tiers.get() || sets.reach_out());
+        *self.sets.borrow_mut() = sets;
+    }
+
+    /// Copies that a command has given a tier.
+    pub fn copies_of_tier(&self, name: &str) -> Option<u32> {
+        self.sets.borrow().named.iter().find(|tier| tier.name == name).map(|tier| tier.copies)
+    }
+
+    /// Makes a tier, or changes it. `keeps_rows`: `None` leaves that as it is.
+    pub async fn describe_tier(&self, name: &str, copies: u32, keeps_rows: Option<bool>) -> Result<(), SqlError> {
+        let tiers = self.far_tiers();
+        let known = tiers.iter().find(|tier| tier.name == name);
+        let is_used = known.is_some_and(|tier| tier.clusters.iter().any(|(cluster, _)| self.is_used(cluster)));
+        if is_used && keeps_rows == Some(false) {
+            let error = SqlError::new(SqlState::OBJECT_IN_USE, format!("tier {name} has rows"));
+            return Err(error.hint("Move its tables with ALTER TABLE ... SET TIER."));
+        }
+        let keeps_rows = keeps_rows.or(known.map(|tier| tier.keeps_rows)).unwrap_or(true);
+        let tier = NamedTier { name: name.to_owned(), copies, keeps_rows };
+        self.in_transaction(|shard, txn| replica_sets::put_tier(shard, txn, tier)).await?;
+        self.read_sets().await
+    }
+
+    /// Says how much of its tier's rows a set is to have, where others have 1.
+    pub async fn weigh_set(&self, name: &str, weight: u32) -> Result<(), SqlError> {
+        self.change_sets(|sets| match sets.iter_mut().find(|set| set.name() == name) {
+            Some(set) => {
+                set.weight = Some(weight);
+                Ok(())
+            }
+            None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("there is no replica set called {name}"))
+                .hint("The view cairn_replicaset names them. Clusters of cluster.tiers stand in cluster.weights.")),
+        })
+        .await
+    }
+
     /// Tiers that other clusters keep.
     pub(crate) fn far_tiers(&self) -> Arc<[FarTier]> {
         self.sets.borrow().tiers.clone()
@@ -71,13 +133,18 @@ impl Core {
     }
 
     /// Gives a new instance of another tier its place.
-    pub async fn place_instance(&self, tier: &str, copies: u32, address: &str) -> Result<Place, SqlError> {
-        self.change_sets(|sets| Ok(replica_sets::place(sets, tier, copies, address))).await
+    pub async fn place_instance(&self, tier: &str, copies: u32, new: Applicant<'_>) -> Result<Place, SqlError> {
+        self.change_sets(|sets| Ok(replica_sets::place(sets, tier, copies, new))).await
     }
 
     /// An instance has the rows of a set of the database that this one is a copy of.
-    pub async fn take_back_instance(&self, set: &str, copies: u32, address: &str) -> Result<Option<Place>, SqlError> {
-        self.change_sets(|sets| Ok(replica_sets::take_back(sets, set, copies, address))).await
+    pub async fn take_back_instance(
+        &self,
+        set: &str,
+        copies: u32,
+        new: Applicant<'_>,
+    ) -> Result<Option<Place>, SqlError> {
+        self.change_sets(|sets| Ok(replica_sets::take_back(sets, set, copies, new))).await
     }
 
     /// Lets an instance of another tier go. `None`: there is none of this name.
@@ -184,8 +251,8 @@ impl Core {
 
     /// Somebody else may have been quicker to hear that a later change is kept.
     async fn read_sets(&self) -> Result<(), SqlError> {
-        let newest = self.in_transaction(|shard, txn| replica_sets::read(shard, txn)).await?;
-        *self.sets.borrow_mut() = Sets::new(&self.config, newest, |cluster| self.is_used(cluster));
+        let is_used = |cluster: &str| self.is_used(cluster);
+        self.take_sets(self.in_transaction(|shard, txn| Sets::read(&self.config, shard, txn, is_used)).await?);
         Ok(())
     }
 }

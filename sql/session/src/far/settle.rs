@@ -112,7 +112,7 @@ pub(crate) fn is_undertaking(gid: &str) -> bool {
 impl Core {
     /// Do other clusters keep any tables?
     pub fn has_far_tiers(&self) -> bool {
-        self.has_far_tiers
+        self.has_far_tiers.get()
     }
 
     /// Databases of other clusters whose tables are kept here, by the names that they have given themselves.

@@ -199,6 +199,10 @@ impl Binder<'_> {
     pub(super) fn tier(&self, name: &Name) -> Result<String, SqlError> {
         let (own, far) = (&self.settings.tier, &self.settings.far_tiers);
         match far.iter().find(|tier| *tier.name == *name.text) {
+            Some(tier) if !tier.keeps_rows => {
+                let message = format!("tier \"{}\" keeps no rows", name.text);
+                return Err(at(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message, name.pos));
+            }
             Some(tier) if tier.clusters.is_empty() => {
                 let message = format!("tier \"{}\" has no instances yet", name.text);
                 let start = format!("Start some with --tier {} and --peer, as many as it keeps copies.", name.text);

@@ -43,11 +43,14 @@ definitions! {
     ];
     CAIRN_INSTANCE = 16000, PG_CATALOG, "cairn_instance", true => [
         ("name", TEXT), ("number", INT8), ("role", TEXT), ("online", BOOL), ("instances_at", TEXT), ("clients_at", TEXT),
-        ("tier", TEXT), ("failure_domain", TEXT),
+        ("tier", TEXT), ("failure_domain", TEXT), ("replicaset", TEXT),
     ];
     CAIRN_REPLICASET = 16001, PG_CATALOG, "cairn_replicaset", true => [
         ("name", TEXT), ("tier", TEXT), ("leader", TEXT), ("copies", INT4), ("copies_wanted", INT4),
-        ("arbiters", INT4),
+        ("arbiters", INT4), ("weight", INT4), ("rows", INT8),
+    ];
+    CAIRN_PREPARED = 16006, PG_CATALOG, "cairn_prepared", true => [
+        ("replicaset", TEXT), ("gid", TEXT), ("prepared", TIMESTAMPTZ),
     ];
     CAIRN_RAFT = 16002, PG_CATALOG, "cairn_raft", true => [
         ("instance", TEXT), ("term", INT8), ("votes", BOOL), ("last_index", INT8), ("behind", INT8),

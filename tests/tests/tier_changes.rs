@@ -1,0 +1,179 @@
+//! Tiers, their replica sets and the places of tables change while the database works.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use cairn_tests::{Client, Cluster, eventually};
+
+const SETS: &str =
+    "select name, copies, copies_wanted, weight from cairn_replicaset where tier <> 'default' order by 1";
+
+/// Starts an instance that knows nothing but an address, and these parameters.
+fn join(cluster: &mut Cluster, parameters: &[(&str, &str)]) {
+    let mut instance = cluster.another(1);
+    parameters.iter().for_each(|(key, value)| instance.set_parameter(key, value));
+    instance.restart().unwrap_or_else(|error| panic!("an instance did not start: {error}"));
+    cluster.instances.push(instance);
+}
+
+/// A cluster of one instance that has never heard of tiers.
+fn alone() -> Cluster {
+    let mut cluster = Cluster::default();
+    let mut first = cluster.another(1);
+    first.set_parameter("instance.peer", &format!("127.0.0.1:{}", cluster.peers[0]));
+    first.restart().unwrap_or_else(|error| panic!("the first instance did not start: {error}"));
+    cluster.instances.push(first);
+    cluster.until_well(1);
+    cluster
+}
+
+fn until(client: &mut Client, query: &str, wanted: &str) {
+    eventually(60, &format!("{query} answers {wanted}"), || client.query(query).is_ok_and(|it| it.text() == wanted));
+}
+
+#[test]
+fn a_tier_is_made_and_changed_without_a_restart() {
+    let mut cluster = alone();
+    let (mut client, mut early) = (cluster.connect(0), cluster.connect(0));
+    client.ok("create table near (v int); insert into near values (1)");
+    assert_eq!(early.ok("begin isolation level repeatable read; select v from near").value(), "1");
+
+    assert!(cluster.command(&["tier", "warm"]).expect("it is new").contains("Tier warm keeps 1 copy"));
+    (0..2).for_each(|_| join(&mut cluster, &[("instance.tier", "warm")]));
+    cluster.until("warm/1: 1 copy; warm/2: 1 copy.");
+    client.ok("create table item (id int primary key) distributed by (id) in tier warm");
+    client.ok("begin; update near set v = 2; insert into item select generate_series(1, 3000); commit");
+    assert_eq!(early.ok("select v from near").value(), "1", "its moment stays");
+    assert_eq!(early.err("select count(*) from item"), "40001", "the new clusters have no such moment");
+    assert_eq!(cluster.connect(2).ok("select count(*) from item").value(), "3000");
+
+    cluster.command(&["weight", "warm/2", "2"]).expect("there is such a set");
+    let shares = "select cluster, buckets, buckets_wanted from cairn_share order by 1";
+    until(&mut client, shares, "warm/1,1000,1000;warm/2,2000,2000");
+    let rows = "select sum(rows), max(rows) > 1.5 * min(rows) from cairn_replicaset where tier = 'warm'";
+    until(&mut client, rows, "3000,t");
+
+    // Any instance takes the command, and all is still known after a restart.
+    cluster.ask(1, &["tier", "warm", "--copies", "2"]).expect("its sets hear of it");
+    cluster.until("warm/1: 1 of 2 copies");
+    cluster.instances[0].restart().expect("it starts again");
+    join(&mut cluster, &[("instance.tier", "warm")]);
+    let mut client = cluster.connect(0);
+    until(&mut client, SETS, "warm/1,2,2,1;warm/2,1,2,2");
+    let instances = "select replicaset, name, role from cairn_instance join cairn_raft on instance = name order by 2";
+    let all = "default_1,default_1_1,leader;warm/1,warm_1_1,leader;warm/1,warm_1_2,follower;warm/2,warm_2_1,leader";
+    until(&mut client, instances, all);
+    assert_eq!(client.ok("select count(*) from item").value(), "3000");
+
+    for (command, reason) in [
+        (&["tier", "warm", "--rows", "false"][..], "tier warm has rows"),
+        (&["tier", "warm", "--copies", "0"], "1 to 9 copies"),
+        (&["tier", "default", "--copies", "2"], "own cluster"),
+        (&["tier", "a/b"], "letters, digits"),
+        (&["weight", "warm/3", "1"], "no replica set called warm/3"),
+        (&["weight", "warm/1", "5000"], "0 to 1000"),
+    ] {
+        let said = cluster.command(command).expect_err("it makes no sense");
+        assert!(said.contains(reason), "{command:?}: {said}");
+    }
+
+    cluster.instances[2].kill();
+    assert_eq!(client.ok("select leader, copies, rows from cairn_replicaset where name = 'warm/2'").rows.len(), 1);
+    assert_eq!(client.ok("select name from cairn_instance where not online").text(), "warm_2_1");
+}
+
+#[test]
+fn instances_without_rows_take_clients_or_vote() {
+    let tiers = ("cluster.tier", "{compute: {bucket_count: 0}, witness: {bucket_count: 0, can_vote: true}}");
+    let mut cluster = Cluster::default();
+    join(&mut cluster, &[tiers, ("cluster.default_replication_factor", "1")]);
+    join(&mut cluster, &[("instance.tier", "compute")]);
+    cluster.until("compute/1: 1 copy.");
+    let mut client = cluster.connect(1);
+    assert_eq!(client.err("create table item (id int) in tier compute"), "55000");
+    client.ok("create table item (id int primary key) distributed globally; insert into item values (1)");
+    assert_eq!(cluster.connect(0).ok("select id from item").value(), "1");
+    assert_eq!(client.ok("select rows from cairn_replicaset where tier = 'compute'").value(), "0");
+
+    cluster.command(&["copies", "2"]).expect("it may keep more");
+    join(&mut cluster, &[tiers]);
+    join(&mut cluster, &[tiers, ("instance.tier", "witness")]);
+    cluster.until("2 copies and an arbiter; compute/1: 1 copy.");
+    cluster.command(&["expel", "compute_1_1"]).expect("it has nothing");
+    eventually(30, "nobody speaks of it", || !cluster.status().contains("compute_1_1"));
+}
+
+#[test]
+fn copies_are_not_put_where_they_fail_together() {
+    let mut cluster = Cluster::with_hot_tier(2);
+    for rack in ["rack=1", "rack=1", "rack=2"] {
+        join(&mut cluster, &[("instance.tier", "hot"), ("instance.failure_domain", rack)]);
+    }
+    cluster.until("hot/2: 1 of 2 copies: start more instances with --peer, in other failure domains.");
+    let places = "select replicaset, failure_domain from cairn_instance where tier = 'hot' order by 1, 2";
+    until(&mut cluster.connect(0), places, "hot/1,rack=1;hot/1,rack=2;hot/2,rack=1");
+}
+
+#[test]
+fn promises_of_all_clusters_are_shown() {
+    let cluster = Cluster::with_hot_tier(1);
+    let mut client = cluster.connect(0);
+    client.ok("create table item (id int)");
+    client.ok("begin; insert into item values (1); prepare transaction 'open'");
+    let shown = "select replicaset, gid, prepared <= now() from cairn_prepared";
+    assert_eq!(client.ok(shown).text(), "default_1,open,t");
+    client.ok("commit prepared 'open'");
+    assert_eq!(client.ok(shown).text(), "");
+}
+
+#[test]
+fn a_table_changes_its_tier_and_its_engine_while_it_is_written() {
+    let mut cluster = Cluster::with_hot_tier(1);
+    cluster.command(&["tier", "cold"]).expect("it is new");
+    ["hot", "hot", "cold"].into_iter().for_each(|tier| join(&mut cluster, &[("instance.tier", tier)]));
+    cluster.until("hot/1: 1 copy; hot/2: 1 copy; cold/1: 1 copy.");
+    let (mut client, mut writer) = (cluster.connect(0), cluster.connect(0));
+    client.ok("create table item (id int primary key, v int) distributed by (id) in tier hot");
+    client.ok("insert into item select i, 0 from generate_series(0, 2999) i");
+    let stop = AtomicBool::new(false);
+    let written = thread::scope(|scope| {
+        let writes = scope.spawn(|| {
+            let mut written = 0;
+            while !stop.load(Ordering::Relaxed) {
+                match writer.query(&format!("update item set v = v + 1 where id = {}", written * 7 % 3000)) {
+                    Ok(answer) => {
+                        assert_eq!(answer.tag, "UPDATE 1");
+                        written += 1;
+                    }
+                    Err(failure) => assert_eq!(failure.code, "40001", "{}", failure.message),
+                }
+            }
+            written
+        });
+        let changes =
+            ["set using vinyl", "set tier cold"].map(|change| client.query(&format!("alter table item {change}")));
+        stop.store(true, Ordering::Relaxed);
+        changes.into_iter().for_each(|done| drop(done.expect("the table changes")));
+        writes.join().expect("no panic")
+    });
+    assert_eq!(client.ok("select engine, tier, clusters from cairn_table").text(), "vinyl,cold,{cold/1}");
+    assert_eq!(client.ok("select count(*), sum(v) from item").text(), format!("3000,{written}"));
+}
+
+#[test]
+fn a_row_can_be_referred_to_as_soon_as_it_is_answered() {
+    let mut cluster = Cluster::with_hot_tier(1);
+    (0..2).for_each(|_| cluster.add_hot());
+    cluster.until("hot/1: 1 copy; hot/2: 1 copy.");
+    let mut client = cluster.connect(0);
+    client.ok("create table parent (name varchar(9) primary key, mail text unique) distributed by (name) in tier hot");
+    client.ok(
+        "create table child (id int primary key, parent varchar(9) references parent) distributed by (id) in tier hot",
+    );
+    for id in 0..200 {
+        client.ok(&format!("insert into parent values ('p{id}', 'm{id}')"));
+        client.ok(&format!("insert into child values ({id}, 'p{id}')"));
+    }
+    let plan = client.ok("explain select * from parent where name = 'p7'").text();
+    assert!(plan.contains("(clusters: 1 of 2, buckets: 1 of 3000)"), "{plan}");
+}
