@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use cairn_base::seam::sim::SimRng;
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
+use cairn_sim::chance::Chance;
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{
     ClusterNow, Core, CoreConfig, EngineEntry, FarTier, Line, LocalFuture, Services, to_postgres_micros,
@@ -50,6 +51,8 @@ pub struct Setting {
 
 /// What all processes share.
 pub struct Ground {
+    /// How far clocks may be apart, in nanoseconds.
+    pub skew: u64,
     /// Time.
     pub time: Time,
     /// The way to each other.
@@ -144,7 +147,8 @@ impl Node {
 
     /// A process starts, as `server/src/node.rs` starts one. Errors: it refuses.
     pub fn start(&mut self, ground: &Rc<Ground>, setting: &Setting, rng: &mut SimRng) -> Result<(), String> {
-        let clock = ground.time.clock();
+        // Each start may be on another machine: the date can go back, too.
+        let clock = ground.time.clock(rng.choose(&[0, ground.skew / 2, ground.skew]));
         let engine: Arc<dyn Engine> = Arc::new(
             Memtx::open(MemtxConfig { memory_bytes_max: None }, None, &|_, _| {}).map_err(|error| error.to_string())?,
         );

@@ -10,7 +10,7 @@ use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 use cairn_sim::world::Violation;
 use cairn_sql_analytics::{Analytics, AnalyticsConfig, CopyLimits, Threads};
-use cairn_sql_session::FarTier;
+use cairn_sql_session::{Applicant, FarTier};
 use tokio::task::LocalSet;
 
 use crate::check;
@@ -144,11 +144,10 @@ impl Run {
         let swarm = Swarm::draw(&mut rng.split());
         let time = Time::default();
         let net = Net::new(time.clone(), swarm.messages, rng.split());
-        let ground = Rc::new(Ground { time: time.clone(), net: net.clone(), analytics, writes: swarm.writes });
-        let tiers = vec![
-            FarTier { name: "cold".to_owned(), clusters: vec![("cold".into(), 1)] },
-            FarTier { name: "hot".to_owned(), clusters: Vec::new() },
-        ];
+        let ground =
+            Rc::new(Ground { time: time.clone(), net: net.clone(), analytics, writes: swarm.writes, skew: swarm.skew });
+        let tiers =
+            vec![FarTier { clusters: vec![("cold".into(), 1)], ..FarTier::named("cold") }, FarTier::named("hot")];
         let setting = Setting {
             tier: "default".to_owned(),
             tiers,
@@ -178,15 +177,16 @@ impl Run {
         }
         let end = self.world.time.now() + TIME;
         let goes_on = |world: &World| world.commits.get() < COMMITS && world.time.now() < end && !world.is_over.get();
-        for _ in 0..TROUBLES {
-            if !goes_on(&self.world) {
+        for number in 0..TROUBLES {
+            if number > 0 && !goes_on(&self.world) {
                 break;
             }
             let calm = self.world.time.now() + self.world.swarm.calm.draw(&mut self.rng);
             while self.world.time.now() < calm && goes_on(&self.world) {
                 self.run_for(MILLI.min(calm - self.world.time.now()));
             }
-            self.trouble();
+            // In every run a cluster comes, and rows move to it.
+            if number == 0 { self.join() } else { self.trouble() }
         }
         self.world.say(format_args!("trouble is over"));
         self.world.is_over.set(true);
@@ -327,7 +327,8 @@ impl Run {
         self.instances += 1;
         let (world, address) = (self.world.clone(), format!("instance {}", self.instances));
         self.nodes[0].spawn(async move {
-            if let Ok(place) = core.place_instance("hot", 1, &address).await {
+            if let Ok(place) = core.place_instance("hot", 1, Applicant { address: &address, failure_domain: &[] }).await
+            {
                 world.say(format_args!("{address} is {}", place.set));
             }
         });

@@ -34,6 +34,8 @@ pub struct Swarm {
     pub settles: u64,
     /// The same for rows that are to move.
     pub moves: u64,
+    /// How far the clusters' clocks may be apart, in nanoseconds.
+    pub skew: u64,
 }
 
 /// What happens to clusters.
@@ -97,6 +99,7 @@ impl Swarm {
             // Each look asks all clusters.
             settles: rng.choose(&[100 * MILLI, 500 * MILLI, 2 * SECOND]),
             moves: rng.choose(&[5 * MILLI, 50 * MILLI, 500 * MILLI]),
+            skew: rng.choose(&[0, 2 * MILLI, 10 * SECOND, 10 * SECOND]),
         }
     }
 }

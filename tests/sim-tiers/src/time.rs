@@ -32,6 +32,23 @@ struct Inner {
     count: Cell<u64>,
 }
 
+/// The clock of one machine.
+#[derive(Debug)]
+struct Ahead {
+    clock: SimClock,
+    micros: u64,
+}
+
+impl Clock for Ahead {
+    fn wall_micros(&self) -> u64 {
+        self.clock.wall_micros() + self.micros
+    }
+
+    fn monotonic_nanos(&self) -> u64 {
+        self.clock.monotonic_nanos()
+    }
+}
+
 impl Default for Time {
     fn default() -> Self {
         let clock = SimClock::at(BEGINNING);
@@ -40,9 +57,9 @@ impl Default for Time {
 }
 
 impl Time {
-    /// What production code asks.
-    pub fn clock(&self) -> Rc<dyn Clock> {
-        Rc::new(self.0.clock.clone())
+    /// What production code asks: a clock whose date is so many nanoseconds ahead.
+    pub fn clock(&self, ahead: u64) -> Rc<dyn Clock> {
+        Rc::new(Ahead { clock: self.0.clock.clone(), micros: ahead / MICRO })
     }
 
     /// Nanoseconds since the beginning.
