@@ -308,7 +308,7 @@ def copy_goes_in_and_out():
             equal(cursor.rowcount, 3)
             with cursor.copy("copy copied to stdout") as copy:
                 copy.set_types(["int4", "text", "numeric", "date"])
-                equal(list(copy.rows()), rows)
+                equal(sorted(copy.rows()), rows)
             with cursor.copy("copy (select id, name from copied where id <> 2 order by id) to stdout (format csv, header)") as copy:
                 equal(b"".join(bytes(part) for part in copy), b'id,name\n1,one\n3,""\n')
             with cursor.copy("copy copied from stdin (format csv, header true)") as copy:

@@ -1,15 +1,16 @@
 //! Drivers of other languages against the real binary, one script each in `drivers/`: psycopg 3, SQLAlchemy Core, asyncpg,
 //! Django, pgjdbc.
 //!
-//! Each script runs on memtx and on vinyl over a plain trusted connection, and once over TLS with a SCRAM-SHA-256 password. The same
-//! scripts pass on PostgreSQL 15 (`PGHOST=... PGPORT=... python psycopg_driver.py`), so that they ask nothing that PostgreSQL does not do.
+//! Each script runs on memtx and on vinyl over a plain trusted connection, once with all tables spread over other clusters, and once over
+//! TLS with a SCRAM-SHA-256 password. The same scripts pass on PostgreSQL 15 (`PGHOST=... PGPORT=... python psycopg_driver.py`),
+//! so that they ask nothing that PostgreSQL does not do.
 //! tokio-postgres has its own file, `tokio_driver.rs`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use cairn_tests::tools::{program, python, require};
-use cairn_tests::{ENGINES, Server};
+use cairn_tests::{ENGINES, Server, Tiers};
 
 /// Debian's libpostgresql-jdbc-java.
 const PGJDBC: &str = "/usr/share/java/postgresql.jar";
@@ -65,6 +66,11 @@ fn on_every_server(command: &dyn Fn() -> Command) {
         run(trusting.client_command(command()).env("DRIVER_ENGINE", engine));
     }
     drop(trusting);
+    let tiers = Tiers::spread(&[]);
+    let spread = "alter role all set default_table_access_method = 'memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot'";
+    tiers.home.connect().ok(spread);
+    run(&mut tiers.home.client_command(command()));
+    drop(tiers);
     let certificates = tempfile::tempdir().expect("a temporary directory");
     let (certificate, key) = certificate(certificates.path());
     let secure = Server::start(&[

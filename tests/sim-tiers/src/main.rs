@@ -12,6 +12,9 @@ use cairn_sim_tiers::campaign::{alone, campaign};
 use cairn_sim_tiers::run::{Outcome, Plan};
 use indicatif::{ProgressBar, ProgressStyle};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();

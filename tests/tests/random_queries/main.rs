@@ -1,6 +1,6 @@
 //! Random tables, rows and queries: every engine and every back end must give one answer, with copies in columns and without.
 //!
-//! `CAIRN_QUERIES` says how many, `CAIRN_SEED` repeats a run. With `CAIRN_COMPARE_PORT` the answer is that of a PostgreSQL on this
+//! `CAIRN_QUERIES` and `CAIRN_SPREAD_QUERIES` say how many, `CAIRN_SEED` repeats a run. With `CAIRN_COMPARE_PORT` the answer is that of a PostgreSQL on this
 //! port (`make compare` starts one). Where a value cannot be computed, PostgreSQL does not promise whether a query meets it; so an
 //! error about data is no difference.
 
@@ -10,7 +10,7 @@ mod tables;
 
 use std::fmt;
 
-use cairn_tests::{Answer, Client, ENGINES, Failure, Server, number, seed};
+use cairn_tests::{Answer, Client, ENGINES, Failure, Server, Tiers, number, seed};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -20,14 +20,27 @@ const QUERIES_PER_WORLD: u64 = 50;
 /// Differences after which a run ends.
 const DIFFERENCES_MAX: usize = 20;
 
+/// Where tables are made, and which back end is asked.
+type Way = (&'static str, &'static str);
+
 #[test]
 fn random_queries_have_one_answer() {
-    let (seed, count) = (seed(), number("CAIRN_QUERIES", 1500));
+    let ways = [(ENGINES[0], "auto"), (ENGINES[0], "short"), (ENGINES[1], "analytics")];
+    compare_many(&Server::start(&[]), &ways, number("CAIRN_QUERIES", 1500));
+}
+
+#[test]
+fn it_is_the_same_where_tables_are_spread() {
+    let ways = [(ENGINES[0], "auto"), ("memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot", "auto")];
+    compare_many(&Tiers::spread(&[]).home, &ways, number("CAIRN_SPREAD_QUERIES", 500));
+}
+
+fn compare_many(server: &Server, ways: &[Way], count: u64) {
+    let seed = seed();
     let peer = std::env::var("CAIRN_COMPARE_PORT").ok().map(|port| port.parse().expect("CAIRN_COMPARE_PORT is a port"));
-    let server = Server::start(&[]);
     let mut totals = Totals::default();
     for world in 0..count.div_ceil(QUERIES_PER_WORLD) {
-        compare(&server, peer, seed.wrapping_add(world), &mut totals);
+        compare(server, ways, peer, seed.wrapping_add(world), &mut totals);
         if totals.differences >= DIFFERENCES_MAX {
             break;
         }
@@ -45,17 +58,19 @@ struct Totals {
 }
 
 /// One set of tables, and queries over it.
-fn compare(server: &Server, peer: Option<u16>, seed: u64, totals: &mut Totals) {
+fn compare(server: &Server, ways: &[Way], peer: Option<u16>, seed: u64, totals: &mut Totals) {
     let mut rng = StdRng::seed_from_u64(seed);
     let (tables, statements) = tables::tables(&mut rng, seed.is_multiple_of(16));
     let mut subjects = Vec::new();
     if let Some(port) = peer {
-        subjects.push(Subject::new("PostgreSQL".to_owned(), Client::connect(port).expect("PostgreSQL"), &statements));
+        let mut client = Client::connect(port).expect("PostgreSQL");
+        client.ok("set jit = off; set synchronous_commit = off");
+        subjects.push(Subject::new(format!("PostgreSQL {}", server.port()), client, &statements));
     }
-    for (engine, executor) in [(0, "auto"), (0, "short"), (1, "analytics")] {
+    for &(storage, executor) in ways {
         let mut client = server.connect();
-        client.ok(&format!("set default_table_access_method = {}", ENGINES[engine]));
-        let mut subject = Subject::new(format!("{} {executor}", ENGINES[engine]), client, &statements);
+        client.ok(&format!("set default_table_access_method = '{storage}'"));
+        let mut subject = Subject::new(format!("{storage} {executor}"), client, &statements);
         subject.client.ok(&format!("set cairn.executor = {executor}"));
         if executor == "analytics" {
             subject.client.ok("set force_parallel_mode = on");
@@ -67,6 +82,9 @@ fn compare(server: &Server, peer: Option<u16>, seed: u64, totals: &mut Totals) {
         let expected = subjects[0].answer(&text);
         totals.answers += 1;
         totals.without += usize::from(expected.is_nothing());
+        if expected.is_late() {
+            continue;
+        }
         let mut wrong = String::new();
         for subject in &mut subjects[1..] {
             let answer = subject.answer(&text);
@@ -135,7 +153,11 @@ impl Outcome {
 
     /// No answer: a value that cannot be computed, or the query took too long.
     fn is_nothing(&self) -> bool {
-        matches!(self, Self::Error(failure) if failure.code.starts_with("22") || failure.code == "57014")
+        self.is_late() || matches!(self, Self::Error(failure) if failure.code.starts_with("22"))
+    }
+
+    fn is_late(&self) -> bool {
+        matches!(self, Self::Error(failure) if failure.code == "57014")
     }
 
     fn is_refusal(&self) -> bool {

@@ -26,13 +26,55 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     if rng.percent(30) {
         return look(talk, rng).await;
     }
-    let amount = rng.between(1, 20);
-    talk.ask(&begin(rng)).await?;
-    for sign in ['-', '+'] {
-        let (table, id) = (rng.choose(&PLACES).0, rng.between(1, ACCOUNTS));
-        talk.ask(&format!("update bank_{table} set balance = balance {sign} {amount} where id = {id}")).await?;
+    let amount = rng.between(1, 20) as i64;
+    let mut account = || (rng.choose(&PLACES).0, rng.between(1, ACCOUNTS));
+    let (from, to) = (account(), account());
+    if from != to && rng.percent(15) {
+        return talk.commit(&at_once(from, to, amount)).await.map(drop);
     }
+    talk.ask(&begin(rng)).await?;
+    add(&mut talk, from, -amount, rng).await?;
+    add(&mut talk, to, amount, rng).await?;
     talk.commit("commit").await.map(drop)
+}
+
+/// A table's place, and a row of it.
+type Account = (&'static str, u64);
+
+/// A transfer as one statement.
+fn at_once((table, from): Account, (other, to): Account, amount: i64) -> String {
+    match table == other {
+        true => format!(
+            "update bank_{table} set balance = balance + case id when {to} then {amount} else -{amount} end where id in ({from}, {to})"
+        ),
+        false => format!(
+            "with taken as (update bank_{table} set balance = balance - {amount} where id = {from}) \
+             update bank_{other} set balance = balance + {amount} where id = {to}"
+        ),
+    }
+}
+
+/// Changes a balance: mostly where it is, and sometimes in one of the ways in which the row is found at home first.
+async fn add(talk: &mut Talk<'_>, (table, id): Account, amount: i64, rng: &mut SimRng) -> Option<()> {
+    let joined = format!("bank_{} b", rng.choose(&PLACES).0);
+    let change = match rng.between(1, 30) {
+        1 => format!(
+            "update bank_{table} a set balance = a.balance + {amount} from {joined} where a.id = b.id and b.id = {id}"
+        ),
+        2 => format!(
+            "merge into bank_{table} a using (values ({id}, {amount})) v (id, amount) on a.id = v.id \
+             when matched then update set balance = balance + amount"
+        ),
+        3 => {
+            let lock = format!(
+                "select a.balance from bank_{table} a join {joined} using (id) where id = {id} for update of a"
+            );
+            let balance = numbers(&talk.ask(&lock).await?, 0).iter().sum::<i64>();
+            format!("update bank_{table} set balance = {} where id = {id}", balance + amount)
+        }
+        _ => format!("update bank_{table} set balance = balance + {amount} where id = {id}"),
+    };
+    talk.ask(&change).await.map(drop)
 }
 
 async fn look(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
