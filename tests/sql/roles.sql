@@ -137,3 +137,10 @@ DROP ROLE IF EXISTS writer_of_books, reader_of_books, nobody_at_all;
 DROP VIEW title;
 DROP TABLE book, shelf;
 SELECT count(*) FROM pg_roles WHERE rolname ~ 'books$';
+-- To name a type with its schema needs no right to create there.
+CREATE ROLE names_types;
+CREATE TYPE shade AS ENUM ('dark');
+SET ROLE names_types;
+SELECT 1::pg_catalog.text, 'dark'::corpus.shade;
+RESET ROLE;
+DROP ROLE names_types;

@@ -61,7 +61,7 @@ impl Binder<'_> {
     }
 
     /// The schema a qualified name names. 3F000 when it does not exist.
-    fn named_schema(&self, name: &ObjectName) -> Result<Option<Oid>, SqlError> {
+    pub(super) fn named_schema(&self, name: &ObjectName) -> Result<Option<Oid>, SqlError> {
         let schema = match name.parts.as_slice() {
             [_] | [] => return Ok(None),
             [schema, _] => schema,

@@ -34,10 +34,7 @@ impl Binder<'_> {
                 let mut path = path.into_iter().take_while(|schema| !(built_in && *schema == Oid::PG_CATALOG));
                 Ok(path.find_map(|schema| self.catalog.type_by_name(schema, &only.text)))
             }
-            _ => {
-                let schema = self.creation_schema(name)?;
-                Ok(self.catalog.type_by_name(schema, name.last()))
-            }
+            _ => Ok(self.named_schema(name)?.and_then(|schema| self.catalog.type_by_name(schema, name.last()))),
         }
     }
 
