@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use cairn_tests::{Client, Cluster, eventually};
+use cairn_tests::{Client, Cluster, Tiers, eventually};
 
 const SETS: &str =
     "select name, copies, copies_wanted, weight from cairn_replicaset where tier <> 'default' order by 1";
@@ -176,4 +176,29 @@ fn a_row_can_be_referred_to_as_soon_as_it_is_answered() {
     }
     let plan = client.ok("explain select * from parent where name = 'p7'").text();
     assert!(plan.contains("(clusters: 1 of 2, buckets: 1 of 3000)"), "{plan}");
+}
+
+#[test]
+fn every_database_can_have_spread_tables() {
+    let tiers = Tiers::spread(&[]);
+    let mut client = tiers.home.connect();
+    let connect = |name| Client::connect_to(tiers.home.port(), name).expect("it is there");
+    let there = |nth| tiers.inside(nth).ok("select count(*) from pg_database where datname like 'cairn%'").text();
+    let create = "create table item (id int primary key) distributed by (id) in tier hot";
+    client.ok("create database shop");
+    connect("shop").ok(&format!("{create}; insert into item select generate_series(1, 100)"));
+
+    client.ok("alter database shop rename to store");
+    client.ok("create database shop");
+    connect("shop").ok(&format!("{create}; insert into item values (7)"));
+    assert_eq!(connect("store").ok("select count(*) from item").value(), "100");
+    assert_eq!(connect("shop").ok("select count(*) from item").value(), "1");
+    let sizes = "select n_live_tup, pg_table_size(relid) > 100 from pg_stat_user_tables";
+    assert_eq!(connect("store").ok(sizes).text(), "100,t");
+    assert_eq!(client.err("create database twin template store"), "0A000");
+
+    assert_eq!([there(0), there(1)], ["2", "2"]);
+    client.ok("drop database store");
+    assert_eq!([there(0), there(1)], ["1", "1"]);
+    assert_eq!(connect("shop").ok("select id from item").value(), "7");
 }

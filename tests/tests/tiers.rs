@@ -216,12 +216,6 @@ fn what_others_have_made_on_a_cluster_stays() {
     client.ok("create materialized view later as select id from dumped with no data");
     client.ok("create table drawn (id int default nextval('dumped_id_seq')) in tier cold");
     assert_eq!(client.ok("insert into drawn default values returning id").value(), "3");
-
-    // A database that the cluster lacks ends no session.
-    client.ok("create database second");
-    let mut second = Client::connect_to(tiers.home.port(), "second").expect("it is there");
-    assert_eq!(second.err("create table t (id int) in tier cold"), "08000");
-    assert_eq!(second.ok("select 1").value(), "1");
 }
 
 #[test]

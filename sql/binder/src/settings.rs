@@ -161,6 +161,8 @@ pub struct Flags {
     pub sequences: bool,
     /// Shows what other sessions do, or what this one has open.
     pub sessions: bool,
+    /// Shows how much tables have.
+    pub sizes: bool,
     /// Shows how the database's clusters are.
     pub clusters: bool,
     /// Shows what sessions have locked.

@@ -65,6 +65,9 @@ pub struct Database {
     /// `datconnlimit`; `None`: any number of sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sessions_max: Option<u32>,
+    /// What it is called on other clusters that keep its tables; `None`: as here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known_as: Option<String>,
 }
 
 impl Database {
@@ -78,6 +81,7 @@ impl Database {
             closed: false,
             owner: None,
             sessions_max: None,
+            known_as: None,
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use cairn_sql_binder::utility::{DatabaseCommand, DatabaseOptions, DefaultsChange};
 use cairn_sql_catalog::functions::OWNER;
+use cairn_sql_catalog::functions::size::SizesThere;
 use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::shared::{Copied, Defaults, FIRST_DATABASE, Home, Shared};
 use cairn_sql_catalog::system::DatabaseNow;
@@ -41,6 +42,8 @@ pub(crate) struct Database {
     pub(crate) commits: Cell<i64>,
     /// Transactions that have not.
     pub(crate) rollbacks: Cell<i64>,
+    /// What other clusters had of its tables when somebody last asked.
+    pub(crate) sizes_there: RefCell<Arc<SizesThere>>,
 }
 
 impl Database {
@@ -53,6 +56,7 @@ impl Database {
             visits: Cell::default(),
             commits: Cell::default(),
             rollbacks: Cell::default(),
+            sizes_there: RefCell::default(),
         })
     }
 
@@ -268,8 +272,10 @@ impl Session {
                     let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice);
                     client.notice(Severity::Notice, &notice);
                 } else {
-                    self.check_owns_database(self.made(name)?, name)?;
+                    let oid = self.made(name)?;
+                    self.check_owns_database(oid, name)?;
                     self.drop_database(name, deadline).await?;
+                    Box::pin(self.drop_database_there(oid, client)).await?;
                 }
             }
             DatabaseCommand::Rename { name, to } => {
@@ -280,7 +286,11 @@ impl Session {
                     return Err(SqlError::unsupported_message("current database cannot be renamed").into());
                 }
                 self.check_nobody_in("database", name, oid, deadline).await?;
-                self.alter_database(oid, deadline, |database| to.clone_into(&mut database.name)).await?;
+                let there = self.core.name_there(oid);
+                let rename = |database: &mut cairn_sql_catalog::shared::Database| {
+                    (database.name, database.known_as) = (to.clone(), Some(there.clone()));
+                };
+                self.alter_database(oid, deadline, rename).await?;
             }
             DatabaseCommand::Owner { name, owner } => {
                 if self.find_made(name).is_none()
@@ -392,6 +402,7 @@ impl Session {
         };
         let mut new = cairn_sql_catalog::shared::Database::named(name);
         apply(&mut new, options);
+        new.known_as = Some(self.core.new_name_there());
         let owner = owner.unwrap_or(self.who().identity.role);
         new.owner = Some(owner.0).filter(|_| owner != OWNER);
         let (base, objects) = (self.catalog(), source.map(|source| source.home.objects));
@@ -425,6 +436,9 @@ impl Session {
             }
         };
         let database = self.check_nobody_in("source database", name, oid, deadline).await?;
+        if database.catalog().tables().any(|table| !table.clusters.is_empty() || !table.copies.is_empty()) {
+            return Err(SqlError::unsupported("a template database with rows on other clusters").into());
+        }
         // Whoever was in it has committed before: the copy shall have that.
         self.restart_statement()?;
         Ok(database)

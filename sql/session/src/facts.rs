@@ -93,6 +93,7 @@ impl<'a> LazyFacts<'a> {
             search_path: search_path(self.settings, self.presence, self.catalog),
             settings: self.settings_now(),
             engines: self.core.engines.clone(),
+            sizes_there: self.presence.database.sizes_there.borrow().clone(),
             positions: rustc_hash::FxHashMap::default(),
             shared,
             databases: self.core.databases_now(),

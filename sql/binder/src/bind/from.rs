@@ -232,6 +232,7 @@ impl Binder<'_> {
         self.flags.sequences |= relation.name.starts_with("pg_sequence");
         self.flags.sessions |= shows_sessions(relation);
         self.flags.clusters |= cairn_sql_catalog::system::cluster::ASKED.contains(&relation.name);
+        self.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(relation.name);
         self.flags.locks |= relation.name == LOCKS;
         let rel = self.new_rel();
         let columns = relation.columns.iter().enumerate();

@@ -10,7 +10,7 @@ mod privilege;
 mod routine;
 mod session;
 mod signatures;
-pub(crate) mod size;
+pub mod size;
 mod statistics;
 
 use std::net::SocketAddr;
@@ -59,6 +59,8 @@ pub struct Facts {
     pub settings: FxHashMap<String, String>,
     /// Where the data is, for sizes and counts.
     pub engines: Engines,
+    /// What other clusters have of it, for queries that ask.
+    pub sizes_there: Arc<size::SizesThere>,
     /// Positions of sequences by their places, for queries that read them.
     pub positions: FxHashMap<Oid, (Position, i64)>,
     /// What all databases share.

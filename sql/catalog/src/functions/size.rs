@@ -5,6 +5,7 @@
 use cairn_base::SpaceId;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{EngineStats, Engines};
+use rustc_hash::FxHashMap;
 
 use super::{Answer, Call, Facts};
 use crate::schema::{Relation, Table};
@@ -14,6 +15,34 @@ use crate::system::databases::names;
 /// What the engine of a space has in it.
 pub(crate) fn space_stats(engines: &Engines, space: SpaceId) -> EngineStats {
     engines.get(space.engine()).map(|engine| engine.stats(Some(space))).unwrap_or_default()
+}
+
+/// What other clusters have of tables and indexes, by their spaces here.
+pub type SizesThere = FxHashMap<SpaceId, Size>;
+
+/// How much a table or an index has.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Size {
+    /// Rows, about.
+    pub rows: i64,
+    /// Bytes.
+    pub bytes: i64,
+}
+
+/// Does a function or a relation of this name tell how much tables have?
+pub fn tells_sizes(name: &str) -> bool {
+    let functions =
+        ["pg_relation_size", "pg_table_size", "pg_indexes_size", "pg_total_relation_size", "pg_database_size"];
+    functions.contains(&name)
+        || ["pg_stat_get_live_tuples", "pg_stat_all_tables", "pg_stat_user_tables"].contains(&name)
+}
+
+/// What a space has, here and on other clusters.
+fn size_of(facts: &Facts, space: SpaceId) -> Size {
+    let (here, there) =
+        (space_stats(&facts.engines, space), facts.sizes_there.get(&space).copied().unwrap_or_default());
+    let rows = i64::try_from(here.rows).unwrap_or(i64::MAX);
+    Size { rows: rows.saturating_add(there.rows), bytes: bytes(here).saturating_add(there.bytes) }
 }
 
 /// What is in memory is on disk, too, or will be: the larger of both counts.
@@ -61,7 +90,7 @@ impl Call<'_> {
             Some(Relation::Index(_, index)) if own => vec![index.space],
             Some(_) => Vec::new(),
         };
-        let size = |space| bytes(space_stats(&self.facts.engines, space));
+        let size = |space| size_of(self.facts, space).bytes;
         Datum::Int8(spaces.into_iter().map(size).fold(0, i64::saturating_add))
     }
 
@@ -78,14 +107,14 @@ impl Call<'_> {
             _ => self.oid(0),
         };
         if all.len() == 1 && wanted == FIRST_DATABASE {
-            return Ok(Datum::Int8(whole_size(self.facts)));
+            let there = self.facts.sizes_there.values().map(|size| size.bytes);
+            return Ok(Datum::Int8(there.fold(whole_size(self.facts), i64::saturating_add)));
         }
         let Some(now) = self.facts.databases.iter().find(|now| now.catalog.home.database == wanted) else {
             return Ok(Datum::Null);
         };
         let spaces = now.catalog.tables().flat_map(|table| table.spaces().collect::<Vec<_>>());
-        let sizes =
-            spaces.chain([now.catalog.home.objects]).map(|space| bytes(space_stats(&self.facts.engines, space)));
+        let sizes = spaces.chain([now.catalog.home.objects]).map(|space| size_of(self.facts, space).bytes);
         Ok(Datum::Int8(sizes.fold(0, i64::saturating_add)))
     }
 }
@@ -101,5 +130,5 @@ fn whole_size(facts: &Facts) -> i64 {
 
 /// About how many rows a table has.
 pub(crate) fn rows(facts: &Facts, table: &Table) -> i64 {
-    i64::try_from(space_stats(&facts.engines, table.space).rows).unwrap_or(i64::MAX)
+    size_of(facts, table.space).rows
 }

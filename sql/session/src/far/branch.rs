@@ -257,7 +257,9 @@ impl Branch {
             }
             // It ends the connection, and says no more. The client's own goes on.
             if let Some(error) = failed.take_if(|error| error.fields().fatal) {
-                return Err(SqlError::new(SqlState::CONNECTION_EXCEPTION, error.fields().message.clone()));
+                let lacks_database = error.state() == SqlState::INVALID_CATALOG_NAME;
+                let state = if lacks_database { error.state() } else { SqlState::CONNECTION_EXCEPTION };
+                return Err(SqlError::new(state, error.fields().message.clone()));
             }
         }
     }

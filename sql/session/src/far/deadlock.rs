@@ -67,7 +67,7 @@ impl Session {
 
     /// The sessions here whose branches block a branch.
     async fn blockers_there(&self, tier: &Arc<str>, process: i32) -> Result<Vec<i32>, SqlError> {
-        let mut asked = self.core.speak_to(tier, &self.presence.database_name).await?;
+        let mut asked = self.core.speak_to(tier, &self.core.config.database).await?;
         let rows = asked.command(&format!("SELECT unnest(pg_blocking_pids({process}))")).await?;
         let blockers = rows.iter().flatten().flatten().filter_map(|blocker| blocker.parse().ok());
         let speakers = self.core.undertakings.speakers.borrow();

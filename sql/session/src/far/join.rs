@@ -15,6 +15,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::branch::{Aside, Branch};
 use super::concerns::{Concerns, Heard};
+use super::databases::Dropped;
 use super::deadlock::Speaks;
 use super::moment::{self, Names, Shares};
 use super::news::Rows;
@@ -55,6 +56,8 @@ pub(crate) struct Branches {
     pub(crate) before: Option<Arc<Catalog>>,
     /// What is to go there once it has gone here.
     pub(super) later: Vec<(Seat, String)>,
+    /// A database that is to go there once it has gone here.
+    pub(crate) dropped: Option<Dropped>,
     /// The running statement has done there what it had to do.
     pub(super) settled: bool,
     /// The transaction was not READ ONLY at its first statement. One that says so later may have written.
@@ -315,22 +318,20 @@ impl Session {
         let mut joined = match known {
             Some(at) => self.far.joined.swap_remove(at),
             None => {
-                let reached = self.interruptible(deadline, self.core.reach(tier)).await?;
-                let line = reached.map_err(|reason| unreachable(tier, &reason))?;
-                let database = self.presence.database_name.clone();
-                let (core, name) = (self.core.clone(), tier.clone());
-                let aside: Aside = Box::new(move |packet| {
-                    let reached = core.reach(&name);
-                    tokio::task::spawn_local(async move {
-                        if let Ok(mut line) = reached.await {
-                            // Where it does not get there, the statement ends by itself.
-                            let _ = line.write_all(&packet).await;
-                        }
-                    });
-                });
-                let opened = Branch::open(line, &self.presence.user, &database, Some(aside));
-                let opened = self.interruptible(deadline, opened).await?;
-                let branch = opened.map_err(|error| unreachable(tier, &error.fields().message))?;
+                let aside = || -> Aside {
+                    let (core, name) = (self.core.clone(), tier.clone());
+                    Box::new(move |packet| {
+                        let reached = core.reach(&name);
+                        tokio::task::spawn_local(async move {
+                            if let Ok(mut line) = reached.await {
+                                // Where it does not get there, the statement ends by itself.
+                                let _ = line.write_all(&packet).await;
+                            }
+                        });
+                    })
+                };
+                let opened = Box::pin(self.core.open_branch(tier, &self.presence.user, self.database.oid, aside));
+                let branch = self.interruptible(deadline, opened).await??;
                 let speaks = self.core.undertakings.speaks(tier, branch.process, self.process);
                 Joined {
                     tier: tier.clone(),

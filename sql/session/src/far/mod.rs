@@ -15,7 +15,7 @@
 //! Reading order: `seat` (who keeps a table), `branch` (the other end), `join` (when it takes part). Statements that run there: `spread`,
 //! `route`, `answer`, `partial`. Those that run here: `gather`, `fetch` and `fetched` (reads); `found_here`, `insert`, `merge`, `locking` and
 //! `keyed` (writes and locks). Then `moment` and `mark` (what is read or copied of several clusters), `commit`, `news` and `settle` (all or
-//! nothing), `deadlock`, `change` and `respread` (the schema), `moved` (to another tier), `balance` (to other clusters), `copies`.
+//! nothing), `deadlock`, `change`, `respread` and `databases` (the schema), `moved` (to another tier), `balance` (to other clusters), `copies`.
 //! Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`.
 
 mod answer;
@@ -27,6 +27,7 @@ mod concerns;
 mod conflicts;
 mod copies;
 mod copy;
+mod databases;
 mod deadlock;
 mod explain;
 mod fetch;
@@ -52,6 +53,7 @@ mod route;
 mod seat;
 mod sets;
 mod settle;
+mod sizes;
 mod spread;
 
 use std::rc::Rc;
@@ -115,6 +117,9 @@ impl Session {
         let alone = wish.alone && !self.in_block();
         if matches!(prepared.statement(), Some(Statement::Ddl(_))) {
             return Ok(Err(self.before_change(prepared, params, alone, deadline).await?));
+        }
+        if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sizes) {
+            Box::pin(self.ask_sizes(deadline)).await?;
         }
         if !self.reaches_out(&prepared) {
             return Ok(Err(prepared));

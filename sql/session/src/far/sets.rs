@@ -222,14 +222,11 @@ impl Core {
         clusters.filter(|cluster| self.is_used(cluster)).cloned().collect()
     }
 
-    /// The databases that have rows on a cluster.
+    /// The databases that have rows on a cluster, by their names there.
     pub(super) fn databases_with_rows_on(&self, cluster: &str) -> Vec<String> {
-        let shared = self.shared.borrow().clone();
-        let first = shared.name_of_first().unwrap_or(&self.config.database);
-        let name = |oid| shared.databases.iter().find(|made| made.oid() == oid).map_or(first, |made| &made.name);
         let databases = self.databases.borrow();
         let with_rows = databases.values().filter(|database| database.catalog().has_rows_on(cluster));
-        with_rows.map(|database| name(database.oid).to_owned()).collect()
+        with_rows.map(|database| self.name_there(database.oid)).collect()
     }
 
     async fn change_sets<T>(

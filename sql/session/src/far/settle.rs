@@ -274,17 +274,22 @@ impl Core {
     /// whoever starts a copy may forget to say where its own clusters are.
     async fn check_rows_of(&self, cluster: &Arc<str>, name: &str) -> Result<(), SqlError> {
         for database in self.databases_with_rows_on(cluster) {
-            let mut asked = self.speak_to(cluster, &database).await?;
-            let query =
-                format!("SELECT DISTINCT description FROM pg_description WHERE starts_with(description, '{MARK}')");
-            let marks = asked.command(&query).await?;
-            let marks: Vec<String> = marks.into_iter().flatten().flatten().filter(|text| is_mark(text)).collect();
-            if !marks.is_empty() && !marks.iter().any(|mark| mark == name) {
-                let message = format!("cluster \"{cluster}\" has the rows of another database");
-                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(
-                    "Is one of them a copy? Then it has clusters of its own: see cluster.tiers, and the other directories of the backup.",
-                ));
-            }
+            self.check_marks(cluster, &database, name).await?;
+        }
+        Ok(())
+    }
+
+    /// The same for one database there.
+    pub(super) async fn check_marks(&self, cluster: &str, database: &str, name: &str) -> Result<(), SqlError> {
+        let mut asked = self.speak_to(cluster, database).await?;
+        let query = format!("SELECT DISTINCT description FROM pg_description WHERE starts_with(description, '{MARK}')");
+        let marks = asked.command(&query).await?;
+        let marks: Vec<String> = marks.into_iter().flatten().flatten().filter(|text| is_mark(text)).collect();
+        if !marks.is_empty() && !marks.iter().any(|mark| mark == name) {
+            let message = format!("cluster \"{cluster}\" has the rows of another database");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(
+                "Is one of them a copy? Then it has clusters of its own: see cluster.tiers, and the other directories of the backup.",
+            ));
         }
         Ok(())
     }
