@@ -91,6 +91,9 @@ impl Edit<'_> {
     pub fn put_collation(&mut self, collation: Collation) -> Result<(), CatalogError> {
         let row = stored::to_bytes(&collation)?;
         self.put(Kind::Collation, Oid(collation.oid), &row)?;
+        if self.catalog.collation(collation.oid).is_none() {
+            self.own_plain(class::COLLATION, Oid(collation.oid))?;
+        }
         self.catalog.own_collations.retain(|own| own.oid != collation.oid);
         self.catalog.own_collations.push(Arc::new(collation));
         Ok(())

@@ -186,6 +186,7 @@ impl<'a> Edit<'a> {
     pub fn put_extension(&mut self, extension: Extension) -> Result<(), CatalogError> {
         let row = stored::to_bytes(&StoredExtension::from(&extension))?;
         self.put(Kind::Extension, extension.oid, &row)?;
+        self.own_plain(class::EXTENSION, extension.oid)?;
         self.catalog.extensions.push(Arc::new(extension));
         Ok(())
     }
@@ -193,6 +194,7 @@ impl<'a> Edit<'a> {
     /// Removes an extension.
     pub fn remove_extension(&mut self, oid: Oid) -> Result<(), CatalogError> {
         self.delete(Kind::Extension, oid)?;
+        self.forget_comments(class::EXTENSION, oid)?;
         self.catalog.extensions.retain(|extension| extension.oid != oid);
         Ok(())
     }

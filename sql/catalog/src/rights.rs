@@ -492,6 +492,12 @@ impl Edit<'_> {
         self.put_rights(Rights { class: kind.class().0, object: object.0, on_new: None, owner, grants })
     }
 
+    /// The same for an object on which nobody has privileges.
+    pub(crate) fn own_plain(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
+        let rights = Rights { class: class.0, object: object.0, on_new: None, owner: self.creator.0, grants: None };
+        if self.creator == OWNER { Ok(()) } else { self.put_rights(rights) }
+    }
+
     /// ALTER DEFAULT PRIVILEGES of one role: `change` gets what it has said so far.
     pub fn change_defaults(
         &mut self,

@@ -644,6 +644,20 @@ fn drops(catalog: &Catalog, roles: &[Oid], cascade: bool) -> Vec<Step> {
         } else if of == class::TYPE {
             let ty = catalog.user_type(TypeId(object.0));
             found.extend(ty.map(|ty| (5, "TYPE", format!("{}.{}", schema(Oid(ty.schema)), quote_ident(&ty.name)))));
+        } else if let Some(routine) = catalog.routine(object).filter(|_| of == class::FUNCTION) {
+            let named = |ty: &TypeId| catalog.type_name(*ty, &[]).unwrap_or_else(|| ty.sql_name().to_string());
+            let types = routine.signature().iter().map(named).collect::<Vec<_>>().join(", ");
+            found.push((
+                4,
+                "FUNCTION",
+                format!("{}.{}({types})", schema(Oid(routine.schema)), quote_ident(&routine.name)),
+            ));
+        } else if of == class::COLLATION {
+            found.extend(catalog.collation_text(object.0, &[]).map(|name| (6, "COLLATION", name)));
+        } else if of == class::EXTENSION {
+            found.extend(
+                catalog.extensions().find(|it| it.oid == object).map(|it| (7, "EXTENSION", quote_ident(&it.name))),
+            );
         } else if of == class::RELATION {
             let Some(relation) = catalog.relation_by_oid(object) else { continue };
             let (order, kind) = match relation {

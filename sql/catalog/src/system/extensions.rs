@@ -7,7 +7,6 @@ use super::columns::{PG_AVAILABLE_EXTENSIONS, PG_EXTENSION};
 use super::row::Row;
 use crate::comment::class;
 use crate::extension::{self, AVAILABLE};
-use crate::functions::OWNER;
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
@@ -17,7 +16,7 @@ pub(super) fn installed(catalog: &Catalog) -> Vec<Vec<Datum>> {
         Row::of(&PG_EXTENSION)
             .set("oid", found.oid)
             .set("extname", &*found.name)
-            .set("extowner", OWNER)
+            .set("extowner", catalog.owner(class::EXTENSION, found.oid))
             .set("extnamespace", found.schema)
             .set("extrelocatable", &*found.name != "plpgsql")
             .set("extversion", extension::available(&found.name).map_or("", |available| available.version))

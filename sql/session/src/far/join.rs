@@ -348,6 +348,9 @@ impl Session {
         };
         let followed = FOLLOWED.iter().map(|name| Ok(((*name).to_owned(), self.settings.get(name)?)));
         let mut settings = followed.collect::<Result<Vec<_>, SqlError>>()?;
+        // Only superusers may say this, also where it changes nothing.
+        let is_said = |name: &String| joined.settings.iter().any(|(said, _)| said == name);
+        settings.retain(|(name, value)| name != "session_replication_role" || value != "origin" || is_said(name));
         settings.extend(self.settings.custom().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
         settings.push((NAME.to_owned(), self.words_for(tier)));
         if joined.settings != settings {

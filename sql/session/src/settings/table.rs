@@ -72,6 +72,12 @@ const fn setting(name: &'static str, default: &'static str, kind: Kind, descript
     Definition { name, default, kind, reported, hidden, only_default, context, category, description }
 }
 
+/// Only superusers change it.
+const fn guarded(mut definition: Definition) -> Definition {
+    definition.context = "superuser";
+    definition
+}
+
 const fn reported(name: &'static str, default: &'static str, kind: Kind, description: &'static str) -> Definition {
     let context = if matches!(kind, Kind::Fixed) { "internal" } else { "user" };
     let (reported, hidden, only_default, category) = (true, false, false, "");
@@ -167,12 +173,12 @@ static DEFINITIONS: &[Definition] = &[
         description: "The role that is acted as.",
     },
     reported("session_authorization", "", Kind::Text, "The user of this session."),
-    setting(
+    guarded(setting(
         "session_replication_role",
         "origin",
         Kind::Enum(&["origin", "replica", "local"]),
         "replica: foreign keys are not looked at.",
-    ),
+    )),
     reported("standard_conforming_strings", "on", Kind::Bool, "Backslashes in plain literals are literal."),
     setting("statement_timeout", "0", Kind::Duration, "Longest run of a statement; 0: for ever."),
     setting("synchronous_commit", "on", Kind::Only("on"), "Commits are answered when durable; see --durability."),

@@ -70,7 +70,8 @@ impl Binder<'_> {
                     triggers.push(TriggerChange { table, before, after: None });
                 }
                 Ok((class::COLLATION, oid)) if oid >= Oid::FIRST_USER => {
-                    self.check_owns_object(class::COLLATION, oid, "collation", "")?;
+                    let name = self.catalog.collation(oid.0).map_or("", |collation| &collation.name);
+                    self.check_owns_object(class::COLLATION, oid, "collation", name)?;
                     collations.push(oid);
                 }
                 Ok(_) => {
