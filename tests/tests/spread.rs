@@ -279,7 +279,9 @@ fn queries_find_rows_wherever_they_are() {
     let row = "insert into near.a values (1, 1, 0) on conflict (k, i) do update set x = (select count(*) from b)";
     assert_eq!(client.ok(&format!("{row} returning x")).value(), all);
     assert_eq!(client.ok("delete from near.a where k = 1 and i = 1 returning (select count(*) from b)").value(), all);
-    assert_eq!(client.err(&row.replace("near.a", "a")), "0A000");
+    client.ok("begin");
+    assert_eq!(client.ok(&format!("{} returning x", row.replace("near.a", "a"))).value(), all);
+    client.ok("rollback");
 
     // What others do to the catalog meanwhile is none of a query's business.
     thread::scope(|scope| {
