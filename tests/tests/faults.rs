@@ -266,11 +266,14 @@ fn goes_on(client: &mut Client, bank: &Bank) {
 }
 
 /// The device that a server takes by itself: the kernel refuses every write behind some byte of a file, halfway through a write
-/// at that byte.
+/// at that byte. Now and then an engine's file gets there before the log's: that round has to end as well, and does not count.
 #[test]
 fn the_kernel_refuses_the_logs_writes() {
     let mut rng = StdRng::seed_from_u64(seed());
-    for _ in 0..3 {
+    let (mut rounds, mut of_the_log) = (0, 0);
+    while of_the_log < 3 {
+        rounds += 1;
+        assert!(rounds <= 20, "the log was refused only {of_the_log} times");
         let mut server = Server::start(&bank::SMALL);
         let mut bank = Bank::open(&server);
         settle_something(&mut server, &mut bank, &mut rng);
@@ -285,8 +288,11 @@ fn the_kernel_refuses_the_logs_writes() {
         assert!(failures.iter().all(|failure| CODES.contains(&failure.code.as_str())), "{failures:?}\n{told}");
         assert_eq!(status.code(), Some(1), "{told}");
         let line = last_line(&told);
-        assert!(line.starts_with("cairn: the log has failed: ") && line.contains("File too large"), "{line}");
-        assert!(line.contains(".log"), "{line}");
+        assert!(line.starts_with("cairn: ") && line.contains("File too large"), "{line}");
+        let is_the_log = line.starts_with("cairn: the log has failed: ");
+        let place = if is_the_log { ".log" } else { "/data/" };
+        assert!(line.contains(place), "no file is named: {line}");
+        of_the_log += u32::from(is_the_log);
         reopen(&mut server, &bank);
     }
 }
