@@ -18,6 +18,7 @@ use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::Op;
 
 use crate::record;
+use crate::trail::{Trail, Trails};
 
 /// Bytes of records that wait for their reader. Beyond, the feed ends, and whoever kept copies begins anew.
 const WAITING_MAX: usize = 64 * MIB;
@@ -94,9 +95,10 @@ impl std::fmt::Debug for Feed {
 pub(crate) struct Feeder {
     /// Raised by readers.
     wanted: Arc<AtomicBool>,
-    /// Is there a feed? Read for every commit.
+    /// Is there a feed, or a trail? Read for every commit.
     is_open: Cell<bool>,
     open: RefCell<Option<(Sender<Told>, Arc<Feed>)>>,
+    trails: RefCell<Trails>,
 }
 
 impl Feeder {
@@ -112,6 +114,12 @@ impl Feeder {
         (open.as_ref().map(|(_, feed)| feed.clone()), self.wanted.clone())
     }
 
+    /// A trail that begins now.
+    pub(crate) fn trail(&self, spaces: Vec<SpaceId>) -> Trail {
+        self.is_open.set(true);
+        self.trails.borrow_mut().begin(spaces)
+    }
+
     /// A record has become visible.
     #[inline]
     pub(crate) fn tell(&self, at: Timestamp, record: &Arc<[u8]>) {
@@ -123,13 +131,12 @@ impl Feeder {
     #[cold]
     fn send(&self, at: Timestamp, record: &Arc<[u8]>) {
         let mut open = self.open.borrow_mut();
-        let Some((sender, feed)) = &*open else { return };
-        let waiting = feed.waiting.fetch_add(record.len(), Ordering::Relaxed) + record.len();
-        let told = sender.send(Told { at, record: record.clone() });
-        if told.is_err() || waiting > WAITING_MAX {
-            *open = None;
-            self.is_open.set(false);
-        }
+        open.take_if(|(sender, feed)| {
+            let waiting = feed.waiting.fetch_add(record.len(), Ordering::Relaxed) + record.len();
+            sender.send(Told { at, record: record.clone() }).is_err() || waiting > WAITING_MAX
+        });
+        let has_trails = self.trails.borrow_mut().tell(record);
+        self.is_open.set(has_trails || open.is_some());
     }
 }
 

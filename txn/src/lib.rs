@@ -91,6 +91,7 @@ mod sieve;
 mod sight;
 mod snapshots;
 mod tide;
+mod trail;
 mod txn;
 mod validate;
 mod view;
@@ -119,6 +120,7 @@ pub use shard::{
 };
 pub use sight::Sight;
 pub use tide::{Look, Tide};
+pub use trail::Trail;
 pub use txn::{SavepointId, Txn};
 pub use validate::{BackwardValidator, BlindValidator, RowsOnlyValidator, Validator};
 pub use view::{Frozen, ReadLog, SnapshotView, ViewCursor};

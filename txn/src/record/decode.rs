@@ -104,6 +104,13 @@ impl<'a> Ops<'a> {
         ops.op().expect("own records are well formed")
     }
 
+    /// The same for a place that this function named, or the first one; and the next place, unless that was the last operation.
+    pub(crate) fn op_and_next(bytes: &'a [u8], at: Option<u32>) -> (Op<'a>, Option<u32>) {
+        let mut ops = Self { bytes, at: at.map_or(HEADER_BYTES, |at| at as usize), left: 1, broken: false };
+        let op = ops.op().expect("own records are well formed");
+        (op, (ops.at < bytes.len()).then(|| ops.position()))
+    }
+
     /// Where the next operation begins.
     pub(crate) fn position(&self) -> u32 {
         self.at as u32

@@ -42,6 +42,16 @@ impl Shard {
         Ok(())
     }
 
+    /// Makes a transaction READ COMMITTED in the middle of its first statement, if it has written nothing: what it has read does not count.
+    pub fn read_committed(&mut self, txn: &mut Txn) -> bool {
+        let state = txn.state_mut();
+        let is_fresh = state.statements == 1 && state.writes.is_empty();
+        if is_fresh {
+            (state.isolation, state.tracking) = (Isolation::ReadCommitted, false);
+        }
+        is_fresh
+    }
+
     /// Begins a statement; must come before its first read, lock or write. Under READ COMMITTED it takes a new snapshot.
     pub fn begin_statement(&mut self, txn: &mut Txn) -> Result<(), TxnError> {
         self.check_alive()?;

@@ -15,6 +15,7 @@ use crate::readset::Read;
 use crate::record::{Record, RecordWriter};
 use crate::run::{Contents, Run};
 use crate::snapshots::Snapshot;
+use crate::trail::Trail;
 use crate::txn::{State, Txn};
 use crate::writeset::{SpaceChange, WriteSet};
 
@@ -168,6 +169,11 @@ impl Shard {
             }
         };
         Ok((bytes, contents, index))
+    }
+
+    /// What is committed to these spaces from now on.
+    pub fn trail(&self, spaces: Vec<SpaceId>) -> Trail {
+        self.feeder.trail(spaces)
     }
 
     /// Makes a submitted record visible: overlay, window, engines' queues. `contents`: where they are known already.

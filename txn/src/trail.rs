@@ -1,0 +1,134 @@
+//! What commits write to some spaces, for a transaction on the same core that copies these spaces while they are used.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use cairn_base::SpaceId;
+use cairn_engine_api::Op;
+
+use crate::record::{self, Ops};
+
+/// Every write to some spaces that was committed since [`Shard::trail`](crate::Shard::trail), in order. Records stay in memory until
+/// they have been followed, or this is dropped.
+#[derive(Debug)]
+pub struct Trail {
+    left: Rc<Left>,
+    /// Where the next operation stands in the first record; `None`: at its beginning.
+    place: Option<u32>,
+}
+
+/// What has not been followed yet.
+#[derive(Debug)]
+struct Left {
+    spaces: Vec<SpaceId>,
+    records: RefCell<VecDeque<Arc<[u8]>>>,
+}
+
+impl Trail {
+    /// Hands on the next writes: space, key, and the row unless it was deleted. Looks at `most` operations; `true`: none is left. The write
+    /// for which `each` fails is the next one again.
+    pub fn follow<E>(
+        &mut self,
+        most: usize,
+        mut each: impl FnMut(SpaceId, &[u8], Option<&[u8]>) -> Result<(), E>,
+    ) -> Result<bool, E> {
+        let mut records = self.left.records.borrow_mut();
+        for _ in 0..most {
+            let Some(record) = records.front() else { break };
+            let (op, next) = Ops::op_and_next(record, self.place);
+            match op {
+                _ if !self.left.spaces.contains(&op.space()) => {}
+                Op::Put { space, key, value } => each(space, key, Some(value))?,
+                Op::Delete { space, key } => each(space, key, None)?,
+                Op::CreateSpace { .. } | Op::DropSpace { .. } => {}
+            }
+            self.place = next;
+            if next.is_none() {
+                records.pop_front();
+            }
+        }
+        Ok(records.is_empty())
+    }
+}
+
+/// The shard's ends of all trails.
+#[derive(Default)]
+pub(crate) struct Trails(Vec<Weak<Left>>);
+
+impl Trails {
+    pub(crate) fn begin(&mut self, spaces: Vec<SpaceId>) -> Trail {
+        let left = Rc::new(Left { spaces, records: RefCell::default() });
+        self.0.push(Rc::downgrade(&left));
+        Trail { left, place: None }
+    }
+
+    /// A record has become visible. `false`: nobody wants to know any more.
+    pub(crate) fn tell(&mut self, record: &Arc<[u8]>) -> bool {
+        self.0.retain(|left| left.strong_count() > 0);
+        for left in self.0.iter().filter_map(Weak::upgrade) {
+            if record::ops(record).any(|(_, op)| left.spaces.contains(&op.space())) {
+                left.records.borrow_mut().push_back(record.clone());
+            }
+        }
+        !self.0.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cairn_base::Timestamp;
+
+    use super::*;
+    use crate::record::RecordWriter;
+
+    /// Space, key and row.
+    type Write = (u32, &'static str, Option<&'static str>);
+
+    fn record(writes: &[Write]) -> Arc<[u8]> {
+        let len = |(_, key, row): &Write| match row {
+            Some(row) => RecordWriter::put_len(key.len(), row.len()),
+            None => RecordWriter::delete_len(key.len()),
+        };
+        let mut writer = RecordWriter::new(writes.iter().map(len).sum());
+        for (space, key, row) in writes {
+            match row {
+                Some(row) => writer.put(SpaceId(*space), key.as_bytes(), row.as_bytes()),
+                None => writer.delete(SpaceId(*space), key.as_bytes()),
+            }
+        }
+        writer.finish(Timestamp(1))
+    }
+
+    fn followed(trail: &mut Trail, most: usize) -> (String, bool) {
+        let mut seen = String::new();
+        let is_end = trail.follow(most, |_, key, row| {
+            seen += &format!("{}={} ", key.escape_ascii(), row.unwrap_or(b"gone").escape_ascii());
+            Ok::<_, ()>(())
+        });
+        (seen, is_end.expect("nothing fails"))
+    }
+
+    #[test]
+    fn writes_to_its_spaces_come_in_order_and_in_steps() {
+        let mut trails = Trails::default();
+        let mut trail = trails.begin(vec![SpaceId(1), SpaceId(3)]);
+        trails.tell(&record(&[(1, "a", Some("1")), (2, "b", Some("2")), (3, "c", None)]));
+        trails.tell(&record(&[(2, "d", Some("3"))]));
+        trails.tell(&record(&[(1, "a", None)]));
+        assert_eq!(followed(&mut trail, 2), ("a=1 ".to_owned(), false));
+        assert_eq!(trail.follow(9, |_, _, _| Err("busy")), Err("busy"));
+        assert_eq!(followed(&mut trail, 2), ("c=gone a=gone ".to_owned(), true));
+    }
+
+    #[test]
+    fn nothing_is_kept_for_one_that_was_dropped() {
+        let (mut trails, record) = (Trails::default(), record(&[(1, "a", None)]));
+        let trail = trails.begin(vec![SpaceId(1)]);
+        assert!(trails.tell(&record));
+        drop(trail);
+        assert!(!trails.tell(&record));
+        assert_eq!(Arc::strong_count(&record), 1);
+    }
+}
