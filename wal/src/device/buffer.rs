@@ -23,6 +23,8 @@ pub struct Buffer {
     skip: usize,
     capacity: usize,
     len: usize,
+    /// All bytes from here on are zero.
+    touched: usize,
 }
 
 impl Buffer {
@@ -48,9 +50,10 @@ impl Buffer {
 
     /// Adds zeros at the end, up to a length of `len`.
     pub fn fill_up(&mut self, len: usize) {
-        let before = self.len;
+        let (before, touched) = (self.len, self.touched.max(self.len));
         self.set_len(len);
-        self[before..].fill(0);
+        self[before..touched.min(len)].fill(0);
+        self.touched = if touched <= len { before } else { touched };
     }
 
     #[cold]
@@ -65,7 +68,7 @@ impl Buffer {
             // Only speed depends on it, and not every system has such pages.
             let _ = memory.advise_range(Advice::HugePage, skip, capacity);
         }
-        let mut grown = Self { memory: Some(memory), skip, capacity, len: self.len };
+        let mut grown = Self { memory: Some(memory), skip, capacity, len: self.len, touched: 0 };
         grown.copy_from_slice(self);
         *self = grown;
     }
@@ -89,6 +92,7 @@ impl Deref for Buffer {
 
 impl DerefMut for Buffer {
     fn deref_mut(&mut self) -> &mut [u8] {
+        self.touched = self.touched.max(self.len);
         self.memory.as_mut().map_or(&mut [], |memory| &mut memory[self.skip..][..self.len])
     }
 }
@@ -109,6 +113,17 @@ mod tests {
         assert!(*buffer == *expected);
         buffer.fill_up(expected.len() + 3);
         assert_eq!(buffer[expected.len()..], [0; 3]);
+    }
+
+    #[test]
+    fn what_fills_it_up_is_zero_whatever_it_held() {
+        let mut buffer = Buffer::default();
+        for (bytes, len) in [(9000, 9000), (10, 4096), (5000, 8192), (20, 30), (1, 12288), (0, 20000), (7, 4096)] {
+            buffer.set_len(0);
+            buffer.extend_from_slice(&vec![7; bytes]);
+            buffer.fill_up(len);
+            assert!(*buffer == [vec![7; bytes], vec![0; len - bytes]].concat(), "{bytes} of {len}");
+        }
     }
 
     #[test]
