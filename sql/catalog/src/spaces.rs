@@ -121,9 +121,9 @@ pub(crate) fn sequence_key(oid: Oid) -> [u8; 4] {
 /// The key whose row lock stands for a whole table: statements take it shared, DDL takes it exclusively.
 /// It is the key of the table's own description, so that a lock is also a claim on the catalog row.
 pub fn table_lock_key(table: Oid) -> [u8; 6] {
-    let mut key = [0; 6];
-    key.copy_from_slice(&object_key(Kind::Table, table));
-    key
+    // Every statement asks for it: no allocation.
+    let [a, b, c, d] = table.0.to_be_bytes();
+    [0x80, Kind::Table as u8, a, b, c, d]
 }
 
 /// The table that a key of a catalog's descriptions stands for as a lock; `None`: another object's.
@@ -143,3 +143,15 @@ pub fn engine_options(engine: &str, options: &[(String, String)]) -> SpaceOption
 
 /// The key whose row lock lets one transaction at a time change the catalog.
 pub const DDL_LOCK_KEY: &[u8] = b"ddl";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_is_locked_by_the_key_of_its_description() {
+        for table in [0, 16_384, 0x0102_0304, u32::MAX].map(Oid) {
+            assert_eq!(table_lock_key(table)[..], object_key(Kind::Table, table));
+        }
+    }
+}

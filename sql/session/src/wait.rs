@@ -54,8 +54,9 @@ struct Level {
 impl Level {
     fn rise(&mut self, to: LogIndex) {
         self.reached = self.reached.max(to);
-        let rest = self.waiting.split_off(&(self.reached.next(), 0));
-        std::mem::replace(&mut self.waiting, rest).into_values().for_each(Waker::wake);
+        while let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= self.reached) {
+            first.remove().wake();
+        }
     }
 
     fn end(&mut self) {
