@@ -340,7 +340,12 @@ pub(crate) fn analytics(config: &Config, home: &Home) -> Result<Arc<Analytics>, 
             config::Priority::Low => process::step_back,
         },
     };
-    Analytics::new(settings).map(Arc::new).map_err(|error| format!("cannot start analytics: {error}"))
+    let budget = match config.analytics_budget {
+        0 => (machine::memory_bytes().unwrap_or(0) / 4).max(config.analytics_memory.saturating_mul(2)),
+        bytes => bytes,
+    };
+    let analytics = Analytics::new(settings).map_err(|error| format!("cannot start analytics: {error}"))?;
+    Ok(Arc::new(analytics.with_budget(budget as usize)))
 }
 
 pub(crate) fn core_config(config: &Config, engines: &[Registered], clock: &dyn Clock) -> CoreConfig {

@@ -41,6 +41,12 @@ fn an_instance_that_follows_answers_queries() {
     assert_eq!(reader.ok("show in_hot_standby").value(), "on");
     assert_eq!(reader.ok("show transaction_read_only").value(), "on");
     assert_eq!(reader.run("insert into a values (0, 0)").1.expect("nobody writes here").code, "25006");
+    // From the third query on, a large table is read from its copy in columns.
+    writer.ok("create table many (id int primary key, v int); insert into many select generate_series(1, 30000), 1");
+    for round in 1..=5 {
+        writer.ok(&format!("update many set v = 0 where id = {round}; delete from many where id = 100 + {round}"));
+        until(&mut reader, "select sum(v) from many", &(30_000 - 2 * round).to_string());
+    }
     let file = cluster.instances[follower].data().with_extension("csv");
     std::fs::write(&file, "id,n\n5,2\n6,3\n").expect("write a file");
     let joined = format!("select sum(n) from a join read_csv('{}') f using (id)", file.display());

@@ -93,6 +93,8 @@ pub struct Config {
     pub analytics_threads: usize,
     /// Most bytes for one large query.
     pub analytics_memory: u64,
+    /// Bytes for all of them together; 0: as the machine has.
+    pub analytics_budget: u64,
     /// Most bytes for copies of large tables as columns.
     pub analytics_copies: u64,
     /// How large queries compete for a processor.
@@ -286,6 +288,7 @@ impl Config {
             vinyl_write_buffer: 0,
             analytics_threads: 0,
             analytics_memory: 0,
+            analytics_budget: 0,
             analytics_copies: 0,
             analytics_priority: Priority::Low,
             trace_level: String::new(),

@@ -472,6 +472,13 @@ pub(crate) const KEYS: &[Key] = &[
         |config, text| bytes(text, 16 * MIB).map(|bytes| config.analytics_memory = bytes),
     ),
     key(
+        "instance.analytics.budget",
+        "CAIRN_ANALYTICS_BUDGET",
+        "0",
+        "Most memory for all large queries together; 0: a quarter of the machine's, and at least twice that for one.",
+        |config, text| bytes(text, 0).map(|bytes| config.analytics_budget = bytes),
+    ),
+    key(
         "instance.analytics.copies",
         "CAIRN_ANALYTICS_COPIES",
         "1G",

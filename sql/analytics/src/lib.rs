@@ -19,7 +19,7 @@
 //!   itself (hash join, grouping, sorting) it does on values whose bytes are equal and ordered as PostgreSQL says (`sortable`).
 //! - *Errors unchanged.* A kernel's error comes out as it went in; DataFusion's own become 53200, 57014, 0A000 or XX000.
 //! - *Wrong answers are worse than refusals.* What cannot be planned is 0A000 and says what it is.
-//! - *Never in the way.* Own threads, own memory per query, a limit of queries at a time; dropping [`Rows`] stops a query.
+//! - *Never in the way.* Own threads, a limit of memory for each query and one for all (`budget`), a limit of queries at a time; dropping [`Rows`] stops a query.
 //!
 //! - *On all processors.* Several threads share a query over a large table, from reading to groups (`threads`); one over small tables has one.
 //!
@@ -29,6 +29,7 @@
 
 mod aggregate;
 mod append;
+mod budget;
 mod clustered;
 mod columns;
 mod context;
@@ -76,6 +77,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type};
 use cairn_txn::SnapshotView;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use budget::Budget;
 use context::Run;
 use copy::Copies;
 pub use copy::CopyLimits;
@@ -176,6 +178,13 @@ impl Analytics {
     pub fn without_threads(config: AnalyticsConfig) -> std::io::Result<Self> {
         let pool = Pool::without_threads()?;
         Ok(Self { pool, ..Self::new(AnalyticsConfig { threads: Threads::ONE, ..config })? })
+    }
+
+    /// The same pool, whose queries have about so many bytes together; otherwise only each has a limit.
+    #[must_use]
+    pub fn with_budget(mut self, bytes: usize) -> Self {
+        Arc::make_mut(&mut self.resources).budget = Budget::new(bytes);
+        self
     }
 
     /// Plans a query, on the pool. Errors: 0A000 for what this back end does not do.

@@ -10,7 +10,6 @@ use datafusion::catalog::Session;
 use datafusion::common::Result;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::execution::context::QueryPlanner;
-use datafusion::execution::memory_pool::FairSpillPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
@@ -28,6 +27,7 @@ use datafusion::prelude::SessionConfig;
 use futures::StreamExt;
 use tokio::sync::mpsc;
 
+use crate::budget::Budget;
 use crate::context::Run;
 use crate::error::unwrap;
 use crate::explain_run;
@@ -63,12 +63,14 @@ impl QueryPlanner for Planner {
 }
 
 /// What queries may use beside processors.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Resources {
     /// Where they spill.
     disk: RuntimeEnv,
     /// Most memory of one of them.
     query_memory_bytes_max: usize,
+    /// That of all.
+    pub(crate) budget: Arc<Budget>,
 }
 
 impl Resources {
@@ -80,7 +82,8 @@ impl Resources {
             Some(dir) => disk.with_temp_file_path(dir),
             None => disk,
         };
-        Ok(Self { disk: disk.build().map_err(std::io::Error::other)?, query_memory_bytes_max })
+        let disk = disk.build().map_err(std::io::Error::other)?;
+        Ok(Self { disk, query_memory_bytes_max, budget: Budget::new(usize::MAX) })
     }
 }
 
@@ -108,7 +111,7 @@ pub(crate) fn session(resources: &Resources, tables: Tables, is_measured: bool) 
     // query's memory, or one in fifty is there.
     options.execution.perfect_hash_join_small_build_threshold = resources.query_memory_bytes_max / 32 / 4;
     options.execution.perfect_hash_join_min_key_density = 0.02;
-    let memory = FairSpillPool::new(resources.query_memory_bytes_max);
+    let memory = resources.budget.lend(resources.query_memory_bytes_max, tables);
     let runtime = RuntimeEnvBuilder::from_runtime_env(&resources.disk).with_memory_pool(Arc::new(memory));
     let rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(ExtractEquijoinPredicate::new()),
