@@ -21,10 +21,9 @@ pub(crate) fn of(config: &Config) -> Vec<FarTier> {
         let name = set.split_once('/').map_or(set.as_str(), |(name, _)| name);
         let weight = config.weights.iter().find(|(name, _)| name == set).map_or(1, |(_, weight)| *weight);
         let set: (Arc<str>, u32) = (set.as_str().into(), weight);
-        match tiers.iter_mut().find(|tier| tier.name == name) {
-            Some(tier) if tier.clusters.contains(&set) => {}
-            Some(tier) => tier.clusters.push(set),
-            None => tiers.push(FarTier { clusters: vec![set], ..FarTier::named(name) }),
+        let tier = FarTier::among(&mut tiers, name);
+        if !tier.clusters.contains(&set) {
+            tier.clusters.push(set);
         }
     }
     tiers
@@ -59,7 +58,7 @@ impl Tiers {
             all.entry(name.clone()).or_default().push(address.clone());
         }
         for set in core.replica_sets().iter() {
-            all.insert(set.name(), set.instances.iter().map(|instance| instance.address.clone()).collect());
+            all.insert(set.name(), set.addresses());
         }
         all
     }
@@ -92,7 +91,10 @@ impl Tiers {
 }
 
 /// Does what nobody waits for, as long as this core works: tells clusters what they have not heard, and moves rows to where they belong.
-pub(crate) fn look_after(core: &Rc<Core>) {
+pub(crate) fn look_after(tiers: &Tiers, core: &Rc<Core>) {
+    if tiers.way.is_none() {
+        return;
+    }
     let unsettled = "transactions over several tiers are not settled; trying again";
     repeat(core, unsettled, async |core| core.settle_tiers().await);
     let misplaced = "some rows do not get to where they belong; trying again";

@@ -8,6 +8,8 @@ use crate::size::parse_bytes;
 
 /// Most copies of the data that a cluster keeps.
 pub const COPIES_MAX: u32 = 9;
+/// The greatest weight of a cluster that keeps rows of a tier.
+pub const WEIGHT_MAX: u32 = 1_000;
 
 /// One key.
 pub(crate) struct Key {
@@ -160,7 +162,7 @@ pub(crate) const KEYS: &[Key] = &[
             let pair = |pair: &str| {
                 let (name, weight) =
                     pair.split_once(['=', ':']).ok_or_else(|| "must be name=number, ...".to_owned())?;
-                Ok::<_, String>((name.trim().to_owned(), number(weight.trim(), 0, 1_000)?))
+                Ok::<_, String>((name.trim().to_owned(), number(weight.trim(), 0, WEIGHT_MAX)?))
             };
             config.weights = pairs.map(pair).collect::<Result<_, _>>()?;
             Ok(())

@@ -26,6 +26,6 @@ pub use config::{
     Assignment, AuthMethod, Config, ConfigError, Durability, LogDevice, PeerTls, Priority, SettingCheck, TlsFiles,
     TraceFormat, Validation, default_yaml,
 };
-pub use keys::{COPIES_MAX, name as checked_name};
+pub use keys::{COPIES_MAX, WEIGHT_MAX, name as checked_name};
 pub use tier::Tier;
 pub use yaml::parse as parse_yaml;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use cairn_config::{COPIES_MAX, checked_name};
+use cairn_config::{COPIES_MAX, WEIGHT_MAX, checked_name};
 use cairn_sql_session::{Applicant, ClusterNow, Core, Place, Release, ReplicaSet};
 use cairn_sql_types::SqlError;
 
@@ -16,8 +16,8 @@ use crate::tiers::Tiers;
 
 /// Longest time for an instance of another tier to say how it is.
 const ANSWER: Duration = Duration::from_secs(2);
-/// The greatest weight of a replica set.
-const WEIGHT_MAX: u32 = 1_000;
+/// The same for sending one of its instances away, which may be its leader.
+const EXPEL: Duration = Duration::from_secs(60);
 
 fn said(error: SqlError) -> String {
     let fields = error.fields();
@@ -99,7 +99,7 @@ impl Host {
         core.describe_tier(&name, wanted, wish.keeps_rows).await.map_err(said)?;
         let way = self.replica.tiers.way().ok_or("there is no way to other clusters")?;
         for set in core.replica_sets().iter().filter(|set| set.tier == name) {
-            let told = ask_any(way, &addresses(set), || Wish::Copies(wanted)).await;
+            let told = ask_any(way, &set.addresses(), ANSWER, || Wish::Copies(wanted)).await;
             told.map_err(|reason| format!("{} has not heard of it ({reason}): say it again later", set.name()))?;
         }
         Ok(Answer::Done(format!(
@@ -128,14 +128,8 @@ impl Host {
         if set.instances.len() > 1 {
             let way = self.replica.tiers.way().ok_or("there is no way to other clusters")?;
             let others = set.instances.iter().filter(|instance| instance.name != name);
-            let mut done = Err("nobody is left to ask".to_owned());
-            for other in others {
-                done = way.ask(&other.address, || Wish::Itself(Box::new(Wish::Expel(name.to_owned())))).await.map(drop);
-                if done.is_ok() {
-                    break;
-                }
-            }
-            done?;
+            let others: Vec<String> = others.map(|instance| instance.address.clone()).collect();
+            ask_any(way, &others, EXPEL, || Wish::Expel(name.to_owned())).await?;
         }
         let released = core.release_instance(name).await.map_err(said)?;
         match released {
@@ -147,15 +141,16 @@ impl Host {
     }
 }
 
-fn addresses(set: &ReplicaSet) -> Vec<String> {
-    set.instances.iter().map(|instance| instance.address.clone()).collect()
-}
-
-/// Asks a cluster about itself, by the first of its instances that answers.
-async fn ask_any(way: &Branches, addresses: &[String], wish: impl Fn() -> Wish) -> Result<Answer, String> {
+/// Asks a cluster about itself, by the first of its instances that answers in time.
+async fn ask_any(
+    way: &Branches,
+    addresses: &[String],
+    within: Duration,
+    wish: impl Fn() -> Wish,
+) -> Result<Answer, String> {
     let mut trouble = "nobody is left to ask".to_owned();
     for address in addresses {
-        match tokio::time::timeout(ANSWER, way.ask(address, || Wish::Itself(Box::new(wish())))).await {
+        match tokio::time::timeout(within, way.ask(address, || Wish::Itself(Box::new(wish())))).await {
             Ok(Ok((_, answer))) => return Ok(answer),
             Ok(Err(reason)) => trouble = reason,
             Err(_) => trouble = format!("{address} does not answer"),
@@ -168,7 +163,7 @@ async fn ask_any(way: &Branches, addresses: &[String], wish: impl Fn() -> Wish) 
 pub(super) fn statuses(tiers: &Rc<Tiers>, core: &Core, all: bool) -> impl Future<Output = Vec<Status>> + use<> {
     let formed = core.replica_sets();
     let mut asked: Vec<(String, Vec<String>, Status)> =
-        formed.iter().map(|set| (set.name(), addresses(set), Status::silent(set))).collect();
+        formed.iter().map(|set| (set.name(), set.addresses(), Status::silent(set))).collect();
     for (name, addresses) in tiers.addresses(core).into_iter().filter(|_| all) {
         if formed.iter().all(|set| set.name() != name) {
             asked.push((name.clone(), addresses, Status::unknown(name)));
@@ -177,7 +172,7 @@ pub(super) fn statuses(tiers: &Rc<Tiers>, core: &Core, all: bool) -> impl Future
     let ask = |(name, addresses, silent): (String, Vec<String>, Status)| {
         let tiers = tiers.clone();
         tokio::task::spawn_local(async move {
-            match ask_any(tiers.way()?, &addresses, || Wish::Status).await {
+            match ask_any(tiers.way()?, &addresses, ANSWER, || Wish::Status).await {
                 Ok(Answer::Status(status)) => Some(status.called(name)),
                 _ => Some(silent),
             }

@@ -29,6 +29,15 @@ impl FarTier {
         Self { name: name.to_owned(), clusters: Vec::new(), keeps_rows: true }
     }
 
+    /// The tier of a name, which is added where there is none.
+    pub fn among<'t>(tiers: &'t mut Vec<Self>, name: &str) -> &'t mut Self {
+        let at = tiers.iter().position(|tier| tier.name == name).unwrap_or_else(|| {
+            tiers.push(Self::named(name));
+            tiers.len() - 1
+        });
+        &mut tiers[at]
+    }
+
     /// What a cluster is to have.
     pub fn weight(&self, cluster: &str) -> u32 {
         self.clusters.iter().find(|(name, _)| **name == *cluster).map_or(0, |(_, weight)| *weight)

@@ -99,6 +99,11 @@ impl ReplicaSet {
         format!("{}/{}", self.tier, self.number)
     }
 
+    /// Where its instances are reached.
+    pub fn addresses(&self) -> Vec<String> {
+        self.instances.iter().map(|instance| instance.address.clone()).collect()
+    }
+
     /// Has it as many instances as it is to have copies? Until then it gets no rows.
     pub fn is_complete(&self) -> bool {
         self.instances.len() >= self.copies as usize

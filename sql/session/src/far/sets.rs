@@ -35,7 +35,7 @@ impl Sets {
         let (formed, named) = (replica_sets::read(shard, txn)?, replica_sets::read_tiers(shard, txn)?);
         let mut tiers = config.far_tiers.clone();
         for tier in &named {
-            tier_in(&mut tiers, &tier.name).keeps_rows = tier.keeps_rows;
+            FarTier::among(&mut tiers, &tier.name).keeps_rows = tier.keeps_rows;
         }
         for set in &formed {
             let name = set.name();
@@ -43,7 +43,7 @@ impl Sets {
             if has_rows(&name) || (is_wanted && (set.leaves || set.is_complete())) {
                 let configured = config.weights.iter().find(|(other, _)| *other == name).map(|(_, weight)| *weight);
                 let weight = if set.leaves { 0 } else { set.weight.or(configured).unwrap_or(1) };
-                tier_in(&mut tiers, &set.tier).clusters.push((name.into(), weight));
+                FarTier::among(&mut tiers, &set.tier).clusters.push((name.into(), weight));
             }
         }
         Ok(Self { formed: formed.into(), named: named.into(), tiers: tiers.into() })
@@ -58,15 +58,6 @@ impl Sets {
     pub(crate) fn has(&self, cluster: &str) -> bool {
         self.tiers.iter().flat_map(|tier| &tier.clusters).any(|(name, _)| **name == *cluster)
     }
-}
-
-/// The tier of a name, which is added where there is none.
-fn tier_in<'a>(tiers: &'a mut Vec<FarTier>, name: &str) -> &'a mut FarTier {
-    let at = tiers.iter().position(|tier| tier.name == name).unwrap_or_else(|| {
-        tiers.push(FarTier::named(name));
-        tiers.len() - 1
-    });
-    &mut tiers[at]
 }
 
 impl Core {
@@ -128,8 +119,7 @@ impl Core {
             let missing = "this database is a copy, and no instance has brought the rows of that cluster yet";
             return Box::pin(std::future::ready(Err(missing.to_owned())));
         }
-        let addresses = set.map(|set| set.instances.iter().map(|instance| instance.address.clone()).collect());
-        self.services.reach(cluster, addresses.unwrap_or_default())
+        self.services.reach(cluster, set.map(ReplicaSet::addresses).unwrap_or_default())
     }
 
     /// Gives a new instance of another tier its place.
