@@ -155,6 +155,15 @@ CREATE COLLATION bytewise FROM "C";
 DROP COLLATION bytewise;
 CREATE COLLATION bytewise FROM "C";
 CREATE FUNCTION darker(shade, int[]) RETURNS int LANGUAGE sql AS 'SELECT 1';
+-- Only superusers put foreign keys to rest.
+CREATE TABLE root (id int PRIMARY KEY);
+ALTER TABLE root DISABLE TRIGGER ALL;
+ALTER TABLE root ENABLE TRIGGER ALL;
+CREATE TABLE twig (root int REFERENCES root);
+ALTER TABLE twig DISABLE TRIGGER USER;
+DO $$ BEGIN ALTER TABLE twig DISABLE TRIGGER ALL; EXCEPTION WHEN insufficient_privilege THEN INSERT INTO root VALUES (1); END $$;
+DO $$ BEGIN ALTER TABLE root DISABLE TRIGGER ALL; EXCEPTION WHEN insufficient_privilege THEN INSERT INTO root VALUES (2); END $$;
+SELECT id FROM root ORDER BY id;
 RESET ROLE;
 SELECT extowner::regrole FROM pg_extension WHERE extname = 'unaccent';
 DROP OWNED BY names_types;

@@ -105,10 +105,17 @@ impl Client {
     /// # Errors
     /// As for [`Self::connect`].
     pub fn connect_to(port: u16, database: &str) -> Result<Self> {
+        Self::connect_as(port, "postgres", database)
+    }
+
+    /// The same, as a user of this name.
+    ///
+    /// # Errors
+    /// As for [`Self::connect`].
+    pub fn connect_as(port: u16, user: &str, database: &str) -> Result<Self> {
         let mut client = Self { stream: open(port)?, key: (0, 0), status: b'?', notices: Vec::new() };
         let mut body = 196_608_i32.to_be_bytes().to_vec();
-        body.extend_from_slice(b"user\0postgres\0database\0");
-        body.extend_from_slice(database.as_bytes());
+        body.extend_from_slice(format!("user\0{user}\0database\0{database}").as_bytes());
         body.extend_from_slice(b"\0application_name\0cairn-tests\0\0");
         let length = i32::try_from(body.len() + 4).expect("short");
         client.write(&[&length.to_be_bytes()[..], &body].concat())?;

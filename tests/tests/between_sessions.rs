@@ -142,6 +142,24 @@ fn sessions_can_be_seen_cancelled_and_ended_by_others() {
     assert_eq!(cairn_tests::client::failure(&two.read().expect("last words").body).code, "57P01");
 }
 
+#[test]
+fn a_role_stops_its_own_sessions_and_no_superuser_s() {
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    admin.ok("create role ann login; create role bob login; create role cop login in role pg_signal_backend");
+    let connect = |user| Client::connect_as(server.port(), user, "postgres").expect("it may log in");
+    let (mut ann, mut bob, mut cop, mut own) = (connect("ann"), connect("bob"), connect("cop"), connect("ann"));
+    let cancel = |other: &Client| format!("select pg_cancel_backend({})", other.key.0);
+    assert_eq!(bob.err(&cancel(&own)), "42501");
+    assert_eq!(cop.err(&cancel(&admin)), "42501");
+    assert_eq!(cop.err(&cancel(&admin).replace("cancel", "terminate")), "42501");
+    for stops in [&mut ann, &mut cop] {
+        begin(&mut own, "select pg_sleep(60)");
+        assert_eq!(stops.ok(&cancel(&own)).value(), "t");
+        assert_eq!(end(&mut own), "57014");
+    }
+}
+
 /// Connects to a database of this name; the refusal where there is one.
 fn enter(server: &Server, database: &str) -> Result<Client, String> {
     Client::connect_to(server.port(), database).map_err(|error| error.to_string())

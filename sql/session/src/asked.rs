@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::role::{Identity, SIGNAL_BACKEND};
 use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId};
 
 use crate::advisory::{Advisory, Key, Mode};
@@ -128,6 +129,24 @@ impl Asked {
         };
         self.ask(|requests| requests.sleep = requests.sleep.saturating_add(Duration::from_micros(micros)));
         Datum::text("")
+    }
+
+    /// 42501 for a call that stops a session which `who`, no superuser, may not stop.
+    pub(crate) fn check_stop(&self, who: &Identity, function: &str, args: &[Datum]) -> Result<(), SqlError> {
+        let (verb, what) = match function {
+            "pg_cancel_backend" => (("cancel", "canceled"), "query"),
+            "pg_terminate_backend" => (("terminate", "terminated"), "process"),
+            _ => return Ok(()),
+        };
+        let Some(Datum::Int4(process)) = args.first() else { return Ok(()) };
+        let message = match self.backends.user(*process) {
+            Some(user) if user.superuser => format!("must be a superuser to {} superuser {what}", verb.0),
+            Some(user) if !who.has(user.role) && !who.has(SIGNAL_BACKEND) => {
+                format!("must be a member of the role whose {what} is being {} or member of pg_signal_backend", verb.1)
+            }
+            _ => return Ok(()),
+        };
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 
     /// Cancels what a session runs, or ends it (`for_good`).

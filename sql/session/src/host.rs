@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use cairn_sql_catalog::functions::{self as catalog_functions, FOR_SUPERUSERS, Facts};
 use cairn_sql_catalog::rights::{Kind, Privileges};
-use cairn_sql_catalog::role::{Identity, SIGNAL_BACKEND};
+use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::{Relation, Sequence};
 use cairn_sql_catalog::sequence::{Exhausted, Position, Sequences};
 use cairn_sql_catalog::system::session::{SETTINGS, Setting, TIME_ZONES, time_zones};
@@ -226,21 +226,20 @@ pub(crate) fn exhausted(sequence: &Sequence, end: Exhausted) -> SqlError {
 }
 
 /// 42501 for functions that are about the server or other sessions. `who`: whoever asks, if it is no superuser.
-fn check_call(who: Option<&Identity>, name: &str) -> Result<(), SqlError> {
+fn check_call(who: Option<&Identity>, asked: &Asked, name: &str, args: &[Datum]) -> Result<(), SqlError> {
     let Some(who) = who else { return Ok(()) };
     if is_of_large_objects(name) {
         return Err(SqlError::unsupported("large objects for roles that are no superusers"));
     }
-    let about_others = FOR_SUPERUSERS.contains(&name) || matches!(name, "pg_terminate_backend" | "pg_cancel_backend");
-    if !about_others || name.ends_with("_backend") && who.has(SIGNAL_BACKEND) {
-        return Ok(());
+    match FOR_SUPERUSERS.contains(&name) {
+        true => Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for function {name}"))),
+        false => asked.check_stop(who, name, args),
     }
-    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for function {name}")))
 }
 
 impl Host for SessionHost<'_> {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-        check_call(self.facts.guarded(), function.name)?;
+        check_call(self.facts.guarded(), self.asked, function.name, args)?;
         match function.name {
             "nextval" => self.next_value(args),
             "currval" => self.current_value(args),
@@ -359,7 +358,7 @@ impl PoolHost {
 
 impl Host for PoolHost {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-        check_call(Some(&self.facts.identity).filter(|who| !who.superuser), function.name)?;
+        check_call(Some(&self.facts.identity).filter(|who| !who.superuser), &self.asked, function.name, args)?;
         match function.name {
             "nextval" | "currval" | "lastval" | "setval" => {
                 let what = format!("{}() in a query that needs the analytics executor", function.name);

@@ -154,7 +154,7 @@ impl Session {
             elsewhere: RefCell::default(),
         });
         core.sessions.enter(presence.clone());
-        core.backends.enter(info.process, info.cancel.clone());
+        core.backends.enter(info.process, info.cancel.clone(), core.shared.borrow().identity(role, database.oid));
         let asked = Asked::new(info.process, database.oid, core.advisory.clone(), core.backends.clone());
         Ok(Self {
             database,

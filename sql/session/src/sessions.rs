@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_sql_analytics::Progress;
 use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{self, Activity, CursorNow, HeldLock, Locked};
@@ -201,15 +202,22 @@ impl Sessions {
 
 /// How to stop each session. Any thread may ask.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Backends(Arc<Mutex<FxHashMap<i32, CancelFlag>>>);
+pub(crate) struct Backends(Arc<Mutex<FxHashMap<i32, Backend>>>);
+
+#[derive(Debug)]
+struct Backend {
+    cancel: CancelFlag,
+    /// Who has logged in.
+    user: Identity,
+}
 
 impl Backends {
-    fn all(&self) -> MutexGuard<'_, FxHashMap<i32, CancelFlag>> {
+    fn all(&self) -> MutexGuard<'_, FxHashMap<i32, Backend>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn enter(&self, process: i32, cancel: CancelFlag) {
-        self.all().insert(process, cancel);
+    pub(crate) fn enter(&self, process: i32, cancel: CancelFlag, user: Identity) {
+        self.all().insert(process, Backend { cancel, user });
     }
 
     pub(crate) fn leave(&self, process: i32) {
@@ -221,10 +229,15 @@ impl Backends {
         self.all().contains_key(&process)
     }
 
+    /// Whose session it is.
+    pub(crate) fn user(&self, process: i32) -> Option<Identity> {
+        self.all().get(&process).map(|backend| backend.user.clone())
+    }
+
     /// Cancels what a session runs, or ends it. `false`: there is no such session.
     pub(crate) fn stop(&self, process: i32, for_good: bool) -> bool {
         let all = self.all();
-        let Some(cancel) = all.get(&process) else { return false };
+        let Some(Backend { cancel, .. }) = all.get(&process) else { return false };
         if for_good {
             cancel.end_session()
         } else {
