@@ -36,6 +36,8 @@ fn a_tier_is_made_and_changed_without_a_restart() {
     let mut cluster = alone();
     let (mut client, mut early) = (cluster.connect(0), cluster.connect(0));
     client.ok("create table near (v int); insert into near values (1)");
+    let mut idle = cluster.connect(0);
+    idle.ok("update near set v = 1");
     assert_eq!(early.ok("begin isolation level repeatable read; select v from near").value(), "1");
 
     assert!(cluster.command(&["tier", "warm"]).expect("it is new").contains("Tier warm keeps 1 copy"));
@@ -46,6 +48,7 @@ fn a_tier_is_made_and_changed_without_a_restart() {
     assert_eq!(early.ok("select v from near").value(), "1", "its moment stays");
     assert_eq!(early.err("select count(*) from item"), "40001", "the new clusters have no such moment");
     assert_eq!(cluster.connect(2).ok("select count(*) from item").value(), "3000");
+    assert_eq!(idle.ok("select count(*) from item").value(), "3000", "its last transaction knew no tiers");
 
     cluster.command(&["weight", "warm/2", "2"]).expect("there is such a set");
     let shares = "select cluster, buckets, buckets_wanted from cairn_share order by 1";
@@ -78,7 +81,8 @@ fn a_tier_is_made_and_changed_without_a_restart() {
     }
 
     cluster.instances[2].kill();
-    assert_eq!(client.ok("select leader, copies, rows from cairn_replicaset where name = 'warm/2'").rows.len(), 1);
+    let silent = "select leader is null, copies, copies_wanted, weight from cairn_replicaset where name = 'warm/2'";
+    assert_eq!(client.ok(silent).text(), "t,0,2,2");
     assert_eq!(client.ok("select name from cairn_instance where not online").text(), "warm_2_1");
 }
 

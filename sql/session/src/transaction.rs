@@ -56,9 +56,7 @@ impl Session {
     fn begin_active(&mut self, isolation: IsolationLevel, access: Access, lasting: Access) -> Result<Active, SqlError> {
         let after = self.newest_answer();
         let level = self.level_of(isolation, access);
-        if !self.core.has_far_tiers() {
-            self.far.begin_without_tiers();
-        }
+        self.far.begin(self.core.has_far_tiers());
         let (access, lasting) =
             if self.core.is_copy { (Access::ReadOnly, Access::ReadOnly) } else { (access, lasting) };
         let mut txn = self.core.with_shard(|shard| shard.begin_after(level, lasting, after)).map_err(txn_error)?;
@@ -273,7 +271,7 @@ impl Session {
         }
         done?;
         if let Some(dropped) = self.far.dropped.take() {
-            self.core.drop_there(dropped).await;
+            self.core.drop_there(dropped, client).await;
         }
         Ok(())
     }

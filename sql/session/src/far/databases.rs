@@ -28,15 +28,16 @@ pub(crate) struct Dropped {
 }
 
 impl Core {
-    /// Other clusters drop a database, if it has gone here.
-    pub(crate) async fn drop_there(&self, Dropped { oid, name_there, clusters }: Dropped) {
+    /// Other clusters drop a database, if it has gone here. The client hears where it stays.
+    pub(crate) async fn drop_there(&self, Dropped { oid, name_there, clusters }: Dropped, client: &mut impl Client) {
         if self.databases.borrow().contains_key(&oid) {
             return;
         }
+        let command = format!("DROP DATABASE IF EXISTS {name_there} WITH (FORCE)");
         for cluster in clusters {
-            if let Ok(mut first) = self.speak_to(&cluster, &self.config.database).await {
-                // Nobody can reach what stays.
-                let _ = first.command(&format!("DROP DATABASE IF EXISTS {name_there} WITH (FORCE)")).await;
+            let dropped = async { self.speak_to(&cluster, &self.config.database).await?.command(&command).await };
+            if let Err(reason) = dropped.await {
+                warn_that_it_stays(&name_there, &cluster, &reason, client);
             }
         }
     }
@@ -98,15 +99,17 @@ impl Session {
             match self.core.check_marks(cluster, &name, &mark).await {
                 Ok(()) => clusters.push(cluster.clone()),
                 Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME => {}
-                Err(error) => {
-                    let stays = format!("database {name} stays on cluster \"{cluster}\": {}", error.fields().message);
-                    client.notice(Severity::Warning, &SqlError::new(error.state(), stays));
-                }
+                Err(reason) => warn_that_it_stays(&name, cluster, &reason, client),
             }
         }
         self.far.dropped = Some(Dropped { oid: database, name_there: name, clusters });
         Ok(())
     }
+}
+
+fn warn_that_it_stays(name: &str, cluster: &str, reason: &SqlError, client: &mut impl Client) {
+    let stays = format!("database {name} stays on cluster \"{cluster}\": {}", reason.fields().message);
+    client.notice(Severity::Warning, &SqlError::new(reason.state(), stays));
 }
 
 fn is_own(name: &str) -> bool {

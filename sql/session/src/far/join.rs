@@ -204,9 +204,9 @@ impl Branches {
         self.constraints.clear();
     }
 
-    /// A transaction begins while there are no other tiers. If one is made meanwhile, its clusters are no part of the moment that it sees.
-    pub(crate) fn begin_without_tiers(&mut self) {
-        self.opened = true;
+    /// A transaction begins. If the first tier is made meanwhile, its clusters are no part of the moment that it sees.
+    pub(crate) fn begin(&mut self, has_tiers: bool) {
+        self.opened = !has_tiers;
     }
 
     /// The transaction ends.
