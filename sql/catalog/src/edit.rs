@@ -57,15 +57,21 @@ pub fn fresh_spaces(shard: &mut Shard, txn: &mut Txn, table: &Table) -> Result<O
     if txn.has_savepoints() || shard.may_write_key(COUNTERS, &counter_of(table.space.engine())) {
         return Ok(None);
     }
+    let moved = new_spaces(shard, txn, table, table.space.engine())?;
+    shard.rename_spaces(txn, &moved.spaces);
+    Ok(Some(moved))
+}
+
+/// An empty space in the table's engine, which has this code, for each of those that it has.
+pub fn new_spaces(shard: &mut Shard, txn: &mut Txn, table: &Table, engine: EngineCode) -> Result<Moved, CatalogError> {
     let options = engine_options(&table.engine, &table.options);
     let mut spaces = Vec::new();
     for old in table.spaces() {
-        let new = number_space(shard, txn, old.engine())?;
+        let new = number_space(shard, txn, engine)?;
         shard.create_space(txn, new, options.clone())?;
         spaces.push((old, new));
     }
-    shard.rename_spaces(txn, &spaces);
-    Ok(Some(Moved { table: table.oid, spaces }))
+    Ok(Moved { table: table.oid, spaces })
 }
 
 /// Where a table's rows have gone: pairs of old and new spaces.
@@ -78,14 +84,19 @@ pub struct Moved {
 }
 
 impl Moved {
+    /// Where the rows of a space have gone.
+    #[must_use]
+    pub fn new_space(&self, old: SpaceId) -> SpaceId {
+        self.spaces.iter().find(|(from, _)| *from == old).map_or(old, |(_, to)| *to)
+    }
+
     /// The table with its new spaces.
     #[must_use]
     pub fn apply(&self, table: &Table) -> Table {
-        let new = |old: SpaceId| self.spaces.iter().find(|(from, _)| *from == old).map_or(old, |(_, to)| *to);
         let mut table = table.clone();
-        table.space = new(table.space);
+        table.space = self.new_space(table.space);
         for index in &mut table.indexes {
-            let space = new(index.space);
+            let space = self.new_space(index.space);
             Arc::make_mut(index).space = space;
         }
         table

@@ -19,9 +19,11 @@ impl Session {
 
     /// To be called where nothing that the statement has done so far will be done again.
     pub(crate) async fn send_ahead(&mut self, deadline: Option<Instant>) -> Result<(), SqlError> {
-        if !self.sends_ahead() {
-            return Ok(());
-        }
+        if self.sends_ahead() { self.send_rows_ahead(deadline).await } else { Ok(()) }
+    }
+
+    /// The same for a transaction that no other cluster will ask about.
+    pub(crate) async fn send_rows_ahead(&mut self, deadline: Option<Instant>) -> Result<(), SqlError> {
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
         let draft = core.with_shard(|shard| {

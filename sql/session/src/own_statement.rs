@@ -37,7 +37,7 @@ impl Session {
             return Ok(rows);
         }
         if let Some(Statement::Ddl(_)) = prepared.statement() {
-            Box::pin(self.run_ddl(prepared, params, deadline, &mut Nobody)).await?;
+            Box::pin(self.run_ddl(prepared, params, false, deadline, &mut Nobody)).await?;
             return Ok(Vec::new());
         }
         let formats = Formats::default();

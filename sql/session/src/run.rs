@@ -197,7 +197,7 @@ impl Session {
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
                 }
                 let ddl = ddl.clone();
-                let completed = self.run_ddl(prepared, params, deadline, client).await?;
+                let completed = self.run_ddl(prepared, params, wish.alone, deadline, client).await?;
                 Box::pin(self.after_change(&ddl, deadline)).await?;
                 if let Ddl::SetTier(new) = &*ddl {
                     Box::pin(self.until_moved(new, deadline, client)).await?;

@@ -167,7 +167,8 @@ impl Node {
         shard.finish_recovery().map_err(|error| error.to_string())?;
         let memtx = EngineEntry { name: "memtx".into(), code: MEMTX_CODE };
         let config = CoreConfig {
-            engines: vec![memtx.clone()],
+            // A table that changes its engine gets new spaces, also where only the name is another.
+            engines: vec![memtx.clone(), EngineEntry { name: "twin".into(), ..memtx.clone() }],
             large_objects: memtx,
             tier: setting.tier.clone(),
             far_tiers: setting.tiers.clone(),

@@ -215,7 +215,7 @@ impl Session {
         Ok(count)
     }
 
-    fn step(&mut self, task: &Task, place: &mut Place) -> Result<Step, Stop> {
+    pub(super) fn step(&mut self, task: &Task, place: &mut Place) -> Result<Step, Stop> {
         let catalog = self.catalog();
         let modes = self.modes();
         let own = self.own_shared();

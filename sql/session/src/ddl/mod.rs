@@ -11,8 +11,10 @@ mod collation;
 mod create;
 mod depend;
 pub(crate) mod drop;
+mod engine;
 mod extension;
 mod identity;
+pub(crate) mod in_use;
 mod keys;
 mod materialized;
 mod move_schema;
@@ -30,7 +32,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::ddl::{CollationDdl, Ddl, DropKind, SetTier};
+use cairn_sql_binder::ddl::{AlterTable, CollationDdl, Ddl, DropKind, SetTier};
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::{BindSettings, TableUse};
 use cairn_sql_catalog::comment::class;
@@ -75,10 +77,12 @@ pub(crate) struct Work<'a> {
 type Outcome = Result<String, Stop>;
 
 impl Session {
+    /// `alone`: nothing else will run in its transaction, unless that is a block.
     pub(crate) async fn run_ddl(
         &mut self,
         prepared: Rc<Prepared>,
         params: &[Datum],
+        alone: bool,
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<Completed, Failure> {
@@ -103,14 +107,23 @@ impl Session {
         for object in large_objects_of(ddl) {
             Box::pin(self.check_object(object.0, deadline)).await?;
         }
-        for table in self.tables_of(ddl) {
+        let (tables, in_use) = (self.tables_of(ddl), alone && !temporary && self.begin_move_in_use(ddl));
+        for table in &tables {
             if table.schema == Oid::PG_CATALOG {
                 let message = format!("permission denied: \"{}\" is a system catalog", table.name);
                 return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).into());
             }
-            self.lock_table(&table, Wait::Wait, deadline).await?;
+            if !in_use {
+                self.lock_table(table, Wait::Wait, deadline).await?;
+            }
         }
         self.check_not_due(ddl)?;
+        if let Ddl::AlterTable { table, actions, tag } = &**ddl
+            && let ([AlterTable::SetEngine(engine)], true) = (&actions[..], in_use)
+        {
+            Box::pin(self.change_engine((table, &tables), engine, deadline, client)).await?;
+            return Ok(Completed::tag(tag));
+        }
         if self.core.has_far_tiers() && self.far.before.is_none() {
             self.far.before = Some(self.catalog());
         }
@@ -119,7 +132,7 @@ impl Session {
                 return self.create_table_as(&prepared, table, query, params, temporary, deadline, client).await;
             }
             Ddl::SetTier(new) => {
-                self.set_tier(new, deadline, client).await?;
+                Box::pin(self.set_tier(new, in_use.then_some(&tables), deadline, client)).await?;
                 return Ok(Completed::Tag("ALTER TABLE".to_owned().into()));
             }
             Ddl::Refresh { table, query } => {
@@ -335,10 +348,7 @@ impl Work<'_> {
     }
 
     pub(crate) fn engine(&self, name: &str) -> Result<EngineEntry, Stop> {
-        self.engines.iter().find(|engine| &*engine.name == name).cloned().ok_or_else(|| {
-            let message = format!("access method \"{name}\" does not exist");
-            Stop::Error(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
-        })
+        Ok(engine_named(self.engines, name)?.clone())
     }
 
     /// A name must be free in its schema.
@@ -351,6 +361,12 @@ impl Work<'_> {
             }
         }
     }
+}
+
+/// 42704 for an engine that this server does not have.
+fn engine_named<'e>(engines: &'e [EngineEntry], name: &str) -> Result<&'e EngineEntry, SqlError> {
+    let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"));
+    engines.iter().find(|engine| &*engine.name == name).ok_or_else(missing)
 }
 
 /// The catalog's failures on the way to the session.

@@ -307,7 +307,7 @@ impl Session {
                     spread: None,
                     table,
                 };
-                self.set_tier(&new, None, &mut Nobody).await
+                self.set_tier(&new, None, None, &mut Nobody).await
             }
             Step::Copy(table, sets) => {
                 let seat = Seat::beside(&table, sets);

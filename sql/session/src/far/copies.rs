@@ -71,7 +71,7 @@ impl Session {
             gone.push((table, left));
         }
         for (table, keys) in gone.iter().rev() {
-            self.delete_copies(table, keys, deadline).await?;
+            self.delete_on(table, &table.copies, keys, deadline).await?;
         }
         Ok(())
     }
@@ -84,45 +84,47 @@ impl Session {
         keys: &[Vec<Datum>],
         deadline: Option<Instant>,
     ) -> Result<Vec<Vec<Datum>>, Failure> {
-        self.tell_copies(table, "SAVEPOINT copies", &[], deadline).await?;
+        self.tell_each(&table.copies, "SAVEPOINT copies", &[], deadline).await?;
         let gone = match self.write_copies(table, keys, deadline).await {
             Err(Failure::Sql(error)) if error.fields().state == SqlState::UNIQUE_VIOLATION => {
-                self.tell_copies(table, "ROLLBACK TO copies", &[], deadline).await?;
+                self.tell_each(&table.copies, "ROLLBACK TO copies", &[], deadline).await?;
                 let mut gone = Vec::new();
                 for keys in keys.chunks(ROWS_AT_ONCE) {
                     gone.extend(self.rows_now(table, keys, deadline).await?.1);
                 }
-                self.delete_copies(table, &gone, deadline).await?;
+                self.delete_on(table, &table.copies, &gone, deadline).await?;
                 let role = |role: &str| format!("SET LOCAL session_replication_role = {role}");
                 let own = self.settings.get("session_replication_role")?;
-                self.tell_copies(table, &role("replica"), &[], deadline).await?;
-                self.delete_copies(table, keys, deadline).await?;
+                self.tell_each(&table.copies, &role("replica"), &[], deadline).await?;
+                self.delete_on(table, &table.copies, keys, deadline).await?;
                 self.write_copies(table, keys, deadline).await?;
-                self.tell_copies(table, &role(&own), &[], deadline).await?;
+                self.tell_each(&table.copies, &role(&own), &[], deadline).await?;
                 gone
             }
             written => written?,
         };
-        self.tell_copies(table, "RELEASE copies", &[], deadline).await?;
+        self.tell_each(&table.copies, "RELEASE copies", &[], deadline).await?;
         Ok(gone)
     }
 
-    async fn delete_copies(
+    /// Deletes the rows with these keys on some clusters.
+    pub(super) async fn delete_on(
         &mut self,
         table: &Table,
+        clusters: &[Arc<str>],
         keys: &[Vec<Datum>],
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
         for keys in keys.chunks(ROWS_AT_ONCE) {
             let (filter, values) = self.with_keys(table, keys)?;
             let text = format!("DELETE FROM {}{filter}", self.full_name(table));
-            self.tell_copies(table, &text, &values, deadline).await?;
+            self.tell_each(clusters, &text, &values, deadline).await?;
         }
         Ok(())
     }
 
     /// The rows with these keys that there are, and the keys of those that have gone.
-    async fn rows_now(
+    pub(super) async fn rows_now(
         &mut self,
         table: &Table,
         keys: &[Vec<Datum>],
@@ -191,7 +193,7 @@ impl Session {
             for row in rows {
                 values.extend(self.binary(columns.iter().map(|column| table.columns[*column].ty.id).zip(row))?);
             }
-            self.tell_copies(table, &text, &values, deadline).await?;
+            self.tell_each(&table.copies, &text, &values, deadline).await?;
         }
         Ok(())
     }
@@ -206,14 +208,14 @@ impl Session {
         Ok((filter, values))
     }
 
-    async fn tell_copies(
+    async fn tell_each(
         &mut self,
-        table: &Table,
+        clusters: &[Arc<str>],
         text: &str,
         values: &[Value],
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
-        for set in &table.copies {
+        for set in clusters {
             let work = async |session: &mut Self, joined: &mut Joined| {
                 session.start(joined, (text, values))?;
                 let done = session.hear(joined, deadline).await;
@@ -233,7 +235,7 @@ fn key_bytes(table: &Table, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
 }
 
 /// The values of a row's key.
-fn key_values(table: &Table, key: &[u8]) -> Result<Vec<Datum>, SqlError> {
+pub(super) fn key_values(table: &Table, key: &[u8]) -> Result<Vec<Datum>, SqlError> {
     let mut reader = KeyReader::new(key);
     let value = |column: &usize| decode_key(table.columns[*column].ty.id, KeyOrder::ASC, &mut reader);
     table.primary_key().iter().map(value).collect()

@@ -46,8 +46,17 @@ impl Undertakings {
 impl Session {
     /// The next rows of a branch's statement, however long it has to wait for others.
     pub(super) async fn hear(&self, joined: &mut Joined, deadline: Option<Instant>) -> Result<Portion, SqlError> {
-        let (tier, process) = (joined.tier.clone(), joined.branch.process);
-        let mut news = pin!(joined.branch.next());
+        self.hear_of((&joined.tier, joined.branch.process), joined.branch.next(), deadline).await
+    }
+
+    /// The same for any answer of the branch that is this process of a tier.
+    pub(super) async fn hear_of<T>(
+        &self,
+        (tier, process): (&Arc<str>, i32),
+        news: impl Future<Output = Result<T, SqlError>>,
+        deadline: Option<Instant>,
+    ) -> Result<T, SqlError> {
+        let mut news = pin!(news);
         let heard = loop {
             match self.interruptible(deadline, self.core.within(PATIENCE, &mut news)).await {
                 Ok(Ok(news)) => break news,
@@ -55,7 +64,7 @@ impl Session {
                 Err(error) => break Err(error),
             }
             // Who cannot be asked now is asked in a second.
-            let Ok(blockers) = self.blockers_there(&tier, process).await else { continue };
+            let Ok(blockers) = self.blockers_there(tier, process).await else { continue };
             *self.presence.waits_there_for.borrow_mut() = blockers;
             if let Some(deadlock) = self.core.deadlock(self.process) {
                 break Err(deadlock);

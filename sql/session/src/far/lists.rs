@@ -171,7 +171,13 @@ impl Session {
         }
     }
 
-    async fn command_in(&mut self, set: &Arc<str>, command: &str, deadline: Option<Instant>) -> Result<(), Failure> {
+    /// Says something to a cluster as a part of the running transaction.
+    pub(super) async fn command_in(
+        &mut self,
+        set: &Arc<str>,
+        command: &str,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
         let say = async |session: &mut Self, joined: &mut Joined| {
             session.interruptible(deadline, joined.branch.command(command)).await??;
             Ok(())

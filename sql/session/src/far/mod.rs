@@ -15,7 +15,7 @@
 //! Reading order: `seat` (who keeps a table), `branch` (the other end), `join` (when it takes part). Statements that run there: `spread`,
 //! `route`, `answer`, `partial`. Those that run here: `gather`, `fetch` and `fetched` (reads); `found_here`, `insert`, `merge`, `locking` and
 //! `keyed` (writes and locks). Then `moment` and `mark` (what is read or copied of several clusters), `commit`, `news` and `settle` (all or
-//! nothing), `deadlock`, `change`, `respread` and `databases` (the schema), `moved` (to another tier), `balance` (to other clusters), `copies`.
+//! nothing), `deadlock`, `change`, `respread` and `databases` (the schema), `moved` and `in_use` (to another tier or engine), `balance` (to other clusters), `copies`.
 //! Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`.
 
 mod answer;
@@ -34,6 +34,7 @@ mod fetch;
 mod fetched;
 mod found_here;
 mod gather;
+mod in_use;
 mod insert;
 mod join;
 mod keyed;

@@ -199,7 +199,10 @@ impl Session {
             return Ok(());
         }
         for cluster in clusters {
-            self.with_branch(cluster, false, deadline, async |_, _| Ok(())).await?;
+            match self.words_to_keep_spaces(cluster) {
+                Some(words) => self.command_in(cluster, &words, deadline).await?,
+                None => self.with_branch(cluster, false, deadline, async |_, _| Ok(())).await?,
+            }
         }
         self.far.holds = true;
         // The second command sees the newest rows, and so does what follows.

@@ -3,7 +3,7 @@
 //! A table that is spread, and stays so, only gets its new tier here: its rows find their places step by step while it is used (`balance`).
 //!
 //! Any other one is made there first. Then one transaction over all that take part moves the rows and says in the catalog where they are
-//! now: whoever waits for the table finds it whole in one place.
+//! now: whoever waits for the table finds it whole in one place. One that leaves this cluster [is used](super::in_use) until the last moment.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -26,13 +26,16 @@ use crate::session::Session;
 const ROWS_AT_ONCE: usize = 2_000;
 
 impl Session {
-    /// All of it that happens in the statement's transaction.
+    /// All of it that happens in the statement's transaction. `in_use`: these tables are not locked yet.
     pub(crate) async fn set_tier(
         &mut self,
         new: &SetTier,
+        in_use: Option<&[Arc<Table>]>,
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
+        // A row may arrive before the one that it refers to.
+        self.settings.set("session_replication_role", Some("replica"), true)?;
         let (old, before) = (&new.table, self.catalog());
         let mut moved = Table {
             tier: Some(new.tier.as_str().into()),
@@ -59,7 +62,7 @@ impl Session {
             .for_each(|key| key.apart = target(key).is_none_or(|target| parts(&copy, key, target)));
         let moves = old.clusters != moved.clusters;
         if moves {
-            self.move_whole(old, &moved, deadline, client).await?;
+            self.move_whole(old, &moved, in_use, deadline, client).await?;
         } else if is_spread_anew {
             self.distribute(&moved, moved.distribution.clone(), deadline).await?;
         } else {
@@ -77,6 +80,7 @@ impl Session {
         &mut self,
         old: &Table,
         moved: &Table,
+        in_use: Option<&[Arc<Table>]>,
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
@@ -92,8 +96,10 @@ impl Session {
             self.make_there(std::slice::from_ref(&load.table), &seat, deadline).await?;
         }
         let is_here = old.clusters.is_empty();
-        if is_here {
-            self.send_all(old, &load, deadline).await?;
+        match in_use {
+            Some(others) => self.send_all_in_use((old, others), &load, deadline).await?,
+            None if is_here => self.send_all(old, &load, deadline).await?,
+            None => {}
         }
         let change = |work: &mut Work<'_>| {
             let tag = work.set_tier(moved, is_here)?;
@@ -221,6 +227,10 @@ impl Load {
     /// All that are not computed from others.
     pub(super) fn columns_of(table: &Table) -> Vec<usize> {
         table.live_columns().filter(|(_, column)| !column.generated).map(|(position, _)| position).collect()
+    }
+
+    pub(super) fn clusters(&self) -> &[Arc<str>] {
+        &self.table.clusters
     }
 
     fn names(&self) -> String {

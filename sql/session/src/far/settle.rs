@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_base::{Fate, LogIndex, fault};
+use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{CatalogError, decided};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Decision, Isolation, Shard, Txn, TxnError};
@@ -61,6 +62,8 @@ pub(crate) struct Undertakings {
     looked: Cell<Option<Instant>>,
     /// Whoever moves rows has it.
     pub(super) balances: tokio::sync::Mutex<()>,
+    /// The table whose clusters move it to another engine now.
+    pub(super) changes_engine: RefCell<Option<Arc<Table>>>,
     /// Why rows do not get to where they belong.
     pub(super) misplaced: RefCell<String>,
 }
@@ -81,6 +84,7 @@ impl Default for Undertakings {
             shared: Shared::default(),
             looked: Cell::default(),
             balances: tokio::sync::Mutex::default(),
+            changes_engine: RefCell::default(),
             misplaced: RefCell::default(),
         }
     }

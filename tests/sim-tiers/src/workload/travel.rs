@@ -1,4 +1,4 @@
-//! Tables go from tier to tier while others use them.
+//! Tables go from tier to tier, and from engine to engine, while others use them.
 
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
@@ -20,6 +20,6 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
         return None;
     }
     let (table, place) = (rng.choose(&tables), rng.choose(&PLACES).0);
-    let tier = rng.choose(&["default", "cold", "hot distributed by (id)"]);
-    talk.commit(&format!("alter table {table}_{place} set tier {tier}")).await.map(drop)
+    let to = rng.choose(&["tier default", "tier cold", "tier hot distributed by (id)", "using memtx", "using twin"]);
+    talk.commit(&format!("alter table {table}_{place} set {to}")).await.map(drop)
 }

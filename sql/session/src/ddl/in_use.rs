@@ -1,0 +1,129 @@
+//! Tables that move while they are used: to another engine (`engine`), or to another tier (`far::leaving`).
+//!
+//! ```text
+//!   others     read and write .............................................| wait | read and write
+//!   the move   copies the rows | catches up | tries the lock | catches up | locks, catches up, commits
+//! ```
+//! All of it is one transaction, which holds the catalog's lock: whatever fails, the table is where it was. What others commit meanwhile
+//! comes by a [`Trail`](cairn_txn::Trail).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cairn_sql_binder::ddl::{AlterTable, Ddl};
+use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_catalog::schema::{Table, TableKey};
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::{LockMode, SavepointId, Shard, Txn, Wait};
+
+use crate::failure::{Failure, txn_error};
+use crate::session::Session;
+
+/// Whoever uses a table waits no longer than this behind a move that waits for somebody else.
+const BRIEF: Duration = Duration::from_millis(300);
+/// Then the table is theirs for so long. Not a second in all: who looks for deadlocks every second would always look at the same moment.
+const REST: Duration = Duration::from_millis(500);
+/// A circle of waits that is there so often does not end when the move steps back: somebody waits for the catalog.
+const CIRCLES_MAX: usize = 3;
+
+/// Operations of a trail that are looked at in one step: about a millisecond.
+pub(crate) const WRITES_AT_ONCE: usize = 2_048;
+
+/// Can others use the table during this statement? Not one with copies everywhere: these are written anew under its lock.
+fn can_be_used(ddl: &Ddl) -> bool {
+    match ddl {
+        Ddl::AlterTable { table, actions, .. } => {
+            matches!(actions[..], [AlterTable::SetEngine(_)]) && table.copies.is_empty()
+        }
+        // Rows that change meanwhile are found there by their keys.
+        Ddl::SetTier(new) => {
+            let leaves = new.table.clusters.is_empty() && !new.clusters.is_empty();
+            leaves && new.table.copies.is_empty() && matches!(new.table.key, TableKey::Primary { .. })
+        }
+        _ => false,
+    }
+}
+
+impl Session {
+    /// Is this a move that is all of its transaction, and can let others work? Then the transaction is READ COMMITTED from here on: it sees
+    /// the rows last under the table's lock, and changes none.
+    pub(super) fn begin_move_in_use(&mut self, ddl: &Ddl) -> bool {
+        if !can_be_used(ddl) || self.in_block() || self.calls > 0 || !self.in_txn(Shard::read_committed) {
+            return false;
+        }
+        self.far.give_up();
+        self.state.active().expect("a transaction is running").isolation = IsolationLevel::ReadCommitted;
+        true
+    }
+
+    /// Works with the running transaction.
+    pub(crate) fn in_txn<T>(&mut self, work: impl FnOnce(&mut Shard, &mut Txn) -> T) -> T {
+        let active = self.state.active().expect("a transaction is running");
+        self.core.with_shard(|shard| work(shard, &mut active.txn))
+    }
+
+    /// What the move has done stands, and it sees what is committed now.
+    pub(crate) fn see_now(&mut self) -> Result<(), SqlError> {
+        self.in_txn(Shard::begin_statement).map_err(txn_error)
+    }
+
+    /// Takes tables for this transaction alone, without holding up their users for long. `catch_up` runs before each try, and when they are
+    /// taken.
+    pub(crate) async fn take_over(
+        &mut self,
+        tables: &[Arc<Table>],
+        deadline: Option<Instant>,
+        mut catch_up: impl AsyncFnMut(&mut Self) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let patience = Some(self.settings.decoded().lock_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
+        let (mut waited, mut circles) = (Duration::ZERO, 0);
+        loop {
+            catch_up(self).await?;
+            let before = self.in_txn(Shard::savepoint);
+            self.in_txn(|_, txn| txn.set_lock_timeout(Some(patience.map_or(BRIEF, |own| own.min(BRIEF)))));
+            let locked = self.lock_all(tables, deadline).await;
+            self.in_txn(|_, txn| txn.set_lock_timeout(patience));
+            let refused = match locked {
+                Ok(()) => {
+                    self.in_txn(|shard, txn| shard.release(txn, before)).map_err(txn_error)?;
+                    return catch_up(self).await;
+                }
+                Err(Failure::Sql(refused)) => refused,
+                Err(failure) => return Err(failure),
+            };
+            waited += BRIEF + REST;
+            circles += usize::from(refused.state() == SqlState::DEADLOCK_DETECTED);
+            let goes_on = match refused.state() {
+                SqlState::LOCK_NOT_AVAILABLE => patience.is_none_or(|patience| waited < patience),
+                SqlState::DEADLOCK_DETECTED => circles < CIRCLES_MAX,
+                _ => false,
+            };
+            if !goes_on {
+                return Err(refused.into());
+            }
+            self.give_back(before)?;
+            self.interruptible(deadline, self.core.pause(REST)).await?;
+        }
+    }
+
+    /// Waits until all transactions have ended that use a table now.
+    pub(crate) async fn outlast_users(&mut self, table: &Arc<Table>, deadline: Option<Instant>) -> Result<(), Failure> {
+        let before = self.in_txn(Shard::savepoint);
+        self.take_over(std::slice::from_ref(table), deadline, async |_| Ok(())).await?;
+        Ok(self.give_back(before)?)
+    }
+
+    /// Others have the tables again that were taken since.
+    fn give_back(&mut self, before: SavepointId) -> Result<(), SqlError> {
+        self.in_txn(|shard, txn| shard.rollback_to(txn, before).and_then(|()| shard.release(txn, before)))
+            .map_err(txn_error)
+    }
+
+    async fn lock_all(&mut self, tables: &[Arc<Table>], deadline: Option<Instant>) -> Result<(), Failure> {
+        self.see_now()?;
+        for table in tables {
+            self.lock_table_as(table.oid, LockMode::Update, Wait::Wait, deadline, Self::see_now).await?;
+        }
+        Ok(())
+    }
+}

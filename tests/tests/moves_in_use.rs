@@ -1,0 +1,208 @@
+//! SET USING and SET TIER while others use the table: they go on, and what they write arrives.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use cairn_tests::client::failure;
+use cairn_tests::{Client, Server, Tiers, eventually, seed};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+const ROWS: u32 = 10_000;
+
+/// Makes `item`, and `model` with the same rows, which never moves.
+fn fill(client: &mut Client, place: &str) {
+    client.ok(&format!("create table item (id int primary key, code int, pad text, unique (id, code)) {place}"));
+    client.ok("create index on item (pad); create table model (id int primary key, code int, pad text)");
+    for from in (0..ROWS).step_by(2_000) {
+        for table in ["item", "model"] {
+            let rows = format!("select i, i, md5(i::text) from generate_series({from}, {from} + 1999) i");
+            client.ok(&format!("insert into {table} {rows}"));
+        }
+    }
+}
+
+/// The table has what the model has, by its rows and by an index.
+fn check(client: &mut Client) {
+    for rows in ["", "where pad between '0' and '1'"] {
+        let all = |table| format!("select count(*), md5(string_agg(t::text, '' order by id)) from {table} t {rows}");
+        assert_eq!(client.ok(&all("item")).text(), client.ok(&all("model")).text(), "{rows}");
+    }
+    for row in client.ok("select id, pad from model where pad like 'new%' limit 200").text().split_terminator(';') {
+        let (id, pad) = row.split_once(',').expect("two values");
+        assert_eq!(client.ok(&format!("select id from item where pad = '{pad}'")).text(), id);
+    }
+}
+
+/// One transaction that does the same to the table and to the model.
+fn write(client: &mut Client, rng: &mut StdRng) {
+    let (id, other, new) = (rng.random_range(0..ROWS + 500), rng.random_range(0..ROWS), rng.random::<u32>() >> 2);
+    let change = match rng.random_range(0..4) {
+        0 => format!("delete from @ where id = {id}"),
+        1 => format!("insert into @ values ({id}, {ROWS} + {new}, 'new {id} {new}') on conflict do nothing"),
+        2 => format!("update @ set pad = 'new {id} {new}' where id = {id}"),
+        // A value goes from one row to another.
+        _ => format!("update @ set code = null where code = -1; update @ set code = -1 where id = {other}"),
+    };
+    let both = format!("{}; {}", change.replace('@', "item"), change.replace('@', "model"));
+    while let Err(failure) = client.query(&both) {
+        assert_eq!(failure.code, "40001", "{both}: {failure}");
+    }
+}
+
+fn send(client: &mut Client, text: &str) {
+    client.send(b'Q', &[text.as_bytes(), b"\0"].concat()).expect("sent");
+}
+
+/// The SQLSTATE of what was sent, or `ok`.
+fn answer(client: &mut Client) -> String {
+    let messages = client.read_to_ready().expect("an answer");
+    let error = messages.iter().find(|message| message.kind == b'E');
+    error.map_or_else(|| "ok".to_owned(), |error| failure(&error.body).code)
+}
+
+/// Begins a move, which gets as far as waiting for an open transaction. Answers who moves, and who has that transaction.
+fn held_up(server: &Server, change: &str) -> (Client, Client) {
+    let (mut mover, mut open, mut watcher) = (server.connect(), server.connect(), server.connect());
+    open.ok("begin isolation level read committed; select * from item where id = 0");
+    send(&mut mover, &format!("alter table item {change}"));
+    let waits = format!("select wait_event_type = 'Lock' from pg_stat_activity where pid = {}", mover.key.0);
+    eventually(60, "the move waits", || watcher.ok(&waits).text() == "t");
+    (mover, open)
+}
+
+/// Somebody writes all the time, also while the move waits for another transaction, which writes last.
+fn move_while_written(server: &Server, change: &str, rng: &mut StdRng) {
+    let (mut writer, stop) = (server.connect(), AtomicBool::new(false));
+    let mut own = StdRng::seed_from_u64(rng.random());
+    thread::scope(|scope| {
+        let moves = scope.spawn(|| {
+            let (mut mover, mut open) = held_up(server, change);
+            // Behind a lock that waits for good this would never end.
+            server.connect().ok("select * from item where id = 1");
+            open.ok("insert into item values (-1, -2, 'last') on conflict (id) do update set pad = item.pad || '!'");
+            open.ok("insert into model values (-1, -2, 'last') on conflict (id) do update set pad = model.pad || '!'");
+            open.ok("commit");
+            assert_eq!(answer(&mut mover), "ok", "{change}");
+            stop.store(true, Ordering::Relaxed);
+        });
+        while !stop.load(Ordering::Relaxed) && !moves.is_finished() {
+            write(&mut writer, &mut own);
+        }
+    });
+    (0..20).for_each(|_| write(&mut writer, rng));
+    check(&mut writer);
+}
+
+const PLACE: &str = "select engine, clusters from cairn_table where tablename = 'item'";
+
+#[test]
+fn a_table_changes_its_engine_while_it_is_written() {
+    let mut rng = StdRng::seed_from_u64(seed());
+    // The table is larger than a transaction may be.
+    let mut server = Server::start(&["instance.transaction.memory=1M"]);
+    let mut client = server.connect();
+    fill(&mut client, "");
+    client.ok("create unique index on item (code); create unique index on model (code)");
+    for engine in ["vinyl", "memtx", "vinyl"] {
+        move_while_written(&server, &format!("set using {engine}"), &mut rng);
+        assert_eq!(client.ok(PLACE).text(), format!("{engine},{{}}"));
+    }
+    server.kill();
+    server.restart().expect("it starts again");
+    check(&mut server.connect());
+}
+
+#[test]
+fn a_table_leaves_for_other_clusters_and_changes_its_engine_there() {
+    let mut rng = StdRng::seed_from_u64(seed());
+    let tiers = Tiers::spread(&[]);
+    let mut client = tiers.home.connect();
+    fill(&mut client, "");
+    client.ok("create unique index on item (code); create unique index on model (code)");
+    move_while_written(&tiers.home, "set tier hot", &mut rng);
+    assert_eq!(client.ok(PLACE).text(), "memtx,{hot/1}");
+    client.ok("alter table item set tier default");
+    move_while_written(&tiers.home, "set tier hot distributed by (id)", &mut rng);
+    move_while_written(&tiers.home, "set using vinyl", &mut rng);
+    assert_eq!(client.ok(PLACE).text(), "vinyl,{hot/1,hot/2}");
+    for nth in 0..2 {
+        assert_eq!(tiers.inside(nth).ok(PLACE).text(), "vinyl,{}");
+    }
+}
+
+#[test]
+fn a_cluster_lets_others_work_while_it_changes_an_engine() {
+    let tiers = Tiers::start(&[]);
+    let (mut client, mut mover, mut there) = (tiers.home.connect(), tiers.home.connect(), tiers.inside(0));
+    fill(&mut client, "in tier cold");
+    there.ok("begin; select * from item where id = 0");
+    send(&mut mover, "alter table item set using vinyl");
+    let mut watcher = tiers.inside(0);
+    let waits = "select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
+    eventually(60, "the cluster waits", || watcher.ok(waits).value() == "1");
+    client.ok("delete from item where id < 5; delete from model where id < 5");
+    there.ok("commit");
+    assert_eq!(answer(&mut mover), "ok");
+    check(&mut client);
+
+    // The move has the catalog, and its cluster waits for somebody who wants it.
+    there.ok("begin; select * from item where id = 0");
+    send(&mut mover, "alter table item set using memtx");
+    eventually(60, "the cluster waits", || watcher.ok(waits).value() == "1");
+    client.ok("begin; select * from item where id = 7");
+    send(&mut client, "create table more (id int)");
+    there.ok("commit");
+    assert_eq!([answer(&mut mover), answer(&mut client)], ["40P01", "ok"]);
+}
+
+#[test]
+fn a_move_that_is_cut_off_leaves_the_table_as_it_was() {
+    let mut server = Server::start(&["instance.transaction.memory=1M"]);
+    let mut client = server.connect();
+    fill(&mut client, "");
+
+    let (mut mover, _open) = held_up(&server, "set using vinyl");
+    client.ok(&format!("select pg_cancel_backend({})", mover.key.0));
+    assert_eq!(answer(&mut mover), "57014");
+    mover.ok("set lock_timeout = '50ms'");
+    assert_eq!(mover.err("alter table item set using vinyl"), "55P03");
+
+    // The move has the catalog, and waits for somebody who wants it.
+    let (mut mover, mut open) = held_up(&server, "set using vinyl");
+    open.ok("create table more (id int)");
+    assert_eq!(answer(&mut mover), "40P01");
+    open.ok("commit");
+
+    let _both = held_up(&server, "set using vinyl");
+    server.kill();
+    server.restart().expect("it starts again");
+    let mut client = server.connect();
+    assert_eq!(client.ok(PLACE).text(), "memtx,{}");
+    check(&mut client);
+}
+
+#[test]
+fn rows_without_a_key_go_on_counting() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table item (id int); insert into item values (0), (1)");
+    let (mut mover, mut open) = held_up(&server, "set using vinyl");
+    open.ok("insert into item values (2); commit");
+    assert_eq!(answer(&mut mover), "ok");
+    client.ok("insert into item values (3)");
+    assert_eq!(client.ok("select id from item order by 1").text(), "0;1;2;3");
+}
+
+#[test]
+fn rows_may_refer_to_those_that_move_later() {
+    let tiers = Tiers::start(&[]);
+    let mut client = tiers.home.connect();
+    client.ok("create table tree (id int primary key, up int references tree on delete cascade)");
+    client.ok("insert into tree select i, nullif(i + 1, 5001) from generate_series(1, 5000) i");
+    for tier in ["cold", "default"] {
+        client.ok(&format!("alter table tree set tier {tier}"));
+        assert_eq!(client.ok("select count(*) from tree").value(), "5000");
+        assert_eq!(client.err("insert into tree values (0, -1)"), "23503");
+    }
+}
