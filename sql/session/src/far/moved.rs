@@ -34,9 +34,11 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
-        // A row may arrive before the one that it refers to.
-        self.settings.set("session_replication_role", Some("replica"), true)?;
         let (old, before) = (&new.table, self.catalog());
+        if old.foreign_keys.iter().any(|key| key.target == old.oid) {
+            // A row may arrive before the one that it refers to.
+            self.settings.set("session_replication_role", Some("replica"), true)?;
+        }
         let mut moved = Table {
             tier: Some(new.tier.as_str().into()),
             clusters: new.clusters.clone(),
