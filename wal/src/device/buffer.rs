@@ -51,9 +51,11 @@ impl Buffer {
     /// Adds zeros at the end, up to a length of `len`.
     pub fn fill_up(&mut self, len: usize) {
         let (before, touched) = (self.len, self.touched.max(self.len));
+        // Also what lies behind the end: then the next time there is less to do.
+        self.len = touched;
+        self[before..].fill(0);
         self.set_len(len);
-        self[before..touched.min(len)].fill(0);
-        self.touched = if touched <= len { before } else { touched };
+        self.touched = before;
     }
 
     #[cold]
