@@ -91,10 +91,7 @@ impl Tiers {
 }
 
 /// Does what nobody waits for, as long as this core works: tells clusters what they have not heard, and moves rows to where they belong.
-pub(crate) fn look_after(tiers: &Tiers, core: &Rc<Core>) {
-    if tiers.way.is_none() {
-        return;
-    }
+pub(crate) fn look_after(core: &Rc<Core>) {
     let unsettled = "transactions over several tiers are not settled; trying again";
     repeat(core, unsettled, async |core| core.settle_tiers().await);
     let misplaced = "some rows do not get to where they belong; trying again";
