@@ -145,7 +145,7 @@ mod tests {
         let place = buffer.as_ptr();
         buffer.set_len(10);
         buffer.fill_up(20);
-        buffer.set_len(21);
-        assert_eq!((buffer.as_ptr(), buffer[9], buffer[19], buffer[20]), (place, 7, 0, 7));
+        buffer.set_len(9000);
+        assert_eq!((buffer.as_ptr(), buffer[9], buffer[19], buffer[8999]), (place, 7, 0, 0));
     }
 }
