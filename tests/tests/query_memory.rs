@@ -1,4 +1,4 @@
-//! All large queries have one budget of memory.
+//! All large queries have one budget of memory, and go to disk only without it.
 
 use cairn_tests::{Server, eventually};
 
@@ -33,4 +33,27 @@ fn queries_share_one_budget_and_go_to_disk_without() {
 
     drop(holders);
     eventually(30, "the memory is free again", || client.query(&whole).is_ok());
+}
+
+#[test]
+fn groups_of_few_rows_stay_in_memory() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok(
+        "create table many as select i % 450000 as key, nullif(i % 9, 0) as n, (i % 1000 / 8.0)::numeric(9,3) as price \
+         from generate_series(1, 500000) i",
+    );
+    let groups = "select key, count(*) as rows, count(n) as known, sum(n) as total, avg(price) as mean, max(n) as most, \
+                  sum(price) filter (where n > 4) as dear from many group by key";
+    let digest = format!(
+        "select count(*), sum(rows), sum(known), sum(total), count(total), sum(mean), sum(most), sum(dear), count(dear) \
+         from ({groups}) groups"
+    );
+    let on_threads = [(); 3].map(|()| client.ok(&digest).text());
+    let plan = client.ok(&format!("explain analyze {digest}")).text();
+    assert!(!plan.contains("Sort"), "{plan}");
+    client.ok("set max_parallel_workers_per_gather = 0");
+    let alone = client.ok(&digest).text();
+    assert!(alone.starts_with("450000,500000,444445,2222220,400000,"), "{alone}");
+    assert_eq!(on_threads, [alone.as_str(); 3]);
 }

@@ -403,8 +403,11 @@ impl GroupsAccumulator for Groups {
         typed.merge(states, groups).map_err(wrap)
     }
 
-    fn convert_to_state(&self, _: &[ArrayRef], _: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        no_partial_states()
+    /// Where nearly every row of a thread is a group of its own, it hands them on without looking for their groups.
+    fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
+        let (mut each, rows) = (Self::new(&self.call), values[0].len());
+        each.update_batch(values, &(0..rows).collect::<Vec<_>>(), filter, rows)?;
+        each.state(EmitTo::All)
     }
 
     fn size(&self) -> usize {
