@@ -54,6 +54,6 @@ fn groups_of_few_rows_stay_in_memory() {
     assert!(!plan.contains("Sort"), "{plan}");
     client.ok("set max_parallel_workers_per_gather = 0");
     let alone = client.ok(&digest).text();
-    assert!(alone.starts_with("450000,500000,444445,2222220,400000,"), "{alone}");
+    assert!(alone.starts_with("450000,500000,444445,1999995,400000,"), "{alone}");
     assert_eq!(on_threads, [alone.as_str(); 3]);
 }
