@@ -1,4 +1,4 @@
-//! Tables that move while they are used: to another engine (`engine`), or to another tier (`far::leaving`).
+//! Tables that move while they are used: to another engine (`engine`), or to another tier (`far::in_use`).
 //!
 //! ```text
 //!   others     read and write .............................................| wait | read and write

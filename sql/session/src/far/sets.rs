@@ -119,6 +119,7 @@ impl Core {
             let missing = "this database is a copy, and no instance has brought the rows of that cluster yet";
             return Box::pin(std::future::ready(Err(missing.to_owned())));
         }
+        // A cluster that is no formed set has its addresses in the configuration.
         self.services.reach(cluster, set.map(ReplicaSet::addresses).unwrap_or_default())
     }
 
