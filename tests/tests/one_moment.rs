@@ -149,44 +149,54 @@ fn every_answer_is_one_moment_of_all_clusters() {
     });
 }
 
-/// A table moves while a transaction lasts, which waits for it and has seen neither its rows nor their new place.
+/// A table moves while a transaction lasts, which has seen neither its rows nor their new place.
 #[test]
 fn a_moment_stays_when_tables_move() {
     let tiers = Tiers::spread(&[]);
-    let [mut client, mut admin, mut observer] = [(); 3].map(|()| tiers.home.connect());
+    let [mut client, mut admin, mut user, mut observer] = [(); 4].map(|()| tiers.home.connect());
     tables(&mut client);
     // REPEATABLE READ checks what it has read where a constraint is about rows of two clusters.
     client.ok("create table label (purse int references purse)");
     let levels = ["repeatable read", "repeatable read read only", "serializable", "serializable read only"];
-    for (number, level) in levels.into_iter().enumerate() {
+    let cases = levels.into_iter().flat_map(|level| [(level, false), (level, true)]);
+    for (number, (level, has_moved)) in cases.enumerate() {
         admin.ok(&format!("create table t{number} (id int primary key)"));
-        admin.ok(&format!("insert into t{number} select generate_series(1, 20000)"));
+        admin.ok(&format!("insert into t{number} select generate_series(1, 2000)"));
         client.ok(&format!("begin isolation level {level}"));
         client.ok("select amount from purse where id = 1");
         admin.ok(&format!(
             "begin; update purse set amount = {number} where id = 2; insert into t{number} values (0); commit"
         ));
+        // Whoever uses the table keeps the move from ending.
+        user.ok(&format!("begin; select from t{number} where id = 1"));
         let moving = thread::spawn(move || {
             admin.ok(&format!("alter table t{number} set tier hot distributed by (id)"));
             admin
         });
-        eventually(60, "it moves", || {
-            observer.ok("select count(*) from pg_stat_activity where query like 'alter%'").value() == "1"
+        eventually(60, "it waits for the table", || {
+            observer.ok("select count(*) from pg_locks where not granted").value() == "1"
         });
-        // It is shown before it has locked the table. Whoever comes first, what follows must hold.
-        thread::sleep(Duration::from_millis(50));
+        if has_moved {
+            user.ok("commit");
+            eventually(60, "it has moved", || moving.is_finished());
+        }
         let mut look = || -> Result<(), Failure> {
             let seen = client.query(&format!("select id from t{number} where id in (0, 7) order by id"))?.text();
             let amount = client.query("select amount from purse where id = 2")?.value().to_owned();
             let (then, now) =
                 (seen == "7" && amount != number.to_string(), seen == "0;7" && amount == number.to_string());
-            assert!(then || now, "{level}: {seen}, {amount}");
+            // Whoever might write finds out only at the end.
+            if level == "serializable" {
+                client.query("commit")?;
+            }
+            assert!(then || now, "{level}, moved: {has_moved}: {seen}, {amount}");
             Ok(())
         };
         if let Err(error) = look() {
             assert_eq!(error.code, "40001", "{level}: {}", error.message);
         }
         client.ok("rollback");
+        user.ok("rollback");
         admin = moving.join().expect("it has moved");
     }
 }
