@@ -11,13 +11,14 @@ use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, large};
 use cairn_txn::SnapshotView;
 
+use crate::cached::Premises;
 use crate::copy::Copies;
 use crate::leaf::Computed;
 use crate::measure::Measured;
 use crate::progress::Progress;
 use crate::threads::Threads;
 
-/// One run: data, parameters, settings. Planned into the operators, so that no plan outlives its run.
+/// One run: data, parameters, settings. Planned into the operators: a plan serves another run only when it has been [fitted](crate::cached) to it.
 pub(crate) struct Run {
     /// `None` while a query is only planned.
     pub(crate) view: Option<SnapshotView>,
@@ -34,6 +35,7 @@ pub(crate) struct Run {
     pub(crate) progress: Arc<Progress>,
     /// System relations that were read.
     pub(crate) computed: Computed,
+    pub(crate) premises: Premises,
     pub(crate) cancel: Arc<AtomicBool>,
     /// Raised when nobody reads the rows any more.
     pub(crate) stop: Arc<AtomicBool>,
@@ -55,6 +57,7 @@ impl Run {
             measured: None,
             progress: Arc::default(),
             computed: Computed::default(),
+            premises: Premises::default(),
             cancel: Arc::default(),
             stop: Arc::default(),
         }

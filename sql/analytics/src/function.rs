@@ -5,10 +5,10 @@
 //! between conditions of WHERE, equality of canonical columns in joins.
 
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use cairn_sql_binder::tree::Expr as Tree;
-use cairn_sql_types::{Datum, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, new_null_array};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
@@ -19,15 +19,19 @@ use datafusion::logical_expr::{
 use crate::columns::{Batch, Program, Repeated, trimmed};
 use crate::context::Run;
 use crate::error::wrap;
+use crate::lower::{bind_params, is_volatile};
 use crate::sortable::{self, Alike};
-use crate::value::{Reader, Writer, arrow_type};
+use crate::value::{self, Reader, Writer, arrow_type};
 
 /// An expression over inputs.
 #[derive(Debug)]
 pub(crate) struct Eval {
-    /// The tree; [`crate::eval::INPUT`] columns are the arguments.
+    /// The tree with its parameters; [`crate::eval::INPUT`] columns are the arguments.
+    written: Arc<Tree>,
+    /// The same with their values.
     pub(crate) tree: Arc<Tree>,
-    program: Program,
+    /// Made when it is called: a leaf takes the tree instead.
+    program: OnceLock<Program>,
     inputs: Vec<TypeId>,
     run: Arc<Run>,
     signature: Signature,
@@ -35,13 +39,28 @@ pub(crate) struct Eval {
 
 impl Eval {
     /// The call of `tree` with these arguments (expression and type).
-    pub(crate) fn call(tree: Tree, args: Vec<(Expr, TypeId)>, volatile: bool, run: &Arc<Run>) -> Expr {
+    pub(crate) fn call(tree: Tree, args: Vec<(Expr, TypeId)>, run: &Arc<Run>) -> Result<Expr, SqlError> {
         let (args, inputs) = args.into_iter().unzip();
-        let signature = any_arguments(volatile);
-        let tree = Arc::new(tree);
-        let function = Self { program: Program::new(&tree), tree, inputs, run: run.clone(), signature };
-        call(function, args)
+        Ok(call(Self::new(Arc::new(tree), inputs, run)?, args))
     }
+
+    fn new(written: Arc<Tree>, inputs: Vec<TypeId>, run: &Arc<Run>) -> Result<Self, SqlError> {
+        let tree = match written.any(|part| matches!(part, Tree::Param(..))) {
+            true => Arc::new(bind_params(Tree::clone(&written), run)?),
+            false => written.clone(),
+        };
+        let signature = any_arguments(is_volatile(&written));
+        Ok(Self { written, tree, program: OnceLock::new(), inputs, run: run.clone(), signature })
+    }
+}
+
+/// A function of ours for another run; `None`: it is not ours.
+pub(crate) fn in_run(function: &ScalarUDF, run: &Arc<Run>) -> Result<Option<Arc<ScalarUDF>>, SqlError> {
+    let function = match function.inner().downcast_ref::<Eval>() {
+        Some(eval) => Some(Eval::new(eval.written.clone(), eval.inputs.clone(), run)?.into()),
+        None => function.inner().downcast_ref::<SortableKey>().map(|key| SortableKey::new(key.ty).into()),
+    };
+    Ok(function.map(Arc::new))
 }
 
 /// The call of a function of ours.
@@ -81,8 +100,12 @@ impl ScalarUDFImpl for Eval {
             _ => array,
         };
         let columns: Vec<_> = arrays(&args)?.into_iter().zip(&self.inputs).map(typed).collect();
+        if self.run.premises.is_planning() {
+            let rows = value::rows(&columns, &self.inputs, args.number_rows).map_err(wrap)?;
+            rows.iter().for_each(|row| self.run.note_value(&self.written, row));
+        }
         let batch = Batch { columns: &columns, types: &self.inputs, rows: args.number_rows, run: &self.run };
-        self.program.values(&batch).map(ColumnarValue::Array).map_err(wrap)
+        self.program.get_or_init(|| Program::new(&self.tree)).values(&batch).map(ColumnarValue::Array).map_err(wrap)
     }
 }
 
@@ -96,7 +119,7 @@ fn open<'a>(arrays: &'a [ArrayRef], types: &[TypeId]) -> Result<Vec<Reader<'a>>>
 
 impl PartialEq for Eval {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.tree, &other.tree)
+        Arc::ptr_eq(&self.written, &other.written) && Arc::ptr_eq(&self.run, &other.run)
     }
 }
 
@@ -104,7 +127,7 @@ impl Eq for Eval {}
 
 impl Hash for Eval {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        Arc::as_ptr(&self.tree).hash(state);
+        Arc::as_ptr(&self.written).hash(state);
     }
 }
 
@@ -134,7 +157,11 @@ impl Hash for SortableKey {
 impl SortableKey {
     /// The call for a value of type `ty`.
     pub(crate) fn call(value: Expr, ty: TypeId) -> Expr {
-        call(Self { ty, signature: any_arguments(false), rows: Mutex::default() }, vec![value])
+        call(Self::new(ty), vec![value])
+    }
+
+    fn new(ty: TypeId) -> Self {
+        Self { ty, signature: any_arguments(false), rows: Mutex::default() }
     }
 }
 

@@ -24,12 +24,13 @@
 //! - *On all processors.* Several threads share a query over a large table, from reading to groups (`threads`); one over small tables has one.
 //!
 //! **Deliberately missing, so far**: single groups and single partitions of windows larger than memory, index lookups driven by a join's other side, numbers of
-//! different values, plans cached beyond the typed tree. One thread makes the table of a join's smaller side, and computes windows and
+//! different values. One thread makes the table of a join's smaller side, and computes windows and
 //! aggregates whose states cannot be merged (`count(DISTINCT x)`, `array_agg`, sums of floats).
 
 mod aggregate;
 mod append;
 mod budget;
+mod cached;
 mod clustered;
 mod columns;
 mod context;
@@ -78,6 +79,7 @@ use cairn_txn::SnapshotView;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use budget::Budget;
+use cached::{CachedPlan, Premises};
 use context::Run;
 use copy::Copies;
 pub use copy::CopyLimits;
@@ -122,6 +124,14 @@ pub struct Analytics {
 pub struct PreparedQuery {
     query: Arc<Query>,
     explain: Vec<String>,
+    plan: CachedPlan,
+}
+
+impl PreparedQuery {
+    /// How many of its runs could not use the plan of an earlier one.
+    pub fn plans_made(&self) -> u64 {
+        self.plan.made()
+    }
 }
 
 /// What one run of a query works on.
@@ -219,10 +229,11 @@ impl Analytics {
             measured: input.measured,
             progress,
             computed: leaf::Computed::default(),
+            premises: Premises::default(),
             cancel: input.cancel,
             stop: stop.clone(),
         });
-        let (query, resources, refused) = (query.query.clone(), self.resources.clone(), sender.clone());
+        let (query, resources, refused) = (query.clone(), self.resources.clone(), sender.clone());
         if let Err(error) = self.pool.run(move |place| run::execute(query, run, resources, sender, place)) {
             // The channel is new: there is room.
             let _ = refused.try_send(Some(Err(no_thread(error))));
@@ -296,5 +307,5 @@ fn prepare(query: Arc<Query>, params: usize, resources: &Resources) -> Result<Ar
     let run = Arc::new(Run::without_data(params));
     let session = run::session(resources, Tables::Fit, false)?;
     let (plan, _) = run::plan(&query, &run, &session, Tables::Fit)?;
-    Ok(Arc::new(PreparedQuery { explain: explain::lines(&plan, &session), query }))
+    Ok(Arc::new(PreparedQuery { explain: explain::lines(&plan, &session), query, plan: CachedPlan::default() }))
 }

@@ -13,7 +13,7 @@ use crate::series::Series;
 use crate::transform::{RowTransform, Work};
 
 /// One call: its arguments' places in the row, its number of columns.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SetCall {
     pub(crate) function: &'static Function,
     pub(crate) args: Vec<usize>,
@@ -24,7 +24,7 @@ pub(crate) struct SetCall {
 }
 
 /// What stands beside a row.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Member {
     /// A set.
     Set(SetCall),
@@ -33,7 +33,7 @@ pub(crate) enum Member {
 }
 
 /// Puts the rows of set-returning calls beside every input row, all calls in step; the shorter ones are filled with NULL.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ProjectSet {
     pub(crate) members: Vec<Member>,
     /// A last column counts the rows from 1.
@@ -46,6 +46,10 @@ pub(crate) struct ProjectSet {
 impl RowTransform for ProjectSet {
     fn name(&self) -> &'static str {
         "ProjectSet"
+    }
+
+    fn in_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform> {
+        Arc::new(Self { run: run.clone(), ..self.clone() })
     }
 
     fn begin(self: Arc<Self>) -> Work {

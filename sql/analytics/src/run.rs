@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cairn_sql_binder::tree::Query;
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState};
 use datafusion::catalog::Session;
 use datafusion::common::Result;
 use datafusion::execution::SessionStateBuilder;
@@ -27,7 +27,9 @@ use datafusion::prelude::SessionConfig;
 use futures::StreamExt;
 use tokio::sync::mpsc;
 
+use crate::PreparedQuery;
 use crate::budget::Budget;
+use crate::cached::Planned;
 use crate::context::Run;
 use crate::error::unwrap;
 use crate::explain_run;
@@ -145,12 +147,7 @@ pub(crate) fn session(resources: &Resources, tables: Tables, is_measured: bool) 
 }
 
 /// The optimized logical plan of a query and its columns' types.
-pub(crate) fn plan(
-    query: &Query,
-    run: &Arc<Run>,
-    session: &SessionState,
-    tables: Tables,
-) -> Result<(LogicalPlan, Vec<TypeId>), SqlError> {
+pub(crate) fn plan(query: &Query, run: &Arc<Run>, session: &SessionState, tables: Tables) -> Result<Planned, SqlError> {
     let (plan, types) = lower(query, run, tables)?;
     Ok((session.optimize(&plan).map_err(unwrap)?, types))
 }
@@ -158,7 +155,7 @@ pub(crate) fn plan(
 /// Runs a query on a thread of its own and sends its rows. Ends early when the receiver is gone. Nothing here waits but for the
 /// reader: what computes looks for itself whether it shall stop ([`Run::check_cancel`]).
 pub(crate) async fn execute(
-    query: Arc<Query>,
+    query: Arc<PreparedQuery>,
     run: Arc<Run>,
     resources: Arc<Resources>,
     out: mpsc::Sender<Message>,
@@ -178,7 +175,7 @@ pub(crate) async fn execute(
 }
 
 async fn produce(
-    query: &Query,
+    query: &PreparedQuery,
     run: &Arc<Run>,
     resources: &Resources,
     tables: Tables,
@@ -186,7 +183,11 @@ async fn produce(
 ) -> Result<(), SqlError> {
     run.check_cancel()?;
     let session = session(resources, tables, run.measured.is_some())?;
-    let (plan, types) = plan(query, run, &session, tables)?;
+    let anew = || plan(&query.query, run, &session, tables);
+    let (plan, types) = match tables {
+        Tables::Fit => query.plan.or_plan(run, anew)?,
+        Tables::TooLarge => anew()?,
+    };
     kept::narrow(&plan, &session).map_err(unwrap)?;
     // The session would optimize the plan a second time.
     let physical = Planner.create_physical_plan(&plan, &session).await.map_err(unwrap)?;

@@ -29,6 +29,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 
 use crate::aggregate::size_of_datum;
 use crate::append::{Append, AppendExec};
+use crate::context::Run;
 use crate::error::wrap;
 use crate::leaf::{BATCH, batch_of, properties};
 use crate::value;
@@ -37,6 +38,8 @@ use crate::value;
 pub(crate) trait RowTransform: fmt::Debug + Send + Sync {
     /// Name for EXPLAIN.
     fn name(&self) -> &'static str;
+    /// The same for another run.
+    fn in_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform>;
     /// Goes to work.
     fn begin(self: Arc<Self>) -> Work;
 }

@@ -86,9 +86,11 @@ impl Call {
 
     /// The call as an expression over these arguments.
     pub(crate) fn over(self, args: Vec<Expr>) -> Expr {
-        let function = Udaf { call: Arc::new(self), signature: any_arguments(false) };
-        let function = Arc::new(AggregateUDF::new_from_impl(function));
-        Expr::AggregateFunction(AggregateFunction::new_udf(function, args, false, None, Vec::new(), None))
+        Expr::AggregateFunction(AggregateFunction::new_udf(self.function(), args, false, None, Vec::new(), None))
+    }
+
+    fn function(self) -> Arc<AggregateUDF> {
+        Arc::new(AggregateUDF::new_from_impl(Udaf { call: Arc::new(self), signature: any_arguments(false) }))
     }
 
     fn compare(&self, a: &[Datum], b: &[Datum]) -> std::cmp::Ordering {
@@ -241,6 +243,12 @@ pub(crate) fn ignores_order(function: &AggregateUDF) -> bool {
 /// Can several threads compute this aggregate, each over some of the rows?
 pub(crate) fn is_mergeable(function: &AggregateUDF) -> bool {
     function.inner().downcast_ref::<Udaf>().is_some_and(|function| function.call.is_mergeable())
+}
+
+/// An aggregate of ours for another run; `None`: it is not ours.
+pub(crate) fn in_run(function: &AggregateUDF, run: &Arc<Run>) -> Option<Arc<AggregateUDF>> {
+    let function = function.inner().downcast_ref::<Udaf>()?;
+    Some(Call { run: run.clone(), ..Call::clone(&function.call) }.function())
 }
 
 /// The DataFusion face of a [`Call`].

@@ -88,6 +88,11 @@ impl Kept {
         Self { may_lose_columns: true, ..self }
     }
 
+    /// The same for an equal plan, of which nothing has been computed.
+    pub(crate) fn with_plan(&self, plan: LogicalPlan) -> Self {
+        Self { may_lose_columns: self.may_lose_columns, ..Self::new(plan, self.name.clone(), self.single) }
+    }
+
     /// The plan with some of its columns.
     fn only(&self, columns: &[usize]) -> Result<LogicalPlan> {
         if columns.len() == self.schema.fields().len() {

@@ -62,11 +62,12 @@ use crate::value::{Writer, arrow_type};
 pub(crate) const BATCH: usize = 8192;
 
 /// A relation that DataFusion can scan. Its columns have names that are unique in the query.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Leaf {
+    /// With its parameters.
     pub(crate) source: Source,
-    types: Vec<TypeId>,
-    names: Vec<String>,
+    types: Arc<[TypeId]>,
+    names: Arc<[String]>,
     schema: SchemaRef,
     run: Arc<Run>,
 }
@@ -76,8 +77,13 @@ impl Leaf {
     pub(crate) fn new(source: Source, columns: Vec<(String, TypeId)>, run: &Arc<Run>) -> Self {
         let field = |(name, ty): &(String, TypeId)| Field::new(name, arrow_type(*ty), true);
         let schema = Arc::new(Schema::new(columns.iter().map(field).collect::<Vec<_>>()));
-        let (names, types) = columns.into_iter().unzip();
-        Self { source, types, names, schema, run: run.clone() }
+        let (names, types): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
+        Self { source, types: types.into(), names: names.into(), schema, run: run.clone() }
+    }
+
+    /// The same for another run.
+    pub(crate) fn in_run(&self, run: &Arc<Run>) -> Self {
+        Self { run: run.clone(), ..self.clone() }
     }
 
     /// Conditions over the leaf's columns, and the way to the rows that fulfil them.
@@ -127,7 +133,7 @@ impl TableProvider for Leaf {
             _ => estimate::passing(all, access.as_ref(), &conditions),
         };
         let wanted = Wanted::new(columns, conditions, limit, &self.types).map_err(wrap)?;
-        let (source, run) = (self.source.clone(), self.run.clone());
+        let (source, run) = (self.source.bound(&self.run).map_err(wrap)?, self.run.clone());
         let properties = properties(schema, EmissionType::Incremental);
         let leaf = LeafExec { source, access, wanted, offered: Vec::new(), estimate, properties, shared: None, run };
         Ok(Arc::new(leaf))

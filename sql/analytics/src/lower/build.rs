@@ -4,18 +4,17 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr as Tree, RelId};
 use cairn_sql_types::comparison::Comparison;
-use cairn_sql_types::{SqlError, Type, TypeId};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Column, JoinType, NullEquality};
 use datafusion::logical_expr::{Cast, EmptyRelation, Expr, Extension, LogicalPlan, LogicalPlanBuilder, SortExpr, lit};
 use rustc_hash::FxHashSet;
 
-use super::scope::{Plan, Slot, bind_params, is_volatile};
+use super::scope::{Plan, Slot, is_volatile};
 use super::{Domain, Lowered, Lowerer};
 use crate::aggregate::{Call, Kernel, Stage};
 use crate::append::Append;
 use crate::error;
-use crate::eval::{self, Frame};
 use crate::function::SortableKey;
 use crate::sortable;
 use crate::value::is_canonical;
@@ -188,8 +187,7 @@ impl Lowerer {
 
     /// A condition without columns lets all rows through or none.
     fn gate(&mut self, plan: &mut Plan, condition: &Tree) -> Result<(), SqlError> {
-        let condition = bind_params(condition.clone(), &self.run)?;
-        if !eval::holds(&condition, &Frame::new(&self.run.eval(), &[]))? {
+        if !matches!(self.run.value_of(condition, &[])?, Datum::Bool(true)) {
             let schema = plan.plan.schema().clone();
             plan.plan = LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: false, schema });
         }

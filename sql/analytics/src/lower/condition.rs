@@ -12,7 +12,7 @@
 use cairn_sql_binder::tree::{Expr as Tree, RelId};
 
 use super::build::rels;
-use super::scope::{bind_params, is_volatile};
+use super::scope::is_volatile;
 use crate::context::Run;
 
 /// The parts of an AND, those that stand in every arm of an OR among them.
@@ -30,14 +30,14 @@ fn factored(expr: &Tree, run: &Run, out: &mut Vec<Tree>) {
     disjuncts(expr, run, &mut arms);
     let (first, others) = arms.split_first_mut().expect("an OR has arms");
     let is_common =
-        |part: &Tree| !is_volatile(part) && others.iter().all(|arm| arm.iter().any(|other| is_same(part, other, run)));
+        |part: &Tree| !is_volatile(part) && others.iter().all(|arm| arm.iter().any(|other| run.is_same(part, other)));
     let (common, left): (Vec<Tree>, Vec<Tree>) = std::mem::take(first).into_iter().partition(is_common);
     if common.is_empty() {
         return out.push(expr.clone());
     }
     *first = left;
     for arm in others {
-        arm.retain(|part| !common.iter().any(|common| is_same(part, common, run)));
+        arm.retain(|part| !common.iter().any(|common| run.is_same(part, common)));
     }
     out.extend(common);
     // An arm that demands nothing more is fulfilled where the common parts are.
@@ -84,11 +84,4 @@ fn conjunction(mut parts: Vec<Tree>) -> Tree {
         1 => parts.remove(0),
         _ => Tree::And(parts),
     }
-}
-
-/// Are they the same for these parameters? (Literals of the text are parameters, too.)
-fn is_same(a: &Tree, b: &Tree, run: &Run) -> bool {
-    let bound = |expr: &Tree| bind_params(expr.clone(), run);
-    // A parameter that is not there is an error for whoever computes the condition.
-    matches!((bound(a), bound(b)), (Ok(a), Ok(b)) if a.is_same(&b))
 }

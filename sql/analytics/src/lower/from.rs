@@ -21,9 +21,8 @@ use super::scope::{Name, Plan, Slot, is_volatile};
 use super::{Domain, Lowerer};
 use crate::context::Run;
 use crate::error;
-use crate::leaf::condition::Condition;
+use crate::leaf::Leaf;
 use crate::leaf::source::Source;
-use crate::leaf::{Leaf, estimate, key};
 
 /// Rows of a relation about which nothing is known.
 const UNKNOWN_ROWS: usize = 10_000;
@@ -87,15 +86,15 @@ impl Lowerer {
     fn unit(&mut self, item: &FromItem, rels: FxHashSet<RelId>, open: &[Tree]) -> Result<Unit, SqlError> {
         let (plan, rows) = match item {
             FromItem::Table { rel, table, .. } => {
-                let all = estimate::rows(&Source::Table(table.clone()), &self.run);
-                let rows = self.table_rows(table, *rel, all, open)?;
+                let all = self.run.rows_of(&Source::Table(table.clone()), &[])?;
+                let rows = self.table_rows(table, *rel, open)?;
                 let unit = Unit::new(self.table(table, *rel)?, rels, rows);
                 return Ok(unit.with_keys(table, *rel, all));
             }
             FromItem::System { rel, relation } => {
                 let columns = relation.columns.iter().map(|(_, ty)| Type::plain(*ty)).collect::<Vec<_>>();
                 let source = Source::System(relation);
-                let rows = estimate::rows(&source, &self.run);
+                let rows = self.run.rows_of(&source, &[])?;
                 (self.leaf(source, *rel, &columns)?, rows)
             }
             FromItem::Sequence { rel, sequence } => {
@@ -104,7 +103,9 @@ impl Lowerer {
             }
             FromItem::File { rel, file } => {
                 let columns = file.columns().iter().map(|(_, ty)| *ty).collect::<Vec<_>>();
-                (self.leaf(Source::File(file.clone()), *rel, &columns)?, file.rows_about())
+                let source = Source::File(file.clone());
+                let rows = self.run.rows_of(&source, &[])?;
+                (self.leaf(source, *rel, &columns)?, rows)
             }
             FromItem::Subquery { rel, subquery, .. } => (self.derived(*rel, subquery)?, UNKNOWN_ROWS),
             FromItem::Cte { rel, cte, .. } => (self.cte(*rel, *cte)?, UNKNOWN_ROWS),
@@ -277,13 +278,10 @@ impl Lowerer {
         Ok(Plan { plan, scope, volatile: false, base: None })
     }
 
-    /// Those of a table's rows, `all` in number, that pass the conditions on it alone.
-    fn table_rows(&self, table: &Arc<Table>, rel: RelId, all: usize, open: &[Tree]) -> Result<usize, SqlError> {
+    /// Those of a table's rows that pass the conditions on it alone.
+    fn table_rows(&self, table: &Arc<Table>, rel: RelId, open: &[Tree]) -> Result<usize, SqlError> {
         let mine = open.iter().filter(|condition| rels(condition).into_iter().eq([rel]) && !has_row_id(condition));
-        let bound = mine.map(|condition| super::scope::bind_params(condition.clone(), &self.run));
-        let conditions = bound.map(|tree| Ok(Condition::over(tree?))).collect::<Result<Vec<_>, SqlError>>()?;
-        let access = key::choose(table, &conditions, &self.run)?;
-        Ok(estimate::passing_of(table, all, &access, &conditions, &self.run))
+        self.run.rows_of(&Source::Table(table.clone()), &mine.cloned().collect::<Vec<_>>())
     }
 
     /// A subquery in FROM that uses nothing from outside.

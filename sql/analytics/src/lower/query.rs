@@ -9,10 +9,9 @@ use datafusion::logical_expr::{EmptyRelation, LogicalPlan, LogicalPlanBuilder};
 
 use super::build::{append_all, has_subquery, join_plans};
 use super::late_sets::{LateSets, come_last};
-use super::scope::{Name, Plan, Slot, bind_params, is_volatile};
+use super::scope::{Name, Plan, Slot, is_volatile};
 use super::{Domain, Lowered, Lowerer};
 use crate::error;
-use crate::eval::{self, Frame};
 use crate::leaf::source::Source;
 
 /// Nesting of queries that one plan takes.
@@ -178,8 +177,7 @@ impl Lowerer {
             // Only planned: parameters have no values yet.
             return Ok(Some(1));
         }
-        let expr = bind_params(expr.clone(), &self.run)?;
-        match eval::eval(&expr, &Frame::new(&self.run.eval(), &[]))? {
+        match self.run.value_of(expr, &[])? {
             Datum::Null => Ok(None),
             Datum::Int8(count) if count >= 0 => Ok(Some(count)),
             Datum::Int8(_) => Err(SqlError::new(state, format!("{what} must not be negative"))),
@@ -197,12 +195,10 @@ impl Lowerer {
             return self.values_as_selects(rows, domain);
         }
         let types: Vec<Type> = rows.first().map(|row| row.iter().map(Tree::ty).collect()).unwrap_or_default();
-        let bind = |row: &Vec<Tree>| row.iter().map(|value| bind_params(value.clone(), &self.run)).collect();
-        let rows = rows.iter().map(bind).collect::<Result<Vec<Vec<Tree>>, SqlError>>()?;
         let single = rows.len() == 1;
         let volatile = rows.iter().flatten().any(is_volatile);
         let rel = self.fresh_rel();
-        let leaf = self.leaf(Source::Values(Arc::new(rows)), rel, &types)?;
+        let leaf = self.leaf(Source::Values(Arc::new(rows.to_vec())), rel, &types)?;
         let slots = (0..types.len()).map(|column| leaf.slot(&Name::Column(rel, column)).cloned());
         let columns = slots.collect::<Result<Vec<_>, _>>()?;
         let (plan, columns) = self.renamed(leaf.plan, &columns)?;

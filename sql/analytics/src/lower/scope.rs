@@ -91,18 +91,18 @@ impl Plan {
         expr.walk(&mut |part| names = names || name_of(part).is_some());
         match names {
             true => self.scalar(expr, run),
-            false => Ok(Eval::call(bind_params(expr.clone(), run)?, Vec::new(), is_volatile(expr), run)),
+            false => Eval::call(expr.clone(), Vec::new(), run),
         }
     }
 
     fn call(&self, expr: &Tree, run: &Arc<Run>) -> Result<Expr, SqlError> {
         let mut inputs: Vec<(Name, Slot)> = Vec::new();
-        let tree = self.open(expr.clone(), &mut inputs, run)?;
+        let tree = self.open(expr.clone(), &mut inputs)?;
         let args = inputs.into_iter().map(|(_, slot)| (slot.expr(), slot.ty.id)).collect();
-        Ok(Eval::call(tree, args, is_volatile(expr), run))
+        Eval::call(tree, args, run)
     }
 
-    fn open(&self, expr: Tree, inputs: &mut Vec<(Name, Slot)>, run: &Arc<Run>) -> Result<Tree, SqlError> {
+    fn open(&self, expr: Tree, inputs: &mut Vec<(Name, Slot)>) -> Result<Tree, SqlError> {
         if let Some(name) = name_of(&expr) {
             let place = match inputs.iter().position(|(known, _)| *known == name) {
                 Some(place) => place,
@@ -113,10 +113,7 @@ impl Plan {
             };
             return Ok(Tree::Column(INPUT, place, expr.ty()));
         }
-        match expr {
-            Tree::Param(..) => bind_params(expr, run),
-            other => other.map_children(&mut |child| self.open(child, inputs, run)),
-        }
+        expr.map_children(&mut |child| self.open(child, inputs))
     }
 
     /// May this expression be NULL?
@@ -141,7 +138,7 @@ impl Plan {
 }
 
 /// Parameters as constants.
-pub(super) fn bind_params(expr: Tree, run: &Run) -> Result<Tree, SqlError> {
+pub(crate) fn bind_params(expr: Tree, run: &Run) -> Result<Tree, SqlError> {
     match expr {
         Tree::Param(index, ty) => match run.params.get(index) {
             Some(value) => Ok(Tree::Const(value.clone(), ty)),

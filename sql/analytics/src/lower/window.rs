@@ -8,9 +8,8 @@ use datafusion::arrow::datatypes::DataType;
 
 use super::build::sort;
 use super::query::NUMBER;
-use super::scope::{Name, Plan, Slot, bind_params};
+use super::scope::{Name, Plan, Slot};
 use super::{Domain, Lowerer};
-use crate::eval::{self, Frame};
 use crate::run::Tables;
 use crate::window::{Bound, Call, Distance, Exclude, Function, Offset, Order, Units, Windows};
 
@@ -179,7 +178,7 @@ impl Lowerer {
             // Only planned: parameters have no values yet.
             return Ok(Bound::Current);
         }
-        let value = eval::eval(&bind_params(expr.clone(), &self.run)?, &Frame::new(&self.run.eval(), &[]))?;
+        let value = self.run.value_of(expr, &[])?;
         let negative = || SqlError::new(SqlState::of(b"22013"), format!("frame {which} offset must not be negative"));
         let offset = match (units, value) {
             (_, Datum::Null) => {

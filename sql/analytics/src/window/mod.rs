@@ -132,7 +132,7 @@ pub(crate) struct Call {
 }
 
 /// Appends the calls' results to every row.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Windows {
     pub(crate) calls: Vec<Call>,
     pub(crate) run: Arc<Run>,
@@ -143,6 +143,10 @@ pub(crate) struct Windows {
 impl RowTransform for Windows {
     fn name(&self) -> &'static str {
         "WindowAgg"
+    }
+
+    fn in_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform> {
+        Arc::new(Self { run: run.clone(), ..self.clone() })
     }
 
     fn begin(self: Arc<Self>) -> Work {

@@ -10,7 +10,9 @@ use cairn_base::seam::sim::SimClock;
 use cairn_base::{EngineCode, LogIndex, Timestamp};
 use cairn_engine_api::{Engine, Persisted, SpaceOptions};
 use cairn_engine_testkit::model::ModelEngine;
-use cairn_sql_analytics::{Analytics, AnalyticsConfig, CopyLimits, Input, Measured, Parallel, PlanLine, Threads};
+use cairn_sql_analytics::{
+    Analytics, AnalyticsConfig, CopyLimits, Input, Measured, Parallel, PlanLine, PreparedQuery, Threads,
+};
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::{BindSettings, Binder, Parameter, parse};
 use cairn_sql_catalog::notes::{ColumnNotes, ReplicaIdentity};
@@ -65,6 +67,13 @@ impl Host for TestHost {
 
 pub(crate) fn settings() -> EvalSettings {
     EvalSettings { time_zone: Zone::Fixed(0), ..EvalSettings::default() }
+}
+
+/// A query, and the types of its parameters and columns.
+pub(crate) struct Prepared {
+    pub(crate) query: Arc<PreparedQuery>,
+    params: Vec<TypeId>,
+    types: Vec<TypeId>,
 }
 
 pub(crate) struct World {
@@ -237,10 +246,12 @@ impl World {
 
     /// Runs a query; rows as texts separated by bars.
     pub(crate) fn run(&mut self, text: &str, params: &[(TypeId, &str)]) -> Result<Vec<String>, SqlError> {
-        let from_rows = self.run_with(text, params, Arc::default());
-        // The second time tables are copied, the third time they are read from their copies.
+        let (types, values): (Vec<_>, Vec<_>) = params.iter().copied().unzip();
+        let query = self.prepare(text, &types)?;
+        let from_rows = self.execute(&query, &values);
+        // The second time tables are copied, the third time they are read from their copies. Both find a plan.
         for _ in 0..2 {
-            let copied = self.run_with(text, params, Arc::default());
+            let copied = self.execute(&query, &values);
             // Threads mix up what has no order.
             let shown = |rows: &Result<Vec<String>, SqlError>| match rows {
                 Ok(rows) if !text.contains("ORDER BY") => {
@@ -263,24 +274,42 @@ impl World {
             std::thread::sleep(after);
             flag.store(true, Ordering::Relaxed);
         });
-        self.run_with(text, &[], cancel)
+        let query = self.prepare(text, &[])?;
+        self.execute_until(&query, &[], cancel)
     }
 
-    fn run_with(
-        &mut self,
-        text: &str,
-        params: &[(TypeId, &str)],
-        cancel: Arc<AtomicBool>,
-    ) -> Result<Vec<String>, SqlError> {
+    /// A query with parameters of these types.
+    pub(crate) fn prepare(&self, text: &str, params: &[TypeId]) -> Result<Prepared, SqlError> {
         let settings = settings();
         let context = EvalContext { settings: &settings, host: &TestHost };
         let bind_settings = BindSettings::default();
         let statements = parse(text)?;
-        let declared = params.iter().map(|(ty, _)| Parameter::Declared(Type::plain(*ty))).collect();
+        let declared = params.iter().map(|ty| Parameter::Declared(Type::plain(*ty))).collect();
         let bound = Binder::new(&self.catalog, &bind_settings, &context, declared).bind(&statements[0])?;
         let Statement::Query(query) = bound.statement else { panic!("no query: {text}") };
-        let types: Vec<TypeId> = query.columns.iter().map(|column| column.ty.id).collect();
-        let values = params.iter().map(|(ty, text)| io::input(&context, *ty, text)).collect::<Result<Vec<_>, _>>()?;
+        let types = query.columns.iter().map(|column| column.ty.id).collect();
+        let query = self.runtime.block_on(self.analytics.prepare(Arc::from(query), bound.params))?;
+        Ok(Prepared { query, params: params.to_vec(), types })
+    }
+
+    /// Runs it once.
+    pub(crate) fn execute(&mut self, query: &Prepared, params: &[&str]) -> Result<Vec<String>, SqlError> {
+        self.execute_until(query, params, Arc::default())
+    }
+
+    fn execute_until(
+        &mut self,
+        prepared: &Prepared,
+        params: &[&str],
+        cancel: Arc<AtomicBool>,
+    ) -> Result<Vec<String>, SqlError> {
+        let settings = settings();
+        let context = EvalContext { settings: &settings, host: &TestHost };
+        let value = |(ty, text): (&TypeId, &&str)| match *text {
+            "NULL" => Ok(Datum::Null),
+            text => io::input(&context, *ty, text),
+        };
+        let values = prepared.params.iter().zip(params).map(value).collect::<Result<Vec<_>, _>>()?;
         let txn = begin(&mut self.shard);
         let spaces: Vec<_> = self.catalog.tables().flat_map(|table| table.spaces().collect::<Vec<_>>()).collect();
         let frozen = self.shard.frozen(&txn, &spaces).unwrap();
@@ -296,8 +325,7 @@ impl World {
             cancel,
         };
         let result = self.runtime.block_on(async {
-            let prepared = self.analytics.prepare(Arc::from(query), bound.params).await?;
-            let mut rows = self.analytics.run(&prepared, input);
+            let mut rows = self.analytics.run(&prepared.query, input);
             let mut all = Vec::new();
             while let Some(batch) = rows.next().await {
                 all.extend(batch?);
@@ -310,8 +338,8 @@ impl World {
             value => io::output_string(&context, *ty, value),
         };
         let line = |row: &Vec<Datum>| {
-            assert_eq!(row.len(), types.len(), "{text}");
-            row.iter().zip(&types).map(cell).collect::<Vec<_>>().join("|")
+            assert_eq!(row.len(), prepared.types.len());
+            row.iter().zip(&prepared.types).map(cell).collect::<Vec<_>>().join("|")
         };
         result.map(|rows: Vec<Vec<Datum>>| rows.iter().map(line).collect())
     }
@@ -320,20 +348,14 @@ impl World {
     pub(crate) fn measured(&mut self, text: &str) -> Vec<PlanLine> {
         let measured = Arc::<Measured>::default();
         self.measured = Some(measured.clone());
-        self.run_with(text, &[], Arc::default()).unwrap();
+        let query = self.prepare(text, &[]).unwrap();
+        self.execute(&query, &[]).unwrap();
         measured.lines()
     }
 
     /// The plan's lines.
     pub(crate) fn explain(&mut self, text: &str) -> Vec<String> {
-        let settings = settings();
-        let context = EvalContext { settings: &settings, host: &TestHost };
-        let bind_settings = BindSettings::default();
-        let bound = Binder::new(&self.catalog, &bind_settings, &context, Vec::new()).bind(&parse(text).unwrap()[0]);
-        let bound = bound.unwrap();
-        let Statement::Query(query) = bound.statement else { panic!("no query: {text}") };
-        let prepared = self.runtime.block_on(self.analytics.prepare(Arc::from(query), bound.params));
-        self.analytics.explain(&prepared.unwrap())
+        self.analytics.explain(&self.prepare(text, &[]).unwrap().query)
     }
 
     /// Rows in the query's order.

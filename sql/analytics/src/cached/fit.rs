@@ -1,0 +1,99 @@
+//! One run's logical plan for another run: each part of ours gets that run and its parameters, and begins without state.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use datafusion::catalog::TableProvider;
+use datafusion::catalog::cte_worktable::CteWorkTable;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{Result, not_impl_err};
+use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::logical_expr::{Expr, Extension, LogicalPlan};
+use rustc_hash::FxHashMap;
+
+use crate::append::Append;
+use crate::context::Run;
+use crate::error::wrap;
+use crate::kept::{Kept, KeptTable};
+use crate::leaf::Leaf;
+use crate::transform::Transform;
+use crate::{aggregate, function};
+
+/// Operators and expressions of a plan that is cached. A cached plan takes memory as long as its statement is known, and a core drops it.
+const PARTS_MAX: usize = 5000;
+
+/// Errors: the plan is too large, or has a part of which nobody here knows what it holds.
+pub(super) fn fitted(plan: &LogicalPlan, run: &Arc<Run>) -> Result<LogicalPlan> {
+    Fitter { run, kept: FxHashMap::default(), parts: 0 }.plan(plan)
+}
+
+struct Fitter<'a> {
+    run: &'a Arc<Run>,
+    /// Who has read the same rows goes on doing so.
+    kept: FxHashMap<*const Kept, Arc<Kept>>,
+    parts: usize,
+}
+
+impl Fitter<'_> {
+    fn plan(&mut self, plan: &LogicalPlan) -> Result<LogicalPlan> {
+        let node = |node: LogicalPlan| {
+            self.count()?;
+            let node = node.map_expressions(|expr| expr.transform_down(|expr| self.expr(expr))).data()?;
+            self.operator(node).map(Transformed::yes)
+        };
+        plan.clone().transform_down(node).data()
+    }
+
+    fn operator(&mut self, node: LogicalPlan) -> Result<LogicalPlan> {
+        match node {
+            LogicalPlan::TableScan(mut scan) => {
+                scan.source = provider_as_source(self.relation(source_as_provider(&scan.source)?)?);
+                Ok(LogicalPlan::TableScan(scan))
+            }
+            LogicalPlan::Extension(own) if !own.node.as_any().is::<Append>() => {
+                let Some(node) = own.node.as_any().downcast_ref::<Transform>() else { return unknown() };
+                let node = Transform { transform: node.transform.in_run(self.run), ..node.clone() };
+                Ok(LogicalPlan::Extension(Extension { node: Arc::new(node) }))
+            }
+            other => Ok(other),
+        }
+    }
+
+    fn relation(&mut self, provider: Arc<dyn TableProvider>) -> Result<Arc<dyn TableProvider>> {
+        let any: &dyn Any = &*provider;
+        if let Some(leaf) = any.downcast_ref::<Leaf>() {
+            return Ok(Arc::new(leaf.in_run(self.run)));
+        }
+        let Some(KeptTable(old)) = any.downcast_ref() else {
+            return if any.is::<CteWorkTable>() { Ok(provider) } else { unknown() };
+        };
+        if !self.kept.contains_key(&Arc::as_ptr(old)) {
+            let new = Arc::new(old.with_plan(self.plan(&old.plan)?));
+            self.kept.insert(Arc::as_ptr(old), new);
+        }
+        Ok(Arc::new(KeptTable(self.kept[&Arc::as_ptr(old)].clone())))
+    }
+
+    fn expr(&mut self, mut expr: Expr) -> Result<Transformed<Expr>> {
+        self.count()?;
+        match &mut expr {
+            Expr::ScalarFunction(call) => {
+                call.func = function::in_run(&call.func, self.run).map_err(wrap)?.map_or_else(unknown, Ok)?;
+            }
+            Expr::AggregateFunction(call) => {
+                call.func = aggregate::in_run(&call.func, self.run).map_or_else(unknown, Ok)?;
+            }
+            _ => return Ok(Transformed::no(expr)),
+        }
+        Ok(Transformed::yes(expr))
+    }
+
+    fn count(&mut self) -> Result<()> {
+        self.parts += 1;
+        if self.parts > PARTS_MAX { not_impl_err!("a plan of this size is not cached") } else { Ok(()) }
+    }
+}
+
+fn unknown<T>() -> Result<T> {
+    not_impl_err!("a plan with this part is not cached")
+}
