@@ -185,6 +185,20 @@ impl Client {
         }
     }
 
+    /// Sends statements without waiting for their answer.
+    #[track_caller]
+    pub fn ask(&mut self, text: &str) {
+        self.send(b'Q', &[text.as_bytes(), &[0]].concat()).expect("sent");
+    }
+
+    /// What became of what was [asked](Self::ask): its SQLSTATE, or `ok`.
+    #[track_caller]
+    pub fn outcome(&mut self) -> String {
+        let messages = self.read_to_ready().expect("an answer");
+        let error = messages.iter().find(|message| message.kind == b'E');
+        error.map_or_else(|| "ok".to_owned(), |error| failure(&error.body).code)
+    }
+
     fn try_run(&mut self, text: &str, data: Option<&str>) -> Result<(Vec<Answer>, Option<Failure>)> {
         self.send(b'Q', &[text.as_bytes(), &[0]].concat())?;
         self.answers(data, false)

@@ -6,16 +6,9 @@ use cairn_tests::{Client, Server};
 
 /// Sends a statement without waiting for its answer.
 fn begin(client: &mut Client, text: &str) {
-    client.send(b'Q', &[text.as_bytes(), b"\0"].concat()).expect("sent");
+    client.ask(text);
     // It must have begun to wait before the other side goes on.
     std::thread::sleep(Duration::from_millis(200));
-}
-
-/// The answer of a statement that [`begin`] sent: its SQLSTATE, or `ok`.
-fn end(client: &mut Client) -> String {
-    let messages = client.read_to_ready().expect("an answer");
-    let error = messages.iter().find(|message| message.kind == b'E');
-    error.map_or_else(|| "ok".to_owned(), |error| cairn_tests::client::failure(&error.body).code)
 }
 
 /// Channel and payload of the next message, which is a notification.
@@ -71,7 +64,7 @@ fn advisory_locks_are_waited_for_with_timeout_and_deadlock() {
     let waits = "select pid, pg_blocking_pids(pid) = array[pg_backend_pid()] from pg_stat_activity where wait_event = 'advisory'";
     assert_eq!(one.ok(waits).text(), format!("{},t", two.key.0));
     one.ok("select pg_advisory_unlock(1)");
-    assert_eq!(end(&mut two), "ok");
+    assert_eq!(two.outcome(), "ok");
     // A circle of an advisory lock and a row.
     one.ok("create table t (id int primary key, n int)");
     one.ok("insert into t values (1, 0)");
@@ -82,12 +75,12 @@ fn advisory_locks_are_waited_for_with_timeout_and_deadlock() {
     assert_eq!(two.err("update t set n = 2 where id = 1"), "40P01");
     two.ok("rollback");
     two.ok("select pg_advisory_unlock_all()");
-    assert_eq!(end(&mut one), "ok");
+    assert_eq!(one.outcome(), "ok");
     one.ok("commit");
     // Whoever leaves lets go.
     begin(&mut two, "select pg_advisory_lock(1)");
     drop(one);
-    assert_eq!(end(&mut two), "ok");
+    assert_eq!(two.outcome(), "ok");
 }
 
 #[test]
@@ -101,7 +94,7 @@ fn who_waited_for_an_advisory_lock_sees_what_was_done_under_it() {
     two.ok("begin");
     begin(&mut two, "select pg_advisory_xact_lock(5)");
     one.ok("commit");
-    assert_eq!(end(&mut two), "ok");
+    assert_eq!(two.outcome(), "ok");
     assert_eq!(two.ok("select count(*) from version").value(), "1");
     two.ok("insert into version values (2)");
     two.ok("commit");
@@ -132,7 +125,7 @@ fn sessions_can_be_seen_cancelled_and_ended_by_others() {
     assert_eq!(one.ok(seen).text(), "active,select pg_sleep(60),cairn-tests,127.0.0.1");
     let process = two.key.0;
     assert_eq!(one.ok(&format!("select pg_cancel_backend({process})")).value(), "t");
-    assert_eq!(end(&mut two), "57014");
+    assert_eq!(two.outcome(), "57014");
     two.ok("begin");
     two.ok("select 1");
     let state = format!("select state, query from pg_stat_activity where pid = {process}");
@@ -156,7 +149,7 @@ fn a_role_stops_its_own_sessions_and_no_superuser_s() {
     for stops in [&mut ann, &mut cop] {
         begin(&mut own, "select pg_sleep(60)");
         assert_eq!(stops.ok(&cancel(&own)).value(), "t");
-        assert_eq!(end(&mut own), "57014");
+        assert_eq!(own.outcome(), "57014");
     }
 }
 

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use cairn_tests::client::failure;
 use cairn_tests::{Client, Server, Tiers, eventually, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -50,22 +49,11 @@ fn write(client: &mut Client, rng: &mut StdRng) {
     }
 }
 
-fn send(client: &mut Client, text: &str) {
-    client.send(b'Q', &[text.as_bytes(), b"\0"].concat()).expect("sent");
-}
-
-/// The SQLSTATE of what was sent, or `ok`.
-fn answer(client: &mut Client) -> String {
-    let messages = client.read_to_ready().expect("an answer");
-    let error = messages.iter().find(|message| message.kind == b'E');
-    error.map_or_else(|| "ok".to_owned(), |error| failure(&error.body).code)
-}
-
 /// Begins a move, which gets as far as waiting for an open transaction. Answers who moves, and who has that transaction.
 fn held_up(server: &Server, change: &str) -> (Client, Client) {
     let (mut mover, mut open, mut watcher) = (server.connect(), server.connect(), server.connect());
     open.ok("begin isolation level read committed; select * from item where id = 0");
-    send(&mut mover, &format!("alter table item {change}"));
+    mover.ask(&format!("alter table item {change}"));
     let waits = format!("select wait_event_type = 'Lock' from pg_stat_activity where pid = {}", mover.key.0);
     eventually(60, "the move waits", || watcher.ok(&waits).text() == "t");
     (mover, open)
@@ -83,7 +71,7 @@ fn move_while_written(server: &Server, change: &str, rng: &mut StdRng) {
             open.ok("insert into item values (-1, -2, 'last') on conflict (id) do update set pad = item.pad || '!'");
             open.ok("insert into model values (-1, -2, 'last') on conflict (id) do update set pad = model.pad || '!'");
             open.ok("commit");
-            assert_eq!(answer(&mut mover), "ok", "{change}");
+            assert_eq!(mover.outcome(), "ok", "{change}");
             stop.store(true, Ordering::Relaxed);
         });
         while !stop.load(Ordering::Relaxed) && !moves.is_finished() {
@@ -137,23 +125,23 @@ fn a_cluster_lets_others_work_while_it_changes_an_engine() {
     let (mut client, mut mover, mut there) = (tiers.home.connect(), tiers.home.connect(), tiers.inside(0));
     fill(&mut client, "in tier cold");
     there.ok("begin; select * from item where id = 0");
-    send(&mut mover, "alter table item set using vinyl");
+    mover.ask("alter table item set using vinyl");
     let mut watcher = tiers.inside(0);
     let waits = "select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
     eventually(60, "the cluster waits", || watcher.ok(waits).value() == "1");
     client.ok("delete from item where id < 5; delete from model where id < 5");
     there.ok("commit");
-    assert_eq!(answer(&mut mover), "ok");
+    assert_eq!(mover.outcome(), "ok");
     check(&mut client);
 
     // The move has the catalog, and its cluster waits for somebody who wants it.
     there.ok("begin; select * from item where id = 0");
-    send(&mut mover, "alter table item set using memtx");
+    mover.ask("alter table item set using memtx");
     eventually(60, "the cluster waits", || watcher.ok(waits).value() == "1");
     client.ok("begin; select * from item where id = 7");
-    send(&mut client, "create table more (id int)");
+    client.ask("create table more (id int)");
     there.ok("commit");
-    assert_eq!([answer(&mut mover), answer(&mut client)], ["40P01", "ok"]);
+    assert_eq!([mover.outcome(), client.outcome()], ["40P01", "ok"]);
 }
 
 #[test]
@@ -164,14 +152,14 @@ fn a_move_that_is_cut_off_leaves_the_table_as_it_was() {
 
     let (mut mover, _open) = held_up(&server, "set using vinyl");
     client.ok(&format!("select pg_cancel_backend({})", mover.key.0));
-    assert_eq!(answer(&mut mover), "57014");
+    assert_eq!(mover.outcome(), "57014");
     mover.ok("set lock_timeout = '50ms'");
     assert_eq!(mover.err("alter table item set using vinyl"), "55P03");
 
     // The move has the catalog, and waits for somebody who wants it.
     let (mut mover, mut open) = held_up(&server, "set using vinyl");
     open.ok("create table more (id int)");
-    assert_eq!(answer(&mut mover), "40P01");
+    assert_eq!(mover.outcome(), "40P01");
     open.ok("commit");
 
     let _both = held_up(&server, "set using vinyl");
@@ -189,7 +177,7 @@ fn rows_without_a_key_go_on_counting() {
     client.ok("create table item (id int); insert into item values (0), (1)");
     let (mut mover, mut open) = held_up(&server, "set using vinyl");
     open.ok("insert into item values (2); commit");
-    assert_eq!(answer(&mut mover), "ok");
+    assert_eq!(mover.outcome(), "ok");
     client.ok("insert into item values (3)");
     assert_eq!(client.ok("select id from item order by 1").text(), "0;1;2;3");
 }
