@@ -7,17 +7,16 @@
 //!   groups (partial) 1 --'  '--> groups (final) 1        thread 1 these
 //! ```
 //! Each thread first computes all of its own input and hands the rows out, then takes what the others have for it. So it needs no thread of its own,
-//! and is only for inputs that say nothing before their end anyhow. What waits is counted against the query's memory.
+//! and is only for inputs that say nothing before their end anyhow. What waits is counted against the query's memory, and is given on in [slices](crate::slices).
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cairn_sql_types::SqlError;
-use datafusion::arrow::array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, ExecutionPlanProperties};
 use datafusion::physical_plan::metrics::Time;
@@ -31,9 +30,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::error::wrap;
 use crate::memory::bytes_of;
+use crate::slices::{Held, Slices};
 
 /// Rows on their way and the memory they take, or the end of a thread's input.
-type Message = Option<(RecordBatch, MemoryReservation)>;
+type Message = Option<Held>;
 
 /// The operator.
 pub(crate) struct ExchangeExec {
@@ -109,9 +109,15 @@ impl ExecutionPlan for ExchangeExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let slices = context.session_config().get_extension::<Slices>();
+        let slices = slices.ok_or_else(|| wrap(SqlError::internal("nobody takes the slices of an exchange")))?;
+        let stream = |rows: Vec<Held>| futures::stream::iter(rows).map(|(batch, _)| Ok(batch));
+        if let Some(rows) = slices.next() {
+            return Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream(rows))));
+        }
         let End { others, own } = self.end(partition).map_err(wrap)?;
-        let threads = others.len();
-        let mut sorter = BatchPartitioner::new_hash_partitioner(self.keys.clone(), threads, Time::default())?;
+        let (threads, keys) = (others.len(), self.keys.clone());
+        let mut sorter = BatchPartitioner::new_hash_partitioner(keys.clone(), threads, Time::default())?;
         let mut input = self.input.execute(partition, context.clone())?;
         let hand_out = async move {
             while let Some(batch) = input.next().await {
@@ -119,29 +125,30 @@ impl ExecutionPlan for ExchangeExec {
                     let memory = MemoryConsumer::new("exchange").register(context.memory_pool());
                     memory.try_grow(bytes_of(&batch)?)?;
                     // Who does not want its rows any more is stopped, and so are all others.
-                    let _ = others[thread].send(Some((batch, memory)));
+                    let _ = others[thread].send(Some((batch, Arc::new(memory))));
                     Ok(())
                 })?;
             }
             others.iter().for_each(|other| drop(other.send(None)));
-            Ok::<_, DataFusionError>(futures::stream::try_unfold((own, threads), next))
+            drop((others, input));
+            slices.fill(received(own, threads).await?, &keys, threads)?;
+            Ok::<_, DataFusionError>(stream(slices.next().unwrap_or_default()))
         };
         let stream = futures::stream::once(hand_out).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream)))
     }
 }
 
-/// The next rows for this thread, while some may come.
-async fn next(
-    (mut own, mut left): (UnboundedReceiver<Message>, usize),
-) -> Result<Option<(RecordBatch, (UnboundedReceiver<Message>, usize))>> {
+/// All rows for this thread, of so many.
+async fn received(mut own: UnboundedReceiver<Message>, mut left: usize) -> Result<Vec<Held>> {
+    let mut rows = Vec::new();
     while left > 0 {
         match own.recv().await {
-            Some(Some((batch, _memory))) => return Ok(Some((batch, (own, left)))),
+            Some(Some(held)) => rows.push(held),
             Some(None) => left -= 1,
             // Another thread ended before its input did. Its own error, if it is one, comes first.
             None => return Err(wrap(SqlError::internal("a thread of the query left others without their rows"))),
         }
     }
-    Ok(None)
+    Ok(rows)
 }

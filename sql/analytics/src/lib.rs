@@ -57,6 +57,7 @@ mod push_down;
 mod run;
 mod series;
 mod sides;
+mod slices;
 mod sortable;
 mod sorted;
 mod spool;

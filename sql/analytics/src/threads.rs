@@ -34,6 +34,7 @@ use crate::exchange::ExchangeExec;
 use crate::gather::GatherExec;
 use crate::leaf::LeafExec;
 use crate::outer::FilledUpExec;
+use crate::slices::SlicesExec;
 
 /// How many threads compute one query.
 #[derive(Clone, Copy, Debug)]
@@ -170,7 +171,7 @@ fn merged(groups: &AggregateExec, input: Arc<dyn ExecutionPlan>) -> Result<Arc<d
         Arc::new(ExchangeExec::new(input, keys)),
         groups.input_schema(),
     )?;
-    Ok(Arc::new(merged.with_limit_options(groups.limit_options())))
+    Ok(Arc::new(SlicesExec::new(Arc::new(merged.with_limit_options(groups.limit_options())))))
 }
 
 /// How an operator takes one of its inputs when its own rows may come in any order, or not.

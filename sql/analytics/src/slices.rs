@@ -1,0 +1,174 @@
+//! Very many groups, merged a slice at a time.
+//!
+//! ```text
+//!   what the exchange has for one thread --by keys--> slice 0 --> groups (final) --> rows
+//!                                                     slice 1 --> groups (final), begun anew --> more rows
+//! ```
+//! In one table of millions of groups each look-up waits for memory, and the table needs as much room again as the rows that wait for it. That of a slice
+//! stays in the processor's cache. All rows with the same keys are in the same slice.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::compute::concat_batches;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::metrics::Time;
+use datafusion::physical_plan::repartition::BatchPartitioner;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream,
+};
+use futures::TryStreamExt;
+
+/// Bytes of rows in a slice, as long as that makes no more slices than these. Fewer are not worth cutting.
+const SLICE_BYTES: usize = 2 << 20;
+const SLICES_MAX: usize = 128;
+const SLICES_MIN: usize = 8;
+/// Rows are cut together, so that each slice gets more than a handful.
+const CUT_BYTES: usize = 8 << 20;
+
+/// Rows and the memory they take, which they may share with others.
+pub(crate) type Held = (RecordBatch, Arc<MemoryReservation>);
+
+/// The slices that one thread has left. The exchange finds them in its task's configuration.
+#[derive(Default)]
+pub(crate) struct Slices(Mutex<Vec<Vec<Held>>>);
+
+impl Slices {
+    /// Cuts the rows that one of so many threads has got by these keys.
+    pub(crate) fn fill(&self, rows: Vec<Held>, keys: &[Arc<dyn PhysicalExpr>], threads: usize) -> Result<()> {
+        let bytes: usize = rows.iter().map(|(_, memory)| memory.size()).sum();
+        let slices = match (bytes / SLICE_BYTES).min(SLICES_MAX) {
+            ..SLICES_MIN => vec![rows],
+            // The same hash has chosen the thread, so only its own share of these gets rows.
+            slices => cut(rows, BatchPartitioner::new_hash_partitioner(keys.to_vec(), threads * slices, Time::new())?)?,
+        };
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = slices;
+        Ok(())
+    }
+
+    pub(crate) fn next(&self) -> Option<Vec<Held>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).pop()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+}
+
+fn cut(rows: Vec<Held>, mut knife: BatchPartitioner) -> Result<Vec<Vec<Held>>> {
+    let mut slices = BTreeMap::<usize, Vec<Held>>::new();
+    let mut rows = rows.into_iter();
+    while let Some((first, held)) = rows.next() {
+        let (schema, memory) = (first.schema(), Arc::new(held.new_empty()));
+        let mut batches = Vec::new();
+        for (batch, held) in std::iter::once((first, held)).chain(&mut rows) {
+            memory.grow(held.free());
+            batches.push(batch);
+            if memory.size() >= CUT_BYTES {
+                break;
+            }
+        }
+        knife.partition(concat_batches(&schema, &batches)?, |slice, batch| {
+            slices.entry(slice).or_default().push((batch, memory.clone()));
+            Ok(())
+        })?;
+    }
+    Ok(slices.into_values().collect())
+}
+
+/// The operator that runs the groups below it once for each slice.
+#[derive(Debug)]
+pub(crate) struct SlicesExec {
+    groups: Arc<dyn ExecutionPlan>,
+}
+
+impl SlicesExec {
+    /// Around final groups over an exchange.
+    pub(crate) fn new(groups: Arc<dyn ExecutionPlan>) -> Self {
+        Self { groups }
+    }
+}
+
+impl DisplayAs for SlicesExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SlicesExec")
+    }
+}
+
+impl ExecutionPlan for SlicesExec {
+    fn name(&self) -> &str {
+        "SlicesExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.groups.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.groups]
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(Self::new(children.into_iter().next().unwrap_or_else(|| self.groups.clone()))))
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let slices = Arc::<Slices>::default();
+        let config = context.session_config().clone().with_extension(slices.clone());
+        let context = Arc::new(TaskContext::default().with_session_config(config).with_runtime(context.runtime_env()));
+        // The first is begun at once: that is when a thread takes its place in the exchange.
+        let first = self.groups.execute(partition, context.clone())?;
+        let groups = self.groups.clone();
+        let others =
+            std::iter::from_fn(move || (!slices.is_empty()).then(|| groups.execute(partition, context.clone())));
+        let all = futures::stream::iter(std::iter::once(Ok::<_, DataFusionError>(first)).chain(others));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), all.try_flatten())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array};
+    use datafusion::arrow::datatypes::Int64Type;
+    use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, UnboundedMemoryPool};
+    use datafusion::physical_expr::expressions::Column;
+
+    use super::*;
+
+    #[test]
+    fn a_key_is_in_one_slice_and_memory_counts_until_the_last() {
+        const KEYS: usize = 1000;
+        let pool: Arc<dyn MemoryPool> = Arc::new(UnboundedMemoryPool::default());
+        let held = |_| {
+            let keys: ArrayRef = Arc::new(Int64Array::from_iter_values(0..KEYS as i64));
+            let memory = MemoryConsumer::new("rows").register(&pool);
+            memory.grow(SLICE_BYTES);
+            (RecordBatch::try_from_iter([("key", keys)]).unwrap(), Arc::new(memory))
+        };
+        let slices = Slices::default();
+        slices.fill((0..10).map(held).collect(), &[Arc::new(Column::new("key", 0))], 1).unwrap();
+        let (mut rows, mut count) = ([0; KEYS], 0);
+        while let Some(slice) = slices.next() {
+            assert_eq!(pool.reserved(), 10 * SLICE_BYTES);
+            let keys = slice.iter().flat_map(|(batch, _)| batch.column(0).as_primitive::<Int64Type>().values());
+            keys.for_each(|key| rows[*key as usize] += 1);
+            assert!(rows.iter().all(|rows| [0, 10].contains(rows)));
+            count += 1;
+        }
+        assert_eq!((rows, count, pool.reserved()), ([10; KEYS], 10, 0));
+    }
+}
