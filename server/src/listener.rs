@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cairn_config::{AuthMethod, Config, TlsFiles};
 use cairn_sql_session::Core;
 use cairn_sql_wire::{
-    Auth, Binding, Cancels, ConnectionError, Line, Reception, Standing, Stream, Verifier, serve, turn_away,
+    Attention, Auth, Binding, Cancels, ConnectionError, Line, Reception, Standing, Stream, Verifier, serve, turn_away,
 };
 use tokio::net::{TcpListener, UnixListener};
 use tokio_rustls::TlsAcceptor;
@@ -103,6 +103,7 @@ pub(crate) fn reception(
     cancels: Cancels,
     standing: Option<Rc<dyn Standing>>,
 ) -> Result<Reception, String> {
+    let attention = Rc::new(Attention::counting(core.answers()));
     Ok(Reception {
         core,
         tls: config.pg_tls.as_ref().map(tls).transpose()?,
@@ -111,7 +112,7 @@ pub(crate) fn reception(
         secret: rand::random(),
         authentication_timeout: config.pg_authentication_timeout,
         cancels,
-        attention: Rc::default(),
+        attention,
         standing,
         hosts: None,
     })

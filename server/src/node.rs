@@ -345,7 +345,7 @@ pub(crate) fn analytics(config: &Config, home: &Home) -> Result<Arc<Analytics>, 
         bytes => bytes,
     };
     let analytics = Analytics::new(settings).map_err(|error| format!("cannot start analytics: {error}"))?;
-    Ok(Arc::new(analytics.with_budget(budget as usize)))
+    Ok(Arc::new(analytics.with_budget(budget as usize).with_share(config.analytics_share)))
 }
 
 pub(crate) fn core_config(config: &Config, engines: &[Registered], clock: &dyn Clock) -> CoreConfig {

@@ -99,6 +99,8 @@ pub struct Config {
     pub analytics_copies: u64,
     /// How large queries compete for a processor.
     pub analytics_priority: Priority,
+    /// Per cent of the time that they get while short statements need all processors.
+    pub analytics_share: u8,
     /// Filter of the server's own log.
     pub trace_level: String,
     /// Its form.
@@ -291,6 +293,7 @@ impl Config {
             analytics_budget: 0,
             analytics_copies: 0,
             analytics_priority: Priority::Low,
+            analytics_share: 10,
             trace_level: String::new(),
             trace_format: TraceFormat::Plain,
             validation: Validation::Full,

@@ -502,6 +502,17 @@ pub(crate) const KEYS: &[Key] = &[
         },
     ),
     key(
+        "instance.analytics.share",
+        "CAIRN_ANALYTICS_SHARE",
+        "10",
+        "Per cent of the time that large queries get while short statements need all processors; 100: they never rest.",
+        |config, text| {
+            let percent = text.parse().ok().filter(|percent| (1..=100).contains(percent));
+            config.analytics_share = percent.ok_or("must be a number from 1 to 100")?;
+            Ok(())
+        },
+    ),
+    key(
         "instance.log.level",
         "CAIRN_LOG_LEVEL",
         "info",

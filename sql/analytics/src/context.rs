@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::Facts;
@@ -15,6 +16,7 @@ use crate::cached::Premises;
 use crate::copy::Copies;
 use crate::leaf::Computed;
 use crate::measure::Measured;
+use crate::pace::Pace;
 use crate::progress::Progress;
 use crate::threads::Threads;
 
@@ -30,6 +32,8 @@ pub(crate) struct Run {
     /// Copies of large tables; none while a query is only planned.
     pub(crate) copies: Option<Arc<Copies>>,
     pub(crate) threads: Threads,
+    /// When its threads rest, and when it has begun.
+    pub(crate) pace: Option<(Arc<Pace>, Instant)>,
     /// Who wants to know the rows and the time of each operator.
     pub(crate) measured: Option<Arc<Measured>>,
     pub(crate) progress: Arc<Progress>,
@@ -54,6 +58,7 @@ impl Run {
             facts: Arc::default(),
             copies: None,
             threads: Threads::ONE,
+            pace: None,
             measured: None,
             progress: Arc::default(),
             computed: Computed::default(),
@@ -71,6 +76,15 @@ impl Run {
     /// What kernels see.
     pub(crate) fn eval(&self) -> EvalContext<'_> {
         EvalContext { settings: &self.settings, host: &*self.host }
+    }
+
+    /// [`Self::check_cancel`] between two batches, where a thread also rests if it is time to.
+    pub(crate) fn between_batches(&self) -> Result<(), SqlError> {
+        self.check_cancel()?;
+        if let Some((pace, begun)) = &self.pace {
+            std::thread::sleep(pace.rest(*begun, Instant::now()));
+        }
+        Ok(())
     }
 
     /// 57014 when the query shall stop; 53200 when there is too little memory to go on.

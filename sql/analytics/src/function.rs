@@ -93,7 +93,7 @@ impl ScalarUDFImpl for Eval {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        self.run.check_cancel().map_err(wrap)?;
+        self.run.between_batches().map_err(wrap)?;
         let typed = |(array, ty): (ArrayRef, &TypeId)| match array.data_type() {
             // The optimizer asks what comes of a NULL before it drops rows of outer joins. Its NULLs have no type.
             DataType::Null => new_null_array(&arrow_type(*ty), array.len()),

@@ -19,7 +19,7 @@
 //!   itself (hash join, grouping, sorting) it does on values whose bytes are equal and ordered as PostgreSQL says (`sortable`).
 //! - *Errors unchanged.* A kernel's error comes out as it went in; DataFusion's own become 53200, 57014, 0A000 or XX000.
 //! - *Wrong answers are worse than refusals.* What cannot be planned is 0A000 and says what it is.
-//! - *Never in the way.* Own threads, a limit of memory for each query and one for all (`budget`), a limit of queries at a time; dropping [`Rows`] stops a query.
+//! - *Never in the way.* Own threads, a limit of memory for each query and one for all (`budget`), a limit of queries at a time, rest while short statements need all processors (`pace`); dropping [`Rows`] stops a query.
 //!
 //! - *On all processors.* Several threads share a query over a large table, from reading to groups (`threads`); one over small tables has one.
 //!
@@ -50,6 +50,7 @@ mod measure;
 mod memory;
 mod opaque;
 mod outer;
+mod pace;
 mod pool;
 mod progress;
 mod project_set;
@@ -69,7 +70,8 @@ mod window;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Instant;
 
 use cairn_sql_binder::tree::Query;
 use cairn_sql_catalog::Catalog;
@@ -85,6 +87,7 @@ use context::Run;
 use copy::Copies;
 pub use copy::CopyLimits;
 pub use measure::{Actual, Measured, PlanLine};
+use pace::Pace;
 use pool::Pool;
 pub use progress::Progress;
 use progress::Running;
@@ -116,6 +119,7 @@ pub struct Analytics {
     copies: Arc<Copies>,
     running: Running,
     threads: Threads,
+    pace: Arc<Pace>,
     spill_dir: PathBuf,
     pool: Pool,
 }
@@ -182,7 +186,8 @@ impl Analytics {
         let spill_dir = config.spill_dir.unwrap_or_else(std::env::temp_dir);
         let copies = Arc::new(Copies::new(config.copies));
         let (resources, running) = (Arc::new(resources), Running::default());
-        Ok(Self { resources, copies, running, threads: config.threads, spill_dir, pool })
+        let pace = Arc::new(Pace::new(config.threads.count, 100));
+        Ok(Self { resources, copies, running, threads: config.threads, pace, spill_dir, pool })
     }
 
     /// Queries without threads: each is done when it has been asked for, so that a simulation can repeat itself. Their rows wait in memory.
@@ -196,6 +201,17 @@ impl Analytics {
     pub fn with_budget(mut self, bytes: usize) -> Self {
         Arc::make_mut(&mut self.resources).budget = Budget::new(bytes);
         self
+    }
+
+    /// The same pool, whose queries get only so many per cent of the time while short statements need all processors.
+    #[must_use]
+    pub fn with_share(self, percent: u8) -> Self {
+        Self { pace: Arc::new(Pace::new(self.threads.count, percent)), ..self }
+    }
+
+    /// Where a core counts its answers, so that queries see when it is busy.
+    pub fn answers(&self) -> Arc<AtomicU64> {
+        self.pace.answers()
     }
 
     /// Plans a query, on the pool. Errors: 0A000 for what this back end does not do.
@@ -227,6 +243,7 @@ impl Analytics {
             facts: input.facts,
             copies: Some(self.copies.clone()),
             threads,
+            pace: Some((self.pace.clone(), Instant::now())),
             measured: input.measured,
             progress,
             computed: leaf::Computed::default(),

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use cairn_base::seam::Clock;
@@ -246,6 +247,11 @@ impl Core {
             self.waits.deliver(shard.take_events());
         }
         result
+    }
+
+    /// Where answers to its clients are counted: large queries give way to many of them.
+    pub fn answers(&self) -> Arc<AtomicU64> {
+        self.analytics.answers()
     }
 
     /// Waits until a transaction that has ended holds nothing any more: whoever hears of the end finds the rows free.

@@ -1,6 +1,8 @@
 //! Who was answered a moment ago is likely to speak soon: a mark for whoever decides when the core sleeps.
 
 use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
@@ -8,12 +10,20 @@ use tokio::sync::Notify;
 #[derive(Debug, Default)]
 pub struct Attention {
     answered: Cell<bool>,
+    /// How often. Only this thread writes it.
+    answers: Arc<AtomicU64>,
     notify: Notify,
 }
 
 impl Attention {
+    /// One that also counts the answers, for other threads to see.
+    pub fn counting(answers: Arc<AtomicU64>) -> Self {
+        Self { answers, ..Self::default() }
+    }
+
     /// A client has its answer, and it is its turn.
     pub(crate) fn mark(&self) {
+        self.answers.store(self.answers.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         if !self.answered.replace(true) {
             self.notify.notify_one();
         }

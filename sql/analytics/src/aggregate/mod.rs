@@ -355,7 +355,7 @@ impl GroupsAccumulator for Groups {
         _: Option<&BooleanArray>,
         total: usize,
     ) -> Result<()> {
-        self.call.run.check_cancel().map_err(wrap)?;
+        self.call.run.between_batches().map_err(wrap)?;
         if let Some(typed) = &mut self.typed {
             typed.grow(total);
             if self.call.stage == Stage::Last {

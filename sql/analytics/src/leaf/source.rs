@@ -308,7 +308,7 @@ impl Scan {
 
     /// The next rows, at most so many; `None` at the end.
     pub(crate) fn batch(&mut self, rows: usize) -> Result<Option<Columns>, SqlError> {
-        self.run.check_cancel()?;
+        self.run.between_batches()?;
         let left = self.wanted.limit.map_or(usize::MAX, |limit| limit.saturating_sub(self.returned));
         if left == 0 {
             return Ok(None);
@@ -443,7 +443,7 @@ impl Scan {
                 }
             }
             copied.part = None;
-            run.check_cancel()?;
+            run.between_batches()?;
             match copied.reader.next(&run)? {
                 None => return Ok(None),
                 Some(Piece::Packed(part, mut rows)) => {
