@@ -1,11 +1,11 @@
 //! A query's optimized logical plan, for its next runs.
 //!
 //! ```text
-//!  a run --plans--> plan, and its premises: what planning has looked at
-//!                     |
+//!  a second run --plans--> plan, and its premises: what planning has looked at
+//!                            |
 //!  the next run: do the premises hold for its parameters, settings and tables? -- no --> it plans, and replaces the plan
-//!                     | yes
-//!                   the plan, fitted to this run
+//!                            | yes
+//!                          the plan, fitted to this run
 //! ```
 //! So a plan serves other parameters as long as they lead to about as many rows. Physical plans are never used again: their operators have state.
 
@@ -54,7 +54,10 @@ impl CachedPlan {
         {
             return Ok((plan, last.types.clone()));
         }
-        self.made.fetch_add(1, Ordering::Relaxed);
+        // Most queries that are asked once are never asked again, and their plans would only take memory.
+        if self.made.fetch_add(1, Ordering::Relaxed) == 0 {
+            return plan();
+        }
         let (planned, premises) = run.premises.of(plan);
         let (plan, types) = planned?;
         let entry = premises.and_then(|premises| {

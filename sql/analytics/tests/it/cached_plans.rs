@@ -4,15 +4,16 @@ use cairn_sql_types::TypeId;
 
 use crate::world::*;
 
-/// Runs one query with these parameters in turn. Each step: the rows or the SQLSTATE, and how many plans have been made by then.
+/// Runs one query with these parameters in turn. Each step: the rows or the SQLSTATE, and how many plans have been made to be kept by then.
 #[track_caller]
 fn steps(world: &mut World, text: &str, types: &[TypeId], steps: &[(&[&str], &str, u64)]) {
     let prepared = world.prepare(text, types).unwrap();
+    world.execute(&prepared, steps[0].0).unwrap();
     for (params, answer, plans) in steps {
         let given = world
             .execute(&prepared, params)
             .map_or_else(|error| error.state().as_str().to_owned(), |rows| rows.join(";"));
-        assert_eq!((&*given, prepared.query.plans_made()), (*answer, *plans), "{text} {params:?}");
+        assert_eq!((&*given, prepared.query.plans_made() - 1), (*answer, *plans), "{text} {params:?}");
     }
 }
 

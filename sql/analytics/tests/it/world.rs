@@ -249,7 +249,7 @@ impl World {
         let (types, values): (Vec<_>, Vec<_>) = params.iter().copied().unzip();
         let query = self.prepare(text, &types)?;
         let from_rows = self.execute(&query, &values);
-        // The second time tables are copied, the third time they are read from their copies. Both find a plan.
+        // The second time tables are copied, the third time they are read from their copies, by the second's plan.
         for _ in 0..2 {
             let copied = self.execute(&query, &values);
             // Threads mix up what has no order.
