@@ -77,8 +77,16 @@ fn compare(server: &Server, ways: &[Way], peer: Option<u16>, seed: u64, totals: 
         }
         subjects.push(subject);
     }
-    for _ in 0..QUERIES_PER_WORLD {
+    let mut texts = Vec::new();
+    for number in 0..QUERIES_PER_WORLD {
         let text = query::statement(&mut rng, &tables);
+        // The third time there is a plan, which was made for other numbers.
+        if number % 12 == 0 {
+            texts.extend([(); 2].map(|()| query::with_other_numbers(&mut rng, &text)));
+        }
+        texts.push(text);
+    }
+    for text in texts {
         let expected = subjects[0].answer(&text);
         totals.answers += 1;
         totals.without += usize::from(expected.is_nothing());

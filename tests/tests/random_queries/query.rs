@@ -18,6 +18,17 @@ pub(crate) fn statement(rng: &mut StdRng, tables: &[Table]) -> String {
     format!("{item} {}", rows(rng, &Scope { tables: &tables, ..Scope::default() }, &kinds))
 }
 
+/// The same statement with other first digits in the numbers that it compares, computes with, or limits its rows by.
+pub(crate) fn with_other_numbers(rng: &mut StdRng, text: &str) -> String {
+    let is_operand =
+        |at: usize| ["= ", "< ", "> ", "+ ", "* ", "between ", "limit "].iter().any(|word| text[..at].ends_with(word));
+    let mut other = |(at, sign): (usize, char)| match sign.is_ascii_digit() && is_operand(at) {
+        true => rng.random_range('0'..='4'),
+        false => sign,
+    };
+    text.char_indices().map(&mut other).collect()
+}
+
 fn with_item(rng: &mut StdRng, tables: &[Table]) -> Option<(String, Table)> {
     let kinds: Vec<_> = (0..rng.random_range(1..4)).map(|_| *KINDS.choose(rng).expect("kinds")).collect();
     let columns: Vec<_> = kinds.iter().enumerate().map(|(at, kind)| (format!("w{at}"), *kind)).collect();
