@@ -406,6 +406,7 @@ impl GroupsAccumulator for Groups {
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
+        self.call.run.between_batches().map_err(wrap)?;
         let Some(typed) = &mut self.typed else { return no_partial_states() };
         typed.grow(total);
         typed.merge(states, groups).map_err(wrap)
