@@ -152,8 +152,10 @@ fn grouped(rng: &mut StdRng, scope: &Scope<'_>, kinds: &[Kind], from: &str) -> S
         .collect();
     let mut text = format!("select {} from {from}", values.join(", "));
     if !keys.is_empty() {
+        // PostgreSQL 15 sorts by only one of two equal columns, also where ROLLUP has made the other NULL.
+        let has_twins = (1..values.len()).any(|at| values[..at].contains(&values[at]));
         let by = match rng.random_range(0..12) {
-            0 => format!("rollup ({})", keys.join(", ")),
+            0 if !has_twins => format!("rollup ({})", keys.join(", ")),
             1 => format!("grouping sets (({}), ())", keys.join(", ")),
             _ => keys.join(", "),
         };
