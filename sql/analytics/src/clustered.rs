@@ -7,7 +7,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
@@ -16,9 +15,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream,
-};
+use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 
 use crate::leaf::LeafExec;
 
@@ -41,57 +38,17 @@ fn is_first_of_key(value: &Arc<dyn PhysicalExpr>, plan: &Arc<dyn ExecutionPlan>)
     plan.downcast_ref::<LeafExec>().is_some_and(|leaf| leaf.is_ordered_by(column.index()))
 }
 
-/// The operator that limits the groups below it.
-#[derive(Debug)]
-pub(crate) struct FewGroupsExec {
-    groups: Arc<dyn ExecutionPlan>,
-}
-
-impl FewGroupsExec {
-    /// Around groups of threads, which are merged above.
-    pub(crate) fn new(groups: Arc<dyn ExecutionPlan>) -> Self {
-        Self { groups }
-    }
-}
-
-impl DisplayAs for FewGroupsExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("FewGroupsExec")
-    }
-}
-
-impl ExecutionPlan for FewGroupsExec {
-    fn name(&self) -> &str {
-        "FewGroupsExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.groups.properties()
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.groups]
-    }
-
-    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Self::new(children.into_iter().next().unwrap_or_else(|| self.groups.clone()))))
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let memory = FewGroups(context.memory_pool().clone());
-        let runtime = RuntimeEnvBuilder::from_runtime_env(&context.runtime_env()).with_memory_pool(Arc::new(memory));
-        let context = TaskContext::default()
-            .with_session_config(context.session_config().clone())
-            .with_runtime(runtime.build_arc()?);
-        self.groups.execute(partition, Arc::new(context))
-    }
+/// Runs the groups of one thread, which are merged above, with little room.
+pub(crate) fn in_few_groups(
+    groups: &Arc<dyn ExecutionPlan>,
+    partition: usize,
+    context: &TaskContext,
+) -> Result<SendableRecordBatchStream> {
+    let memory = FewGroups(context.memory_pool().clone());
+    let runtime = RuntimeEnvBuilder::from_runtime_env(&context.runtime_env()).with_memory_pool(Arc::new(memory));
+    let context =
+        TaskContext::default().with_session_config(context.session_config().clone()).with_runtime(runtime.build_arc()?);
+    groups.execute(partition, Arc::new(context))
 }
 
 /// The query's memory, where groups of a thread get little.

@@ -82,6 +82,7 @@ impl Run {
     pub(crate) fn between_batches(&self) -> Result<(), SqlError> {
         self.check_cancel()?;
         if let Some((pace, begun)) = &self.pace {
+            // The time itself is the purpose: nothing is waited for.
             std::thread::sleep(pace.rest(*begun, Instant::now()));
         }
         Ok(())

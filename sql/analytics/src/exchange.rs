@@ -132,6 +132,7 @@ impl ExecutionPlan for ExchangeExec {
             others.iter().for_each(|other| drop(other.send(None)));
             drop((others, input));
             slices.fill(received(own, threads).await?, &keys, threads)?;
+            // Without a slice there are no rows for this thread.
             Ok::<_, DataFusionError>(stream(slices.next().unwrap_or_default()))
         };
         let stream = futures::stream::once(hand_out).try_flatten();

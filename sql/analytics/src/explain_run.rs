@@ -8,14 +8,13 @@ use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 
-use crate::clustered::FewGroupsExec;
+use crate::around::AroundExec;
 use crate::explain::{join_title, placed};
 use crate::gather::GatherExec;
 use crate::kept::{Kept, KeptExec};
 use crate::leaf::LeafExec;
 use crate::measure::{PlanLine, WatchedExec};
 use crate::outer::FilledUpExec;
-use crate::slices::SlicesExec;
 
 /// The lines of a plan all of whose operators were watched. What is kept is shown where it is read first.
 pub(crate) fn lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<PlanLine> {
@@ -59,8 +58,8 @@ impl Printer {
 
 fn describe(plan: &Arc<dyn ExecutionPlan>) -> Option<(String, Vec<String>)> {
     let is_merged_above = plan.downcast_ref::<GatherExec>().is_some_and(GatherExec::is_apart);
-    let passes_on = plan.is::<CooperativeExec>() || plan.is::<FewGroupsExec>() || plan.is::<FilledUpExec>();
-    if plan.is::<ProjectionExec>() || plan.is::<SlicesExec>() || passes_on || is_merged_above {
+    let passes_on = plan.is::<CooperativeExec>() || plan.is::<AroundExec>() || plan.is::<FilledUpExec>();
+    if plan.is::<ProjectionExec>() || passes_on || is_merged_above {
         return None;
     }
     if let Some(leaf) = plan.downcast_ref::<LeafExec>() {

@@ -29,6 +29,7 @@
 
 mod aggregate;
 mod append;
+mod around;
 mod budget;
 mod cached;
 mod clustered;

@@ -8,12 +8,10 @@
 //! stays in the processor's cache. All rows with the same keys are in the same slice.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::compute::concat_batches;
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::MemoryReservation;
@@ -21,9 +19,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::metrics::Time;
 use datafusion::physical_plan::repartition::BatchPartitioner;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream,
-};
+use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::TryStreamExt;
 
 /// Bytes of rows in a slice, as long as that makes no more slices than these. Fewer are not worth cutting.
@@ -83,61 +79,21 @@ fn cut(rows: Vec<Held>, mut knife: BatchPartitioner) -> Result<Vec<Vec<Held>>> {
     Ok(slices.into_values().collect())
 }
 
-/// The operator that runs the groups below it once for each slice.
-#[derive(Debug)]
-pub(crate) struct SlicesExec {
-    groups: Arc<dyn ExecutionPlan>,
-}
-
-impl SlicesExec {
-    /// Around final groups over an exchange.
-    pub(crate) fn new(groups: Arc<dyn ExecutionPlan>) -> Self {
-        Self { groups }
-    }
-}
-
-impl DisplayAs for SlicesExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SlicesExec")
-    }
-}
-
-impl ExecutionPlan for SlicesExec {
-    fn name(&self) -> &str {
-        "SlicesExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.groups.properties()
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.groups]
-    }
-
-    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Self::new(children.into_iter().next().unwrap_or_else(|| self.groups.clone()))))
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let slices = Arc::<Slices>::default();
-        let config = context.session_config().clone().with_extension(slices.clone());
-        let context = Arc::new(TaskContext::default().with_session_config(config).with_runtime(context.runtime_env()));
-        // The first is begun at once: that is when a thread takes its place in the exchange.
-        let first = self.groups.execute(partition, context.clone())?;
-        let groups = self.groups.clone();
-        let others =
-            std::iter::from_fn(move || (!slices.is_empty()).then(|| groups.execute(partition, context.clone())));
-        let all = futures::stream::iter(std::iter::once(Ok::<_, DataFusionError>(first)).chain(others));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), all.try_flatten())))
-    }
+/// Runs final groups over an exchange once for each slice.
+pub(crate) fn in_slices(
+    groups: &Arc<dyn ExecutionPlan>,
+    partition: usize,
+    context: &TaskContext,
+) -> Result<SendableRecordBatchStream> {
+    let slices = Arc::<Slices>::default();
+    let config = context.session_config().clone().with_extension(slices.clone());
+    let context = Arc::new(TaskContext::default().with_session_config(config).with_runtime(context.runtime_env()));
+    // The first is begun at once: that is when a thread takes its place in the exchange.
+    let first = groups.execute(partition, context.clone())?;
+    let (schema, groups) = (groups.schema(), groups.clone());
+    let others = std::iter::from_fn(move || (!slices.is_empty()).then(|| groups.execute(partition, context.clone())));
+    let all = futures::stream::iter(std::iter::once(Ok::<_, DataFusionError>(first)).chain(others));
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, all.try_flatten())))
 }
 
 #[cfg(test)]

@@ -29,12 +29,13 @@ use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 
 use crate::aggregate::{ignores_order, is_mergeable};
 use crate::append::AppendExec;
-use crate::clustered::{FewGroupsExec, is_clustered};
+use crate::around::AroundExec;
+use crate::clustered::{in_few_groups, is_clustered};
 use crate::exchange::ExchangeExec;
 use crate::gather::GatherExec;
 use crate::leaf::LeafExec;
 use crate::outer::FilledUpExec;
-use crate::slices::SlicesExec;
+use crate::slices::in_slices;
 
 /// How many threads compute one query.
 #[derive(Clone, Copy, Debug)]
@@ -159,7 +160,7 @@ fn is_final(groups: &AggregateExec) -> bool {
 /// Groups of all threads merged by all threads.
 fn merged(groups: &AggregateExec, input: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let input: Arc<dyn ExecutionPlan> = match input.downcast_ref::<AggregateExec>() {
-        Some(partial) if is_clustered(partial) => Arc::new(FewGroupsExec::new(input)),
+        Some(partial) if is_clustered(partial) => Arc::new(AroundExec::new(input, in_few_groups)),
         _ => input,
     };
     let keys = groups.group_expr().input_exprs();
@@ -171,7 +172,7 @@ fn merged(groups: &AggregateExec, input: Arc<dyn ExecutionPlan>) -> Result<Arc<d
         Arc::new(ExchangeExec::new(input, keys)),
         groups.input_schema(),
     )?;
-    Ok(Arc::new(SlicesExec::new(Arc::new(merged.with_limit_options(groups.limit_options())))))
+    Ok(Arc::new(AroundExec::new(Arc::new(merged.with_limit_options(groups.limit_options())), in_slices)))
 }
 
 /// How an operator takes one of its inputs when its own rows may come in any order, or not.

@@ -1,0 +1,63 @@
+//! An operator that gives the rows of the one below it, and only decides how that one is run.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::execution::TaskContext;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream,
+};
+
+/// Runs a partition of a plan.
+type Way = fn(&Arc<dyn ExecutionPlan>, usize, &TaskContext) -> Result<SendableRecordBatchStream>;
+
+/// The operator.
+#[derive(Debug)]
+pub(crate) struct AroundExec {
+    plan: Arc<dyn ExecutionPlan>,
+    way: Way,
+}
+
+impl AroundExec {
+    pub(crate) fn new(plan: Arc<dyn ExecutionPlan>, way: Way) -> Self {
+        Self { plan, way }
+    }
+}
+
+impl DisplayAs for AroundExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for AroundExec {
+    fn name(&self) -> &str {
+        "AroundExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.plan.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.plan]
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(Self::new(children.into_iter().next().unwrap_or_else(|| self.plan.clone()), self.way)))
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        (self.way)(&self.plan, partition, &context)
+    }
+}
