@@ -1,6 +1,7 @@
 //! Time.
 
 use std::fmt;
+use std::time::Duration;
 
 /// Tells the time. Any thread may ask.
 pub trait Clock: Send + Sync + fmt::Debug {
@@ -19,6 +20,12 @@ impl SystemClock {
     /// The clocks.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// For how long processors have worked for the calling thread. Unlike the others, this asks the kernel.
+    pub fn thread_time(self) -> Duration {
+        let (seconds, nanos) = read(libc::CLOCK_THREAD_CPUTIME_ID);
+        Duration::new(seconds as u64, nanos as u32)
     }
 }
 

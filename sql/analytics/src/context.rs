@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::Facts;
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
@@ -73,6 +74,17 @@ impl Run {
         self.view.as_ref().ok_or_else(|| SqlError::internal("a plan without data was run"))
     }
 
+    /// Parameters as constants.
+    pub(crate) fn bound(&self, expr: Tree) -> Result<Tree, SqlError> {
+        match expr {
+            Tree::Param(index, ty) => match self.params.get(index) {
+                Some(value) => Ok(Tree::Const(value.clone(), ty)),
+                None => Err(SqlError::internal(format!("there is no parameter ${}", index + 1))),
+            },
+            other => other.map_children(&mut |child| self.bound(child)),
+        }
+    }
+
     /// What kernels see.
     pub(crate) fn eval(&self) -> EvalContext<'_> {
         EvalContext { settings: &self.settings, host: &*self.host }
@@ -80,12 +92,12 @@ impl Run {
 
     /// [`Self::check_cancel`] between two batches, where a thread also rests if it is time to.
     pub(crate) fn between_batches(&self) -> Result<(), SqlError> {
-        self.check_cancel()?;
-        if let Some((pace, begun)) = &self.pace {
+        loop {
+            self.check_cancel()?;
+            let Some(rest) = self.pace.as_ref().and_then(|(pace, begun)| pace.rest(*begun)) else { return Ok(()) };
             // The time itself is the purpose: nothing is waited for.
-            std::thread::sleep(pace.rest(*begun, Instant::now()));
+            std::thread::sleep(rest);
         }
-        Ok(())
     }
 
     /// 57014 when the query shall stop; 53200 when there is too little memory to go on.
