@@ -19,7 +19,7 @@ use datafusion::logical_expr::{
 use crate::columns::{Batch, Program, Repeated, trimmed};
 use crate::context::Run;
 use crate::error::wrap;
-use crate::lower::{bind_params, is_volatile};
+use crate::lower::is_volatile;
 use crate::sortable::{self, Alike};
 use crate::value::{self, Reader, Writer, arrow_type};
 
@@ -46,7 +46,7 @@ impl Eval {
 
     fn new(written: Arc<Tree>, inputs: Vec<TypeId>, run: &Arc<Run>) -> Result<Self, SqlError> {
         let tree = match written.any(|part| matches!(part, Tree::Param(..))) {
-            true => Arc::new(bind_params(Tree::clone(&written), run)?),
+            true => Arc::new(run.bound(Tree::clone(&written))?),
             false => written.clone(),
         };
         let signature = any_arguments(is_volatile(&written));

@@ -11,7 +11,7 @@ use crate::eval::{Frame, eval};
 use crate::leaf::condition::Condition;
 use crate::leaf::source::Source;
 use crate::leaf::{estimate, key};
-use crate::lower::{bind_params, is_volatile};
+use crate::lower::is_volatile;
 
 /// A question and its answer. Expressions have their parameters.
 #[derive(Debug)]
@@ -22,8 +22,6 @@ pub(super) enum Premise {
     Same(Tree, Tree),
     /// About so many rows fulfil the conditions.
     Rows(Source, Vec<Tree>, usize),
-    /// Something was computed that may not be computed again.
-    Chance,
 }
 
 impl Premise {
@@ -37,7 +35,6 @@ impl Premise {
             Self::Rows(source, conditions, then) => {
                 run.rows_of(source, conditions).is_ok_and(|now| is_about(now, *then))
             }
-            Self::Chance => false,
         }
     }
 }
@@ -51,6 +48,8 @@ fn is_about(a: usize, b: usize) -> bool {
 #[derive(Default)]
 pub(crate) struct Premises {
     is_planning: AtomicBool,
+    /// Something was computed that may not be computed again.
+    has_chance: AtomicBool,
     noted: Mutex<Vec<Premise>>,
 }
 
@@ -61,12 +60,18 @@ impl Premises {
         let planned = plan();
         self.is_planning.store(false, Ordering::Relaxed);
         let noted = std::mem::take(&mut *self.noted.lock().unwrap_or_else(PoisonError::into_inner));
-        let may_hold = !noted.iter().any(|premise| matches!(premise, Premise::Chance));
-        (planned, may_hold.then_some(noted))
+        (planned, (!self.has_chance.load(Ordering::Relaxed)).then_some(noted))
     }
 
     pub(crate) fn is_planning(&self) -> bool {
         self.is_planning.load(Ordering::Relaxed)
+    }
+
+    /// Has the expression another value each time? Then no other run gets the plan.
+    fn is_chance(&self, tree: &Tree) -> bool {
+        let is_chance = self.is_planning() && is_volatile(tree);
+        self.has_chance.fetch_or(is_chance, Ordering::Relaxed);
+        is_chance
     }
 
     fn note(&self, premise: impl FnOnce() -> Premise) {
@@ -79,25 +84,23 @@ impl Premises {
 impl Run {
     /// The value of an expression without subqueries.
     pub(crate) fn value_of(&self, tree: &Tree, row: &[Datum]) -> Result<Datum, SqlError> {
-        let value = eval(&bind_params(tree.clone(), self)?, &Frame::new(&self.eval(), row));
-        self.premises.note(|| match is_volatile(tree) {
-            true => Premise::Chance,
-            false => Premise::Value(tree.clone(), row.to_vec(), value.as_ref().ok().cloned()),
-        });
+        let value = eval(&self.bound(tree.clone())?, &Frame::new(&self.eval(), row));
+        if !self.premises.is_chance(tree) {
+            self.premises.note(|| Premise::Value(tree.clone(), row.to_vec(), value.as_ref().ok().cloned()));
+        }
         value
     }
 
     /// Somebody else computes an expression for the plan's sake.
     pub(crate) fn note_value(&self, tree: &Tree, row: &[Datum]) {
-        match is_volatile(tree) {
-            true => self.premises.note(|| Premise::Chance),
-            false => drop(self.value_of(tree, row)),
+        if !self.premises.is_chance(tree) {
+            drop(self.value_of(tree, row));
         }
     }
 
     /// Are they the same for these parameters? (Literals of the text are parameters, too.) A plan that takes them for different is always right.
     pub(crate) fn is_same(&self, a: &Tree, b: &Tree) -> bool {
-        let bound = |expr: &Tree| bind_params(expr.clone(), self);
+        let bound = |expr: &Tree| self.bound(expr.clone());
         // A parameter that is not there is an error for whoever computes the condition.
         let is_same = matches!((bound(a), bound(b)), (Ok(a), Ok(b)) if a.is_same(&b));
         if is_same {
@@ -110,7 +113,7 @@ impl Run {
     pub(crate) fn rows_of(&self, source: &Source, conditions: &[Tree]) -> Result<usize, SqlError> {
         let mut rows = estimate::rows(source, self);
         if let (Source::Table(table), [_, ..]) = (source, conditions) {
-            let bound = |tree: &Tree| Ok(Condition::over(bind_params(tree.clone(), self)?));
+            let bound = |tree: &Tree| Ok(Condition::over(self.bound(tree.clone())?));
             let bound = conditions.iter().map(bound).collect::<Result<Vec<_>, SqlError>>()?;
             rows = estimate::passing_of(table, rows, &key::choose(table, &bound, self)?, &bound, self);
         }

@@ -31,7 +31,6 @@ use crate::context::Run;
 use crate::copy::{Block, CopyReader, CopyScan, Part, Piece};
 use crate::error;
 use crate::eval::{Frame, eval, holds};
-use crate::lower::bind_params;
 use crate::value::Writer;
 
 /// Bytes of rows that end a batch, however few they are.
@@ -56,7 +55,7 @@ impl Source {
     /// With the values of its parameters.
     pub(super) fn bound(&self, run: &Run) -> Result<Self, SqlError> {
         let Source::Values(rows) = self else { return Ok(self.clone()) };
-        let bound = |row: &Vec<Tree>| row.iter().map(|value| bind_params(value.clone(), run)).collect();
+        let bound = |row: &Vec<Tree>| row.iter().map(|value| run.bound(value.clone())).collect();
         Ok(Source::Values(Arc::new(rows.iter().map(bound).collect::<Result<_, SqlError>>()?)))
     }
 

@@ -86,8 +86,12 @@ impl Lowerer {
     fn unit(&mut self, item: &FromItem, rels: FxHashSet<RelId>, open: &[Tree]) -> Result<Unit, SqlError> {
         let (plan, rows) = match item {
             FromItem::Table { rel, table, .. } => {
-                let all = self.run.rows_of(&Source::Table(table.clone()), &[])?;
-                let rows = self.table_rows(table, *rel, open)?;
+                let source = Source::Table(table.clone());
+                let all = self.run.rows_of(&source, &[])?;
+                let is_mine =
+                    |condition: &&Tree| super::build::rels(condition).into_iter().eq([*rel]) && !has_row_id(condition);
+                let mine: Vec<Tree> = open.iter().filter(is_mine).cloned().collect();
+                let rows = if mine.is_empty() { all } else { self.run.rows_of(&source, &mine)? };
                 let unit = Unit::new(self.table(table, *rel)?, rels, rows);
                 return Ok(unit.with_keys(table, *rel, all));
             }
@@ -276,12 +280,6 @@ impl Lowerer {
         let plan = LogicalPlanBuilder::scan(table.as_str(), provider_as_source(leaf), None);
         let plan = plan.and_then(LogicalPlanBuilder::build).map_err(error::unwrap)?;
         Ok(Plan { plan, scope, volatile: false, base: None })
-    }
-
-    /// Those of a table's rows that pass the conditions on it alone.
-    fn table_rows(&self, table: &Arc<Table>, rel: RelId, open: &[Tree]) -> Result<usize, SqlError> {
-        let mine = open.iter().filter(|condition| rels(condition).into_iter().eq([rel]) && !has_row_id(condition));
-        self.run.rows_of(&Source::Table(table.clone()), &mine.cloned().collect::<Vec<_>>())
     }
 
     /// A subquery in FROM that uses nothing from outside.

@@ -41,7 +41,7 @@ mod subquery;
 mod taken;
 mod window;
 
-pub(crate) use scope::{bind_params, is_volatile};
+pub(crate) use scope::is_volatile;
 
 use std::sync::Arc;
 

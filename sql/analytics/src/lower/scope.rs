@@ -137,17 +137,6 @@ impl Plan {
     }
 }
 
-/// Parameters as constants.
-pub(crate) fn bind_params(expr: Tree, run: &Run) -> Result<Tree, SqlError> {
-    match expr {
-        Tree::Param(index, ty) => match run.params.get(index) {
-            Some(value) => Ok(Tree::Const(value.clone(), ty)),
-            None => Err(SqlError::internal(format!("there is no parameter ${}", index + 1))),
-        },
-        other => other.map_children(&mut |child| bind_params(child, run)),
-    }
-}
-
 /// Does every evaluation count?
 pub(crate) fn is_volatile(expr: &Tree) -> bool {
     expr.any(|part| match part {
