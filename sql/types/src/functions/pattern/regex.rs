@@ -10,7 +10,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use regex_automata::nfa::thompson::pikevm::{self, PikeVM};
-use regex_automata::util::captures::Captures;
 use regex_automata::util::syntax;
 use regex_automata::{Anchored, Input, MatchKind, Span, meta};
 
@@ -117,24 +116,19 @@ impl Automata {
     }
 
     fn find(&self, text: &str, from: usize, short: bool) -> Option<Groups> {
-        let start = self.search.find(Input::new(text).span(from..text.len()))?.start();
-        let input = Input::new(text).span(start..text.len()).anchored(Anchored::Yes);
-        let mut groups = self.exact.create_captures();
-        let cache = &mut self.cache.borrow_mut();
-        self.exact.captures(cache, input, &mut groups);
-        if short {
-            self.shorten(text, start, &mut groups, cache);
+        let first = self.search.find(Input::new(text).span(from..text.len()))?;
+        let input = Input::new(text).span(first.start()..text.len()).anchored(Anchored::Yes).earliest(short);
+        // No match is longer than one that ends with the text.
+        let is_longest = first.end() == text.len() && !short;
+        let mut groups = if is_longest { self.search.create_captures() } else { self.exact.create_captures() };
+        match is_longest {
+            true => self.search.search_captures(&input, &mut groups),
+            false => self.exact.captures(&mut self.cache.borrow_mut(), input, &mut groups),
         }
         let whole = groups.get_match()?.span();
         let dissected = self.parts.as_ref().and_then(|parts| parts.groups(text, whole, groups.group_len() - 1));
         // What takes too long to divide has its groups where the first way to match has them.
         Some(dissected.unwrap_or_else(|| (0..groups.group_len()).map(|group| groups.get_group(group)).collect()))
-    }
-
-    /// The match with the nearest end, from the same start.
-    fn shorten(&self, text: &str, start: usize, groups: &mut Captures, cache: &mut pikevm::Cache) {
-        let input = Input::new(text).span(start..text.len()).anchored(Anchored::Yes).earliest(true);
-        self.exact.captures(cache, input, groups);
     }
 }
 
