@@ -7,7 +7,7 @@ use cairn_sql_binder::utility::{IsolationLevel, TransactionModes};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::Deferrals;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Access, Commit, Draft, Isolation, Txn};
+use cairn_txn::{Access, Commit, Draft, Isolation, Shard, Txn};
 
 use crate::block::{Active, Characteristics, Savepoint, State, isolation_of};
 use crate::client::{Client, Severity};
@@ -240,6 +240,12 @@ impl Session {
             Some(_) => self.clear_on_commit(self.deadline()).await,
             None => Ok(()),
         }
+    }
+
+    /// Works with the running transaction.
+    pub(crate) fn in_txn<T>(&mut self, work: impl FnOnce(&mut Shard, &mut Txn) -> T) -> T {
+        let active = self.state.active().expect("a transaction is running");
+        self.core.with_shard(|shard| work(shard, &mut active.txn))
     }
 
     /// Commits what is running and waits until it is durable. Idle: nothing to do.

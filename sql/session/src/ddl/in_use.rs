@@ -14,7 +14,7 @@ use cairn_sql_binder::ddl::{AlterTable, Ddl};
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{LockMode, SavepointId, Shard, Txn, Wait};
+use cairn_txn::{LockMode, SavepointId, Shard, Wait};
 
 use crate::failure::{Failure, txn_error};
 use crate::session::Session;
@@ -54,12 +54,6 @@ impl Session {
         self.far.give_up();
         self.state.active().expect("a transaction is running").isolation = IsolationLevel::ReadCommitted;
         true
-    }
-
-    /// Works with the running transaction.
-    pub(crate) fn in_txn<T>(&mut self, work: impl FnOnce(&mut Shard, &mut Txn) -> T) -> T {
-        let active = self.state.active().expect("a transaction is running");
-        self.core.with_shard(|shard| work(shard, &mut active.txn))
     }
 
     /// What the move has done stands, and it sees what is committed now.

@@ -327,8 +327,7 @@ impl Session {
         let inside = self.far.shapes_inside;
         let work = async |session: &mut Self, joined: &mut Joined| {
             joined.shaped |= inside;
-            session.interruptible(deadline, joined.branch.command(&commands.join(";\n"))).await??;
-            Ok(())
+            Ok(session.order(joined, &commands.join(";\n"), deadline).await?)
         };
         self.with_branch(cluster, !inside, deadline, work).await
     }

@@ -64,7 +64,7 @@ impl Session {
         if only_reads || !self.checks_reads() {
             // Nothing depends on those that were only asked.
             let mut asked: Vec<Joined> = parts.extract_if(.., |part| !part.works).collect();
-            self.interruptible(deadline, say(&mut asked, "COMMIT")).await??;
+            self.order_all(&mut asked, "COMMIT", deadline).await?;
             asked.iter_mut().for_each(|part| part.takes_part = false);
             self.far.joined.extend(asked);
         }
@@ -75,7 +75,7 @@ impl Session {
                 self.core.between_moments().await;
             }
             for part in &mut parts {
-                let said = self.interruptible(deadline, part.branch.command("COMMIT")).await;
+                let said = self.hear_of(&[part.whereabouts()], deadline, part.branch.command("COMMIT")).await;
                 said.map_err(|error| if only_reads { error } else { unknown(&error) })?.map_err(unknown_if_lost)?;
                 part.takes_part = false;
             }
@@ -97,15 +97,13 @@ impl Session {
         // Later nobody may wait for others' locks: they may wait for this transaction's news.
         self.settle_deferred().await?;
         let prepare = format!("PREPARE TRANSACTION '{name}'");
-        let prepared = self.interruptible(deadline, say(&mut parts, &prepare)).await;
-        if let Err(error) = prepared.and_then(|said| said) {
+        if let Err(error) = self.order_all(&mut parts, &prepare, deadline).await {
             core.take_back(&mut parts, &name).await;
             return Err(after_loss(error, false));
         }
         // What they have made nobody knows before the commit here: see `change`.
         for part in &mut shaped {
-            let said = self.interruptible(deadline, part.branch.command("COMMIT")).await;
-            if let Err(error) = said.and_then(|said| said) {
+            if let Err(error) = self.order(part, "COMMIT", deadline).await {
                 core.take_back(&mut parts, &name).await;
                 return Err(after_loss(error, false));
             }
@@ -151,8 +149,7 @@ impl Session {
         let Promise { number, wait } = self.promise(&name, clusters).await?;
         core.services.kick();
         let prepare = format!("PREPARE TRANSACTION '{name}'");
-        let said = self.interruptible(deadline, say(&mut parts, &prepare)).await;
-        if let Err(error) = said.and_then(|said| said)
+        if let Err(error) = self.order_all(&mut parts, &prepare, deadline).await
             && !fault!(CountBeforeAllPromise)
         {
             // The others may have promised. So the promise here must be gone for good before anybody hears that it has not happened.
@@ -249,12 +246,6 @@ impl Core {
 
 fn names(parts: &[Joined]) -> Vec<String> {
     parts.iter().map(|part| part.tier.to_string()).collect()
-}
-
-/// Says something to all at once. The first error comes back when all have answered.
-async fn say(parts: impl IntoIterator<Item = &mut Joined>, command: &str) -> Result<(), SqlError> {
-    let answers = join_all(parts.into_iter().map(|part| part.branch.command(command))).await;
-    answers.into_iter().collect::<Result<Vec<_>, _>>().map(drop)
 }
 
 /// A commit that was on its way when nobody wanted to wait any more.

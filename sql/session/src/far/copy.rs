@@ -7,7 +7,6 @@ use cairn_sql_binder::utility::{Copy, CopySource};
 use cairn_sql_catalog::schema::Column;
 use cairn_sql_types::{SqlError, SqlState};
 
-use super::join::Joined;
 use super::seat::{Place, Seat};
 use crate::client::{Client, CopyInput, Format};
 use crate::failure::Failure;
@@ -44,12 +43,13 @@ impl Session {
         if is_of_here || !self.encoding().is_plain() || !self.is_whole_copy(copy, prepared) {
             return Ok(None);
         }
-        self.with_branch(set, false, deadline, async |session, Joined { branch, .. }| {
-            let (from, columns, binary) = session.interruptible(deadline, branch.copy(&prepared.text)).await??;
+        self.with_branch(set, false, deadline, async |session, joined| {
+            let (there, branch) = ([joined.whereabouts()], &mut joined.branch);
+            let (from, columns, binary) = session.hear_of(&there, deadline, branch.copy(&prepared.text)).await??;
             let format = if binary { Format::Binary } else { Format::Text };
             if from {
                 client.copy_out(columns, format);
-                while let Some(data) = session.interruptible(deadline, branch.copied()).await?? {
+                while let Some(data) = session.hear_of(&there, deadline, branch.copied()).await?? {
                     client.copy_out_data(&data);
                     session.relieve(deadline, client).await?;
                 }
@@ -58,13 +58,13 @@ impl Session {
                 client.copy_in(columns, format);
                 loop {
                     match session.interruptible(deadline, client.copy_input()).await?? {
-                        CopyInput::Data(data) => session.interruptible(deadline, branch.copy_more(&data)).await??,
+                        CopyInput::Data(data) => session.hear_of(&there, deadline, branch.copy_more(&data)).await??,
                         CopyInput::Done => break,
                         CopyInput::Fail(reason) => return Err(SqlError::new(SqlState::QUERY_CANCELED, reason).into()),
                     }
                 }
             }
-            let tag = session.interruptible(deadline, branch.copy_done(from)).await??;
+            let tag = session.hear_of(&there, deadline, branch.copy_done(from)).await??;
             Ok(Some(Tag::from(tag)))
         })
         .await

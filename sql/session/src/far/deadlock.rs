@@ -5,12 +5,12 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_sql_types::SqlError;
+use futures::future::join_all;
 
 use super::branch::Portion;
 use super::join::Joined;
@@ -20,13 +20,16 @@ use crate::session::Session;
 /// As PostgreSQL's `deadlock_timeout`.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Which session here a branch speaks for: by tier and process there.
-pub(super) type Speakers = Rc<RefCell<BTreeMap<(Arc<str>, i32), i32>>>;
+/// A branch, by its cluster and its process there.
+pub(super) type Whereabouts = (Arc<str>, i32);
+
+/// Which session here a branch speaks for.
+pub(super) type Speakers = Rc<RefCell<BTreeMap<Whereabouts, i32>>>;
 
 /// One of them, as long as it does.
 pub(super) struct Speaks {
     speakers: Speakers,
-    branch: (Arc<str>, i32),
+    branch: Whereabouts,
 }
 
 impl Drop for Speaks {
@@ -43,35 +46,70 @@ impl Undertakings {
     }
 }
 
+impl Joined {
+    pub(super) fn whereabouts(&self) -> Whereabouts {
+        (self.tier.clone(), self.branch.process)
+    }
+}
+
 impl Session {
     /// The next rows of a branch's statement, however long it has to wait for others.
     pub(super) async fn hear(&self, joined: &mut Joined, deadline: Option<Instant>) -> Result<Portion, SqlError> {
-        self.hear_of((&joined.tier, joined.branch.process), joined.branch.next(), deadline).await
+        self.hear_of(&[joined.whereabouts()], deadline, joined.branch.next()).await?
     }
 
-    /// The same for any answer of the branch that is this process of a tier.
+    /// Has a branch carry out a command that may have to wait for others.
+    pub(super) async fn order(
+        &self,
+        joined: &mut Joined,
+        command: &str,
+        deadline: Option<Instant>,
+    ) -> Result<(), SqlError> {
+        self.hear_of(&[joined.whereabouts()], deadline, joined.branch.command(command)).await?.map(drop)
+    }
+
+    /// The same for all at once. The first error comes back when all have answered.
+    pub(super) async fn order_all(
+        &self,
+        parts: &mut [Joined],
+        command: &str,
+        deadline: Option<Instant>,
+    ) -> Result<(), SqlError> {
+        let branches: Vec<Whereabouts> = parts.iter().map(Joined::whereabouts).collect();
+        let answers = join_all(parts.iter_mut().map(|part| part.branch.command(command)));
+        self.hear_of(&branches, deadline, answers).await?.into_iter().try_for_each(|answer| answer.map(drop))
+    }
+
+    /// [`Self::interruptible`] for whatever may wait for a lock in these branches: it also ends when that closes a circle.
     pub(super) async fn hear_of<T>(
         &self,
-        (tier, process): (&Arc<str>, i32),
-        news: impl Future<Output = Result<T, SqlError>>,
+        branches: &[Whereabouts],
         deadline: Option<Instant>,
+        news: impl Future<Output = T>,
     ) -> Result<T, SqlError> {
-        let mut news = pin!(news);
-        let heard = loop {
-            match self.interruptible(deadline, self.core.within(PATIENCE, &mut news)).await {
-                Ok(Ok(news)) => break news,
-                Ok(Err(_)) => {}
-                Err(error) => break Err(error),
-            }
-            // Who cannot be asked now is asked in a second.
-            let Ok(blockers) = self.blockers_there(tier, process).await else { continue };
-            *self.presence.waits_there_for.borrow_mut() = blockers;
-            if let Some(deadlock) = self.core.deadlock(self.process) {
-                break Err(deadlock);
-            }
+        let heard = tokio::select! {
+            biased;
+            heard = self.interruptible(deadline, news) => heard,
+            deadlock = async { Box::pin(self.circle_through(branches)).await } => Err(deadlock),
         };
         self.presence.waits_there_for.borrow_mut().clear();
         heard
+    }
+
+    /// Ends only when there is one.
+    async fn circle_through(&self, branches: &[Whereabouts]) -> SqlError {
+        loop {
+            self.core.pause(PATIENCE).await;
+            let mut blockers = Vec::new();
+            for (tier, process) in branches {
+                // Who cannot be asked now is asked in a second.
+                blockers.extend(self.blockers_there(tier, *process).await.unwrap_or_default());
+            }
+            *self.presence.waits_there_for.borrow_mut() = blockers;
+            if let Some(deadlock) = self.core.deadlock(self.process) {
+                return deadlock;
+            }
+        }
     }
 
     /// The sessions here whose branches block a branch.

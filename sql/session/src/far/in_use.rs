@@ -100,9 +100,7 @@ impl Session {
         let text = format!("ALTER TABLE {} SET USING {}", self.full_name(table), quote_ident(engine));
         for cluster in &table.clusters {
             let work = async |session: &mut Self, joined: &mut Joined| {
-                let done =
-                    session.hear_of((cluster, joined.branch.process), joined.branch.command(&text), deadline).await;
-                Ok(done.map(drop).map_err(|error| after_loss(error, false))?)
+                Ok(session.order(joined, &text, deadline).await.map_err(|error| after_loss(error, false))?)
             };
             self.with_branch(cluster, true, deadline, work).await?;
         }

@@ -475,9 +475,10 @@ impl Session {
         let deadline = self.deadline();
         let mut told = Ok(());
         for mut joined in std::mem::take(&mut self.far.joined) {
-            for constrain in new.iter().filter(|constrain| joined.takes_part && constrain.is_for(&joined.tier)) {
-                let said = self.interruptible(deadline, joined.branch.command(&constrain.command)).await;
-                told = told.and(said.and_then(|said| said.map(drop)));
+            for constrain in &new {
+                if joined.takes_part && constrain.is_for(&joined.tier) {
+                    told = told.and(self.order(&mut joined, &constrain.command, deadline).await);
+                }
             }
             self.far.put_back(joined);
         }

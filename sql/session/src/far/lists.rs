@@ -178,10 +178,7 @@ impl Session {
         command: &str,
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
-        let say = async |session: &mut Self, joined: &mut Joined| {
-            session.interruptible(deadline, joined.branch.command(command)).await??;
-            Ok(())
-        };
+        let say = async |session: &mut Self, joined: &mut Joined| Ok(session.order(joined, command, deadline).await?);
         self.with_branch(set, false, deadline, say).await
     }
 

@@ -1,0 +1,58 @@
+//! Circles of waits through several clusters end as any deadlock, whichever statement closes them.
+
+use cairn_tests::{Client, Tiers, eventually};
+
+/// Who waits here has done something there, and who has the row here says something that waits for it there.
+fn circle(held: &str, before: &str, waiting: &str, copied: Option<&str>) {
+    let tiers = Tiers::start(&[]);
+    let [mut one, mut other, mut observer]: [Client; 3] = std::array::from_fn(|_| tiers.home.connect());
+    one.ok("create table here (id int primary key, balance int)");
+    one.ok("create table there (id int primary key, balance int) in tier cold");
+    one.ok("create table child (id int primary key, parent int references there initially deferred) in tier cold");
+    one.ok("insert into here values (1, 0)");
+    one.ok("insert into there values (1, 0)");
+
+    one.ok("begin isolation level read committed; update here set balance = 1");
+    one.ok(before);
+    other.ok("begin isolation level read committed");
+    other.ok(held);
+    other.ask("update here set balance = 2");
+    eventually(30, "the other one waits", || {
+        observer.ok("select count(*) from pg_stat_activity where wait_event_type = 'Lock'").value() == "1"
+    });
+
+    assert_eq!(one.run_copy(waiting, copied).1.map(|failure| failure.code).as_deref(), Some("40P01"));
+    one.ok("rollback");
+    assert_eq!(other.outcome(), "ok");
+    other.ok("commit");
+    assert_eq!(one.ok("select balance, (select count(*) from child) from here").text(), "2,0");
+}
+
+const LOCKED: &str = "select from there for update";
+const NOTHING: &str = "select";
+const REFERS: &str = "insert into child values (1, 1)";
+
+#[test]
+fn an_update() {
+    circle(LOCKED, NOTHING, "update there set balance = 1", None);
+}
+
+#[test]
+fn a_copy_into_a_table() {
+    circle("insert into there values (2, 0)", NOTHING, "copy there from stdin", Some("2\t1\n"));
+}
+
+#[test]
+fn a_copy_of_a_query_that_locks() {
+    circle(LOCKED, NOTHING, "copy (select id from there for update) to stdout", None);
+}
+
+#[test]
+fn constraints_that_are_checked_now() {
+    circle(LOCKED, REFERS, "set constraints all immediate", None);
+}
+
+#[test]
+fn constraints_that_are_checked_at_the_commit() {
+    circle(LOCKED, REFERS, "commit", None);
+}
