@@ -130,7 +130,7 @@ impl Node {
         let core_config = core_config(&config, &engines, clock.as_ref());
         let core = Core::open(core_config.clone(), shard, analytics.clone(), clock, services, rand::random())
             .map_err(|error| format!("cannot open the database: {error}"))?;
-        tiers::look_after(&core);
+        tiers::look_after(&core)?;
         let cancels = Cancels::new(config.pg_connections_max);
         let hosts = match machine::cores(config.cores) - 1 {
             0 => None,

@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use cairn_sql_wire::Hosts;
 use tokio::runtime::{Handle, RuntimeMetrics};
 
+use crate::beat::Beat;
+
 /// Between two looks while there is much to do, and otherwise.
 const SOON: Duration = Duration::from_millis(100);
 const LATER: Duration = Duration::from_secs(1);
@@ -25,16 +27,23 @@ const SPARE: f64 = 0.75;
 pub(crate) async fn run(wanted: Option<bool>, hosts: Rc<Hosts>) {
     match wanted {
         Some(carry) => hosts.set_carry(carry),
-        None => look(hosts).await,
+        None => match Beat::start(SOON, || {}) {
+            Ok(beat) => look(hosts, beat).await,
+            Err(error) => tracing::warn!(%error, "no thread to watch the core: it keeps its sockets"),
+        },
     }
 }
 
 /// Looks for ever: a share of time is measured over some time, and nobody tells when it changes.
-async fn look(hosts: Rc<Hosts>) {
+async fn look(hosts: Rc<Hosts>, beat: Beat) {
     let metrics = Handle::current().metrics();
     let (mut last, mut carries) = (Reading::take(&metrics), false);
     loop {
-        tokio::time::sleep(if last.busy < RESTED { LATER } else { SOON }).await;
+        let pause = if last.busy < RESTED { LATER } else { SOON };
+        // Beats are a little early or late.
+        while last.at.elapsed() < pause - SOON / 2 {
+            beat.next().await;
+        }
         last = last.next(&metrics);
         let wanted = if carries { last.busy > RESTED } else { last.busy > TIRED && last.idle >= SPARE };
         if wanted != carries {

@@ -9,6 +9,7 @@ use cairn_config::Config;
 use cairn_sql_session::{Core, FarTier, Line, LocalFuture};
 use cairn_sql_types::SqlError;
 
+use crate::beat::Beat;
 use crate::cluster::Branches;
 
 /// The tiers that a configuration names. `hot/1=...`, `hot/2=...`: several clusters keep tier `hot`. Those that join by themselves are not
@@ -91,18 +92,25 @@ impl Tiers {
 }
 
 /// Does what nobody waits for, as long as this core works: tells clusters what they have not heard, and moves rows to where they belong.
-pub(crate) fn look_after(core: &Rc<Core>) {
+pub(crate) fn look_after(core: &Rc<Core>) -> Result<(), String> {
     let unsettled = "transactions over several tiers are not settled; trying again";
-    repeat(core, unsettled, async |core| core.settle_tiers().await);
+    repeat(core, unsettled, async |core| core.settle_tiers().await)?;
     let misplaced = "some rows do not get to where they belong; trying again";
-    repeat(core, misplaced, async |core| core.balance_tiers().await);
+    repeat(core, misplaced, async |core| core.balance_tiers().await)
 }
 
-fn repeat(core: &Rc<Core>, trouble: &'static str, work: impl AsyncFn(&Rc<Core>) -> Result<(), SqlError> + 'static) {
+fn repeat(
+    core: &Rc<Core>,
+    trouble: &'static str,
+    work: impl AsyncFn(&Rc<Core>) -> Result<(), SqlError> + 'static,
+) -> Result<(), String> {
     let core = Rc::downgrade(core);
+    let beat = Beat::start(LOOK, || {}).map_err(|error| format!("cannot start a thread for other tiers: {error}"))?;
     tokio::task::spawn_local(async move {
         let mut told = String::new();
-        while let Some(core) = core.upgrade().filter(|core| !core.has_failed()) {
+        loop {
+            beat.next().await;
+            let Some(core) = core.upgrade().filter(|core| !core.has_failed()) else { return };
             let has_others = core.has_far_tiers() || !core.replica_sets().is_empty();
             let done = if has_others { work(&core).await } else { Ok(()) };
             let reason = done.err().map(|error| error.fields().message.clone()).unwrap_or_default();
@@ -110,8 +118,7 @@ fn repeat(core: &Rc<Core>, trouble: &'static str, work: impl AsyncFn(&Rc<Core>) 
                 tracing::warn!(%reason, "{trouble}");
             }
             told = reason;
-            drop(core);
-            tokio::time::sleep(LOOK).await;
         }
     });
+    Ok(())
 }

@@ -416,7 +416,7 @@ impl Replica {
             Ok::<_, String>(Rc::new(Door::new(Reception { auth, hosts, ..reception }, most)))
         };
         let doors = (door(None)?, door(Some(Auth::Trust))?);
-        tiers::look_after(&core);
+        tiers::look_after(&core)?;
         let door = doors.0.clone();
         let way: listener::Way = Rc::new(move |stream| listener::welcome(stream, &door));
         serve_there(&self.tiers, &core, &way);
