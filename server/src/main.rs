@@ -1,7 +1,9 @@
 //! The `cairn` binary: the server with its built-in engines. Everything is in the library beside it.
 
+mod allocator;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() {
     cairn::main(&[])
