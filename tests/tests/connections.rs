@@ -19,7 +19,7 @@ fn the_session_after_the_last_one_is_told_that_there_is_no_room() {
     let refused = server.try_connect().err().expect("no room").to_string();
     assert_eq!(refused, "53300: sorry, too many clients already");
     // A cancel request needs no place.
-    clients[0].send(b'Q', b"select pg_sleep(60)\0").expect("sent");
+    clients[0].ask("select pg_sleep(60)");
     std::thread::sleep(Duration::from_millis(300));
     cancel(server.port(), clients[0].key).expect("the request is heard");
     let answers = clients[0].read_to_ready().expect("the statement ends");

@@ -23,7 +23,7 @@ fn heap(client: &mut Client, engine: &str, rows: u32) {
 /// Cancels a statement while it runs, then lets it run into `statement_timeout`: 57014 both times. Gives the time from the
 /// cancel request to the answer.
 fn cancelled_and_timed_out(server: &Server, client: &mut Client, statement: &str) -> Duration {
-    client.send(b'Q', format!("{statement}\0").as_bytes()).expect("sent");
+    client.ask(statement);
     thread::sleep(Duration::from_millis(30));
     let asked = Instant::now();
     cancel(server.port(), client.key).expect("the request is heard");

@@ -47,7 +47,7 @@ fn clients_that_do_not_read_hold_nobody_up() {
     let (server, mut client) = prepared();
     let mut lazy: Vec<Client> = (0..8).map(|_| server.connect()).collect();
     for reader in &mut lazy {
-        reader.send(b'Q', b"select repeat('x', 1000) from generate_series(1, 100000)\0").expect("sent");
+        reader.ask("select repeat('x', 1000) from generate_series(1, 100000)");
     }
     assert_eq!(client.ok("select count(*) from pg_class where relname = 'small'").value(), "1");
     assert_eq!(client.ok("select count(*) from big where s like '%'").value(), "20000");
@@ -95,7 +95,7 @@ fn queries_without_end_share_the_processors_with_others() {
     let (server, mut client) = prepared();
     let mut joins: Vec<Client> = (0..8).map(|_| server.connect()).collect();
     for join in &mut joins {
-        join.send(b'Q', format!("{JOIN}\0").as_bytes()).expect("sent");
+        join.ask(JOIN);
     }
     for _ in 0..5 {
         assert_eq!(client.ok("select count(*) from big where s like '%'").value(), "20000");
@@ -175,7 +175,7 @@ fn a_long_statement_leaves_the_core_to_others() {
 fn a_long_statement_hears_its_cancel_request() {
     let (server, mut client) = prepared();
     for statement in ["select length(regexp_replace(repeat('ab ', 30000000), 'b', 'c', 'g'))", JOIN] {
-        client.send(b'Q', format!("{statement}\0").as_bytes()).expect("sent");
+        client.ask(statement);
         thread::sleep(Duration::from_millis(100));
         cancel(server.port(), client.key).expect("the request is heard");
         let answers = client.read_to_ready().expect("an answer");

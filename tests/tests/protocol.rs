@@ -118,7 +118,7 @@ fn copy_goes_in_and_out() {
         "1,one\n2,two\n3,three\n10,ten\n11,\n12,\"a,\"\"b\"\n13,\n"
     );
     assert!(copy_out(&mut client, "copy t to stdout").contains("11\t\\N\n"));
-    client.send(b'Q', b"copy t from stdin\0").expect("sent");
+    client.ask("copy t from stdin");
     assert_eq!(client.read().expect("answered").kind, b'G');
     client.send(b'f', b"changed my mind\0").expect("sent");
     let messages = client.read_to_ready().expect("answered");
@@ -126,7 +126,7 @@ fn copy_goes_in_and_out() {
 }
 
 fn copy_in(client: &mut Client, statement: &str, data: &[u8]) {
-    client.send(b'Q', &[statement.as_bytes(), &[0]].concat()).expect("sent");
+    client.ask(statement);
     assert_eq!(client.read().expect("answered").kind, b'G', "{statement}");
     // Cut anywhere: the server puts lines together.
     for piece in data.chunks(3) {
@@ -138,7 +138,7 @@ fn copy_in(client: &mut Client, statement: &str, data: &[u8]) {
 }
 
 fn copy_out(client: &mut Client, statement: &str) -> String {
-    client.send(b'Q', &[statement.as_bytes(), &[0]].concat()).expect("sent");
+    client.ask(statement);
     let messages = client.read_to_ready().expect("answered");
     let failed = messages.iter().find(|message| message.kind == b'E').map(|message| failure(&message.body));
     assert_eq!(failed, None, "{statement}");
