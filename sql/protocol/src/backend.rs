@@ -32,6 +32,7 @@ pub fn text(out: &mut Vec<u8>, text: &str) {
 }
 
 /// A message without a body.
+#[inline]
 pub fn bare(out: &mut Vec<u8>, kind: u8) {
     out.extend_from_slice(&[kind, 0, 0, 0, 4]);
 }
@@ -52,6 +53,7 @@ pub const EMPTY_QUERY: u8 = b'I';
 pub const COPY_DONE: u8 = b'c';
 
 /// ReadyForQuery
+#[inline]
 pub fn ready(out: &mut Vec<u8>, status: TransactionStatus) {
     out.extend_from_slice(&[b'Z', 0, 0, 0, 5, status as u8]);
 }

@@ -151,6 +151,7 @@ pub struct Frame<'a> {
 
 impl<'a> Frame<'a> {
     /// What it says.
+    #[inline]
     pub fn decode(&self) -> Result<Frontend<'a>, ProtocolError> {
         let mut reader = Reader(self.body);
         let message = decode(self.kind, &mut reader)?;
@@ -183,6 +184,7 @@ impl<'a> Frame<'a> {
 }
 
 /// The first message of `bytes`. `None`: not complete yet. An error ends the connection.
+#[inline]
 pub fn next(bytes: &[u8]) -> Result<Option<Frame<'_>>, ProtocolError> {
     let Some((&kind, rest)) = bytes.split_first() else { return Ok(None) };
     let limit = length_limit(kind)?;
@@ -203,6 +205,7 @@ pub fn announced(bytes: &[u8]) -> usize {
     }
 }
 
+#[inline]
 fn length_limit(kind: u8) -> Result<usize, ProtocolError> {
     match kind {
         b'Q' | b'P' | b'B' | b'd' | b'F' => Ok(MESSAGE_BYTES_MAX),
@@ -211,6 +214,7 @@ fn length_limit(kind: u8) -> Result<usize, ProtocolError> {
     }
 }
 
+#[inline]
 fn decode<'a>(kind: u8, reader: &mut Reader<'a>) -> Result<Frontend<'a>, ProtocolError> {
     Ok(match kind {
         b'Q' => Frontend::Query(reader.text()?),
@@ -253,6 +257,7 @@ fn decode<'a>(kind: u8, reader: &mut Reader<'a>) -> Result<Frontend<'a>, Protoco
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
+    #[inline]
     fn take(&mut self, count: usize) -> Result<&'a [u8], ProtocolError> {
         let (head, tail) = self.0.split_at_checked(count).ok_or(ProtocolError::TooShort)?;
         self.0 = tail;
@@ -278,6 +283,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A string up to its zero byte.
+    #[inline]
     fn text(&mut self) -> Result<&'a str, ProtocolError> {
         // Most names are empty.
         if let [0, rest @ ..] = self.0 {
@@ -290,6 +296,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(text).map_err(|_| not_text(text))
     }
 
+    #[inline]
     fn target(&mut self, message: &'static str) -> Result<bool, ProtocolError> {
         match self.array::<1>()? {
             [b'S'] => Ok(true),
@@ -338,6 +345,7 @@ impl Field for u32 {
 }
 
 impl<'a, T: Field + 'a> Fields<'a, T> {
+    #[inline]
     fn take(reader: &mut Reader<'a>) -> Result<Self, ProtocolError> {
         let count = usize::from(reader.u16()?);
         Ok(Self { bytes: reader.take(count * T::BYTES)?, kind: std::marker::PhantomData })
@@ -367,6 +375,7 @@ pub struct Values<'a> {
 }
 
 impl<'a> Values<'a> {
+    #[inline]
     fn take(reader: &mut Reader<'a>) -> Result<Self, ProtocolError> {
         let count = usize::from(reader.u16()?);
         let start = reader.0;
@@ -393,6 +402,7 @@ impl<'a> Values<'a> {
     }
 }
 
+#[inline]
 fn value<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a [u8]>, ProtocolError> {
     match reader.i32()? {
         -1 => Ok(None),
