@@ -293,7 +293,7 @@ impl Config {
             analytics_budget: 0,
             analytics_copies: 0,
             analytics_priority: Priority::Low,
-            analytics_share: 10,
+            analytics_share: 5,
             trace_level: String::new(),
             trace_format: TraceFormat::Plain,
             validation: Validation::Full,

@@ -504,7 +504,7 @@ pub(crate) const KEYS: &[Key] = &[
     key(
         "instance.analytics.share",
         "CAIRN_ANALYTICS_SHARE",
-        "10",
+        "5",
         "Per cent of the time that large queries get while short statements need all processors; 100: they never rest.",
         |config, text| {
             let percent = text.parse().ok().filter(|percent| (1..=100).contains(percent));
