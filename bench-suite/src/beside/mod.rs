@@ -107,6 +107,8 @@ fn one(
         run.add(&case("pgbench", beside), &subject.name, &Metric::higher("tps"), tps);
         run.add(&case("pgbench", beside), &subject.name, &Metric::lower("p99 us"), p99);
     }
+    // The first one would still rest for the load before it, and make the copies that the endless ones did not get to.
+    report(texts, subject)?;
     let quiet = report(texts, subject)?;
     let rate = format!("{:.0}", (alone.0 / 10.0).max(1.0));
     let load =
