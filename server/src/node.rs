@@ -74,6 +74,7 @@ pub(crate) fn progress_bar(what: &'static str) -> ProgressBar {
 struct Node {
     config: Config,
     core: Rc<Core>,
+    analytics: Arc<Analytics>,
     log: Log,
     upkeep: Rc<Upkeep>,
     cancels: Cancels,
@@ -138,7 +139,7 @@ impl Node {
         };
         let seat = Rc::new(Single { core: core.clone(), log: log.clone() });
         let upkeep = Upkeep::new(&config, seat, log.clone(), note, engines, appliers)?;
-        let node = Rc::new(Node { config, core, log, upkeep, cancels, hosts, tiers });
+        let node = Rc::new(Node { config, core, analytics, log, upkeep, cancels, hosts, tiers });
         let ended = node.clone().serve(tcp, kicked, inbox, reports).await;
         match ground {
             Ground::Memory { .. } => drop(ground),
@@ -159,8 +160,9 @@ impl Node {
         let mut reception = listener::reception(&self.config, self.core.clone(), self.cancels.clone(), None)?;
         reception.hosts.clone_from(&self.hosts);
         let patience = busy_poll::patience(self.config.pg_busy_poll);
-        let watch = (!patience.is_zero())
-            .then(|| tokio::task::spawn_local(busy_poll::run(reception.attention.clone(), patience)));
+        let watch = (!patience.is_zero()).then(|| {
+            tokio::task::spawn_local(busy_poll::run(reception.attention.clone(), self.analytics.clone(), patience))
+        });
         let relief = self.hosts.clone();
         let relief = relief.map(|hosts| tokio::task::spawn_local(relief::run(self.config.pg_carriers, hosts)));
         let door = Rc::new(listener::Door::new(reception, self.config.pg_connections_max));
