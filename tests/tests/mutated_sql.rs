@@ -104,8 +104,13 @@ impl Run {
         let executor = ["auto", "auto", "short", "analytics"][self.rng.random_range(0..4)];
         self.client.ok(&format!("set cairn.executor = {executor}"));
         for client in std::iter::once(&mut self.client).chain(&mut self.compared) {
+            client.ok("rollback");
+            // A text may have prepared its block under a name that nothing else knows, and that keeps its locks.
+            let ends = "select 'rollback prepared ' || quote_literal(gid) from pg_prepared_xacts where database = current_database()";
+            for end in client.ok(ends).rows.into_iter().flatten().flatten() {
+                client.ok(&end);
+            }
             for text in [
-                "rollback",
                 "drop schema if exists corpus cascade",
                 "create schema corpus",
                 "set search_path = corpus",
