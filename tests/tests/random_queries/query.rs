@@ -22,9 +22,11 @@ pub(crate) fn statement(rng: &mut StdRng, tables: &[Table]) -> String {
 pub(crate) fn with_other_numbers(rng: &mut StdRng, text: &str) -> String {
     let is_operand =
         |at: usize| ["= ", "< ", "> ", "+ ", "* ", "between ", "limit "].iter().any(|word| text[..at].ends_with(word));
-    let mut other = |(at, sign): (usize, char)| match sign.is_ascii_digit() && is_operand(at) {
-        true => rng.random_range('0'..='4'),
-        false => sign,
+    // A window has one answer only while its argument is what it is ordered by. There equal digits stay equal.
+    let alike = text.contains(" over (").then(|| [(); 10].map(|()| rng.random_range('0'..='4')));
+    let mut other = |(at, sign): (usize, char)| match sign.to_digit(10).filter(|_| is_operand(at)) {
+        Some(digit) => alike.map_or_else(|| rng.random_range('0'..='4'), |alike| alike[digit as usize]),
+        None => sign,
     };
     text.char_indices().map(&mut other).collect()
 }
