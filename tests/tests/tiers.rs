@@ -483,6 +483,27 @@ fn tables_move_to_other_tiers_and_back() {
 }
 
 #[test]
+fn circles_of_waits_over_tiers_end() {
+    let tiers = Tiers::start(&[]);
+    let (mut one, mut other) = (tiers.home.connect(), tiers.home.connect());
+    tables(&mut one);
+    one.ok("begin; update here set balance = 1 where id = 1");
+    other.ok("begin; update there set balance = 1 where id = 1");
+    let waits = thread::spawn(move || {
+        let ended = other.query("update here set balance = 2 where id = 1; commit");
+        ended.map_or_else(|failure| failure.code, |_| String::new())
+    });
+    let ended = one.query("update there set balance = 2 where id = 1; commit");
+    let ended = ended.map_or_else(|failure| failure.code, |_| String::new());
+    if !ended.is_empty() {
+        one.ok("rollback");
+    }
+    let mut both = [ended, waits.join().expect("it ends")];
+    both.sort();
+    assert_eq!(both, ["", "40P01"]);
+}
+
+#[test]
 fn small_tables_are_everywhere() {
     let mut tiers = Tiers::spread(&[]);
     let mut client = tiers.home.connect();
