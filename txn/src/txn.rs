@@ -129,6 +129,8 @@ pub(crate) struct State {
     pub(crate) last_savepoint: u64,
     /// Something reads on at the present snapshot: a serializable one cannot move.
     pub(crate) pinned: bool,
+    /// Its snapshot has moved on while others were prepared, and may lack one that has committed elsewhere before what it shows.
+    pub(crate) passed_undecided: bool,
     /// What each engine has been asked for.
     pub(crate) admitted: SmallVec<[Admitted; 2]>,
     /// The shard's list, which owns this state once the transaction is dropped.
@@ -158,6 +160,7 @@ impl State {
             lock_timeout_nanos: None,
             savepoints: Vec::new(),
             pinned: false,
+            passed_undecided: false,
             last_savepoint: 0,
             admitted: SmallVec::new(),
             home: Rc::downgrade(home),
@@ -182,6 +185,7 @@ impl State {
         self.lock_timeout_nanos = None;
         self.last_savepoint = 0;
         self.pinned = false;
+        self.passed_undecided = false;
     }
 
     /// Gives up what the transaction collected.

@@ -202,6 +202,7 @@ impl Shard {
         }
         self.reads_hold(state)?;
         self.stats.extensions += 1;
+        state.passed_undecided |= !self.undecided.is_empty();
         self.take_snapshot(state);
         Ok(())
     }

@@ -64,6 +64,9 @@ impl Shard {
         }
         let ops_bytes = encoded.as_ref().map_or_else(|| encoded_len(&state.writes), Encoded::ops_bytes);
         if ops_bytes == 0 {
+            if state.passed_undecided {
+                self.check_nothing_missed(state)?;
+            }
             self.stats.reads += 1;
             let newest = state.newest_read.get();
             let wait = (newest > self.acknowledged.index && !fault!(AnswerUnstableReads)).then_some(newest);

@@ -14,7 +14,9 @@
 //! stay as it is until the decision, so a commit that writes there waits ([`TxnError::Undecided`]). A prepared
 //! transaction itself waits for nobody, so these waits close no circle.
 //!
-//! Transactions over several shards are to go the same way: each shard prepares its part, and decides when all have.
+//! Transactions over several shards go the same way: each shard prepares its part, and decides when all have. So one that is prepared
+//! here may have committed, and others after it. Whoever begins a transaction knows that and chooses the moment; a snapshot that moves on
+//! by itself does not, so its transaction is validated even if it has written nothing.
 
 use std::ops::Bound;
 use std::rc::Rc;
@@ -28,7 +30,7 @@ use super::commit::{Commit, encoded_len};
 use super::large::{Draft, Encoded, KEYS_MIN};
 use super::{Shard, ahead};
 use crate::claims::{Body, Claim, RestoreError, Watched};
-use crate::error::TxnError;
+use crate::error::{Conflict, TxnError};
 use crate::locks::{Acquired, LockMode, Request, TxnId, Wait};
 use crate::mode::{Access, Isolation};
 use crate::readset::Read;
@@ -365,6 +367,15 @@ impl Shard {
             None => Ok(()),
             Some(other) => Err(self.wait_for_decision(state, Rest::Commit(encoded.take()), other)),
         }
+    }
+
+    /// 40001 unless all that a transaction without writes has read is so now, whatever becomes of those that are prepared.
+    #[cold]
+    pub(super) fn check_nothing_missed(&mut self, state: &mut State) -> Result<(), TxnError> {
+        self.validate(state).map_err(|conflict| self.refuse(conflict))?;
+        let is_written = |space, read| self.undecided.iter().any(|other| other.writes.touches(space, read));
+        let is_missed = state.reads.get_mut().iter().any(|read| is_written(read.space, read.read));
+        if is_missed { Err(self.refuse(Conflict::ReadWriteDependency)) } else { Ok(()) }
     }
 
     /// Queues a commit behind the decision on a prepared transaction, and takes its state out for [`Self::take_unfinished`].

@@ -235,3 +235,28 @@ fn after_a_restart_it_holds_what_it_held() {
     let reader = world.ro();
     assert_eq!(world.all(&reader, T).len(), 2);
 }
+
+/// The prepared one may have been answered before `b` was changed: who sees that must not miss it.
+#[test]
+fn a_snapshot_that_has_moved_past_it_is_validated_without_writes() {
+    for (key, is_decided, commits) in [("a", false, false), ("a", true, false), ("c", false, true), ("c", true, true)] {
+        let mut world = World::new();
+        world.seed(T, &[("a", "old"), ("b", "old"), ("c", "old")]);
+        let mut reader = world.rw(Isolation::Serializable);
+        assert_eq!(world.get(&reader, T, key).as_deref(), Some("old"));
+        let mut first = world.rw(Isolation::Serializable);
+        world.put(&mut first, T, "a", "new");
+        prepare(&mut world, first, "x");
+        world.seed(T, &[("b", "new")]);
+        world.next(&mut reader);
+        assert_eq!(world.lock(&mut reader, T, "b").unwrap(), Lock::Granted);
+        assert_eq!(world.get(&reader, T, "b").as_deref(), Some("new"));
+        if is_decided {
+            decide(&mut world, "x", Decision::Commit);
+        }
+        match world.shard.commit(reader) {
+            Ok(_) => assert!(commits, "{key}, {is_decided}"),
+            Err(error) => assert!(!commits && matches!(error, TxnError::Serialization(_)), "{key}: {error}"),
+        }
+    }
+}
