@@ -113,6 +113,7 @@ mod selected {
         CountBeforeAllPromise: "a transaction over several clusters counts before all of them have promised",
         ForgetTooEarly: "it is forgotten that a transaction has committed before all logs have that",
         ReadOldNews: "statements do not wait until a cluster has heard what has committed",
+        OvertakeNews: "a commit reaches a cluster ahead of an earlier one while somebody is about to read there",
         TwoMoments: "a transaction may commit while somebody opens the snapshots of several clusters",
         MoveUnderWriters: "rows move to other clusters while transactions are at work on them",
         LookAtOldPlaces: "who has an older snapshot looks for rows where they have moved since",

@@ -20,14 +20,20 @@ use crate::time::{Sleep, Time};
 pub struct Delay {
     /// At least.
     pub least: u64,
-    /// At most.
+    /// At most, as a rule.
     pub most: u64,
+    /// So many of a hundred take many times that: many others overtake them.
+    pub late: u64,
 }
+
+/// How much longer than all others a message may take.
+const LATE: u64 = 20;
 
 impl Delay {
     /// One of them.
     pub fn draw(self, rng: &mut SimRng) -> u64 {
-        rng.between(self.least, self.most.max(self.least))
+        let most = if self.late > 0 && rng.percent(self.late) { LATE * self.most } else { self.most };
+        rng.between(self.least, most.max(self.least))
     }
 }
 

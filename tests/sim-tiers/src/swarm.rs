@@ -56,7 +56,7 @@ pub enum Trouble {
 impl Swarm {
     /// The corner of this seed.
     pub fn draw(rng: &mut SimRng) -> Self {
-        let delay = |least, most| Delay { least, most };
+        let delay = |least, most| Delay { least, most, late: 0 };
         // Each has tables that must be made, moved and looked at.
         let first = rng.place(Workload::ALL.len());
         let second = rng.place(2 * Workload::ALL.len());
@@ -66,7 +66,7 @@ impl Swarm {
         if rng.percent(30) {
             workloads.push((Workload::Travel, 1));
         }
-        Self {
+        let mut swarm = Self {
             clients: rng.between(1, 6),
             workloads,
             pause: rng.choose(&[0, MILLI, 20 * MILLI]),
@@ -100,6 +100,8 @@ impl Swarm {
             settles: rng.choose(&[100 * MILLI, 500 * MILLI, 2 * SECOND]),
             moves: rng.choose(&[5 * MILLI, 50 * MILLI, 500 * MILLI]),
             skew: rng.choose(&[0, 2 * MILLI, 10 * SECOND, 10 * SECOND]),
-        }
+        };
+        swarm.messages.late = rng.choose(&[0, 0, 5, 20]);
+        swarm
     }
 }

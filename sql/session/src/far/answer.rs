@@ -122,6 +122,8 @@ impl Session {
         loop {
             let heard = self.hear(joined, deadline).await;
             let Portion { rows, tag } = heard.map_err(|error| after_loss(error, alone))?;
+            // The client may take its time.
+            joined.glance = None;
             let columns = answer.columns;
             answer.held.rows.extend(self.values(&rows, columns.iter().map(|column| column.ty.id))?);
             let most = answer.wish.rows_max.unwrap_or(u64::MAX) - answer.sent;

@@ -71,8 +71,8 @@ impl Session {
         let is_elsewhere =
             self.state.active_ref().is_some_and(|active| !active.txn.has_writes() && !active.txn.has_reads());
         if shaped.is_empty() && (parts.is_empty() || only_reads || (is_elsewhere && parts.len() == 1)) {
-            if !(only_reads || parts.is_empty()) {
-                self.core.between_moments().await;
+            if let Some(part) = parts.first().filter(|_| !only_reads) {
+                self.before_commit_on(&part.tier, deadline).await?;
             }
             for part in &mut parts {
                 let said = self.hear_of(&[part.whereabouts()], deadline, part.branch.command("COMMIT")).await;
@@ -118,10 +118,10 @@ impl Session {
         core.with_shard(|shard| decided::note(shard, &mut active.txn, &name, &clusters)).map_err(catalog_error)?;
         core.between_moments().await;
         // Whoever sees what has changed here must see it there.
-        core.undertakings.news.owe(&parts, &name, changed);
+        let before = core.undertakings.news.owe(&parts, &name, changed);
         let committed = self.commit_here(client).await;
         match &committed {
-            Ok(()) => self.pass_on(parts, undertaking, LogIndex::ZERO),
+            Ok(()) => self.pass_on(parts, undertaking, before, LogIndex::ZERO),
             Err(error) if error.fields().state != SqlState::STATEMENT_COMPLETION_UNKNOWN => {
                 core.take_back(&mut parts, &name).await;
                 core.undertakings.news.forgive(&name);
@@ -164,7 +164,7 @@ impl Session {
             return Err(error);
         }
         core.between_moments().await;
-        core.undertakings.news.owe(&parts, &name, changed);
+        let before = core.undertakings.news.owe(&parts, &name, changed);
         // It has committed, whatever becomes of this process. If the log here takes nothing more, the next one to lead finds that out.
         let decided = core.decide(number, Decision::Commit);
         core.services.kick();
@@ -175,7 +175,7 @@ impl Session {
         match decided {
             Ok(index) => {
                 self.last_commit = self.last_commit.max(index);
-                self.pass_on(parts, undertaking, index);
+                self.pass_on(parts, undertaking, before, index);
                 if writes_here && core.outlook.get().is_some() {
                     // Other cores read what the log has.
                     core.waits.durable(index).await;
@@ -187,8 +187,8 @@ impl Session {
     }
 
     /// Tells the other parts that it has committed, as soon as the log here says so, too. Nobody waits for that but those who speak to them
-    /// next.
-    fn pass_on(&mut self, parts: Vec<Joined>, undertaking: Undertaking, decided: LogIndex) {
+    /// next. `before`: so many have committed before it.
+    fn pass_on(&mut self, parts: Vec<Joined>, undertaking: Undertaking, before: u64, decided: LogIndex) {
         let (core, free) = (self.core.clone(), self.far.free.clone());
         tokio::task::spawn_local(async move {
             if core.waits.durable(decided).await != Fate::Happened {
@@ -196,6 +196,7 @@ impl Session {
             }
             let commit = format!("COMMIT PREPARED '{}'", undertaking.name);
             let told = parts.into_iter().map(async |mut part| {
+                core.undertakings.news.until_in_turn(&part.tier, before).await;
                 if let Ok(Ok(_)) = core.within(PATIENCE, part.branch.command(&commit)).await {
                     part.takes_part = false;
                     let cluster = part.tier.clone();

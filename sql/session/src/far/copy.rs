@@ -50,11 +50,14 @@ impl Session {
             if from {
                 client.copy_out(columns, format);
                 while let Some(data) = session.hear_of(&there, deadline, branch.copied()).await?? {
+                    // The client may take its time.
+                    joined.glance = None;
                     client.copy_out_data(&data);
                     session.relieve(deadline, client).await?;
                 }
                 client.copy_out_done();
             } else {
+                joined.glance = None;
                 client.copy_in(columns, format);
                 loop {
                     match session.interruptible(deadline, client.copy_input()).await?? {

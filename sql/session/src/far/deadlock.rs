@@ -65,7 +65,7 @@ impl Session {
         command: &str,
         deadline: Option<Instant>,
     ) -> Result<(), SqlError> {
-        self.hear_of(&[joined.whereabouts()], deadline, joined.branch.command(command)).await?.map(drop)
+        self.order_all(std::slice::from_mut(joined), command, deadline).await
     }
 
     /// The same for all at once. The first error comes back when all have answered.

@@ -18,7 +18,7 @@ use super::concerns::{Concerns, Heard};
 use super::databases::Dropped;
 use super::deadlock::Speaks;
 use super::moment::{self, Names, Shares};
-use super::news::Rows;
+use super::news::{Glance, Rows};
 use super::references::Due;
 use super::seat::Seat;
 use crate::block::isolation_name;
@@ -136,6 +136,8 @@ pub(super) struct Joined {
     pub(super) works: bool,
     /// Its statements see what an earlier one saw.
     pub(super) holds: bool,
+    /// The running statement's snapshot there is still to be taken.
+    pub(super) glance: Option<Glance>,
     _speaks: Speaks,
 }
 
@@ -239,7 +241,8 @@ impl Branches {
     }
 
     /// A branch is not needed for now. One that was interrupted is of no use any more.
-    pub(super) fn put_back(&mut self, joined: Joined) {
+    pub(super) fn put_back(&mut self, mut joined: Joined) {
+        joined.glance = None;
         match joined.branch.at_work {
             false => self.joined.push(joined),
             true => self.lose(&joined),
@@ -277,6 +280,9 @@ impl Session {
         let newest = self.core.with_shard(|shard| shard.newest());
         let mut joined = self.reach(tier, beside, deadline).await?;
         let begun = if beside { Ok(()) } else { self.take_in(&mut joined, newest, deadline).await };
+        if !beside && (joined.holds || self.keeps_snapshots()) {
+            joined.glance = None;
+        }
         match &self.far.about {
             Some((rows, true)) => self.far.changed.extend(rows),
             Some((_, false)) => {}
@@ -307,6 +313,7 @@ impl Session {
             Some((rows, _)) if beside || !self.keeps_first_sight(tier) => rows,
             _ => &any,
         };
+        let glance = (!about.is_one()).then(|| Glance::begin(&self.core, tier, about.clone()));
         self.interruptible(deadline, self.core.until_heard(tier, about)).await??;
         // One may still bring the news of the last transaction.
         self.far.joined.extend(self.far.free.take());
@@ -342,6 +349,7 @@ impl Session {
                     shaped: false,
                     works: false,
                     holds: false,
+                    glance: None,
                     _speaks: speaks,
                 }
             }
@@ -360,17 +368,21 @@ impl Session {
             self.interruptible(deadline, joined.branch.command(&format!("SELECT {}", set.join(", ")))).await??;
             joined.settings = settings;
         }
+        joined.glance = glance;
         Ok(joined)
     }
 
     /// Will later statements of the transaction see a cluster as the running one does, because it is the first there?
     fn keeps_first_sight(&self, tier: &Arc<str>) -> bool {
-        let keeps = |active: &crate::block::Active| {
-            matches!(active.isolation, IsolationLevel::RepeatableRead | IsolationLevel::Serializable)
-        };
         !self.far.ends_here
-            && self.state.active_ref().is_some_and(keeps)
+            && self.keeps_snapshots()
             && !self.far.joined.iter().any(|joined| joined.tier == *tier && joined.takes_part)
+    }
+
+    /// Does a branch of the running transaction have its snapshot from when it begins?
+    fn keeps_snapshots(&self) -> bool {
+        let isolation = self.state.active_ref().map(|active| active.isolation);
+        matches!(isolation, Some(IsolationLevel::RepeatableRead | IsolationLevel::Serializable))
     }
 
     /// Lets a branch take part in the running transaction.

@@ -168,7 +168,7 @@ impl Session {
         // What is a transaction of its own is one there, too.
         let alone = sets.len() == 1 && self.far.ends_here && !self.far.take_part();
         if alone && changes {
-            self.core.between_moments().await;
+            self.before_commit_on(&sets[0], deadline).await?;
         }
         if sets.len() > 1 && !changes && !prepared.locks() {
             self.see_one_moment(sets, deadline).await?;

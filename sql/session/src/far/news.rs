@@ -2,6 +2,15 @@
 //!
 //! A transaction has committed before the clusters that took part hear of it. So a statement for one of them waits until it has heard what was
 //! decided before about the rows that the statement is about; or all, where later statements of the same transaction will see no more.
+//!
+//! What is decided while that statement is on its way it may see or not. But it must not miss one transaction and see another one that came
+//! after it. So as long as its snapshot is still to be taken ([`Glance`]), nothing commits on the cluster ahead of news about its rows:
+//!
+//! ```text
+//!   reader    has waited for all news ......................... snapshot: sees neither, the first, or both
+//!   first       commits, is answered ........ cluster hears
+//!   second                      begins, waits ............... commits
+//! ```
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,13 +18,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_base::{SpaceId, Timestamp};
+use cairn_base::{SpaceId, Timestamp, fault};
 use cairn_sql_catalog::{Oid, prepared};
 use cairn_sql_types::large::elsewhere;
 use cairn_sql_types::{SqlError, SqlState};
 use tokio::sync::Notify;
 
 use super::join::Joined;
+use crate::core::Core;
 use crate::prepared::Prepared;
 use crate::session::Session;
 
@@ -51,6 +61,12 @@ impl Rows {
         }
     }
 
+    /// Is it a single row? Whoever sees no more sees a moment.
+    pub(super) fn is_one(&self) -> bool {
+        let is_one_key = |keys: &Option<BTreeSet<u32>>| keys.as_ref().is_some_and(|keys| keys.len() == 1);
+        !self.any && self.tables.len() == 1 && self.tables.values().all(is_one_key)
+    }
+
     fn meet(&self, others: &Self) -> bool {
         let same = |(table, keys): (&Oid, &Option<BTreeSet<u32>>)| match (keys, others.tables.get(table)) {
             (_, None) => false,
@@ -78,7 +94,41 @@ pub(super) struct News {
     trusted: RefCell<BTreeSet<Arc<str>>>,
     /// Clusters whose rows are known to be this database's.
     ours: RefCell<BTreeSet<Arc<str>>>,
+    /// Statements that are on their way to a snapshot.
+    glances: RefCell<Vec<Rc<Sight>>>,
     pub(super) change: Notify,
+}
+
+/// What a statement is about to look at, and how many transactions had committed when it set out.
+struct Sight {
+    cluster: Arc<str>,
+    rows: Rows,
+    upto: u64,
+}
+
+/// As long as this is there, a cluster may take the snapshot for a statement at any moment.
+pub(super) struct Glance {
+    core: Rc<Core>,
+    sight: Rc<Sight>,
+}
+
+impl Glance {
+    pub(super) fn begin(core: &Rc<Core>, cluster: &Arc<str>, rows: Rows) -> Self {
+        let news = &core.undertakings.news;
+        let sight = Rc::new(Sight { cluster: cluster.clone(), rows, upto: news.count.get() });
+        news.glances.borrow_mut().push(sight.clone());
+        Self { core: core.clone(), sight }
+    }
+}
+
+impl Drop for Glance {
+    fn drop(&mut self) {
+        let news = &self.core.undertakings.news;
+        news.glances.borrow_mut().retain(|sight| !Rc::ptr_eq(sight, &self.sight));
+        if news.count.get() > self.sight.upto {
+            news.changed();
+        }
+    }
 }
 
 /// What a cluster knows.
@@ -92,15 +142,39 @@ pub(super) enum Knows {
 }
 
 impl News {
-    /// A transaction is about to commit, and these clusters must hear of it.
-    pub(super) fn owe(&self, parts: &[Joined], name: &str, changed: Rows) {
-        self.count.set(self.count.get() + 1);
+    /// A transaction is about to commit, and these clusters must hear of it. Answers how many there were before it.
+    pub(super) fn owe(&self, parts: &[Joined], name: &str, changed: Rows) -> u64 {
+        let before = self.count.replace(self.count.get() + 1);
         let mut owed = self.owed.borrow_mut();
         let changed = Rc::new(changed);
         for part in parts {
             let committed = Committed { name: name.to_owned(), changed: changed.clone() };
             owed.entry(part.tier.clone()).or_default().insert(self.count.get(), committed);
         }
+        before
+    }
+
+    /// Waits until something may commit on a cluster that comes after so many transactions: nobody could see it and miss one of them.
+    pub(super) async fn until_in_turn(&self, cluster: &str, upto: u64) {
+        loop {
+            let change = self.change.notified();
+            if fault!(OvertakeNews) || !self.may_be_missed(cluster, upto) {
+                return;
+            }
+            change.await;
+        }
+    }
+
+    /// Might a statement that is on its way to a cluster miss one of the first so many transactions?
+    fn may_be_missed(&self, cluster: &str, upto: u64) -> bool {
+        let owed = self.owed.borrow();
+        let Some(owed) = owed.get(cluster) else { return false };
+        let misses = |sight: &Rc<Sight>| {
+            *sight.cluster == *cluster
+                && sight.upto < upto
+                && owed.range(sight.upto + 1..=upto).any(|(_, committed)| committed.changed.meet(&sight.rows))
+        };
+        self.glances.borrow().iter().any(misses)
     }
 
     /// It has not committed after all.
@@ -195,6 +269,14 @@ impl Doubts {
 }
 
 impl Session {
+    /// Something is about to commit on one cluster alone, and comes after all that has committed so far.
+    pub(super) async fn before_commit_on(&self, cluster: &str, deadline: Option<Instant>) -> Result<(), SqlError> {
+        let news = &self.core.undertakings.news;
+        self.interruptible(deadline, news.until_in_turn(cluster, news.count.get())).await?;
+        self.core.between_moments().await;
+        Ok(())
+    }
+
     /// Is there anything that [`Self::until_certain`] might wait for?
     pub(crate) fn has_doubts(&self) -> bool {
         !self.core.undertakings.doubts.are_none()
