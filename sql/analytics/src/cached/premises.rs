@@ -67,11 +67,9 @@ impl Premises {
         self.is_planning.load(Ordering::Relaxed)
     }
 
-    /// Has the expression another value each time? Then no other run gets the plan.
-    fn is_chance(&self, tree: &Tree) -> bool {
-        let is_chance = self.is_planning() && is_volatile(tree);
-        self.has_chance.fetch_or(is_chance, Ordering::Relaxed);
-        is_chance
+    /// The plan rests on an expression that has another value each time: no other run gets it.
+    fn note_chance(&self) {
+        self.has_chance.store(true, Ordering::Relaxed);
     }
 
     fn note(&self, premise: impl FnOnce() -> Premise) {
@@ -85,7 +83,9 @@ impl Run {
     /// The value of an expression without subqueries.
     pub(crate) fn value_of(&self, tree: &Tree, row: &[Datum]) -> Result<Datum, SqlError> {
         let value = eval(&self.bound(tree.clone())?, &Frame::new(&self.eval(), row));
-        if !self.premises.is_chance(tree) {
+        if self.premises.is_planning() && is_volatile(tree) {
+            self.premises.note_chance();
+        } else {
             self.premises.note(|| Premise::Value(tree.clone(), row.to_vec(), value.as_ref().ok().cloned()));
         }
         value
@@ -93,8 +93,10 @@ impl Run {
 
     /// Somebody else computes an expression for the plan's sake.
     pub(crate) fn note_value(&self, tree: &Tree, row: &[Datum]) {
-        if !self.premises.is_chance(tree) {
-            drop(self.value_of(tree, row));
+        match self.premises.is_planning() {
+            true if is_volatile(tree) => self.premises.note_chance(),
+            true => drop(self.value_of(tree, row)),
+            false => {}
         }
     }
 

@@ -119,12 +119,15 @@ impl Automata {
         let first = self.search.find(Input::new(text).span(from..text.len()))?;
         let input = Input::new(text).span(first.start()..text.len()).anchored(Anchored::Yes).earliest(short);
         // No match is longer than one that ends with the text.
-        let is_longest = first.end() == text.len() && !short;
-        let mut groups = if is_longest { self.search.create_captures() } else { self.exact.create_captures() };
-        match is_longest {
-            true => self.search.search_captures(&input, &mut groups),
-            false => self.exact.captures(&mut self.cache.borrow_mut(), input, &mut groups),
-        }
+        let groups = if first.end() == text.len() && !short {
+            let mut groups = self.search.create_captures();
+            self.search.search_captures(&input, &mut groups);
+            groups
+        } else {
+            let mut groups = self.exact.create_captures();
+            self.exact.captures(&mut self.cache.borrow_mut(), input, &mut groups);
+            groups
+        };
         let whole = groups.get_match()?.span();
         let dissected = self.parts.as_ref().and_then(|parts| parts.groups(text, whole, groups.group_len() - 1));
         // What takes too long to divide has its groups where the first way to match has them.
