@@ -1,6 +1,6 @@
 //! Circles of waits through several clusters end as any deadlock, whichever statement closes them.
 
-use cairn_tests::{Client, Tiers, eventually};
+use cairn_tests::{Client, Tiers};
 
 /// Who waits here has done something there, and who has the row here says something that waits for it there.
 fn circle(held: &str, before: &str, waiting: &str, copied: Option<&str>) {
@@ -17,9 +17,7 @@ fn circle(held: &str, before: &str, waiting: &str, copied: Option<&str>) {
     other.ok("begin isolation level read committed");
     other.ok(held);
     other.ask("update here set balance = 2");
-    eventually(30, "the other one waits", || {
-        observer.ok("select count(*) from pg_stat_activity where wait_event_type = 'Lock'").value() == "1"
-    });
+    observer.until_one_waits();
 
     assert_eq!(one.run_copy(waiting, copied).1.map(|failure| failure.code).as_deref(), Some("40P01"));
     one.ok("rollback");

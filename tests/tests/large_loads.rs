@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cairn_tests::{Client, ENGINES, Server, eventually};
+use cairn_tests::{Client, ENGINES, Server};
 
 const ROWS: u32 = 12_000;
 /// 3 MB of rows.
@@ -166,9 +166,7 @@ fn whoever_uses_the_table_is_waited_for_and_sees_nothing_half() {
         copy(&mut client, "t", &path);
         client
     });
-    eventually(60, "it waits for the reader", || {
-        reader.ok("select count(*) from pg_stat_activity where wait_event_type = 'Lock'").value() == "1"
-    });
+    reader.until_one_waits();
     assert_eq!(reader.ok("select count(*) from t").value(), "0");
     reader.ok("commit");
     let mut client = loading.join().expect("loaded");

@@ -127,8 +127,7 @@ fn a_cluster_lets_others_work_while_it_changes_an_engine() {
     there.ok("begin; select * from item where id = 0");
     mover.ask("alter table item set using vinyl");
     let mut watcher = tiers.inside(0);
-    let waits = "select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
-    eventually(60, "the cluster waits", || watcher.ok(waits).value() == "1");
+    watcher.until_one_waits();
     client.ok("delete from item where id < 5; delete from model where id < 5");
     there.ok("commit");
     assert_eq!(mover.outcome(), "ok");
@@ -137,7 +136,7 @@ fn a_cluster_lets_others_work_while_it_changes_an_engine() {
     // The move has the catalog, and its cluster waits for somebody who wants it.
     there.ok("begin; select * from item where id = 0");
     mover.ask("alter table item set using memtx");
-    eventually(60, "the cluster waits", || watcher.ok(waits).value() == "1");
+    watcher.until_one_waits();
     client.ok("begin; select * from item where id = 7");
     client.ask("create table more (id int)");
     there.ok("commit");
