@@ -34,7 +34,7 @@
 //! its commit, and all of them are equivalent to a serial execution in commit order. A transaction that wrote nothing
 //! is equivalent to one that ran at its snapshot, which is a prefix of that order, so it need not validate anything and
 //! the read-only anomaly cannot arise. Both moments lie between the transaction's beginning and its answer: the order
-//! agrees with real time.
+//! agrees with real time. (Beside transactions that are prepared on several shards there is one exception: `shard/prepare.rs`.)
 //!
 //! Locks are not needed for any of this. They make writers of one row queue instead of failing validation one
 //! after another. A writer that comes out of the queue finds a version newer than its snapshot; *snapshot extension* then
