@@ -280,7 +280,9 @@ impl Session {
         let newest = self.core.with_shard(|shard| shard.newest());
         let mut joined = self.reach(tier, beside, deadline).await?;
         let begun = if beside { Ok(()) } else { self.take_in(&mut joined, newest, deadline).await };
-        if !beside && (joined.holds || self.keeps_snapshots()) {
+        // Beside the transaction only the client's own statement shows anybody rows.
+        let needs_snapshot = if beside { self.far.ends_here } else { !joined.holds && !self.keeps_snapshots() };
+        if !needs_snapshot {
             joined.glance = None;
         }
         match &self.far.about {
