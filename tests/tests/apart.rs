@@ -361,7 +361,8 @@ fn migrations_happen_whole() {
         next = last;
         let mut client = tiers.home.connect();
         let done = "select string_agg(id::text, ',' order by id) from migration";
-        eventually(60, "everybody answers", || client.query(done).is_ok());
+        // A cluster may come back in doubt about the last migration: who has waited for its `thing` hears 40001.
+        eventually(60, "everybody answers", || client.query(done).is_ok() && client.query("table thing").is_ok());
         let done: Vec<String> = client.ok(done).value().split(',').map(str::to_owned).collect();
         assert!(answered.iter().all(|number: &i32| done.contains(&number.to_string())), "{answered:?} {done:?}");
         let columns = "select string_agg(substr(attname, 2), ',' order by substr(attname, 2)::int) from pg_attribute \
