@@ -3,6 +3,7 @@
 mod append;
 mod bank;
 mod family;
+mod order;
 mod people;
 mod travel;
 
@@ -30,6 +31,8 @@ pub enum Workload {
     People,
     /// Rows refer to rows on other clusters.
     Family,
+    /// Commits follow each other on one cluster.
+    Order,
     /// Tables go from tier to tier.
     Travel,
 }
@@ -55,7 +58,7 @@ pub const PLACES: [(&str, &str); 4] = [
 
 impl Workload {
     /// All that have tables of their own.
-    pub const ALL: [Self; 4] = [Self::Bank, Self::Append, Self::People, Self::Family];
+    pub const ALL: [Self; 5] = [Self::Bank, Self::Append, Self::People, Self::Family, Self::Order];
 
     /// Makes its tables.
     pub async fn prepare(self, talk: Talk<'_>) -> Option<()> {
@@ -64,6 +67,7 @@ impl Workload {
             Self::Append => append::prepare(talk).await,
             Self::People => people::prepare(talk).await,
             Self::Family => family::prepare(talk).await,
+            Self::Order => order::prepare(talk).await,
             Self::Travel => Some(()),
         }
     }
@@ -75,6 +79,7 @@ impl Workload {
             Self::Append => append::step(talk, rng).await,
             Self::People => people::step(talk, rng).await,
             Self::Family => family::step(talk, rng).await,
+            Self::Order => order::step(talk, rng).await,
             Self::Travel => travel::step(talk, rng).await,
         }
     }
@@ -86,6 +91,7 @@ impl Workload {
             Self::Append => append::check(talk).await,
             Self::People => people::check(talk).await,
             Self::Family => family::check(talk).await,
+            Self::Order => order::check(talk).await,
             Self::Travel => Some(()),
         }
     }
