@@ -199,11 +199,11 @@ impl Client {
         error.map_or_else(|| "ok".to_owned(), |error| failure(&error.body).code)
     }
 
-    /// Returns when exactly one session of the server waits for a lock.
+    /// Returns when exactly one session of the server waits for a lock, which may take so many seconds.
     #[track_caller]
-    pub fn until_one_waits(&mut self) {
+    pub fn until_one_waits(&mut self, seconds: u64) {
         let waiting = "select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
-        crate::eventually(60, "one session waits for a lock", || self.ok(waiting).value() == "1");
+        crate::eventually(seconds, "one session waits for a lock", || self.ok(waiting).value() == "1");
     }
 
     fn try_run(&mut self, text: &str, data: Option<&str>) -> Result<(Vec<Answer>, Option<Failure>)> {

@@ -17,7 +17,7 @@ fn circle(held: &str, before: &str, waiting: &str, copied: Option<&str>) {
     other.ok("begin isolation level read committed");
     other.ok(held);
     other.ask("update here set balance = 2");
-    observer.until_one_waits();
+    observer.until_one_waits(30);
 
     assert_eq!(one.run_copy(waiting, copied).1.map(|failure| failure.code).as_deref(), Some("40P01"));
     one.ok("rollback");

@@ -166,7 +166,7 @@ fn whoever_uses_the_table_is_waited_for_and_sees_nothing_half() {
         copy(&mut client, "t", &path);
         client
     });
-    reader.until_one_waits();
+    reader.until_one_waits(60);
     assert_eq!(reader.ok("select count(*) from t").value(), "0");
     reader.ok("commit");
     let mut client = loading.join().expect("loaded");

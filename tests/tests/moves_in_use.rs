@@ -127,7 +127,7 @@ fn a_cluster_lets_others_work_while_it_changes_an_engine() {
     there.ok("begin; select * from item where id = 0");
     mover.ask("alter table item set using vinyl");
     let mut watcher = tiers.inside(0);
-    watcher.until_one_waits();
+    watcher.until_one_waits(60);
     client.ok("delete from item where id < 5; delete from model where id < 5");
     there.ok("commit");
     assert_eq!(mover.outcome(), "ok");
@@ -136,7 +136,7 @@ fn a_cluster_lets_others_work_while_it_changes_an_engine() {
     // The move has the catalog, and its cluster waits for somebody who wants it.
     there.ok("begin; select * from item where id = 0");
     mover.ask("alter table item set using memtx");
-    watcher.until_one_waits();
+    watcher.until_one_waits(60);
     client.ok("begin; select * from item where id = 7");
     client.ask("create table more (id int)");
     there.ok("commit");
