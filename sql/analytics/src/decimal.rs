@@ -1,9 +1,13 @@
 //! Numerics on their way through Arrow: the bytes that a row stores for them ([`cairn_sql_types::row`]), as views.
 //!
 //! A view of up to twelve bytes holds them itself, so nearly every numeric is sixteen bytes without anything behind them, and is read with two
-//! shifts. Bytes say nothing about equality: `1.0` and `1.00` differ.
+//! shifts. Equal numbers may differ in their bytes, as `1.0` and `1.00` do. But the same number has the same bytes wherever it comes from: a
+//! subquery's answers find their rows by them. So a [`Short`] is always as [`Short::view`] writes it, and longer than in a row.
+
+use std::sync::Arc;
 
 use cairn_sql_types::Numeric;
+use datafusion::arrow::array::{ArrayRef, BinaryViewArray, BinaryViewBuilder};
 use datafusion::arrow::buffer::ScalarBuffer;
 
 /// A numeric of at most 63 bits: `units` of 10^-`scale`.
@@ -75,10 +79,17 @@ impl Short {
     }
 }
 
+/// Numerics as they travel, from the bytes that rows store for them.
+pub(crate) fn array_of_stored(mut stored: BinaryViewBuilder) -> ArrayRef {
+    let (views, buffers, nulls) = stored.finish().into_parts();
+    let views = views.iter().map(|view| Short::of(*view).map_or(*view, Short::view)).collect();
+    Arc::new(BinaryViewArray::new(views, buffers, nulls))
+}
+
 #[cfg(test)]
 mod tests {
     use cairn_sql_types::row::{get_numeric, put_numeric};
-    use datafusion::arrow::array::{Array, BinaryViewArray, BinaryViewBuilder};
+    use datafusion::arrow::array::Array;
 
     use super::*;
 

@@ -9,7 +9,7 @@
 //! | float4, float8 | Int32, Int64 | their bits: Arrow and PostgreSQL order floats differently, see [`crate::sortable`] |
 //! | strings, json, jsonb | Utf8View | |
 //! | bytea, uuid | Binary | |
-//! | numeric | BinaryView | see [`crate::decimal`]; never compared by its bytes |
+//! | numeric | BinaryView | see [`crate::decimal`]; its bytes say whether it is the same, not whether it is equal |
 //! | interval, arrays, records, ranges, what `types::packed` lists | Binary | see [`crate::opaque`]; never compared by its bytes |
 
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::datatypes::DataType;
 
-use crate::decimal::Short;
+use crate::decimal::{Short, array_of_stored};
 use crate::opaque;
 
 /// How values of a type travel.
@@ -221,7 +221,7 @@ impl Writer {
             Writer::Int64(mut out) => Arc::new(out.finish()),
             Writer::UInt32(mut out) => Arc::new(out.finish()),
             Writer::Text(mut out) => Arc::new(out.finish()),
-            Writer::Numeric(mut out, _) => Arc::new(out.finish()),
+            Writer::Numeric(out, _) => array_of_stored(out),
             Writer::Binary(mut out, _) => Arc::new(out.finish()),
         }
     }

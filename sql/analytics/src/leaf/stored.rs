@@ -14,6 +14,7 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::datatypes::{DataType, Int16Type, Int32Type, Int64Type, UInt32Type};
 
+use crate::decimal::array_of_stored;
 use crate::value::{Writer, arrow_type};
 
 /// Rows with their keys, as the engine has them.
@@ -123,14 +124,13 @@ impl Opened<'_> {
         Ok(all.then(|| Arc::new(out.finish()) as ArrayRef))
     }
 
-    /// Numerics travel as they are stored.
     fn numerics(&self, column: usize, rows: &[u32]) -> Result<Option<ArrayRef>, SqlError> {
         let mut out = BinaryViewBuilder::with_capacity(rows.len());
         let all = self.each(column, rows, |bytes| {
             out.append_option(bytes);
             true
         })?;
-        Ok(all.then(|| Arc::new(out.finish()) as ArrayRef))
+        Ok(all.then(|| array_of_stored(out)))
     }
 
     fn datums(&self, column: usize, ty: TypeId, rows: &[u32]) -> Result<ArrayRef, SqlError> {
