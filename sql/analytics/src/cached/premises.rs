@@ -91,12 +91,11 @@ impl Run {
         value
     }
 
-    /// Somebody else computes an expression for the plan's sake.
+    /// While planning: somebody else computes an expression for the plan's sake. A volatile one must not be computed twice.
     pub(crate) fn note_value(&self, tree: &Tree, row: &[Datum]) {
-        match self.premises.is_planning() {
-            true if is_volatile(tree) => self.premises.note_chance(),
-            true => drop(self.value_of(tree, row)),
-            false => {}
+        match is_volatile(tree) {
+            true => self.premises.note_chance(),
+            false => drop(self.value_of(tree, row)),
         }
     }
 
