@@ -92,13 +92,12 @@ pub(super) fn returns_set(expr: &Tree) -> bool {
     expr.any(|part| matches!(part, Tree::SetCall { .. }))
 }
 
-/// Does it cost more than reading a table?
-pub(super) fn is_expensive(plan: &LogicalPlan) -> bool {
-    let own = matches!(
-        plan,
-        LogicalPlan::Join(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Extension(_) | LogicalPlan::RecursiveQuery(_)
-    );
-    own || plan.inputs().into_iter().any(is_expensive)
+/// Must its rows be kept for a second reader? Computing them again would cost more than reading a table, or give others: LIMIT takes any of
+/// equal rows, and a sum of floats depends on their order.
+pub(super) fn needs_keeping(plan: &LogicalPlan) -> bool {
+    use LogicalPlan::{Aggregate, Extension, Join, Limit, RecursiveQuery};
+    matches!(plan, Join(_) | Aggregate(_) | Limit(_) | Extension(_) | RecursiveQuery(_))
+        || plan.inputs().into_iter().any(needs_keeping)
 }
 
 /// The relations that an expression uses.

@@ -212,7 +212,7 @@ impl Lowerer {
         let outer_types: Vec<Type> =
             domain.iter().flat_map(|domain| &domain.columns).map(|(_, slot)| slot.ty).collect();
         let has_equal_bytes = |ty: &Type| is_canonical(ty.id) || ty.id.element().is_some_and(is_canonical);
-        if !all && !types.iter().chain(&outer_types).all(has_equal_bytes) {
+        if !all && !types.iter().all(has_equal_bytes) {
             return Err(SqlError::unsupported("a recursive query with UNION over columns of these types"));
         }
         let depth = self.ctes.len();

@@ -305,7 +305,7 @@ impl Lowerer {
         kind: JoinType,
         on: &[Tree],
     ) -> Result<Plan, SqlError> {
-        let domain = self.domain(&mut plan, subquery.outer.iter().map(|(rel, column, _)| (*rel, *column)))?;
+        let domain = self.domain(&mut plan, subquery, None)?;
         let lowered = self.query(&subquery.query, Some(&domain))?;
         let right = relation(lowered.plan, rel, &lowered.columns[..subquery.query.columns.len()], lowered.volatile);
         let keys = (

@@ -10,7 +10,7 @@ use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, lit};
 use rustc_hash::FxHashSet;
 
-use super::build::{aggregate, append_all, is_expensive, join_plans, project, returns_set};
+use super::build::{aggregate, append_all, join_plans, needs_keeping, project, returns_set};
 use super::scope::{Name, Plan, Slot, is_volatile, literal};
 use super::{Domain, Lowerer};
 use crate::aggregate::{Call, Kernel, Stage};
@@ -70,7 +70,7 @@ impl Lowerer {
             match outer.is_empty() && calls.iter().all(|call| call.call.is_mergeable()) {
                 true => self.finest_groups(&mut plan, &mut keys, &grouping.sets, &mut calls)?,
                 // Every set reads the rows once.
-                false if plan.volatile || is_expensive(&plan.plan) => self.keep(&mut plan)?,
+                false if plan.volatile || needs_keeping(&plan.plan) => self.keep(&mut plan)?,
                 false => {}
             }
             for (name, slot) in &mut outer {

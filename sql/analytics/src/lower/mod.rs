@@ -8,6 +8,7 @@
 //!  group.rs      GROUP BY, grouping sets, aggregates
 //!  late_sets.rs  sets of the select list that come after sorting
 //!  subquery.rs   subqueries in expressions
+//!  per_row.rs    subqueries with volatile functions
 //!  taken.rs      subqueries in CASE and COALESCE
 //!  outer.rs      outer joins that are inner ones, or can wait for others
 //!  outer_on.rs   subqueries in the ON of outer joins
@@ -22,7 +23,7 @@
 //! around it is planned once, for all rows of it: its *domain* is the set of distinct tuples of those columns. The domain
 //! becomes one more relation of the subquery's FROM, and its columns go along through everything above: groups and
 //! windows are partitioned by them, LIMIT counts per tuple. At the end the result is joined back on them, with NULL equal to
-//! NULL. EXISTS and IN in WHERE need no domain when the subquery is plain: they are semijoins on its conditions.
+//! NULL. Tuples are the same where their bytes are: a subquery can tell `1.0` from `1.00`. EXISTS and IN in WHERE need no domain when the subquery is plain: they are semijoins on its conditions.
 
 mod build;
 mod condition;
@@ -33,6 +34,7 @@ mod late_sets;
 mod order;
 mod outer;
 mod outer_on;
+mod per_row;
 mod query;
 mod scope;
 mod select;

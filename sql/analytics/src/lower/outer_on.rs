@@ -69,7 +69,7 @@ impl Lowerer {
 
     /// Numbers the rows, which are kept so that every reader sees the same numbers.
     pub(super) fn counted(&mut self, plan: &mut Plan) -> Result<Slot, SqlError> {
-        let number = self.numbered(plan, Vec::new(), Vec::new(), false)?;
+        let number = self.numbered(plan, &[], Vec::new(), Vec::new(), false)?;
         self.keep(plan)?;
         Ok(number)
     }

@@ -74,10 +74,9 @@ impl Lowerer {
         targets: &[usize],
         order: &[(Slot, bool, bool)],
     ) -> Result<Lowered, SqlError> {
-        let mut partition: Vec<Slot> = targets.iter().map(|target| lowered.columns[*target].clone()).collect();
-        partition.extend(lowered.domain.iter().cloned());
+        let partition = targets.iter().map(|target| lowered.columns[*target].clone()).collect();
         let mut plan = bare(&lowered);
-        let number = self.numbered(&mut plan, partition, order.to_vec(), false)?;
+        let number = self.numbered(&mut plan, &lowered.domain, partition, order.to_vec(), false)?;
         self.keep_numbers(&mut plan, &number, 0, Some(1))?;
         lowered.plan = plan.plan;
         lowered.single = false;
@@ -118,10 +117,10 @@ impl Lowerer {
         }
         let mut plan = bare(&lowered);
         let end = limit.map(|limit| offset.saturating_add(limit));
-        let number = self.numbered(&mut plan, lowered.domain.clone(), lowered.order.clone(), false)?;
+        let number = self.numbered(&mut plan, &lowered.domain, Vec::new(), lowered.order.clone(), false)?;
         match query.with_ties {
             true => {
-                let rank = self.numbered(&mut plan, lowered.domain.clone(), lowered.order.clone(), true)?;
+                let rank = self.numbered(&mut plan, &lowered.domain, Vec::new(), lowered.order.clone(), true)?;
                 self.keep_numbers(&mut plan, &number, offset, None)?;
                 self.keep_numbers(&mut plan, &rank, 0, end)?;
             }
@@ -144,7 +143,7 @@ impl Lowerer {
         };
         let truth = Type::plain(TypeId::BOOL);
         let mut plan = bare(&lowered);
-        let slot = self.numbered(&mut plan, lowered.domain.clone(), lowered.order.clone(), false)?;
+        let slot = self.numbered(&mut plan, &lowered.domain, Vec::new(), lowered.order.clone(), false)?;
         let rel = self.fresh_rel();
         plan.scope.insert(Name::Column(rel, 0), slot);
         let number = Tree::Column(rel, 0, NUMBER);
@@ -170,8 +169,8 @@ impl Lowerer {
 
     /// The value of LIMIT or OFFSET; NULL is none.
     fn row_count(&mut self, expr: &Tree, what: &str, state: SqlState) -> Result<Option<i64>, SqlError> {
-        if has_subquery(expr) || !expr.columns().is_empty() {
-            return Err(SqlError::unsupported(format_args!("a subquery in {what}")));
+        if !expr.columns().is_empty() {
+            return Err(SqlError::unsupported(format_args!("a column of an outer query in {what}")));
         }
         if self.run.view.is_none() {
             // Only planned: parameters have no values yet.
@@ -296,8 +295,7 @@ impl Lowerer {
         let mut plan = bare(side);
         let mut keys = Vec::new();
         if all {
-            let partition = side.columns.iter().chain(&side.domain).cloned().collect();
-            let number = self.numbered(&mut plan, partition, Vec::new(), false)?;
+            let number = self.numbered(&mut plan, &side.domain, side.columns.clone(), Vec::new(), false)?;
             keys.push(number.column);
         }
         for slot in &side.columns {

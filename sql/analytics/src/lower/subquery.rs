@@ -11,10 +11,11 @@ use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use rustc_hash::FxHashSet;
 
-use super::build::{aggregate, has_subquery, is_expensive, join_plans, rels};
+use super::build::{aggregate, has_subquery, join_plans, needs_keeping, rels};
 use super::condition::conjuncts;
 use super::cte::reads_work_table;
 use super::from::{defined, relation, used};
+use super::per_row::is_per_row;
 use super::scope::{Name, Plan, Slot, is_volatile};
 use super::{Domain, Lowered, Lowerer};
 use crate::aggregate::Kernel;
@@ -38,15 +39,23 @@ const BOOL: Type = Type::plain(TypeId::BOOL);
 const INT8: Type = Type::plain(TypeId::INT8);
 
 impl Lowerer {
-    /// The distinct tuples of some columns of a plan. They may be more than the plan has by now: what is joined to them is
-    /// joined back.
+    /// The distinct tuples of the plan's columns that a subquery and its test use. They may be more than the plan has by now: what is joined
+    /// to them is joined back.
     pub(super) fn domain(
         &mut self,
         plan: &mut Plan,
-        columns: impl IntoIterator<Item = (RelId, usize)>,
+        subquery: &Subquery,
+        test: Option<&Tree>,
     ) -> Result<Domain, SqlError> {
+        let operands = test.map(Tree::columns).unwrap_or_default();
+        let columns = subquery.outer.iter().chain(&operands).map(|(rel, column, _)| (*rel, *column));
         let mut seen = FxHashSet::default();
-        let names: Vec<(RelId, usize)> = columns.into_iter().filter(|column| seen.insert(*column)).collect();
+        let mut names: Vec<(RelId, usize)> = columns.filter(|column| seen.insert(*column)).collect();
+        if is_per_row(subquery) {
+            let (rel, number) = (self.fresh_rel(), self.counted(plan)?);
+            plan.scope.insert(Name::Column(rel, 0), number);
+            names.push((rel, 0));
+        }
         let slots = |plan: &Plan| {
             let slot = |(rel, column): &(RelId, usize)| {
                 Ok(((*rel, *column), plan.slot(&Name::Column(*rel, *column))?.clone()))
@@ -64,11 +73,12 @@ impl Lowerer {
             return Ok(Domain { plan: super::build::one_row().plan, columns: domain });
         }
         let has_all = |base: &LogicalPlan| domain.iter().all(|(_, slot)| base.schema().has_column(&slot.column));
-        let rows = match plan.base.as_ref().filter(|base| has_all(base)) {
-            Some(base) => base.clone(),
-            None => {
+        let is_to_keep = |rows: &LogicalPlan| Ok::<_, SqlError>(needs_keeping(rows) && !reads_work_table(rows)?);
+        let rows = match &plan.base {
+            Some(base) if has_all(base) && !is_to_keep(base)? => base.clone(),
+            _ => {
                 // They are read again by whoever wants the subquery's values.
-                if plan.volatile || is_expensive(&plan.plan) && !reads_work_table(&plan.plan)? {
+                if plan.volatile || is_to_keep(&plan.plan)? {
                     self.keep(plan)?;
                 }
                 plan.plan.clone()
@@ -134,7 +144,7 @@ impl Lowerer {
                 *plan = self.join(plan.clone(), inner, kind, &on)?;
             }
             false => {
-                let domain = self.test_domain(plan, subquery, test.as_ref())?;
+                let domain = self.domain(plan, subquery, test.as_ref())?;
                 let lowered = self.query(&subquery.query, Some(&domain))?;
                 let mut inner = self.beside_domain(&lowered, &domain, rel);
                 if let Some(test) = test {
@@ -189,7 +199,7 @@ impl Lowerer {
     }
 
     fn scalar_subquery(&mut self, plan: &mut Plan, subquery: &Subquery, ty: Type) -> Result<Tree, SqlError> {
-        let domain = self.domain(plan, outer_columns(subquery))?;
+        let domain = self.domain(plan, subquery, None)?;
         let mut lowered = self.query(&subquery.query, Some(&domain))?;
         if lowered.single {
             let value = lowered.columns[0].clone();
@@ -206,7 +216,7 @@ impl Lowerer {
     }
 
     fn array_subquery(&mut self, plan: &mut Plan, subquery: &Subquery, ty: Type) -> Result<Tree, SqlError> {
-        let domain = self.domain(plan, outer_columns(subquery))?;
+        let domain = self.domain(plan, subquery, None)?;
         let mut lowered = self.query(&subquery.query, Some(&domain))?;
         let value = lowered.columns[0].clone();
         // Arrays become one more dimension.
@@ -255,7 +265,7 @@ impl Lowerer {
         operands: Option<&Tree>,
         tests: Vec<Option<Tree>>,
     ) -> Result<Vec<Tree>, SqlError> {
-        let domain = self.test_domain(plan, subquery, operands)?;
+        let domain = self.domain(plan, subquery, operands)?;
         let inner_rel = self.fresh_rel();
         let mut lowered = match subquery.outer.is_empty() && operands.is_some() {
             // The subquery itself knows nothing of the domain: every tuple meets every row.
@@ -285,13 +295,6 @@ impl Lowerer {
         lowered.plan = aggregate(inner.plan, lowered.domain.iter().map(Slot::expr).collect(), calls)?;
         let rel = self.attach(plan, lowered, &domain, &slots)?;
         Ok((0..slots.len()).map(|column| Tree::Column(rel, column, BOOL)).collect())
-    }
-
-    /// The domain of a subquery and of the operands of a test.
-    fn test_domain(&mut self, plan: &mut Plan, subquery: &Subquery, test: Option<&Tree>) -> Result<Domain, SqlError> {
-        let operands = test.map(Tree::columns).unwrap_or_default();
-        let operands = operands.into_iter().map(|(rel, column, _)| (rel, column));
-        self.domain(plan, outer_columns(subquery).chain(operands))
     }
 
     /// A subquery's columns under `rel`, and the domain's under their own names.
@@ -344,10 +347,6 @@ impl Lowerer {
 
 fn array_agg_of_arrays() -> Option<&'static cairn_sql_types::kernel::Aggregate> {
     aggregates::by_name("array_agg").iter().copied().find(|aggregate| aggregate.args == [TypeId::ANYARRAY])
-}
-
-fn outer_columns(subquery: &Subquery) -> impl Iterator<Item = (RelId, usize)> + '_ {
-    subquery.outer.iter().map(|(rel, column, _)| (*rel, *column))
 }
 
 fn domain_keys(

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::{ExprSort, FrameBound, FrameExclusion, FrameUnits, WindowCall, WindowFunction};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::cast;
 
 use super::build::sort;
 use super::query::NUMBER;
 use super::scope::{Name, Plan, Slot};
 use super::{Domain, Lowerer};
 use crate::run::Tables;
+use crate::value::{arrow_type, is_canonical};
 use crate::window::{Bound, Call, Distance, Exclude, Function, Offset, Order, Units, Windows};
 
 /// The type to carry a column as whose meaning nobody needs.
@@ -51,7 +53,8 @@ impl Lowerer {
     ) -> Result<(), SqlError> {
         let mut outer = Vec::new();
         for ((rel, column), _) in domain.iter().flat_map(|domain| &domain.columns) {
-            outer.push(plan.slot(&Name::Column(*rel, *column))?.clone());
+            let slot = plan.slot(&Name::Column(*rel, *column))?.clone();
+            outer.push(self.told_apart(plan, &slot)?);
         }
         let calls = calls.iter().map(|call| self.prepare_window(plan, call, &outer)).collect::<Result<Vec<_>, _>>()?;
         let slots = self.window_columns(plan, calls)?;
@@ -61,14 +64,29 @@ impl Lowerer {
         Ok(())
     }
 
-    /// The number of every row (or its rank) within its partition.
+    /// A column of the domain as one to partition by. `1.0` and `1.00` are equal, but two tuples, each with rows of its own.
+    fn told_apart(&mut self, plan: &mut Plan, slot: &Slot) -> Result<Slot, SqlError> {
+        let ty = match slot.ty.id {
+            ty if is_canonical(ty) => return Ok(slot.clone()),
+            TypeId::NUMERIC => TypeId::BYTEA,
+            ty => raw_type(&arrow_type(ty)),
+        };
+        let column = self.with_column(plan, cast(slot.expr(), arrow_type(ty)))?;
+        Ok(Slot { column, ty: Type::plain(ty), nullable: slot.nullable })
+    }
+
+    /// The number of every row (or its rank) within its partition, for each tuple of the domain.
     pub(super) fn numbered(
         &mut self,
         plan: &mut Plan,
-        partition: Vec<Slot>,
+        domain: &[Slot],
+        mut partition: Vec<Slot>,
         order: Vec<(Slot, bool, bool)>,
         rank: bool,
     ) -> Result<Slot, SqlError> {
+        for slot in domain {
+            partition.push(self.told_apart(plan, slot)?);
+        }
         // Named, so that the operator knows their types.
         let rel = self.fresh_rel();
         for (number, slot) in partition.iter().chain(order.iter().map(|(slot, ..)| slot)).enumerate() {

@@ -1,5 +1,7 @@
 //! Subqueries in expressions.
 
+use cairn_sql_types::TypeId;
+
 use crate::world::*;
 
 #[test]
@@ -95,4 +97,98 @@ fn arrays_and_nesting() {
     );
     world.rows("SELECT d.id, (SELECT sum(x) FROM (SELECT e.id AS x FROM emp e WHERE e.dept = d.id UNION ALL SELECT 1) s) FROM dept d", &["1|24", "2|67", "3|1"]);
     world.rows("SELECT d.id, (SELECT string_agg(name, ',' ORDER BY rn) FROM (SELECT name, row_number() OVER (ORDER BY id DESC) rn FROM emp WHERE dept = d.id) s WHERE rn <= 2) FROM dept d", &["1|bob,ann", "2|eve,dan", "3|NULL"]);
+}
+
+#[test]
+fn a_numeric_finds_its_answer_wherever_it_comes_from() {
+    let mut world = company();
+    // Computed for a whole column, then passed through a window row by row.
+    world.rows(
+        "SELECT id FROM dept d WHERE d.id::numeric IN (SELECT e.dept FROM emp e WHERE e.id > d.id LIMIT 9)",
+        &["1", "2"],
+    );
+    // While one scan makes the copy, the other reads rows.
+    world.table("price", &[("v", TypeId::NUMERIC)], &[], &[], &[&["0.00"], &["1.50"], &["-2.25"], &["2.50"]]);
+    world.rows(
+        "SELECT v, (SELECT count(*) FROM dept d WHERE d.id > p.v) FROM price p",
+        &["0.00|3", "1.50|2", "-2.25|3", "2.50|1"],
+    );
+}
+
+#[test]
+fn equal_values_that_are_not_the_same_have_an_answer_each() {
+    let mut world = company();
+    let values = [
+        (TypeId::NUMERIC, ["1.0", "1.00"]),
+        (TypeId::FLOAT4, ["0", "-0"]),
+        (TypeId::FLOAT8, ["0", "-0"]),
+        (TypeId::BPCHAR, ["a", "a  "]),
+        (TypeId::INTERVAL, ["1 day", "24:00:00"]),
+        (TypeId::JSONB, ["1.0", "1.00"]),
+    ];
+    let rows = "FROM dept d WHERE o.v IS NOT NULL";
+    let subqueries = [
+        (format!("SELECT d.id {rows} ORDER BY 1 LIMIT 1"), 1),
+        (format!("SELECT d.id {rows} ORDER BY 1 OFFSET 2"), 3),
+        (format!("SELECT d.id {rows} ORDER BY 1 OFFSET (SELECT 2)"), 3),
+        (format!("SELECT d.id {rows} ORDER BY 1 OFFSET 1 FETCH FIRST ROW WITH TIES"), 2),
+        (format!("SELECT max(n) FROM (SELECT count(*) OVER () n {rows}) s"), 3),
+        (format!("SELECT count(*) FROM (SELECT DISTINCT ON (d.id % 2) d.id {rows}) s"), 2),
+        (format!("SELECT count(*) FROM (SELECT 1 {rows} EXCEPT ALL SELECT 1) s"), 2),
+        (
+            format!("WITH RECURSIVE r(n) AS (SELECT d.id {rows} UNION SELECT n % 4 + 1 FROM r) SELECT count(*) FROM r"),
+            4,
+        ),
+    ];
+    for (number, (ty, [a, b])) in values.into_iter().enumerate() {
+        world.table(&format!("two{number}"), &[("v", ty)], &[], &[], &[&[a], &[b]]);
+        for (subquery, answer) in &subqueries {
+            let expected = [a, b].map(|value| format!("{value}|{answer}"));
+            world.rows(&format!("SELECT v, ({subquery}) FROM two{number} o"), &[&expected[0], &expected[1]]);
+        }
+    }
+}
+
+/// Computed again for the subquery's sake, they could be other rows than those that ask.
+#[test]
+fn rows_that_limit_has_chosen_among_equal_ones_are_chosen_once() {
+    let mut world = company();
+    let some = "(SELECT id FROM emp ORDER BY dept IS NULL LIMIT 2) o";
+    let asked = "(SELECT max(d.id + o.id) FROM dept d) - o.id";
+    for text in [
+        format!("SELECT {asked} FROM {some}"),
+        format!("SELECT (SELECT 0) + {asked} FROM {some}"),
+        format!("SELECT s.x - o.id FROM {some}, LATERAL (SELECT max(d.id + o.id) x FROM dept d) s"),
+    ] {
+        world.rows(&text, &["3", "3"]);
+        let plan = world.explain(&text);
+        assert_eq!(plan.iter().filter(|line| line.contains(" on emp")).count(), 1, "{plan:#?}");
+    }
+}
+
+#[test]
+fn a_volatile_function_is_called_for_each_of_alike_rows() {
+    let mut world = company();
+    let chance = "random() + e.dept";
+    for subquery in [
+        format!("SELECT {chance}"),
+        format!("VALUES ({chance})"),
+        format!("SELECT max({chance} + d.id) FROM dept d"),
+        format!("SELECT sum({chance}) OVER () FROM dept LIMIT 1"),
+        format!("SELECT (SELECT {chance})"),
+        format!("SELECT x FROM (SELECT {chance} x) s"),
+        format!("SELECT x FROM unnest(ARRAY[{chance}]) x"),
+        format!("SELECT {chance} UNION ALL SELECT 0 WHERE false"),
+    ] {
+        for text in [
+            format!("SELECT count(DISTINCT ({subquery})) FROM emp e WHERE dept = 2"),
+            format!("SELECT count(DISTINCT x) FROM emp e, LATERAL ({subquery}) s(x) WHERE dept = 2"),
+        ] {
+            world.rows(&text, &["3"]);
+        }
+    }
+    world.rows(
+        "SELECT id FROM emp e WHERE 2 IN (SELECT e.dept FROM dept ORDER BY random() LIMIT 1)",
+        &["21", "22", "23"],
+    );
 }

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use cairn_base::key::{KeyOrder, KeyWriter};
 use cairn_base::seam::sim::SimClock;
@@ -61,7 +61,8 @@ impl Host for TestHost {
         0
     }
     fn random(&self) -> u64 {
-        4
+        static LAST: AtomicU64 = AtomicU64::new(0);
+        LAST.fetch_add(0x9E37_79B9_7F4A_7C15, Ordering::Relaxed)
     }
 }
 
