@@ -246,7 +246,7 @@ fn plain_aggregate(rng: &mut StdRng, scope: &Scope<'_>, kind: Kind) -> String {
 
 /// A subquery that gives rows of these types.
 pub(crate) fn subquery(rng: &mut StdRng, scope: &Scope<'_>, kinds: &[Kind]) -> String {
-    select(rng, scope, kinds)
+    rows(rng, scope, kinds)
 }
 
 /// A subquery that gives one value: a total.
