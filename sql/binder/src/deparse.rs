@@ -66,7 +66,11 @@ impl Deparser<'_, '_> {
             }
             Expr::InList { arg, list, negated, .. } => self.in_list(arg, list, *negated)?,
             Expr::Quantified { array, test, all } => self.quantified(array, test, *all)?,
-            Expr::Case { branches, otherwise, .. } => self.case(branches, otherwise)?,
+            Expr::Case { branches, otherwise, .. } => self.case(None, branches, otherwise)?,
+            Expr::Once { value, body, .. } => match &**body {
+                Expr::Case { branches, otherwise, .. } => self.case(Some(value), branches, otherwise)?,
+                other => self.expr(&other.clone().with_operand(value)?)?,
+            },
             Expr::Coalesce(args, _) => format!("COALESCE({})", self.list(args)?),
             Expr::NullIf { test, .. } => match &**test {
                 Expr::Call { args, .. } if args.len() == 2 => format!("NULLIF({})", self.list(args)?),
@@ -166,9 +170,16 @@ impl Deparser<'_, '_> {
         Ok(format!("({} {} {word} ({}))", self.expr(left)?, operator.name, self.expr(array)?))
     }
 
-    fn case(&self, branches: &[(Expr, Expr)], otherwise: &Expr) -> Result<String, SqlError> {
-        let mut text = "CASE".to_owned();
+    /// With an operand, the conditions compare it with their second argument.
+    fn case(&self, operand: Option<&Expr>, branches: &[(Expr, Expr)], otherwise: &Expr) -> Result<String, SqlError> {
+        let mut text =
+            operand.map_or(Ok("CASE".to_owned()), |operand| self.expr(operand).map(|text| format!("CASE {text}")))?;
         for (condition, result) in branches {
+            let condition = match (operand, condition) {
+                (Some(_), Expr::Call { args, .. }) if args.len() == 2 => &args[1],
+                (Some(_), _) => return Err(SqlError::unsupported("this expression in a stored definition")),
+                (None, condition) => condition,
+            };
             text.push_str(&format!(" WHEN {} THEN {}", self.expr(condition)?, self.expr(result)?));
         }
         text.push_str(&format!(" ELSE {} END", self.expr(otherwise)?));

@@ -517,6 +517,17 @@ pub enum Expr {
     },
     /// The element inside [`Expr::ArrayCast`] and [`Expr::Quantified`].
     Element(Type),
+    /// `body` over a volatile `value` that is computed once, however often it says [`Expr::Operand`].
+    Once {
+        /// The operand.
+        value: Box<Expr>,
+        /// A simple CASE, NULLIF, or [`Expr::Quantified`].
+        body: Box<Expr>,
+        /// The body's type.
+        ty: Type,
+    },
+    /// The value of the nearest [`Expr::Once`]. No subquery or test of one stands between the two.
+    Operand(Type),
     /// AND of two or more.
     And(Vec<Expr>),
     /// OR of two or more.
@@ -669,6 +680,8 @@ macro_rules! typed {
             | Expr::Length { ty: $ty, .. }
             | Expr::ArrayCast { ty: $ty, .. }
             | Expr::Element($ty)
+            | Expr::Once { ty: $ty, .. }
+            | Expr::Operand($ty)
             | Expr::Case { ty: $ty, .. }
             | Expr::Coalesce(_, $ty)
             | Expr::Extreme { ty: $ty, .. }

@@ -20,6 +20,7 @@ impl Expr {
             | Expr::GroupingId(_)
             | Expr::Window(..)
             | Expr::Element(_)
+            | Expr::Operand(_)
             | Expr::Scalar(..)
             | Expr::ArraySubquery(..)
             | Expr::Exists { .. }
@@ -41,6 +42,7 @@ impl Expr {
             | Expr::Array { elements: args, .. }
             | Expr::Row(args, _) => args.iter().for_each(visit),
             Expr::ArrayCast { arg: left, element: right, .. }
+            | Expr::Once { value: left, body: right, .. }
             | Expr::Distinct { left, right, .. }
             | Expr::Quantified { array: left, test: right, .. }
             | Expr::NullIf { value: left, test: right } => {
@@ -107,6 +109,15 @@ impl Expr {
         same(self, other)
     }
 
+    /// The body of an [`Expr::Once`] with copies of its value.
+    pub fn with_operand(self, value: &Expr) -> Result<Expr, SqlError> {
+        match self {
+            Expr::Operand(_) => Ok(value.clone()),
+            inner @ Expr::Once { .. } => Ok(inner),
+            other => other.map_children(&mut |child| child.with_operand(value)),
+        }
+    }
+
     /// The same expression with every direct child rebuilt.
     pub fn map_children(self, rebuild: Rebuild<'_>) -> Result<Expr, SqlError> {
         Ok(match self {
@@ -118,6 +129,7 @@ impl Expr {
             | Expr::GroupingId(_)
             | Expr::Window(..)
             | Expr::Element(_)
+            | Expr::Operand(_)
             | Expr::Scalar(..)
             | Expr::ArraySubquery(..)
             | Expr::Exists { .. }
@@ -142,6 +154,9 @@ impl Expr {
             Expr::Row(args, ty) => Expr::Row(list(args, rebuild)?, ty),
             Expr::ArrayCast { arg, element, ty } => {
                 Expr::ArrayCast { arg: boxed(*arg, rebuild)?, element: boxed(*element, rebuild)?, ty }
+            }
+            Expr::Once { value, body, ty } => {
+                Expr::Once { value: boxed(*value, rebuild)?, body: boxed(*body, rebuild)?, ty }
             }
             Expr::Distinct { equal, left, right, negated } => {
                 Expr::Distinct { equal, left: boxed(*left, rebuild)?, right: boxed(*right, rebuild)?, negated }

@@ -28,6 +28,7 @@ pub(crate) struct Frame<'a> {
     pub(crate) context: &'a EvalContext<'a>,
     pub(crate) row: &'a [Datum],
     pub(crate) element: Option<&'a Datum>,
+    operand: Option<&'a Datum>,
     /// The expression's long lists.
     lists: Option<&'a Lists>,
 }
@@ -35,7 +36,7 @@ pub(crate) struct Frame<'a> {
 impl<'a> Frame<'a> {
     /// A row in sight.
     pub(crate) fn new(context: &'a EvalContext<'a>, row: &'a [Datum]) -> Self {
-        Self { context, row, element: None, lists: None }
+        Self { context, row, element: None, operand: None, lists: None }
     }
 
     /// The same with the lists of the expression that will be evaluated.
@@ -102,6 +103,8 @@ fn eval_rare(expr: &Expr, frame: &Frame<'_>) -> Evaluated {
             value => via_text(&value, arg.ty(), *ty, frame.context),
         },
         Expr::Element(_) => frame.element.cloned().ok_or_else(|| SqlError::internal("no element in sight")),
+        Expr::Once { value, body, .. } => eval(body, &Frame { operand: Some(&eval(value, frame)?), ..*frame }),
+        Expr::Operand(_) => frame.operand.cloned().ok_or_else(|| SqlError::internal("no operand in sight")),
         Expr::ArrayCast { arg, element, ty } => match eval(arg, frame)? {
             Datum::Array(values) => array::cast(&values, element, ty.id, frame),
             other => Ok(other),

@@ -141,6 +141,7 @@ impl Plan {
 pub(crate) fn is_volatile(expr: &Tree) -> bool {
     expr.any(|part| match part {
         Tree::Call { function, .. } | Tree::SetCall { function, .. } => function.volatility == Volatility::Volatile,
+        Tree::Operand(_) => true,
         _ => false,
     })
 }

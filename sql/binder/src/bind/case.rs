@@ -16,7 +16,14 @@ impl Binder<'_> {
         otherwise: Option<&Syntax>,
         pos: Pos,
     ) -> Result<Expr, SqlError> {
-        self.conditional("CASE", |this| this.case_parts(operand, branches, otherwise, pos))
+        self.conditional("CASE", |this| match operand {
+            None => this.case_parts(None, branches, otherwise, pos),
+            Some(operand) => this.with_operand(
+                // Literals without type are text before they are compared.
+                |this| Ok(Placed { expr: this.value(operand)?, pos: operand.pos }),
+                |this, operand| this.case_parts(Some(operand), branches, otherwise, pos),
+            ),
+        })
     }
 
     /// Binds a conditional expression: what is inside may not return sets.
@@ -29,16 +36,11 @@ impl Binder<'_> {
 
     fn case_parts(
         &mut self,
-        operand: Option<&Syntax>,
+        operand: Option<Placed>,
         branches: &[(Syntax, Syntax)],
         otherwise: Option<&Syntax>,
         pos: Pos,
     ) -> Result<Expr, SqlError> {
-        let operand = match operand {
-            None => None,
-            // Literals without type are text before they are compared.
-            Some(operand) => Some(Placed { expr: self.value(operand)?, pos: operand.pos }),
-        };
         let mut conditions = Vec::with_capacity(branches.len());
         // PostgreSQL asks ELSE first for the common type.
         let mut results = vec![match otherwise {
@@ -72,9 +74,12 @@ impl Binder<'_> {
         })
     }
 
-    /// The result is the left value as the comparison sees it.
     pub(crate) fn null_if(&mut self, left: &Syntax, right: &Syntax, pos: Pos) -> Result<Expr, SqlError> {
-        let left = self.expr(left)?;
+        self.with_operand(|this| this.expr(left), |this, left| this.unless_equal(left, right, pos))
+    }
+
+    /// The result is the left value as the comparison sees it.
+    fn unless_equal(&mut self, left: Placed, right: &Syntax, pos: Pos) -> Result<Expr, SqlError> {
         let right = self.expr(right)?;
         let value_pos = left.pos;
         let original = left.expr.ty();

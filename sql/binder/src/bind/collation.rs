@@ -99,6 +99,7 @@ pub(super) fn order_of(expr: &Expr) -> Order {
             let results = branches.iter().map(|(_, result)| result).chain([&**otherwise]);
             all = results.fold(all, |all, result| all.with(order_of(result)));
         }
+        Expr::Once { body, .. } => return order_of(body),
         _ => expr.for_each_child(&mut |child| all = all.with(order_of(child))),
     }
     if all == Order::None { Order::Implicit(DEFAULT, None) } else { all }

@@ -37,6 +37,7 @@ mod missing_rows;
 mod name_character;
 mod named;
 mod names;
+mod once;
 mod operator;
 mod order;
 mod params;

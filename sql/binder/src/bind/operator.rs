@@ -234,8 +234,14 @@ impl Binder<'_> {
             QuantifiedRight::Query(query) => return self.quantified_query(quantified, query),
             QuantifiedRight::Array(array) => array,
         };
+        self.with_operand(
+            |this| this.expr(&quantified.left),
+            |this, left| this.quantified_array(quantified, left, array),
+        )
+    }
+
+    fn quantified_array(&mut self, quantified: &Quantified, left: Placed, array: &Syntax) -> Result<Expr, SqlError> {
         let op = &quantified.op;
-        let left = self.expr(&quantified.left)?;
         let array = self.expr(array)?;
         let refuse = |message: &str| Err(at(SqlState::WRONG_OBJECT_TYPE, message, op.pos));
         let element = match array.ty() {

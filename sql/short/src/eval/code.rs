@@ -50,6 +50,11 @@ pub(crate) enum Code {
         to: TypeId,
     },
     Element,
+    /// The body sees the value as a subquery's row of one column.
+    Once {
+        value: Box<Code>,
+        body: Box<Code>,
+    },
     And(Box<[Code]>),
     Or(Box<[Code]>),
     Not(Box<Code>),
@@ -111,6 +116,9 @@ pub(crate) enum Code {
     /// `test` over every row of an uncorrelated subquery.
     SubTest {
         sub: usize,
+        /// The subquery's columns. The test sees the operands' values behind them.
+        width: usize,
+        operands: Box<[Code]>,
         test: Box<Code>,
         all: bool,
     },
@@ -178,9 +186,10 @@ impl Code {
             | Code::Length { arg, .. }
             | Code::Not(arg)
             | Code::IsNull { arg, .. }
-            | Code::IsBool { arg, .. }
-            | Code::SubTest { test: arg, .. } => f(arg),
+            | Code::IsBool { arg, .. } => f(arg),
+            Code::SubTest { operands, test, .. } => operands.iter().chain([&**test]).for_each(f),
             Code::ArrayCast { arg: a, element: b, .. }
+            | Code::Once { value: a, body: b }
             | Code::Quantified { array: a, test: b, .. }
             | Code::NullIf { value: a, test: b } => {
                 f(a);

@@ -5,7 +5,7 @@ use cairn_sql_types::TypeId;
 use cairn_sql_types::kernel::{Body, Function, ScalarFn};
 
 use super::code::{Callee, Code, Subscript};
-use crate::plan::{NotShort, Planner, QueryPlan};
+use crate::plan::{NotShort, Planner, QueryPlan, is_volatile};
 
 /// Compiles the expressions of one query level. Collects the uncorrelated subqueries that it meets.
 pub(crate) struct Compiler<'a> {
@@ -39,6 +39,20 @@ pub(crate) enum SubWants {
 }
 
 type Compiled = Result<Code, NotShort>;
+
+/// The test of a subquery's rows of `width` columns, with its volatile operands as further columns: they have one value for all rows.
+fn volatile_apart(test: Expr, width: usize, operands: &mut Vec<Expr>) -> Expr {
+    if !is_volatile(&test) {
+        return test;
+    }
+    let has_own_row = matches!(test, Expr::QuantifiedSubquery { .. } | Expr::Once { .. });
+    if has_own_row || !test.any(|part| matches!(part, Expr::SubColumn(..))) {
+        let column = Expr::SubColumn(width + operands.len(), test.ty());
+        operands.push(test);
+        return column;
+    }
+    test.map_children(&mut |child| Ok(volatile_apart(child, width, operands))).expect("nothing here fails")
+}
 
 impl<'a> Compiler<'a> {
     /// A compiler without relations in sight.
@@ -89,6 +103,8 @@ impl<'a> Compiler<'a> {
                 Code::ArrayCast { arg: self.boxed(arg)?, element: self.boxed(element)?, to: ty.id }
             }
             Expr::Element(_) => Code::Element,
+            Expr::Once { value, body, .. } => Code::Once { value: self.boxed(value)?, body: self.boxed(body)? },
+            Expr::Operand(_) => Code::SubColumn(0),
             Expr::And(args) => Code::And(self.all(args)?),
             Expr::Or(args) => Code::Or(self.all(args)?),
             Expr::Not(arg) => Code::Not(self.boxed(arg)?),
@@ -140,7 +156,9 @@ impl<'a> Compiler<'a> {
             }
             Expr::QuantifiedSubquery { subquery, test, all } => {
                 let sub = self.sub(subquery, SubWants::Rows)?;
-                Code::SubTest { sub, test: self.boxed(test)?, all: *all }
+                let (width, mut operands) = (subquery.query.columns.len(), Vec::new());
+                let test = volatile_apart((**test).clone(), width, &mut operands);
+                Code::SubTest { sub, width, operands: self.all(&operands)?, test: self.boxed(&test)?, all: *all }
             }
             Expr::SubColumn(column, _) => Code::SubColumn(*column),
             Expr::Group(..) | Expr::GroupingId(_) => return Err(NotShort("GROUP BY")),

@@ -132,14 +132,19 @@ impl Code {
                 SubResult::Exists(exists) => Ok(Datum::Bool(exists != negated)),
                 _ => Err(SqlError::internal("a subquery's result does not say whether rows exist")),
             },
-            Code::SubTest { sub, test, all } => match &frame.subs[*sub] {
+            Code::SubTest { sub, width, operands, test, all } => match &frame.subs[*sub] {
                 SubResult::Rows(rows) => {
-                    let tests =
-                        rows.iter().map(|row| test.eval(&Frame { sub_row: row, ..*frame }).map(|value| truth(&value)));
+                    let operands = operands.iter().map(|operand| operand.eval(frame)).collect::<Result<Args, _>>()?;
+                    let of = |row: &[Datum]| test.eval(&Frame { sub_row: row, ..*frame }).map(|value| truth(&value));
+                    let tests = rows.iter().map(|row| match operands.is_empty() {
+                        true => of(row),
+                        false => of(&[&row[..*width], &operands[..]].concat()),
+                    });
                     quantified(tests, *all)
                 }
                 _ => Err(SqlError::internal("a subquery's result is no set of rows")),
             },
+            Code::Once { value, body } => body.eval(&Frame { sub_row: &[value.eval(frame)?], ..*frame }),
             Code::SubColumn(column) => Ok(frame.sub_row[*column].clone()),
             _ => Err(SqlError::internal("an expression without evaluation")),
         }

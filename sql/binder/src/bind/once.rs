@@ -1,0 +1,35 @@
+//! Operands that are written once and looked at several times: of a simple CASE, of NULLIF, and before ANY or ALL of an array.
+//!
+//! Most are copied to wherever they are needed, so that planners see plain comparisons. A volatile one would have another value in each place:
+//! it becomes the value of an [`Expr::Once`].
+
+use cairn_sql_types::SqlError;
+
+use super::Binder;
+use super::coerce::Placed;
+use super::collation::column_type;
+use crate::tree::Expr;
+
+impl Binder<'_> {
+    /// Binds an operand, and then the expression that may copy it.
+    pub(super) fn with_operand(
+        &mut self,
+        operand: impl FnOnce(&mut Self) -> Result<Placed, SqlError>,
+        body: impl FnOnce(&mut Self, Placed) -> Result<Expr, SqlError>,
+    ) -> Result<Expr, SqlError> {
+        let was_volatile = std::mem::take(&mut self.flags.volatile);
+        let operand = operand(self);
+        let is_volatile = self.flags.volatile;
+        self.flags.volatile |= was_volatile;
+        let Placed { expr: value, pos } = match operand? {
+            operand if is_volatile => operand,
+            operand => return body(self, operand),
+        };
+        let body = body(self, Placed { expr: Expr::Operand(column_type(&value)), pos })?;
+        // What stands beside a set is taken out of its expression.
+        match [&value, &body].iter().any(|expr| expr.any(|part| matches!(part, Expr::SetCall { .. }))) {
+            true => body.with_operand(&value),
+            false => Ok(Expr::Once { ty: body.ty(), value: Box::new(value), body: Box::new(body) }),
+        }
+    }
+}
