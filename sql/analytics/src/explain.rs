@@ -45,9 +45,7 @@ impl Printer<'_> {
 /// The rows behind a scan that are computed once.
 fn kept(plan: &LogicalPlan) -> Option<Arc<Kept>> {
     let LogicalPlan::TableScan(scan) = plan else { return None };
-    let provider = source_as_provider(&scan.source).ok()?;
-    let any: &dyn std::any::Any = &*provider;
-    any.downcast_ref::<KeptTable>().map(|table| table.0.clone())
+    crate::kept::scanned::<KeptTable>(scan).map(|table| table.0.clone())
 }
 
 /// Prints one node; `below` prints its inputs.

@@ -10,7 +10,7 @@
 //! | strings, json, jsonb | Utf8View | |
 //! | bytea, uuid | Binary | |
 //! | numeric | BinaryView | see [`crate::decimal`]; its bytes say whether it is the same, not whether it is equal |
-//! | interval, arrays, records, ranges, what `types::packed` lists | Binary | see [`crate::opaque`]; never compared by its bytes |
+//! | interval, arrays, records, ranges, what `types::packed` lists | Binary | see [`crate::opaque`]; its bytes say no more than a numeric's |
 
 use std::sync::Arc;
 

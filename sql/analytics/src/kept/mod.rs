@@ -10,8 +10,10 @@
 //! plan that has only one reader is passed through; it is a fence then, which no condition crosses.
 
 mod narrow;
+mod step;
 mod store;
 
+use std::any::Any;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -20,19 +22,24 @@ use std::task::{Context, Poll, Wake, Waker};
 use cairn_sql_types::SqlError;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
+use datafusion::datasource::source_as_provider;
 use datafusion::execution::TaskContext;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableType};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScan, TableType};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::execution_plan::EmissionType;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, RecordBatchStream, SendableRecordBatchStream,
 };
 use futures::Stream;
+use rustc_hash::FxHashSet;
 
 pub(crate) use self::narrow::narrow;
+use self::step::Step;
+pub(crate) use self::step::work_tables;
 use self::store::Store;
 use crate::error::wrap;
 use crate::leaf::properties;
@@ -48,6 +55,8 @@ pub(crate) struct Kept {
     single: bool,
     /// What nobody reads need not be computed.
     may_lose_columns: bool,
+    /// The recursions whose last step it reads: its rows are those of one [`step`].
+    work_tables: FxHashSet<String>,
     /// Columns that are read; unset: all.
     read: OnceLock<Vec<usize>>,
     physical: tokio::sync::OnceCell<Arc<dyn ExecutionPlan>>,
@@ -63,6 +72,7 @@ struct Work {
     stream: Option<SendableRecordBatchStream>,
     /// The stream's end was seen, or its error.
     ended: bool,
+    step: Step,
 }
 
 impl Kept {
@@ -71,6 +81,7 @@ impl Kept {
         let schema = Arc::new(plan.schema().as_arrow().clone());
         Self {
             name,
+            work_tables: work_tables(&plan),
             plan,
             schema,
             single,
@@ -134,6 +145,7 @@ impl Kept {
     ) -> Poll<Option<Result<RecordBatch>>> {
         let mut work = self.work.lock().unwrap_or_else(PoisonError::into_inner);
         let work = &mut *work;
+        work.step.is_fresh = false;
         let stored = || self.physical.get().map_or_else(|| self.schema.clone(), |plan| plan.schema());
         let store = work.store.get_or_insert_with(|| Store::new(stored(), task));
         if let Some(batch) = store.get(number).transpose() {
@@ -143,7 +155,7 @@ impl Kept {
             return Poll::Ready(None);
         }
         if work.stream.is_none() {
-            let Some(plan) = self.physical.get() else { return Poll::Ready(None) };
+            let Some(plan) = work.step.plan.as_ref().or(self.physical.get()) else { return Poll::Ready(None) };
             match plan.execute(0, task.clone()) {
                 Ok(stream) => work.stream = Some(stream),
                 Err(error) => return Poll::Ready(Some(Err(error))),
@@ -191,6 +203,17 @@ impl Wake for Wakers {
         let wakers = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         wakers.into_iter().for_each(Waker::wake);
     }
+}
+
+/// The relation that a scan reads, if it is of this kind.
+pub(crate) fn scanned<T: TableProvider>(scan: &TableScan) -> Option<Arc<T>> {
+    let provider: Arc<dyn Any + Send + Sync> = source_as_provider(&scan.source).ok()?;
+    provider.downcast().ok()
+}
+
+/// Are its rows gone when one reader has had them?
+pub(crate) fn is_read_once(scan: &TableScan) -> bool {
+    scanned::<CteWorkTable>(scan).is_some() || scanned::<KeptTable>(scan).is_some_and(|table| table.0.single)
 }
 
 /// The rows as a relation.
@@ -264,6 +287,16 @@ impl ExecutionPlan for KeptExec {
     }
 
     fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn with_new_state(&self, work_table: Arc<dyn Any + Send + Sync>) -> Option<Arc<dyn ExecutionPlan>> {
+        self.kept.hand_over(work_table);
+        None
+    }
+
+    fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
+        self.kept.begin_step()?;
         Ok(self)
     }
 

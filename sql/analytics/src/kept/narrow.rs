@@ -8,12 +8,11 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::datasource::source_as_provider;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use rustc_hash::FxHashMap;
 
-use super::{Kept, KeptTable};
+use super::{Kept, KeptTable, scanned};
 
 /// What is read of whom.
 type Read = FxHashMap<*const Kept, (Arc<Kept>, BTreeSet<usize>)>;
@@ -43,9 +42,8 @@ fn look(plan: &LogicalPlan, read: &mut Read) -> Result<Vec<Arc<Kept>>> {
     let mut grown: Vec<Arc<Kept>> = Vec::new();
     plan.apply(|node| {
         let LogicalPlan::TableScan(scan) = node else { return Ok(TreeNodeRecursion::Continue) };
-        let provider = source_as_provider(&scan.source)?;
-        let any: &dyn std::any::Any = &*provider;
-        let Some(KeptTable(kept)) = any.downcast_ref() else { return Ok(TreeNodeRecursion::Continue) };
+        let Some(table) = scanned::<KeptTable>(scan) else { return Ok(TreeNodeRecursion::Continue) };
+        let kept = &table.0;
         let known = read.len();
         let (_, columns) = read.entry(Arc::as_ptr(kept)).or_insert_with(|| (kept.clone(), BTreeSet::new()));
         let before = columns.len();

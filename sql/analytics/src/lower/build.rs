@@ -79,12 +79,7 @@ pub(super) fn conjunction(mut conditions: Vec<Expr>) -> Option<Expr> {
 
 /// Does it contain a subquery?
 pub(super) fn has_subquery(expr: &Tree) -> bool {
-    expr.any(|part| {
-        matches!(
-            part,
-            Tree::Scalar(..) | Tree::ArraySubquery(..) | Tree::Exists { .. } | Tree::QuantifiedSubquery { .. }
-        )
-    })
+    expr.any(Tree::is_subquery)
 }
 
 /// Does it contain a set-returning call?
@@ -93,10 +88,11 @@ pub(super) fn returns_set(expr: &Tree) -> bool {
 }
 
 /// Must its rows be kept for a second reader? Computing them again would cost more than reading a table, or give others: LIMIT takes any of
-/// equal rows, and a sum of floats depends on their order.
+/// equal rows, and a sum of floats depends on their order. Some rows can be read only once.
 pub(super) fn needs_keeping(plan: &LogicalPlan) -> bool {
-    use LogicalPlan::{Aggregate, Extension, Join, Limit, RecursiveQuery};
+    use LogicalPlan::{Aggregate, Extension, Join, Limit, RecursiveQuery, TableScan};
     matches!(plan, Join(_) | Aggregate(_) | Limit(_) | Extension(_) | RecursiveQuery(_))
+        || matches!(plan, TableScan(scan) if crate::kept::is_read_once(scan))
         || plan.inputs().into_iter().any(needs_keeping)
 }
 

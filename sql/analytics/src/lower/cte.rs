@@ -10,9 +10,8 @@ use cairn_sql_binder::tree::{Body, Cte, CteId, RelId, SetKind};
 use cairn_sql_types::{SqlError, Type};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::catalog::cte_worktable::CteWorkTable;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType};
-use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use rustc_hash::FxHashSet;
 
@@ -21,7 +20,7 @@ use super::from::relation;
 use super::scope::{Name, Plan, Slot};
 use super::{Domain, Lowerer};
 use crate::error;
-use crate::kept::{Kept, KeptTable};
+use crate::kept::{Kept, KeptTable, work_tables};
 use crate::value::{arrow_type, is_canonical};
 
 /// Columns of outer queries, in the order of a domain.
@@ -70,6 +69,12 @@ impl Lowerer {
         self.ctes.extend(items.iter().map(item));
     }
 
+    /// Is an item in sight computed for each value of this relation's column?
+    pub(super) fn has_item_by(&self, rel: RelId) -> bool {
+        let dependent = self.ctes.iter().filter(|item| !item.cte.outer.is_empty());
+        dependent.flat_map(|item| outer_columns(item.domain.as_ref())).any(|(own, _)| own == rel)
+    }
+
     /// An item that uses nothing from outside, as a relation.
     pub(super) fn cte(&mut self, rel: RelId, id: CteId) -> Result<Plan, SqlError> {
         let rows = self.item_rows(id)?;
@@ -109,7 +114,7 @@ impl Lowerer {
         let cte = self.ctes[place].cte.clone();
         let domain = match (&self.ctes[place].domain, cte.outer.is_empty()) {
             (_, true) => None,
-            (Some(domain), false) => Some(narrowed(domain, &cte)?),
+            (Some(domain), false) => Some(narrowed(domain, &cte, &self.row_numbers)?),
             (None, false) => return Err(SqlError::internal("a WITH item whose outer columns are not in sight")),
         };
         let rows = match cte.recursive {
@@ -127,13 +132,11 @@ impl Lowerer {
                 }
             }
         };
-        let several = cte.references > 1;
-        let wanted = match cte.materialized {
-            Some(true) => true,
-            Some(false) => several && rows.volatile,
-            None => several,
-        };
-        if !wanted || reads_work_table(&rows.plan)? {
+        // Every step of a recursion reads anew.
+        let several = cte.references > 1 || !self.working.is_empty();
+        let wanted = cte.materialized.unwrap_or(cte.references > 1);
+        let is_unrepeatable = rows.volatile || !work_tables(&rows.plan).is_empty();
+        if !(wanted || several && is_unrepeatable) {
             return Ok(rows);
         }
         let slots: Vec<Slot> = rows.columns.iter().chain(&rows.domain).cloned().collect();
@@ -159,9 +162,6 @@ impl Lowerer {
 
     /// Has a plan's rows computed only once, however often the plan is used. Its columns keep their names.
     pub(super) fn keep(&mut self, plan: &mut Plan) -> Result<(), SqlError> {
-        if reads_work_table(&plan.plan)? {
-            return Err(SqlError::unsupported("a correlated subquery beside volatile functions in a recursive query"));
-        }
         let columns = plan.plan.schema().columns();
         let exprs = columns.iter().map(|column| Expr::Column(column.clone()).alias(&column.name)).collect();
         let is_volatile = plan.volatile;
@@ -238,7 +238,11 @@ impl Lowerer {
         let step = term(self, right);
         self.working.pop();
         self.ctes.truncate(depth);
-        let plan = LogicalPlanBuilder::from(first).to_recursive_query(name, step?, !all);
+        let step = step?;
+        if work_tables(&step).iter().any(|read| *read != name) {
+            return Err(SqlError::unsupported("a recursive query that uses the last step of another one"));
+        }
+        let plan = LogicalPlanBuilder::from(first).to_recursive_query(name, step, !all);
         let plan = plan.and_then(LogicalPlanBuilder::build).map_err(error::unwrap)?;
         let columns = plan.schema().columns().into_iter().zip(types.iter().chain(&outer_types));
         let slots: Vec<Slot> = columns.map(|(column, ty)| Slot { column, ty: *ty, nullable: true }).collect();
@@ -252,9 +256,11 @@ fn outer_columns(domain: Option<&Domain>) -> OuterColumns {
     domain.iter().flat_map(|domain| &domain.columns).map(|(column, _)| *column).collect()
 }
 
-/// The tuples of those outer columns that an item uses.
-fn narrowed(domain: &Domain, cte: &Cte) -> Result<Domain, SqlError> {
-    let uses = |(rel, column): &(RelId, usize)| cte.outer.iter().any(|(r, c, _)| r == rel && c == column);
+/// The tuples of those outer columns that an item uses, and of the numbers of rows.
+fn narrowed(domain: &Domain, cte: &Cte, numbers: &[RelId]) -> Result<Domain, SqlError> {
+    let uses = |(rel, column): &(RelId, usize)| {
+        numbers.contains(rel) || cte.outer.iter().any(|(r, c, _)| r == rel && c == column)
+    };
     let columns: Vec<_> = domain.columns.iter().filter(|(column, _)| uses(column)).cloned().collect();
     if columns.len() == domain.columns.len() {
         return Ok(domain.clone());
@@ -262,27 +268,4 @@ fn narrowed(domain: &Domain, cte: &Cte) -> Result<Domain, SqlError> {
     let mut seen = FxHashSet::default();
     let keys = columns.iter().map(|(_, slot)| slot.expr()).filter(|key| seen.insert(key.clone())).collect();
     Ok(Domain { plan: aggregate(domain.plan.clone(), keys, Vec::new())?, columns })
-}
-
-/// Does it read rows of a recursion that goes on around it?
-pub(super) fn reads_work_table(plan: &LogicalPlan) -> Result<bool, SqlError> {
-    let (mut read, mut own) = (FxHashSet::default(), FxHashSet::default());
-    let visit = |node: &LogicalPlan| {
-        match node {
-            LogicalPlan::RecursiveQuery(query) => {
-                own.insert(query.name.clone());
-            }
-            LogicalPlan::TableScan(scan) => {
-                let provider = source_as_provider(&scan.source)?;
-                let any: &dyn std::any::Any = &*provider;
-                if any.is::<CteWorkTable>() {
-                    read.insert(scan.table_name.table().to_owned());
-                }
-            }
-            _ => {}
-        }
-        Ok(TreeNodeRecursion::Continue)
-    };
-    plan.apply(visit).map_err(error::unwrap)?;
-    Ok(!read.is_subset(&own))
 }

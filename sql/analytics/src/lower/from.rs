@@ -134,9 +134,10 @@ impl Lowerer {
             FromItem::Join { kind: JoinKind::Left, left, right, on } => {
                 self.outer_join(Some(current), JoinKind::Left, left, right, on.as_ref())
             }
-            FromItem::Join { .. } => {
-                Err(SqlError::unsupported("a RIGHT or FULL JOIN that uses columns of an outer query"))
+            FromItem::Join { kind: JoinKind::Right, left, right, on } => {
+                self.outer_join(Some(current), JoinKind::Left, right, left, on.as_ref())
             }
+            FromItem::Join { .. } => Err(SqlError::unsupported("a FULL JOIN that uses columns of an outer query")),
             _ => Err(SqlError::internal("an item of FROM that cannot depend on others")),
         }
     }

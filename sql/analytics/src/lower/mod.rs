@@ -1,7 +1,8 @@
 //! From the typed tree to a DataFusion plan.
 //!
 //! ```text
-//!  query.rs      WITH, ORDER BY, LIMIT, set operations, VALUES
+//!  query.rs      WITH, ORDER BY, set operations, VALUES
+//!  limit.rs      LIMIT and OFFSET
 //!  select.rs     WHERE with subqueries, targets, DISTINCT
 //!  from.rs       FROM: leaves, outer joins, LATERAL
 //!  order.rs      the order of inner joins
@@ -31,6 +32,7 @@ mod cte;
 mod from;
 mod group;
 mod late_sets;
+mod limit;
 mod order;
 mod outer;
 mod outer_on;
@@ -88,6 +90,8 @@ pub(crate) struct Lowerer {
     next_rel: u32,
     ctes: Vec<cte::Item>,
     working: Vec<cte::Working>,
+    /// Relations whose one column is the number of a row, see [`per_row`].
+    row_numbers: Vec<RelId>,
     /// What holds for the rows that will look at the subquery being planned, see [`taken`].
     taken: Vec<Tree>,
     tables: Tables,
@@ -101,6 +105,7 @@ pub(crate) fn lower(query: &Query, run: &Arc<Run>, tables: Tables) -> Result<(Lo
         next_rel: FIRST_OWN_REL,
         ctes: Vec::new(),
         working: Vec::new(),
+        row_numbers: Vec::new(),
         taken: Vec::new(),
         tables,
     };

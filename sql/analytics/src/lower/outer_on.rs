@@ -77,14 +77,10 @@ impl Lowerer {
 
 /// Does every subquery in it look at one side only?
 fn separable(expr: &Tree, left: &Plan, right: &Plan) -> bool {
-    let is_query = matches!(
-        expr,
-        Tree::Scalar(..) | Tree::ArraySubquery(..) | Tree::Exists { .. } | Tree::QuantifiedSubquery { .. }
-    );
     if !has_subquery(expr) || is_within(expr, left) || is_within(expr, right) {
         return true;
     }
-    let mut all = !is_query;
+    let mut all = !expr.is_subquery();
     expr.for_each_child(&mut |child| all = all && separable(child, left, right));
     all
 }

@@ -1,9 +1,34 @@
 //! Subqueries that are computed for each row, not for each tuple of the columns that they use: `ORDER BY random() LIMIT 1` has another answer
 //! for the next row, however alike the two are. The row's number then belongs to the domain.
 
-use cairn_sql_binder::tree::{Body, Expr as Tree, FromItem, Query, Select, Subquery};
+use cairn_sql_binder::tree::{Body, Expr as Tree, FromItem, Query, RelId, Select, Subquery};
+use cairn_sql_types::SqlError;
 
-use super::scope::is_volatile;
+use super::Lowerer;
+use super::scope::{Name, Plan, is_volatile};
+use super::window::operands;
+
+impl Lowerer {
+    /// The numbers of rows that belong to a subquery's domain: the plan's, and those that a WITH item in sight is computed for.
+    pub(super) fn numbers_for(
+        &mut self,
+        plan: &mut Plan,
+        subquery: &Subquery,
+    ) -> Result<Vec<(RelId, usize)>, SqlError> {
+        if subquery.outer.is_empty() {
+            return Ok(Vec::new());
+        }
+        let is_needed = |rel: &RelId| self.has_item_by(*rel) && plan.scope.contains_key(&Name::Column(*rel, 0));
+        let mut rels: Vec<RelId> = self.row_numbers.iter().copied().filter(is_needed).collect();
+        if is_per_row(subquery) {
+            let (rel, number) = (self.fresh_rel(), self.counted(plan)?);
+            plan.scope.insert(Name::Column(rel, 0), number);
+            self.row_numbers.push(rel);
+            rels.push(rel);
+        }
+        Ok(rels.into_iter().map(|rel| (rel, 0)).collect())
+    }
+}
 
 /// Does it use columns from outside, and a function whose every call counts?
 pub(super) fn is_per_row(subquery: &Subquery) -> bool {
@@ -11,24 +36,25 @@ pub(super) fn is_per_row(subquery: &Subquery) -> bool {
 }
 
 fn in_query(query: &Query) -> bool {
-    match &query.body {
+    let in_body = match &query.body {
         Body::Select(select) => in_select(select),
         Body::SetOperation { left, right, .. } => in_query(left) || in_query(right),
         Body::Values(rows) => rows.iter().flatten().any(in_expr),
-    }
+    };
+    in_body
+        || query.limit.iter().chain(&query.offset).any(in_expr)
+        || query.with.iter().any(|item| !item.outer.is_empty() && in_query(&item.query))
 }
 
 fn in_select(select: &Select) -> bool {
     let keys = select.grouping.iter().flat_map(|grouping| &grouping.keys);
     let aggregates = select.grouping.iter().flat_map(|grouping| &grouping.aggregates);
-    let aggregates = aggregates.map(|call| (&call.args, &call.filter, &call.order_by));
-    let calls = aggregates.chain(select.windows.iter().map(|call| (&call.args, &call.filter, &call.order_by)));
-    let arguments =
-        calls.flat_map(|(args, filter, order)| args.iter().chain(filter).chain(order.iter().map(|sort| &sort.expr)));
-    let partitions = select.windows.iter().flat_map(|call| &call.partition_by);
+    let arguments = aggregates
+        .flat_map(|call| call.args.iter().chain(&call.filter).chain(call.order_by.iter().map(|sort| &sort.expr)));
+    let windows = select.windows.iter().flat_map(operands);
     let targets = select.targets.iter().map(|target| &target.expr);
     let conditions = select.filter.iter().chain(&select.having);
-    targets.chain(conditions).chain(keys).chain(arguments).chain(partitions).any(in_expr)
+    targets.chain(conditions).chain(keys).chain(arguments).chain(windows).any(in_expr)
         || select.from.iter().any(in_item)
 }
 

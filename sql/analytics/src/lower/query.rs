@@ -1,17 +1,16 @@
-//! Whole queries: WITH, the body, ORDER BY, LIMIT; set operations and VALUES.
+//! Whole queries: WITH, the body, ORDER BY; set operations and VALUES.
 
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Body, Distinct, Expr as Tree, Query, SetKind};
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, operators};
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 use datafusion::common::JoinType;
-use datafusion::logical_expr::{EmptyRelation, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::lit;
 
 use super::build::{append_all, has_subquery, join_plans};
 use super::late_sets::{LateSets, come_last};
 use super::scope::{Name, Plan, Slot, is_volatile};
 use super::{Domain, Lowered, Lowerer};
-use crate::error;
 use crate::leaf::source::Source;
 
 /// Nesting of queries that one plan takes.
@@ -65,7 +64,7 @@ impl Lowerer {
         }
         lowered.order = order;
         let lowered = self.expand(lowered, late)?;
-        self.limited(query, lowered)
+        self.limited(query, lowered, domain)
     }
 
     fn distinct_on(
@@ -77,111 +76,9 @@ impl Lowerer {
         let partition = targets.iter().map(|target| lowered.columns[*target].clone()).collect();
         let mut plan = bare(&lowered);
         let number = self.numbered(&mut plan, &lowered.domain, partition, order.to_vec(), false)?;
-        self.keep_numbers(&mut plan, &number, 0, Some(1))?;
-        lowered.plan = plan.plan;
+        lowered.plan = super::build::filter(plan.plan, number.expr().eq(lit(1_i64)))?;
         lowered.single = false;
         Ok(lowered)
-    }
-
-    fn limited(&mut self, query: &Query, mut lowered: Lowered) -> Result<Lowered, SqlError> {
-        if query.limit.iter().chain(&query.offset).any(has_subquery) {
-            return self.limited_by_query(query, lowered);
-        }
-        let limit =
-            query.limit.as_ref().map(|limit| self.row_count(limit, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT));
-        let limit = limit.transpose()?.flatten();
-        let offset = query.offset.as_ref();
-        let offset = offset.map(|offset| self.row_count(offset, "OFFSET", SqlState::INVALID_ROW_COUNT_IN_OFFSET));
-        let offset = offset.transpose()?.flatten().unwrap_or(0);
-        if limit.is_none() && offset == 0 {
-            return Ok(lowered);
-        }
-        lowered.single = false;
-        if lowered.domain.is_empty() && !query.with_ties {
-            if limit == Some(0) {
-                // Nothing is computed; and DataFusion's top-k takes no 0.
-                let schema = lowered.plan.schema().clone();
-                lowered.plan = LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: false, schema });
-                return Ok(lowered);
-            }
-            let order = lowered.order.clone();
-            lowered = self.sorted(lowered)?;
-            let skip = usize::try_from(offset).unwrap_or(usize::MAX);
-            let fetch = limit.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX));
-            lowered.plan = LogicalPlanBuilder::from(lowered.plan)
-                .limit(skip, fetch)
-                .and_then(LogicalPlanBuilder::build)
-                .map_err(error::unwrap)?;
-            lowered.order = order;
-            return Ok(lowered);
-        }
-        let mut plan = bare(&lowered);
-        let end = limit.map(|limit| offset.saturating_add(limit));
-        let number = self.numbered(&mut plan, &lowered.domain, Vec::new(), lowered.order.clone(), false)?;
-        match query.with_ties {
-            true => {
-                let rank = self.numbered(&mut plan, &lowered.domain, Vec::new(), lowered.order.clone(), true)?;
-                self.keep_numbers(&mut plan, &number, offset, None)?;
-                self.keep_numbers(&mut plan, &rank, 0, end)?;
-            }
-            false => self.keep_numbers(&mut plan, &number, offset, end)?,
-        }
-        lowered.plan = plan.plan;
-        Ok(lowered)
-    }
-
-    /// `LIMIT (SELECT ...)`: the rows' numbers are compared with what the subquery says.
-    fn limited_by_query(&mut self, query: &Query, mut lowered: Lowered) -> Result<Lowered, SqlError> {
-        if query.with_ties {
-            return Err(SqlError::unsupported("a subquery in FETCH FIRST ... WITH TIES"));
-        }
-        let int8 = |value: i64| Tree::Const(Datum::Int8(value), NUMBER);
-        let call = |name: &str, args: Vec<Tree>, ty: Type| {
-            let operator = operators::exact(name, Some(TypeId::INT8), TypeId::INT8);
-            let operator = operator.ok_or_else(|| SqlError::internal("bigints are compared and added"))?;
-            Ok::<_, SqlError>(Tree::Call { function: operator.function, args, ty })
-        };
-        let truth = Type::plain(TypeId::BOOL);
-        let mut plan = bare(&lowered);
-        let slot = self.numbered(&mut plan, &lowered.domain, Vec::new(), lowered.order.clone(), false)?;
-        let rel = self.fresh_rel();
-        plan.scope.insert(Name::Column(rel, 0), slot);
-        let number = Tree::Column(rel, 0, NUMBER);
-        let offset = Tree::Coalesce(vec![query.offset.clone().unwrap_or_else(|| int8(0)), int8(0)], NUMBER);
-        let mut conditions = vec![call(">", vec![number.clone(), offset.clone()], truth)?];
-        if let Some(limit) = &query.limit {
-            let end = call("+", vec![offset, limit.clone()], NUMBER)?;
-            // NULL is no limit.
-            conditions.push(Tree::IsBool {
-                arg: Box::new(call(">", vec![number, end], truth)?),
-                value: Some(true),
-                negated: true,
-            });
-        }
-        for condition in conditions {
-            self.condition(&mut plan, condition)?;
-        }
-        let slots: Vec<Slot> = lowered.columns.iter().chain(&lowered.domain).cloned().collect();
-        lowered.plan = super::build::select(plan.plan, &slots)?;
-        lowered.single = false;
-        Ok(lowered)
-    }
-
-    /// The value of LIMIT or OFFSET; NULL is none.
-    fn row_count(&mut self, expr: &Tree, what: &str, state: SqlState) -> Result<Option<i64>, SqlError> {
-        if !expr.columns().is_empty() {
-            return Err(SqlError::unsupported(format_args!("a column of an outer query in {what}")));
-        }
-        if self.run.view.is_none() {
-            // Only planned: parameters have no values yet.
-            return Ok(Some(1));
-        }
-        match self.run.value_of(expr, &[])? {
-            Datum::Null => Ok(None),
-            Datum::Int8(count) if count >= 0 => Ok(Some(count)),
-            Datum::Int8(_) => Err(SqlError::new(state, format!("{what} must not be negative"))),
-            other => Err(SqlError::internal(format!("{what} {other:?}"))),
-        }
     }
 
     fn values(&mut self, rows: &[Vec<Tree>], domain: Option<&Domain>) -> Result<Lowered, SqlError> {
@@ -205,7 +102,11 @@ impl Lowerer {
     }
 
     /// VALUES whose rows use columns or subqueries: UNION ALL of one SELECT per row.
-    fn values_as_selects(&mut self, rows: &[Vec<Tree>], domain: Option<&Domain>) -> Result<Lowered, SqlError> {
+    pub(super) fn values_as_selects(
+        &mut self,
+        rows: &[Vec<Tree>],
+        domain: Option<&Domain>,
+    ) -> Result<Lowered, SqlError> {
         let mut all = Vec::with_capacity(rows.len());
         for row in rows {
             let targets = row.iter().map(|expr| cairn_sql_binder::tree::Target { expr: expr.clone(), hidden: false });
@@ -304,17 +205,6 @@ impl Lowerer {
         keys.extend(side.domain.iter().map(|slot| slot.column.clone()));
         Ok((plan, keys))
     }
-
-    /// Rows whose number is above `offset` and not above `end`.
-    fn keep_numbers(&mut self, plan: &mut Plan, number: &Slot, offset: i64, end: Option<i64>) -> Result<(), SqlError> {
-        use datafusion::logical_expr::lit;
-        let mut condition = number.expr().gt(lit(offset));
-        if let Some(end) = end {
-            condition = condition.and(number.expr().lt_eq(lit(end)));
-        }
-        plan.plan = super::build::filter(plan.plan.clone(), condition)?;
-        Ok(())
-    }
 }
 
 /// The terms of unions within a union: `(a UNION b) UNION ALL c` keeps the inner one.
@@ -330,7 +220,7 @@ fn union_terms<'q>(query: &'q Query, all: bool, terms: &mut Vec<&'q Query>) {
 }
 
 /// A query's plan with nothing named.
-fn bare(lowered: &Lowered) -> Plan {
+pub(super) fn bare(lowered: &Lowered) -> Plan {
     Plan { plan: lowered.plan.clone(), scope: Default::default(), volatile: lowered.volatile, base: None }
 }
 

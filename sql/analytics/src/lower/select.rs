@@ -101,10 +101,7 @@ impl Lowerer {
 
 /// The calls of GROUPING() behind the grouping stage.
 fn grouping_ids(select: &Select) -> Vec<Vec<usize>> {
-    let windows = select.windows.iter().flat_map(|call| {
-        let sorts = call.order_by.iter().map(|sort| &sort.expr);
-        call.args.iter().chain(&call.partition_by).chain(&call.filter).chain(sorts)
-    });
+    let windows = select.windows.iter().flat_map(super::window::operands);
     let mut ids = Vec::new();
     for expr in select.having.iter().chain(windows).chain(select.targets.iter().map(|target| &target.expr)) {
         expr.walk(&mut |part| {

@@ -13,7 +13,6 @@ use rustc_hash::FxHashSet;
 
 use super::build::{aggregate, has_subquery, join_plans, needs_keeping, rels};
 use super::condition::conjuncts;
-use super::cte::reads_work_table;
 use super::from::{defined, relation, used};
 use super::per_row::is_per_row;
 use super::scope::{Name, Plan, Slot, is_volatile};
@@ -51,18 +50,9 @@ impl Lowerer {
         let columns = subquery.outer.iter().chain(&operands).map(|(rel, column, _)| (*rel, *column));
         let mut seen = FxHashSet::default();
         let mut names: Vec<(RelId, usize)> = columns.filter(|column| seen.insert(*column)).collect();
-        if is_per_row(subquery) {
-            let (rel, number) = (self.fresh_rel(), self.counted(plan)?);
-            plan.scope.insert(Name::Column(rel, 0), number);
-            names.push((rel, 0));
-        }
-        let slots = |plan: &Plan| {
-            let slot = |(rel, column): &(RelId, usize)| {
-                Ok(((*rel, *column), plan.slot(&Name::Column(*rel, *column))?.clone()))
-            };
-            names.iter().map(slot).collect::<Result<Vec<_>, SqlError>>()
-        };
-        let domain = slots(plan)?;
+        names.extend(self.numbers_for(plan, subquery)?);
+        let slot = |(rel, column): (RelId, usize)| Ok(((rel, column), plan.slot(&Name::Column(rel, column))?.clone()));
+        let domain = names.into_iter().map(slot).collect::<Result<Vec<_>, SqlError>>()?;
         let mut keys: Vec<Expr> = Vec::new();
         for (_, slot) in &domain {
             if !keys.contains(&slot.expr()) {
@@ -73,12 +63,11 @@ impl Lowerer {
             return Ok(Domain { plan: super::build::one_row().plan, columns: domain });
         }
         let has_all = |base: &LogicalPlan| domain.iter().all(|(_, slot)| base.schema().has_column(&slot.column));
-        let is_to_keep = |rows: &LogicalPlan| Ok::<_, SqlError>(needs_keeping(rows) && !reads_work_table(rows)?);
         let rows = match &plan.base {
-            Some(base) if has_all(base) && !is_to_keep(base)? => base.clone(),
+            Some(base) if has_all(base) && !needs_keeping(base) => base.clone(),
             _ => {
                 // They are read again by whoever wants the subquery's values.
-                if plan.volatile || is_to_keep(&plan.plan)? {
+                if plan.volatile || needs_keeping(&plan.plan) {
                     self.keep(plan)?;
                 }
                 plan.plan.clone()
@@ -380,9 +369,8 @@ fn is_plain(subquery: &Subquery, select: &Select, run: &Run) -> bool {
         && !select.from.is_empty()
         && select.targets.iter().all(|target| plain_target(&target.expr))
         && select.from.iter().all(|item| used(item).is_disjoint(&outer))
-        && conditions
-            .iter()
-            .all(|condition| !(uses_outer(condition) && (has_subquery(condition) || is_volatile(condition))))
+        && !conditions.iter().any(|condition| uses_outer(condition) && has_subquery(condition))
+        && !is_per_row(subquery)
 }
 
 /// A test over a subquery's columns as a test over what they compute.

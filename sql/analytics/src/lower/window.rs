@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::{ExprSort, FrameBound, FrameExclusion, FrameUnits, WindowCall, WindowFunction};
+use cairn_sql_binder::tree::{
+    Expr as Tree, ExprSort, FrameBound, FrameExclusion, FrameUnits, WindowCall, WindowFunction,
+};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::cast;
@@ -29,6 +31,12 @@ pub(super) fn raw_type(ty: &DataType) -> TypeId {
     }
 }
 
+/// What a call computes for each row.
+pub(super) fn operands(call: &WindowCall) -> impl Iterator<Item = &Tree> {
+    let sorts = call.order_by.iter().map(|sort| &sort.expr);
+    call.args.iter().chain(&call.partition_by).chain(&call.filter).chain(sorts)
+}
+
 /// A call whose arguments are columns.
 struct Prepared {
     function: Function,
@@ -51,11 +59,10 @@ impl Lowerer {
         calls: &[WindowCall],
         domain: Option<&Domain>,
     ) -> Result<(), SqlError> {
-        let mut outer = Vec::new();
-        for ((rel, column), _) in domain.iter().flat_map(|domain| &domain.columns) {
-            let slot = plan.slot(&Name::Column(*rel, *column))?.clone();
-            outer.push(self.told_apart(plan, &slot)?);
-        }
+        let columns = domain.iter().flat_map(|domain| &domain.columns);
+        let outer = columns.map(|((rel, column), _)| plan.slot(&Name::Column(*rel, *column)).cloned());
+        let outer = outer.collect::<Result<Vec<_>, _>>()?;
+        let outer = self.told_apart(plan, &outer)?;
         let calls = calls.iter().map(|call| self.prepare_window(plan, call, &outer)).collect::<Result<Vec<_>, _>>()?;
         let slots = self.window_columns(plan, calls)?;
         for (number, slot) in slots.into_iter().enumerate() {
@@ -64,15 +71,18 @@ impl Lowerer {
         Ok(())
     }
 
-    /// A column of the domain as one to partition by. `1.0` and `1.00` are equal, but two tuples, each with rows of its own.
-    fn told_apart(&mut self, plan: &mut Plan, slot: &Slot) -> Result<Slot, SqlError> {
-        let ty = match slot.ty.id {
-            ty if is_canonical(ty) => return Ok(slot.clone()),
-            TypeId::NUMERIC => TypeId::BYTEA,
-            ty => raw_type(&arrow_type(ty)),
+    /// The columns of a domain as such to partition by. `1.0` and `1.00` are equal, but two tuples, each with rows of its own.
+    pub(super) fn told_apart(&mut self, plan: &mut Plan, domain: &[Slot]) -> Result<Vec<Slot>, SqlError> {
+        let as_bytes = |slot: &Slot| {
+            let ty = match slot.ty.id {
+                ty if is_canonical(ty) => return Ok(slot.clone()),
+                TypeId::NUMERIC => TypeId::BYTEA,
+                ty => raw_type(&arrow_type(ty)),
+            };
+            let column = self.with_column(plan, cast(slot.expr(), arrow_type(ty)))?;
+            Ok(Slot { column, ty: Type::plain(ty), nullable: slot.nullable })
         };
-        let column = self.with_column(plan, cast(slot.expr(), arrow_type(ty)))?;
-        Ok(Slot { column, ty: Type::plain(ty), nullable: slot.nullable })
+        domain.iter().map(as_bytes).collect()
     }
 
     /// The number of every row (or its rank) within its partition, for each tuple of the domain.
@@ -84,9 +94,7 @@ impl Lowerer {
         order: Vec<(Slot, bool, bool)>,
         rank: bool,
     ) -> Result<Slot, SqlError> {
-        for slot in domain {
-            partition.push(self.told_apart(plan, slot)?);
-        }
+        partition.extend(self.told_apart(plan, domain)?);
         // Named, so that the operator knows their types.
         let rel = self.fresh_rel();
         for (number, slot) in partition.iter().chain(order.iter().map(|(slot, ..)| slot)).enumerate() {

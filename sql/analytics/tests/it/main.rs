@@ -2,7 +2,9 @@
 
 mod cached_plans;
 mod joins;
+mod limits;
 mod psql;
 mod queries;
+mod recursion;
 mod subqueries;
 mod world;

@@ -179,6 +179,9 @@ fn a_volatile_function_is_called_for_each_of_alike_rows() {
         format!("SELECT x FROM (SELECT {chance} x) s"),
         format!("SELECT x FROM unnest(ARRAY[{chance}]) x"),
         format!("SELECT {chance} UNION ALL SELECT 0 WHERE false"),
+        format!("WITH w(x) AS (SELECT {chance}) SELECT x FROM w"),
+        format!("WITH w(x) AS (SELECT {chance}) SELECT x FROM w WHERE x = (SELECT x FROM w)"),
+        format!("WITH w(x) AS (SELECT {chance}), u AS (SELECT x FROM w) SELECT (SELECT x FROM u)"),
     ] {
         for text in [
             format!("SELECT count(DISTINCT ({subquery})) FROM emp e WHERE dept = 2"),
@@ -190,5 +193,32 @@ fn a_volatile_function_is_called_for_each_of_alike_rows() {
     world.rows(
         "SELECT id FROM emp e WHERE 2 IN (SELECT e.dept FROM dept ORDER BY random() LIMIT 1)",
         &["21", "22", "23"],
+    );
+}
+
+#[test]
+fn a_volatile_condition_of_exists_is_asked_for_each_row() {
+    company().rows(
+        "SELECT count(*) BETWEEN 1 AND 199 FROM emp e, generate_series(1, 200) \
+         WHERE e.id = 11 AND EXISTS (SELECT FROM dept d WHERE d.id = e.dept AND random() < 0.5)",
+        &["t"],
+    );
+}
+
+#[test]
+fn a_materialized_item_is_computed_once_for_its_rows_and_their_subqueries() {
+    let mut world = company();
+    for rows in ["SELECT random() FROM emp", "SELECT e.id % 2 FROM emp e LEFT JOIN dept d ON d.boss = e.id"] {
+        let asked = "SELECT max(d.id) FROM dept d WHERE d.id > m.x";
+        let text = format!("WITH m(x) AS MATERIALIZED ({rows}) SELECT count(({asked})) FROM m");
+        world.rows(&text, &["6"]);
+    }
+}
+
+#[test]
+fn a_right_join_uses_outer_columns() {
+    company().rows(
+        "SELECT o.id, (SELECT count(*) * 10 + count(d.id) FROM dept d RIGHT JOIN emp e ON d.id = e.dept AND d.id = o.id) FROM dept o",
+        &["1|62", "2|63", "3|60"],
     );
 }
