@@ -35,9 +35,31 @@ fn with_item(rng: &mut StdRng, tables: &[Table]) -> Option<(String, Table)> {
     let kinds: Vec<_> = (0..rng.random_range(1..4)).map(|_| *KINDS.choose(rng).expect("kinds")).collect();
     let columns: Vec<_> = kinds.iter().enumerate().map(|(at, kind)| (format!("w{at}"), *kind)).collect();
     let names: Vec<_> = columns.iter().map(|(name, _)| name.as_str()).collect();
-    let item =
-        format!("with w({}) as ({})", names.join(", "), rows(rng, &Scope { tables, ..Scope::default() }, &kinds));
+    let first = rows(rng, &Scope { tables, ..Scope::default() }, &kinds);
+    let item = match rng.random_bool(0.3) {
+        true => recursion(rng, tables, &columns, &first),
+        false => format!("with w({}) as {}({first})", names.join(", "), ["", "materialized "][rng.random_range(0..2)]),
+    };
     Some((item, Table { name: "w".to_owned(), columns }))
+}
+
+/// The item `w` of these rows and a few steps, each of which has no more rows than the one before.
+fn recursion(rng: &mut StdRng, tables: &[Table], columns: &[(String, Kind)], first: &str) -> String {
+    let table = tables.choose(rng).expect("tables");
+    let joined = table.columns.iter().map(|(name, kind)| (format!("a1.{name}"), *kind));
+    let own = columns.iter().map(|(name, kind)| (format!("a0.{name}"), *kind));
+    let scope = Scope { tables, columns: own.chain(joined).collect(), level: 1 };
+    let list = |value: &mut dyn FnMut(&str, Kind) -> String| {
+        columns.iter().map(|(name, kind)| value(name, *kind)).collect::<Vec<_>>().join(", ")
+    };
+    let names = list(&mut |name, _| name.to_owned());
+    let start = list(&mut |name, kind| format!("{name}::{}", kind.name()));
+    let next = list(&mut |_, kind| format!("({})::{}", expression(rng, &scope, kind, 2), kind.name()));
+    let (table, goes_on) = (&table.name, condition(rng, &scope, 2));
+    format!(
+        "with recursive w({names}, depth) as (select {start}, 0 from ({first}) x({names}) union all \
+         select {next}, depth+1 from w a0 left join {table} a1 on a1.id = depth where depth < 3 and (depth = 0 or {goes_on}))"
+    )
 }
 
 /// Rows of these types: a SELECT, several of them combined, or some of their rows.
@@ -54,13 +76,23 @@ fn rows(rng: &mut StdRng, scope: &Scope<'_>, kinds: &[Kind]) -> String {
         let keys: Vec<_> = places.iter().map(|at| format!("{at}{}", order.choose(rng).expect("orders"))).collect();
         text += &format!(" order by {}", keys.join(", "));
         if rng.random_bool(0.6) {
-            text += &format!(" limit {}", rng.random_range(0..9));
+            text += &format!(" limit {}", count(rng, scope, 9));
         }
         if rng.random_bool(0.2) {
-            text += &format!(" offset {}", rng.random_range(0..4));
+            text += &format!(" offset {}", count(rng, scope, 4));
         }
     }
     text
+}
+
+/// A number of rows below `end`, or NULL.
+fn count(rng: &mut StdRng, scope: &Scope<'_>, end: u32) -> String {
+    let number = rng.random_range(0..end);
+    match (rng.random_range(0..8), scope.column(rng, Kind::Int4)) {
+        (0, _) => format!("(select {number})"),
+        (1 | 2, Some(outer)) => format!("abs({outer} % {end})"),
+        _ => number.to_string(),
+    }
 }
 
 fn select(rng: &mut StdRng, scope: &Scope<'_>, kinds: &[Kind]) -> String {
