@@ -50,10 +50,9 @@ fn a_volatile_count_is_one_for_all_rows() {
     }
     // And another for the next outer row, however alike it is.
     for count in [any_row, "OFFSET floor(random() * 6) LIMIT 1"] {
-        let outer = "dept d, generate_series(1, 100)";
+        let outer = "(SELECT g / 1000 FROM generate_series(1, 100) g) d(id)";
         let inner = format!("SELECT e.id FROM emp e WHERE e.id > d.id {count}");
-        let text =
-            format!("SELECT count(*), count(DISTINCT s.id) > 1 FROM {outer}, LATERAL ({inner}) s WHERE d.id = 1");
+        let text = format!("SELECT count(*), count(DISTINCT s.id) > 1 FROM {outer}, LATERAL ({inner}) s");
         world.rows(&text, &["100|t"]);
     }
 }

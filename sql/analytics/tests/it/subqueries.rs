@@ -144,7 +144,8 @@ fn equal_values_that_are_not_the_same_have_an_answer_each() {
         world.table(&format!("two{number}"), &[("v", ty)], &[], &[], &[&[a], &[b]]);
         for (subquery, answer) in &subqueries {
             let expected = [a, b].map(|value| format!("{value}|{answer}"));
-            world.rows(&format!("SELECT v, ({subquery}) FROM two{number} o"), &[&expected[0], &expected[1]]);
+            let text = format!("SELECT v, ({subquery}) FROM two{number} o ORDER BY format('%s', v)");
+            world.rows(&text, &[&expected[0], &expected[1]]);
         }
     }
 }
@@ -197,12 +198,22 @@ fn a_volatile_function_is_called_for_each_of_alike_rows() {
 }
 
 #[test]
-fn a_volatile_condition_of_exists_is_asked_for_each_row() {
-    company().rows(
-        "SELECT count(*) BETWEEN 1 AND 199 FROM emp e, generate_series(1, 200) \
-         WHERE e.id = 11 AND EXISTS (SELECT FROM dept d WHERE d.id = e.dept AND random() < 0.5)",
-        &["t"],
-    );
+fn a_volatile_condition_is_asked_for_each_row_where_it_stands() {
+    let mut world = company();
+    let (many, chance) = ("generate_series(1, 200)", "random() < 0.5");
+    // Asked further down, each of them would keep all of its 200 rows or none.
+    for rows in [
+        format!(
+            "(SELECT g / 1000 + 1 FROM {many} g) o(k) WHERE EXISTS (SELECT FROM dept d WHERE d.id = o.k AND {chance})"
+        ),
+        format!("dept d, {many} g WHERE d.id = 1 AND {chance}"),
+        format!("(SELECT {many} FROM dept WHERE id = 1) s WHERE {chance}"),
+        format!("(SELECT DISTINCT g % 200 FROM generate_series(1, 8000) g) s WHERE {chance}"),
+        format!("(SELECT d.id FROM {many} g LEFT JOIN dept d ON d.id = 1 AND {chance}) s WHERE id IS NULL"),
+    ] {
+        world.rows(&format!("SELECT count(*) BETWEEN 1 AND 199 FROM {rows}"), &["t"]);
+    }
+    world.rows(&format!("SELECT min(n) FROM (SELECT count(*) OVER () n FROM {many}) s WHERE {chance}"), &["200"]);
 }
 
 #[test]
