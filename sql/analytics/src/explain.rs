@@ -8,11 +8,10 @@ use cairn_sql_types::kernel::{EvalContext, EvalSettings, Nameless};
 use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, TypeId, io, operators};
 use datafusion::common::JoinType;
-use datafusion::datasource::source_as_provider;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 
-use crate::kept::{Kept, KeptTable};
+use crate::kept::{self, Kept, KeptTable};
 use crate::leaf::Leaf;
 use crate::leaf::condition::Condition;
 use crate::leaf::key::Access;
@@ -110,12 +109,10 @@ pub(crate) fn join_title(method: &str, join_type: JoinType) -> String {
 
 fn leaf(scan: &TableScan) -> (String, Vec<String>) {
     let unknown = || ("Scan".to_owned(), Vec::new());
-    let Ok(provider) = source_as_provider(&scan.source) else { return unknown() };
-    let any: &dyn std::any::Any = &*provider;
-    if let Some(KeptTable(kept)) = any.downcast_ref() {
-        return (kept.title(), Vec::new());
+    if let Some(table) = kept::scanned::<KeptTable>(scan) {
+        return (table.0.title(), Vec::new());
     }
-    let Some(leaf) = any.downcast_ref::<Leaf>() else { return ("WorkTable Scan".to_owned(), Vec::new()) };
+    let Some(leaf) = kept::scanned::<Leaf>(scan) else { return ("WorkTable Scan".to_owned(), Vec::new()) };
     let Ok((conditions, access)) = leaf.plan(&scan.filters) else { return unknown() };
     scanned(&leaf.source, access.as_ref(), &conditions)
 }

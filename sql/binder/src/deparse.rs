@@ -69,7 +69,7 @@ impl Deparser<'_, '_> {
             Expr::Case { branches, otherwise, .. } => self.case(None, branches, otherwise)?,
             Expr::Once { value, body, .. } => match &**body {
                 Expr::Case { branches, otherwise, .. } => self.case(Some(value), branches, otherwise)?,
-                other => self.expr(&other.clone().with_operand(value)?)?,
+                other => self.expr(&other.clone().with_copies_of(value)?)?,
             },
             Expr::Coalesce(args, _) => format!("COALESCE({})", self.list(args)?),
             Expr::NullIf { test, .. } => match &**test {

@@ -110,11 +110,11 @@ impl Expr {
     }
 
     /// The body of an [`Expr::Once`] with copies of its value.
-    pub fn with_operand(self, value: &Expr) -> Result<Expr, SqlError> {
+    pub fn with_copies_of(self, value: &Expr) -> Result<Expr, SqlError> {
         match self {
             Expr::Operand(_) => Ok(value.clone()),
             inner @ Expr::Once { .. } => Ok(inner),
-            other => other.map_children(&mut |child| child.with_operand(value)),
+            other => other.map_children(&mut |child| child.with_copies_of(value)),
         }
     }
 

@@ -60,7 +60,7 @@ impl Names {
                 format!("{} {word} ({})", self.expr(test).trim_end_matches(" element)").to_owned(), self.expr(array))
             }
             Expr::Element(_) => "element".to_owned(),
-            Expr::Once { value, body, .. } => self.expr(body.clone().with_operand(value).as_ref().unwrap_or(body)),
+            Expr::Once { value, body, .. } => self.expr(body.clone().with_copies_of(value).as_ref().unwrap_or(body)),
             Expr::Operand(_) => "operand".to_owned(),
             Expr::Case { branches, otherwise, .. } => {
                 let branch = |(condition, result): &(Expr, Expr)| {

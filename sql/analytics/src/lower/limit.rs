@@ -84,10 +84,9 @@ impl Lowerer {
     /// Numbers the rows; the condition for those that are wanted, if the limit is not 0.
     fn within(&mut self, query: &Query, lowered: &mut Lowered, offset: Expr, limit: Expr) -> Result<Expr, SqlError> {
         let mut plan = bare(lowered);
-        let domain = self.told_apart(&mut plan, &lowered.domain)?;
-        let number = self.numbered(&mut plan, &domain, Vec::new(), lowered.order.clone(), false)?;
+        let number = self.numbered(&mut plan, &lowered.domain, Vec::new(), lowered.order.clone(), false)?;
         let place = match query.with_ties {
-            true => self.numbered(&mut plan, &domain, Vec::new(), lowered.order.clone(), true)?,
+            true => self.numbered(&mut plan, &lowered.domain, Vec::new(), lowered.order.clone(), true)?,
             false => number.clone(),
         };
         lowered.plan = plan.plan;

@@ -72,7 +72,7 @@ impl Lowerer {
     }
 
     /// The columns of a domain as such to partition by. `1.0` and `1.00` are equal, but two tuples, each with rows of its own.
-    pub(super) fn told_apart(&mut self, plan: &mut Plan, domain: &[Slot]) -> Result<Vec<Slot>, SqlError> {
+    fn told_apart(&mut self, plan: &mut Plan, domain: &[Slot]) -> Result<Vec<Slot>, SqlError> {
         let as_bytes = |slot: &Slot| {
             let ty = match slot.ty.id {
                 ty if is_canonical(ty) => return Ok(slot.clone()),

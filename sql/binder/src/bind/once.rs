@@ -28,7 +28,7 @@ impl Binder<'_> {
         let body = body(self, Placed { expr: Expr::Operand(column_type(&value)), pos })?;
         // What stands beside a set is taken out of its expression.
         match [&value, &body].iter().any(|expr| expr.any(|part| matches!(part, Expr::SetCall { .. }))) {
-            true => body.with_operand(&value),
+            true => body.with_copies_of(&value),
             false => Ok(Expr::Once { ty: body.ty(), value: Box::new(value), body: Box::new(body) }),
         }
     }

@@ -157,8 +157,9 @@ impl<'a> Compiler<'a> {
             Expr::QuantifiedSubquery { subquery, test, all } => {
                 let sub = self.sub(subquery, SubWants::Rows)?;
                 let (width, mut operands) = (subquery.query.columns.len(), Vec::new());
-                let test = volatile_apart((**test).clone(), width, &mut operands);
-                Code::SubTest { sub, width, operands: self.all(&operands)?, test: self.boxed(&test)?, all: *all }
+                let apart = is_volatile(test).then(|| volatile_apart((**test).clone(), width, &mut operands));
+                let test = self.boxed(apart.as_ref().unwrap_or(test))?;
+                Code::SubTest { sub, width, operands: self.all(&operands)?, test, all: *all }
             }
             Expr::SubColumn(column, _) => Code::SubColumn(*column),
             Expr::Group(..) | Expr::GroupingId(_) => return Err(NotShort("GROUP BY")),
