@@ -48,7 +48,7 @@ impl Query {
     /// Takes the calls that it returns and only the core can carry out apart from its rows. `None`: there are others elsewhere.
     pub fn calls_apart(&self) -> Option<CallsApart> {
         let mut rows = self.clone();
-        if !Calls::are_in(&mut rows) {
+        if !Calls::are_in(&mut rows, &mut needs_core) {
             return Some(CallsApart { rows, calls: Vec::new(), columns: self.columns.clone() });
         }
         let visible = rows.columns.len();
@@ -59,7 +59,7 @@ impl Query {
         let (mut calls, mut used) = (Vec::with_capacity(visible), Vec::new());
         for (at, target) in select.targets[..visible].iter_mut().enumerate() {
             let ty = target.expr.ty();
-            if !target.expr.any(is_call) {
+            if !target.expr.any(needs_core) {
                 calls.push(Expr::Column(ROWS, at, ty));
                 continue;
             }
@@ -75,7 +75,7 @@ impl Query {
         for sort in &mut rows.order_by {
             sort.target += if sort.target >= visible { added } else { 0 };
         }
-        (!Calls::are_in(&mut rows)).then(|| CallsApart { rows, calls, columns: self.columns.clone() })
+        (!Calls::are_in(&mut rows, &mut needs_core)).then(|| CallsApart { rows, calls, columns: self.columns.clone() })
     }
 }
 
@@ -95,28 +95,37 @@ impl Expr {
     }
 }
 
-fn is_call(expr: &Expr) -> bool {
+/// Is it a call that nobody but the core can carry out?
+pub(crate) fn needs_core(expr: &Expr) -> bool {
     matches!(expr, Expr::Call { function, .. } if is_of_core(function.name))
 }
 
-/// Looks for such calls anywhere in a query.
-#[derive(Default)]
-struct Calls {
+/// Looks for calls of some kind, subqueries included.
+pub(crate) struct Calls<'a> {
+    is_meant: &'a mut dyn FnMut(&Expr) -> bool,
     found: bool,
 }
 
-impl Calls {
-    fn are_in(query: &mut Query) -> bool {
-        let mut calls = Self::default();
+impl Calls<'_> {
+    pub(crate) fn are_in(query: &mut Query, is_meant: &mut dyn FnMut(&Expr) -> bool) -> bool {
+        let mut calls = Calls { is_meant, found: false };
         calls.query(query);
+        calls.found
+    }
+
+    pub(crate) fn are_in_expr(expr: &mut Expr, is_meant: &mut dyn FnMut(&Expr) -> bool) -> bool {
+        let mut calls = Calls { is_meant, found: false };
+        calls.expr(expr);
         calls.found
     }
 }
 
-impl Visit for Calls {
+impl Visit for Calls<'_> {
     fn expr(&mut self, expr: &mut Expr) {
-        self.found |= is_call(expr);
-        self.inside_expr(expr);
+        self.found = self.found || (self.is_meant)(expr);
+        if !self.found {
+            self.inside_expr(expr);
+        }
     }
 }
 

@@ -156,6 +156,8 @@ pub struct Flags {
     pub staged: bool,
     /// Calls a volatile function (`random()`, `nextval()`): neither repeatable nor foldable.
     pub volatile: bool,
+    /// Calls a built-in function that does more than give a value (`set_config()`, `pg_sleep()`).
+    pub acts: bool,
     /// Calls a stable function (`now()`): the plan may be cached, its result not.
     pub stable: bool,
     /// Calls this function, which moves a sequence.

@@ -11,6 +11,7 @@
 //! with row locks in FROM, in a side of a set operation or behind INSERT are *lifted* there by the binder. Those in expressions
 //! stay where they are, because the short executor locks for them as it goes; where it does not take the statement,
 //! [`Statement::lift_subqueries`] lifts them, too. Only an uncorrelated query can be a stage.
+//! So can one with calls that need the core: `bind/inner_calls.rs`.
 
 use cairn_sql_types::{Datum, Type, TypeId};
 
@@ -133,16 +134,8 @@ impl Statement {
         let id = CteId(LATER);
         let new = FromItem::Cte { rel, cte: id, columns: types, outer: Vec::new() };
         let mut query = select(vec![new], None, targets, columns);
-        query.with.push(Cte {
-            id,
-            name: "*RETURNING*".into(),
-            materialized: Some(true),
-            query: Box::new(Query::without_rows(returned)),
-            recursive: false,
-            write: Some(Box::new(write)),
-            references: usize::MAX,
-            outer: Vec::new(),
-        });
+        let item = Cte::of(id, Query::without_rows(returned));
+        query.with.push(Cte { name: "*RETURNING*".into(), write: Some(Box::new(write)), ..item });
         Some(Statement::Query(Box::new(query)))
     }
 
@@ -257,6 +250,21 @@ impl Statement {
 }
 
 impl Cte {
+    /// An item that nobody has written: a query that is computed once, with all its columns.
+    pub(crate) fn of(id: CteId, query: Query) -> Self {
+        Self {
+            id,
+            name: "*SELECT*".into(),
+            materialized: Some(true),
+            query: Box::new(query),
+            recursive: false,
+            write: None,
+            calls: false,
+            references: usize::MAX,
+            outer: Vec::new(),
+        }
+    }
+
     /// How many times this item reads another one.
     pub fn reads_of(&mut self, item: CteId) -> usize {
         let mut count = Count { item, reads: 0 };
@@ -266,7 +274,7 @@ impl Cte {
 
     /// Does it have to be carried out before the rest of the statement?
     pub fn is_stage(&self) -> bool {
-        self.write.is_some() || !self.query.locking.is_empty()
+        self.write.is_some() || self.calls || !self.query.locking.is_empty()
     }
 }
 
@@ -303,10 +311,19 @@ impl Query {
 
     /// `SELECT * FROM item`
     pub fn of_item(item: CteId, columns: Vec<OutputColumn>) -> Self {
+        Self::of_correlated_item(item, columns, Vec::new())
+    }
+
+    /// The same for an item that uses these columns from outside.
+    pub(crate) fn of_correlated_item(
+        item: CteId,
+        columns: Vec<OutputColumn>,
+        outer: Vec<(RelId, usize, Type)>,
+    ) -> Self {
         let rel = RelId(LATER + item.0);
         let types: Vec<Type> = columns.iter().map(|column| column.ty).collect();
         let targets = types.iter().enumerate().map(|(at, ty)| Expr::Column(rel, at, *ty)).collect();
-        select(vec![FromItem::Cte { rel, cte: item, columns: types, outer: Vec::new() }], None, targets, columns)
+        select(vec![FromItem::Cte { rel, cte: item, columns: types, outer }], None, targets, columns)
     }
 }
 
@@ -444,17 +461,7 @@ impl Lift {
     fn item(&mut self, query: Query) -> CteId {
         let id = CteId(self.next);
         self.next += 1;
-        let (name, query) = ("*SELECT*".into(), Box::new(query));
-        self.lifted.push(Cte {
-            id,
-            name,
-            materialized: Some(true),
-            query,
-            recursive: false,
-            write: None,
-            references: usize::MAX,
-            outer: Vec::new(),
-        });
+        self.lifted.push(Cte::of(id, query));
         id
     }
 }

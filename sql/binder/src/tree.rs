@@ -109,6 +109,8 @@ pub struct Cte {
     /// INSERT, UPDATE or DELETE, to be carried out before anything reads the item: see [`crate::stages`]. `query` then only
     /// says which columns it returns.
     pub write: Option<Box<Statement>>,
+    /// Has calls that only the core can make: it is a stage, too.
+    pub calls: bool,
     /// How often it is read, its own steps aside; `usize::MAX` where nobody counted.
     pub references: usize,
     /// Columns that it uses from outside of the query with the WITH.

@@ -184,6 +184,10 @@ impl Session {
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<u64, Failure> {
+        let prepared = &match prepared.is_staged() {
+            true => Box::pin(self.stage(prepared.clone(), params, deadline)).await?,
+            false => prepared.clone(),
+        };
         if prepared.query().is_some() {
             return Ok(self.collect_query(prepared, params, deadline).await?.rows.len() as u64);
         }

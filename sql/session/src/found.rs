@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use cairn_sql_binder::CallsApart;
-use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_types::Datum;
 
 use crate::failure::Failure;
@@ -16,6 +16,9 @@ use crate::stages::part;
 
 /// Rows for which calls are carried out before others may have the core.
 const CALLS_PER_TURN: usize = 512;
+
+/// The same for calls that run statements: after each of them the turn begins again.
+const PROCEDURES_PER_TURN: usize = 8;
 
 impl Session {
     /// The answer to such a query. `None`: it cannot be taken apart.
@@ -33,10 +36,35 @@ impl Session {
             };
         }
         let Some(apart) = query.calls_apart() else { return Ok(None) };
+        self.answer_apart(&apart, prepared, params, deadline).await.map(Some)
+    }
+
+    /// The same for a query that the short executor does not take at all. `None`: it returns no such calls, or has others, too.
+    pub(crate) async fn answer_with_calls(
+        &mut self,
+        prepared: &Prepared,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Option<Held>, Failure> {
+        match prepared.query().and_then(Query::calls_apart).filter(CallsApart::has_calls) {
+            Some(apart) => self.answer_apart(&apart, prepared, params, deadline).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn answer_apart(
+        &mut self,
+        apart: &CallsApart,
+        prepared: &Prepared,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Held, Failure> {
         let running = self.start_query(&apart.rows, prepared, params, deadline).await?;
         let rows = self.collect(running, deadline).await?.rows.into();
-        let rows = self.with_core_calls(&apart, rows, prepared, params, deadline).await?;
-        Ok(Some(Held { rows: rows.into(), more: None }))
+        // What was read counts, also when a call is taken back to be carried out.
+        self.keep_progress();
+        let rows = self.with_core_calls(apart, rows, prepared, params, deadline).await?;
+        Ok(Held { rows: rows.into(), more: None })
     }
 
     /// Carries out the calls for rows that were found.
@@ -52,8 +80,10 @@ impl Session {
             return Ok(rows);
         }
         let mut answer = Vec::with_capacity(rows.len());
-        for rows in rows.chunks(CALLS_PER_TURN) {
-            let calls = part(prepared, Statement::Query(Box::new(apart.over(rows))))?;
+        // Without the statement, which may hold many rows.
+        let bare = part(prepared, Statement::Query(Box::new(apart.over(&[]))))?;
+        for rows in rows.chunks(if prepared.calls_procedures() { PROCEDURES_PER_TURN } else { CALLS_PER_TURN }) {
+            let calls = part(&bare, Statement::Query(Box::new(apart.over(rows))))?;
             let plan = self.short_plan(&calls, true).map_err(|reason| {
                 cairn_sql_types::SqlError::internal(format!("calls for rows at hand: {}", reason.0))
             })?;
@@ -67,6 +97,7 @@ impl Session {
                     Err(stop) => self.pause(stop, deadline).await?,
                 }
             }
+            self.aside.calls.leave_behind();
             self.breathe(deadline).await?;
         }
         Ok(answer)

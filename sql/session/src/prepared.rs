@@ -138,6 +138,16 @@ impl Prepared {
         self.bound.as_ref().is_some_and(|bound| bound.flags.locking)
     }
 
+    /// May parts of it have to be carried out first?
+    pub(crate) fn may_have_stages(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.locking || bound.flags.staged)
+    }
+
+    /// Does it call functions that only the core can carry out?
+    pub(crate) fn calls_on_core(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.on_core)
+    }
+
     /// Does it call functions that run statements of their own?
     pub(crate) fn calls_procedures(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.procedures)

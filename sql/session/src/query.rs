@@ -84,13 +84,8 @@ impl Session {
                 }
             }
             if needs_core {
-                if let Some(mut held) = self.answer_found(&prepared, params, deadline).await? {
-                    let (found, most) = (held.rows.len() as u64, wish.rows_max.unwrap_or(u64::MAX));
-                    self.send_held(&mut held, columns, wish.formats, most, deadline, client).await?;
-                    return Ok(match held.rows.is_empty() {
-                        true => Completed::rows("SELECT", found),
-                        false => Completed::Suspended(held),
-                    });
+                if let Some(held) = self.answer_found(&prepared, params, deadline).await? {
+                    return self.send_found(held, columns, wish, deadline, client).await;
                 }
                 return match self.run_short_query(&plan, false, params, columns, wish, deadline, client).await? {
                     Outcome::Completed(completed) => Ok(completed),
@@ -103,8 +98,28 @@ impl Session {
         }
         self.reads_in_a_row = 0;
         prepared = self.claim(prepared, deadline).await?;
+        let columns = prepared.columns().unwrap_or(&[]);
+        if prepared.calls_on_core()
+            && let Some(held) = Box::pin(self.answer_with_calls(&prepared, params, deadline)).await?
+        {
+            return self.send_found(held, columns, wish, deadline, client).await;
+        }
         let rows = self.start_analytics(&prepared, params, deadline).await?;
-        self.stream(rows, prepared.columns().unwrap_or(&[]), wish, deadline, client).await
+        self.stream(rows, columns, wish, deadline, client).await
+    }
+
+    /// Sends as many of a query's rows as the client wants.
+    async fn send_found(
+        &mut self,
+        mut held: Held,
+        columns: &[OutputColumn],
+        wish: Wish<'_>,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        let (found, most) = (held.rows.len() as u64, wish.rows_max.unwrap_or(u64::MAX));
+        self.send_held(&mut held, columns, wish.formats, most, deadline, client).await?;
+        Ok(if held.rows.is_empty() { Completed::rows("SELECT", found) } else { Completed::Suspended(held) })
     }
 
     /// A READ ONLY transaction locks no rows.
@@ -122,7 +137,8 @@ impl Session {
         if executor == Executor::Analytics && prepared.query().is_some() && !locking {
             return Ok(Route::Analytics);
         }
-        let forced = executor == Executor::Short || locking;
+        // What is left behind stages reads their rows, which only analytics can.
+        let forced = executor == Executor::Short && !prepared.is_part || locking;
         if !forced && prepared.escalated.counts() {
             return Ok(Route::Analytics);
         }
@@ -198,6 +214,11 @@ impl Session {
                     }
                 };
             }
+        }
+        if prepared.calls_on_core()
+            && let Some(held) = Box::pin(self.answer_with_calls(prepared, params, deadline)).await?
+        {
+            return Ok(held);
         }
         let rows = self.start_analytics(prepared, params, deadline).await?;
         self.collect(rows, deadline).await
@@ -429,7 +450,7 @@ impl Session {
 
 /// Does it lock rows, or call what only the core can carry out?
 pub(crate) fn needs_core(prepared: &Prepared, plan: &ShortPlan) -> bool {
-    !plan.can_escalate() || prepared.bound.as_ref().is_some_and(|bound| bound.flags.on_core)
+    !plan.can_escalate() || prepared.calls_on_core()
 }
 
 fn too_long_alone() -> SqlError {

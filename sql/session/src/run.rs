@@ -188,7 +188,8 @@ impl Session {
             }
         }
         self.look_around(&prepared);
-        let prepared = if prepared.locks() { self.stage(prepared, params, deadline).await? } else { prepared };
+        let prepared =
+            if prepared.may_have_stages() { self.stage(prepared, params, deadline).await? } else { prepared };
         let completed = match prepared.statement() {
             Some(Statement::Query(_)) => self.run_query(prepared, params, wish, deadline, client).await?,
             Some(Statement::Ddl(ddl)) => {

@@ -1,4 +1,4 @@
-//! Statements that run in stages: what writes or locks rows inside a larger statement is carried out first, one part after
+//! Statements that run in stages: what writes rows, locks them or calls the core inside a larger statement is carried out first, one part after
 //! the other, and the rest of the statement then reads the rows that it returned. [`cairn_sql_binder::stages`] says what
 //! becomes a stage.
 //!
@@ -53,7 +53,7 @@ impl Session {
         self.with_rows_locked(rest, params, deadline).await
     }
 
-    /// A query inside another statement, such as a cursor's, that locks or writes rows: does that, and answers with a query for the rows
+    /// A query inside another statement, such as a cursor's, that locks rows or has stages: does that, and answers with a query for the rows
     /// that it gave. `None`: it is no such query.
     pub(crate) async fn settled_query(
         &mut self,
@@ -62,7 +62,7 @@ impl Session {
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Option<Prepared>, Failure> {
-        if !prepared.locks() {
+        if !prepared.locks() && !query.with.iter().any(Cte::is_stage) {
             return Ok(None);
         }
         self.check_reads_only(prepared)?;
@@ -212,7 +212,7 @@ impl Session {
                 None => Rows::new(),
             };
             let columns = item.query.columns.clone();
-            (item.recursive, *item.query) = (false, Query::of_rows(columns, rows));
+            (item.recursive, item.calls, *item.query) = (false, false, Query::of_rows(columns, rows));
             done.push(item);
         }
         if let Some(items) = rest.with_items() {
@@ -230,7 +230,12 @@ impl Session {
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Rows, Failure> {
-        let read: Vec<Cte> = done.iter().filter(|item| stage.reads_of(item.id) > 0).cloned().collect();
+        let mut read: Vec<Cte> = Vec::new();
+        for item in done.iter().rev() {
+            if stage.reads_of(item.id) > 0 || read.iter_mut().any(|later| later.reads_of(item.id) > 0) {
+                read.insert(0, item.clone());
+            }
+        }
         if !read.is_empty() {
             let items = stage.with_items().ok_or_else(|| SqlError::unsupported("a WITH item in this statement"))?;
             items.splice(0..0, read);
@@ -264,6 +269,7 @@ impl Session {
         };
         self.scratch.begin_again();
         self.aside.forget();
+        self.sequences.borrow_mut().keep_drawn();
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
         core.with_shard(|shard| shard.settle_statement(&mut active.txn));

@@ -63,6 +63,11 @@ impl StatementCalls {
         self.next.set(0);
     }
 
+    /// The statement will not come to those calls again whose answers it has had.
+    pub(crate) fn leave_behind(&self) {
+        self.done.borrow_mut().drain(..self.next.take());
+    }
+
     /// What the statement does from here on is not what it did before.
     pub(crate) fn go_on(&self) {
         self.next.set(0);

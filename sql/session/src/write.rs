@@ -269,8 +269,7 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<Found, Failure> {
         let Some(query) = plan.row_query() else { return Ok(Found::default()) };
-        let needs_core = prepared.bound.as_ref().is_some_and(|bound| bound.flags.on_core);
-        let apart = if needs_core { query.calls_apart() } else { None };
+        let apart = if prepared.calls_on_core() { query.calls_apart() } else { None };
         let query = apart.as_ref().map_or(query, |apart| &apart.rows);
         let running = self.start_query(query, prepared, params, deadline).await?;
         let reads = Some((running.reads.clone(), self.snapshot()));

@@ -75,6 +75,7 @@ impl Binder<'_> {
             query: Box::new(query),
             recursive: false,
             write: None,
+            calls: false,
             references: usize::MAX,
             outer,
         })
@@ -111,6 +112,7 @@ impl Binder<'_> {
             query,
             recursive: false,
             write: Some(Box::new(write)),
+            calls: false,
             references: usize::MAX,
             outer: Vec::new(),
         })
@@ -174,6 +176,7 @@ impl Binder<'_> {
             query: Box::new(query),
             recursive: true,
             write: None,
+            calls: false,
             references: usize::MAX,
             outer,
         })

@@ -15,6 +15,7 @@ mod declared;
 mod defaults;
 mod delete;
 mod direct;
+mod effects;
 mod expr;
 mod extensions;
 mod file;
@@ -22,9 +23,11 @@ mod fold;
 mod from;
 mod function;
 mod group;
+mod hand_down;
 mod hypothetical;
 mod immutable;
 pub(crate) mod inline;
+mod inner_calls;
 mod input;
 mod insert;
 mod join;
@@ -240,8 +243,11 @@ impl<'a> Binder<'a> {
         let mut tree = self
             .statement(&statement.tree)
             .map_err(|error| crate::position::in_characters(error, &statement.source))?;
+        if self.flags.on_core || self.flags.acts {
+            self.flags.staged = self.place_inner_calls(&mut tree);
+        }
         if self.flags.locking {
-            self.flags.staged = tree.lift_locking_queries();
+            self.flags.staged |= tree.lift_locking_queries();
         }
         let params = self.params.finish().map_err(|error| crate::position::in_characters(error, &statement.source))?;
         let columns = columns_of(&tree);

@@ -318,6 +318,7 @@ impl Session {
             let materialized = matches!(new.kind, TableKind::Materialized(_));
             return Ok(Completed::tag(if materialized { "CREATE MATERIALIZED VIEW" } else { "CREATE TABLE AS" }));
         }
+        let settled = Box::pin(self.settled_query(query, prepared, params, deadline)).await?;
         let made = Cell::new(None);
         let change = |work: &mut Work<'_>| {
             made.set(Some(work.new_table(new)?.oid));
@@ -327,7 +328,8 @@ impl Session {
         let table = made.get().and_then(|oid| self.catalog().table(oid).cloned());
         let table = table.ok_or_else(|| SqlError::internal("the new table is not there"))?;
         Box::pin(self.make_new(new.schema, &new.name, deadline)).await?;
-        let count = self.fill(&table, query, prepared, params, deadline).await?;
+        let query = settled.as_ref().and_then(Prepared::query).unwrap_or(query);
+        let count = self.fill(&table, query, settled.as_ref().unwrap_or(prepared), params, deadline).await?;
         Ok(Completed::rows("SELECT", count))
     }
 }

@@ -27,12 +27,17 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<Completed, Failure> {
+        let settled = match query {
+            Some(query) => Box::pin(self.settled_query(query, prepared, &[], deadline)).await?,
+            None => None,
+        };
+        let query = settled.as_ref().and_then(Prepared::query).or(query);
         let empty = |work: &mut Work<'_>| work.refill(table.oid, query.is_some()).map(|()| String::new());
         self.change_catalog(deadline, client, false, &[empty]).await?;
         if let Some(query) = query {
             let table = self.catalog().table(table.oid).cloned();
             let table = table.ok_or_else(|| SqlError::internal("a locked table has gone"))?;
-            self.fill(&table, query, prepared, &[], deadline).await?;
+            self.fill(&table, query, settled.as_ref().unwrap_or(prepared), &[], deadline).await?;
             let index = |work: &mut Work<'_>| {
                 let fill = |index: &Arc<Index>| Task::FillIndex { table: table.clone(), index: index.clone() };
                 work.tasks.extend(table.indexes.iter().map(fill));

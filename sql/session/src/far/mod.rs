@@ -226,7 +226,7 @@ impl Session {
             let computes = self.with_fold(|context| plan_constants(write, params, context))?;
             whole.has_constants.get_or_init(|| computes);
         }
-        let prepared = if whole.locks() { self.stage(whole, params, deadline).await? } else { whole };
+        let prepared = if whole.may_have_stages() { self.stage(whole, params, deadline).await? } else { whole };
         let Some(statement) = prepared.statement().filter(|_| self.writes_there(&prepared)) else {
             return Ok(Err(self.gather(prepared, params, deadline).await?));
         };

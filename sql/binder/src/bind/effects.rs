@@ -1,0 +1,139 @@
+//! Which calls do more than give a value. Such a call counts whether its value is looked at or not.
+
+use std::collections::{HashMap, HashSet};
+
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::routine::Routine;
+use cairn_sql_catalog::schema::{Oid, Relation};
+use cairn_sql_types::Datum;
+use cairn_sql_types::functions::{is_of_large_objects, procedure};
+
+use crate::syntax::lexer::tokenize;
+use crate::syntax::token::{Token, TokenKind};
+use crate::tree::Expr;
+
+/// Words that write or lock rows, or may, wherever they stand.
+const WRITES: &[&str] = &["delete", "execute", "insert", "merge", "share", "update"];
+
+/// Other commands with an effect, by their first word.
+const COMMANDS: &[&str] = &[
+    "alter",
+    "checkpoint",
+    "comment",
+    "copy",
+    "create",
+    "deallocate",
+    "discard",
+    "do",
+    "drop",
+    "grant",
+    "listen",
+    "lock",
+    "notify",
+    "prepare",
+    "reassign",
+    "refresh",
+    "reset",
+    "revoke",
+    "set",
+    "truncate",
+    "unlisten",
+];
+
+/// What a call may do besides giving its value.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Effect {
+    Nothing,
+    /// It has a RAISE or an ASSERT.
+    Raises,
+    Changes,
+}
+
+/// Does this built-in function have an effect?
+pub(super) fn acts(function: &str) -> bool {
+    matches!(
+        function,
+        "nextval"
+            | "setval"
+            | "set_config"
+            | "setseed"
+            | "pg_notify"
+            | "pg_cancel_backend"
+            | "pg_terminate_backend"
+            | "pg_export_snapshot"
+            | "pg_reload_conf"
+            | "pg_stat_reset"
+    ) || ["pg_sleep", "pg_advisory_", "pg_try_advisory_"].iter().any(|family| function.starts_with(family))
+        || is_of_large_objects(function) && function != "lo_get"
+}
+
+/// Knows it of users' functions, too.
+pub(super) struct Effects<'a> {
+    catalog: &'a Catalog,
+    known: HashMap<u32, Effect>,
+}
+
+impl<'a> Effects<'a> {
+    pub(super) fn new(catalog: &'a Catalog) -> Self {
+        Self { catalog, known: HashMap::new() }
+    }
+
+    /// The effect of an expression if it is a call, its arguments aside.
+    pub(super) fn of(&mut self, expr: &Expr) -> Effect {
+        let Expr::Call { function, args, .. } = expr else { return Effect::Nothing };
+        match args.first() {
+            Some(Expr::Const(Datum::Oid(oid), _)) if procedure::is_call(function.name) => {
+                let catalog = self.catalog;
+                let look =
+                    || catalog.routine(Oid(*oid)).map_or(Effect::Changes, |routine| of_routine(routine, catalog));
+                *self.known.entry(*oid).or_insert_with(look)
+            }
+            _ if acts(function.name) => Effect::Changes,
+            _ => Effect::Nothing,
+        }
+    }
+}
+
+/// VOLATILE is what a function is when nobody says anything, so its text is asked, too, and those of the functions and views that it
+/// names: most only compute, and need not be called for a column that is not read.
+fn of_routine(routine: &Routine, catalog: &Catalog) -> Effect {
+    let is_volatile = |routine: &Routine| routine.volatility == 'v';
+    let mut texts: Vec<&str> = is_volatile(routine).then_some(&*routine.body).into_iter().collect();
+    let (mut effect, mut seen) = (Effect::Nothing, HashSet::from([routine.oid]));
+    while let Some(text) = texts.pop() {
+        let Ok(tokens) = tokenize(text) else { return Effect::Changes };
+        effect = effect.max(of_tokens(&tokens));
+        let names: HashSet<&str> = tokens.iter().filter_map(name_of).collect();
+        let routines =
+            catalog.routines().filter(|other| is_volatile(other)).map(|other| (other.oid, &*other.name, &*other.body));
+        let views = catalog.relations().filter_map(|relation| match relation {
+            Relation::View(view) => Some((view.oid.0, &*view.name, &*view.query)),
+            _ => None,
+        });
+        let named = routines.chain(views).filter(|(oid, name, _)| names.contains(name) && seen.insert(*oid));
+        texts.extend(named.map(|(.., text)| text));
+    }
+    effect
+}
+
+fn of_tokens(tokens: &[Token]) -> Effect {
+    let of_pair = |pair: &[Token]| {
+        let is_first = pair[0].kind == TokenKind::Punct(';')
+            || matches!(name_of(&pair[0]), Some("begin" | "then" | "else" | "loop"));
+        match name_of(&pair[1]) {
+            Some(word) if WRITES.contains(&word) || acts(word) || is_first && COMMANDS.contains(&word) => {
+                Effect::Changes
+            }
+            Some("raise" | "assert") if is_first => Effect::Raises,
+            _ => Effect::Nothing,
+        }
+    };
+    tokens.windows(2).map(of_pair).max().unwrap_or(Effect::Nothing)
+}
+
+fn name_of(token: &Token) -> Option<&str> {
+    match &token.kind {
+        TokenKind::Word(word) | TokenKind::Quoted(word) => Some(word),
+        _ => None,
+    }
+}
