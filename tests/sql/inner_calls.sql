@@ -126,6 +126,12 @@ with z as (select pg_advisory_lock(4711, id) from n) select count(*) from z;
 select id from (select id, pg_advisory_lock(4712, id) from n) z where id = 2;
 select classid, count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid() group by 1 order by 1;
 select pg_advisory_unlock_all();
+-- What one turn has drawn or locked stays when the next one stops for a call.
+select lo_from_bytea(4711, 'abc');
+select count(distinct a), count(b) from (select nextval('s') a, lo_get(4711) b from generate_series(1, 600)) z;
+select count(b) from (select pg_advisory_lock(4713, g), lo_get(4711) b from generate_series(1, 3) g) z;
+select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid();
+select pg_advisory_unlock_all(), lo_unlink(4711);
 -- Items that write: behind other items, and in CREATE TABLE AS.
 with a as (select 50 x), b as (select * from a), c as (insert into kept select x, x from b returning *) select * from c;
 create table moved as with gone as (delete from kept where id < 50 returning *) select * from gone;

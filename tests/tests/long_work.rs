@@ -173,3 +173,14 @@ fn a_table_larger_than_its_cache_is_no_obstacle() {
     assert_eq!(client.ok("select id from heap where text = md5('77')").value(), "77");
     assert_eq!(client.ok("select count(*) from heap where stamp between 0 and 1").value(), "100000");
 }
+
+/// The statement runs again after each call, none of which waits for anything.
+#[test]
+fn a_statement_with_very_many_calls_hears_a_cancel_request_and_its_timeout() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    heap(&mut client, "memtx", 100_000);
+    client.ok("select lo_from_bytea(77, 'abc')");
+    let statement = "select id from heap group by id having length(lo_get(77)) > 0";
+    cancelled_and_timed_out(&server, &mut client, statement);
+}

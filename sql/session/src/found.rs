@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::CallsApart;
 use cairn_sql_binder::tree::{Query, Statement};
+use cairn_sql_short::Stop;
 use cairn_sql_types::Datum;
 
 use crate::failure::Failure;
@@ -61,8 +62,6 @@ impl Session {
     ) -> Result<Held, Failure> {
         let running = self.start_query(&apart.rows, prepared, params, deadline).await?;
         let rows = self.collect(running, deadline).await?.rows.into();
-        // What was read counts, also when a call is taken back to be carried out.
-        self.keep_progress();
         let rows = self.with_core_calls(apart, rows, prepared, params, deadline).await?;
         Ok(Held { rows: rows.into(), more: None })
     }
@@ -79,6 +78,8 @@ impl Session {
         if !apart.has_calls() {
             return Ok(rows);
         }
+        // What was read for the rows counts, also when a turn is taken back.
+        self.keep_progress();
         let mut answer = Vec::with_capacity(rows.len());
         // Without the statement, which may hold many rows.
         let bare = part(prepared, Statement::Query(Box::new(apart.over(&[]))))?;
@@ -94,12 +95,23 @@ impl Session {
                         answer.extend(sink.held.rows);
                         break;
                     }
-                    Err(stop) => self.pause(stop, deadline).await?,
+                    Err(stop) => self.pause_turn(stop, deadline).await?,
                 }
             }
+            self.sequences.borrow_mut().keep_drawn();
             self.aside.calls.leave_behind();
             self.breathe(deadline).await?;
         }
         Ok(answer)
+    }
+
+    /// Takes one turn back. What the statement has asked for on its way to the rows stays.
+    async fn pause_turn(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
+        self.wait_out(stop, deadline).await?;
+        match self.resume_statement()? {
+            true => self.sequences.borrow_mut().take_back_drawn(&mut self.core.sequences.borrow_mut()),
+            false => self.restart_statement()?,
+        }
+        Ok(())
     }
 }

@@ -118,6 +118,8 @@ impl Session {
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
         core.with_shard(|shard| shard.settle_statement(&mut active.txn));
+        // A call need not wait for anything, and there may be no end of them.
+        self.breathe(deadline).await?;
         Ok(true)
     }
 }
