@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use cairn_sql_analytics::start_detached;
 use cairn_storage::{Checkpoint, Log, Registered};
 use tokio::sync::oneshot;
 
@@ -22,9 +23,7 @@ pub(crate) async fn run(seat: &dyn Seat, log: Log, engines: Rc<Vec<Registered>>)
         // The caller may have gone; the checkpoint counts all the same.
         let _ = sender.send(checkpoint.write(&progress));
     };
-    std::thread::Builder::new()
-        .name("checkpoint".to_owned())
-        .spawn(work)
+    start_detached(std::thread::Builder::new().name("checkpoint".to_owned()), work)
         .map_err(|error| format!("cannot start the checkpoint thread: {error}"))?;
     let written = receiver.await.map_err(|_| "the checkpoint thread ended".to_owned())?;
     let (covered, bytes) = written.covered().map_err(|error| error.to_string())?;

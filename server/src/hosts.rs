@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_engine_api::{EngineError, Persisted};
 use cairn_sql_analytics::Analytics;
+use cairn_sql_analytics::start_detached;
 use cairn_sql_session::{ClusterNow, Core, CoreConfig, Line, LocalFuture, Outlook, Services};
 use cairn_sql_wire::{Guest, Hosts, carry_all, host};
 use cairn_txn::{CommitLog, CommitLogError, Encoded, Engines, LogIndex, NoApplier, ReadTask, Shard, ShardConfig};
@@ -47,13 +48,12 @@ fn spawn<Run: FnOnce(mpsc::UnboundedReceiver<Guest>) -> Result<(), String> + Sen
         let (way, guests) = mpsc::unbounded_channel();
         let run = work(number);
         let thread = std::thread::Builder::new().name(format!("core-{}", number + 2)).stack_size(CORE_STACK_BYTES);
-        thread
-            .spawn(move || {
-                if let Err(error) = run(guests) {
-                    tracing::error!(%error, "a core cannot start; the others serve its clients");
-                }
-            })
-            .map_err(|error| format!("cannot start core {}: {error}", number + 2))?;
+        let serve = move || {
+            if let Err(error) = run(guests) {
+                tracing::error!(%error, "a core cannot start; the others serve its clients");
+            }
+        };
+        start_detached(thread, serve).map_err(|error| format!("cannot start core {}: {error}", number + 2))?;
         ways.push(way);
     }
     Ok(Hosts::new(ways))

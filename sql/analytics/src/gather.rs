@@ -27,8 +27,8 @@ use tokio::sync::mpsc;
 
 use crate::error::wrap;
 use crate::leaf::properties;
-use crate::no_thread;
 use crate::pool::STACK_BYTES;
+use crate::{no_thread, start_detached};
 
 /// Batches of each thread that wait for their reader.
 const AHEAD: usize = 4;
@@ -167,5 +167,5 @@ fn start(
         });
     };
     let thread = std::thread::Builder::new().name("analytics".to_owned()).stack_size(STACK_BYTES);
-    thread.spawn(work).map(drop).map_err(no_thread)
+    start_detached(thread, work).map_err(no_thread)
 }

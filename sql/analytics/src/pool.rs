@@ -14,6 +14,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::start_detached;
+
 /// Something to do on a thread of its own.
 type Job = Box<dyn FnOnce(&Runtime) + Send>;
 
@@ -119,7 +121,7 @@ impl Shared {
                 let _ = std::panic::catch_unwind(AssertUnwindSafe(|| job(&runtime)));
             }
         };
-        std::thread::Builder::new().name("analytics".to_owned()).stack_size(STACK_BYTES).spawn(work).map(drop)
+        start_detached(std::thread::Builder::new().name("analytics".to_owned()).stack_size(STACK_BYTES), work)
     }
 
     /// The next job; `None`: nobody needs this thread any more.

@@ -6,6 +6,7 @@ use tokio::sync::mpsc;
 use super::BATCH;
 use super::source::{Columns, Scan};
 use crate::pool::STACK_BYTES;
+use crate::start_detached;
 
 /// Batches that wait for the query.
 const AHEAD: usize = 4;
@@ -62,9 +63,9 @@ impl Batches {
                 }
             }
         };
-        let thread = std::thread::Builder::new().name("analytics-scan".to_owned()).stack_size(STACK_BYTES).spawn(work);
-        *self = match thread {
-            Ok(_) => match hand.send(scan) {
+        let thread = std::thread::Builder::new().name("analytics-scan".to_owned()).stack_size(STACK_BYTES);
+        *self = match start_detached(thread, work) {
+            Ok(()) => match hand.send(scan) {
                 Ok(()) => Batches::Ahead(receiver),
                 Err(std::sync::mpsc::SendError(scan)) => Batches::Here(scan),
             },
