@@ -285,7 +285,7 @@ impl Host {
         change(&mut self.replica.group_mut())
     }
 
-    async fn until(&self, done: impl Fn() -> bool) -> Result<(), String> {
+    pub(super) async fn until(&self, done: impl Fn() -> bool) -> Result<(), String> {
         let deadline = Instant::now() + CHANGE;
         while !done() {
             if Instant::now() > deadline {

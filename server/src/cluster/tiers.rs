@@ -24,11 +24,16 @@ fn said(error: SqlError) -> String {
     [Some(&fields.message), fields.hint.as_ref()].into_iter().flatten().cloned().collect::<Vec<_>>().join(". ")
 }
 
-fn too_early() -> Answer {
-    Answer::Later("the leader has only begun to lead".to_owned())
-}
+/// Nobody leads, or not yet with a catalog. Commands and new instances ask again.
+const TOO_EARLY: Answer = Answer::Elsewhere(None);
 
 impl Host {
+    /// The database. A leader that has only begun to lead does not have it open yet, which is waited for.
+    async fn open_core(&self) -> Option<Rc<Core>> {
+        self.until(|| self.replica.core().is_some() || !self.replica.leads()).await.ok()?;
+        self.replica.core()
+    }
+
     /// A new instance becomes one of this cluster, or of a tier.
     pub(super) async fn admit(&self, newcomer: Newcomer) -> Result<Answer, String> {
         let tier = &newcomer.tier;
@@ -37,7 +42,7 @@ impl Host {
         }
         if *tier != self.replica.config.tier && !newcomer.arbiter || self.configured_copies(tier).is_some() {
             // Only the catalog knows all tiers.
-            let Some(core) = self.replica.core() else { return Ok(too_early()) };
+            let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
             if let Some(copies) = self.copies_of(&core, tier) {
                 return self.place(&core, &newcomer, copies).await;
             }
@@ -90,7 +95,7 @@ impl Host {
         if config.tiers.iter().any(|(set, _)| set.split('/').next() == Some(&name)) {
             return Err(format!("tier {name} stands in cluster.tiers: ask its own clusters, with `cairn copies`"));
         }
-        let Some(core) = self.replica.core() else { return Ok(too_early()) };
+        let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
         let own = self.replica.group().members().copies() as u32;
         let wanted = wish.copies.or_else(|| self.copies_of(&core, &name)).unwrap_or(own);
         if !(1..=COPIES_MAX).contains(&wanted) {
@@ -113,17 +118,21 @@ impl Host {
         if weight > WEIGHT_MAX {
             return Err(format!("a weight is 0 to {WEIGHT_MAX}"));
         }
-        let Some(core) = self.replica.core() else { return Ok(too_early()) };
+        let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
         core.weigh_set(set, weight).await.map_err(said)?;
         Ok(Answer::Done(format!("{set} weighs {weight} from now on; cairn status shows when its rows have moved.")))
     }
 
     /// Sends an instance away, of this cluster or of another tier.
     pub(super) async fn send_away(&self, name: &str) -> Result<Answer, String> {
-        let sets = self.replica.core().map(|core| (core.replica_sets(), core));
-        let is_it = |set: &&ReplicaSet| set.instances.iter().any(|instance| instance.name == name);
-        let Some((set, core)) = sets.and_then(|(sets, core)| Some((sets.iter().find(is_it)?.clone(), core))) else {
+        // One of its own may be what keeps a leader from opening the database.
+        if self.replica.group().members().named(name).is_some() {
             return self.expel(name).await.map(|()| Answer::Welcome);
+        }
+        let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
+        let is_it = |set: &&ReplicaSet| set.instances.iter().any(|instance| instance.name == name);
+        let Some(set) = core.replica_sets().iter().find(is_it).cloned() else {
+            return Err(format!("there is no instance called {name}"));
         };
         if set.instances.len() > 1 {
             let way = self.replica.tiers.way().ok_or("there is no way to other clusters")?;
