@@ -14,7 +14,16 @@ pub async fn all(world: Rc<World>) -> Result<(), Trouble> {
     let mut home = Client::connect(&world.net, HOME).await?;
     // Somebody may just have been told to go.
     world.time.sleep(2 * world.swarm.moves + SECOND).await;
-    while !is_at_rest(&mut home).await? {
+    let mut said = Vec::new();
+    loop {
+        let shares = home.ask("select buckets, buckets_wanted, cluster from cairn_share").await?;
+        if is_at_rest(&shares) {
+            break;
+        }
+        if shares != said {
+            world.say(format_args!("buckets, and those wanted: {}", words(&shares)));
+            said = shares;
+        }
         world.time.sleep(100 * MILLI).await;
     }
     for cluster in clusters(&mut home).await? {
@@ -35,10 +44,9 @@ pub async fn all(world: Rc<World>) -> Result<(), Trouble> {
 }
 
 /// Are all rows where they will stay?
-async fn is_at_rest(home: &mut Client) -> Result<bool, Trouble> {
-    let shares = home.ask("select buckets, buckets_wanted from cairn_share").await?;
+fn is_at_rest(shares: &[Vec<Option<String>>]) -> bool {
     // A cluster that has none is about to go.
-    Ok(shares.iter().all(|share| share[0] == share[1] && share[0].as_deref() != Some("0")))
+    shares.iter().all(|share| share[0] == share[1] && share[0].as_deref() != Some("0"))
 }
 
 /// Names of all clusters that have something.

@@ -29,8 +29,8 @@ const COMMITS: u64 = 60;
 const TROUBLES: u64 = 30;
 /// Time after which they do.
 const TIME: u64 = 20 * SECOND;
-/// Time in which everything must come to rest when trouble has ended.
-const REST: u64 = 120 * SECOND;
+/// Time in which everything must come to rest when trouble has ended. Two clusters that leave, a row at a time over a slow network, take 150 s.
+const REST: u64 = 600 * SECOND;
 
 /// What to run.
 #[derive(Clone, Copy, Debug)]
