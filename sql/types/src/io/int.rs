@@ -19,12 +19,16 @@ fn few_digits(text: &[u8]) -> Option<i64> {
     })
 }
 
-/// The integer that a few digits mean in every session and encoding. `None`: the text has to be looked at more closely.
+/// The integer that a few digits mean, with a minus or without, in every session and encoding. `None`: the text has to be looked at more closely.
 pub fn plain(ty: TypeId, text: &[u8]) -> Option<Datum> {
+    let value = match text {
+        [b'-', digits @ ..] => -few_digits(digits)?,
+        digits => few_digits(digits)?,
+    };
     match ty {
-        TypeId::INT4 => few_digits(text)?.try_into().ok().map(Datum::Int4),
-        TypeId::INT8 => few_digits(text).map(Datum::Int8),
-        TypeId::INT2 => few_digits(text)?.try_into().ok().map(Datum::Int2),
+        TypeId::INT4 => value.try_into().ok().map(Datum::Int4),
+        TypeId::INT8 => Some(Datum::Int8(value)),
+        TypeId::INT2 => value.try_into().ok().map(Datum::Int2),
         _ => None,
     }
 }
@@ -107,3 +111,20 @@ const PAIRS: [[u8; 2]; 100] = {
     }
     pairs
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_numbers_have_a_sign_and_fit_their_type() {
+        let read = |ty, text: &str| plain(ty, text.as_bytes());
+        assert!(matches!(read(TypeId::INT2, "-32768"), Some(Datum::Int2(i16::MIN))));
+        assert!(matches!(read(TypeId::INT4, "-0"), Some(Datum::Int4(0))));
+        assert!(matches!(read(TypeId::INT8, "-999999999999999999"), Some(Datum::Int8(-999_999_999_999_999_999))));
+        for text in ["-32769", "32768", "-", "--1", "1-", " -1", ""] {
+            assert!(read(TypeId::INT2, text).is_none(), "{text}");
+        }
+        assert!(read(TypeId::TEXT, "-1").is_none());
+    }
+}
