@@ -166,6 +166,8 @@ pub struct Flags {
     pub on_core: bool,
     /// Calls functions that run statements of their own.
     pub procedures: bool,
+    /// Calls functions of large objects.
+    pub large_objects: bool,
     /// Reads pg_catalog or information_schema.
     pub system: bool,
     /// Reads where sequences stand.

@@ -90,6 +90,19 @@ impl Expr {
         has_subquery(self)
     }
 
+    /// Does it contain a call that returns a set?
+    pub fn returns_set(&self) -> bool {
+        self.any(|part| matches!(part, Expr::SetCall { .. }))
+    }
+
+    /// The conditions that all have to hold for this one: the parts of its ANDs.
+    pub fn conjuncts(&self) -> Vec<&Expr> {
+        match self {
+            Expr::And(parts) => parts.iter().flat_map(Expr::conjuncts).collect(),
+            only => vec![only],
+        }
+    }
+
     /// The columns this expression uses, those that its subqueries take from outside included.
     pub fn columns(&self) -> Vec<(RelId, usize, Type)> {
         let mut columns = Vec::new();

@@ -130,6 +130,11 @@ impl Sequences {
         self.gone.push(place);
     }
 
+    /// Would [`Self::flush`] store anything?
+    pub fn has_unsaved(&self) -> bool {
+        !self.unsaved.is_empty()
+    }
+
     /// Stores what was reserved or set since the last call, in a transaction of its own. Called after every statement,
     /// before its transaction commits and before its answer is sent; costs nothing when there is nothing to store.
     pub fn flush(&mut self, shard: &mut Shard) -> Result<Option<Commit>, CatalogError> {

@@ -28,7 +28,7 @@ pub(crate) struct Key {
 }
 
 /// How something is locked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Mode {
     pub(crate) shared: bool,
     /// Until the transaction ends; otherwise until it is unlocked.
@@ -166,6 +166,12 @@ impl Advisory {
             *count = count.saturating_sub(1);
             held
         })
+    }
+
+    /// How often it is held so.
+    pub(crate) fn holds(&self, process: i32, key: Key, mode: Mode) -> u32 {
+        let holds = self.table().locks.get(&key).and_then(|lock| lock.holders.get(&process).copied());
+        holds.map_or(0, |mut holds| *holds.of(mode))
     }
 
     /// Is a key locked beyond the end of the transaction?

@@ -3,12 +3,13 @@
 //! request, which is carried out when the statement has ended ([`Session::grant_requests`]).
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::role::{Identity, SIGNAL_BACKEND};
 use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId};
+use rustc_hash::FxHashMap;
 
 use crate::advisory::{Advisory, Key, Mode};
 use crate::client::{Client, Severity};
@@ -21,6 +22,14 @@ pub(crate) const LEAVING: Duration = Duration::from_millis(20);
 
 /// The requests of one statement.
 #[derive(Debug, Default)]
+struct Ledger {
+    /// Those that stand, also when the statement starts again.
+    kept: Option<Requests>,
+    since: Requests,
+}
+
+/// What some calls ask for.
+#[derive(Debug, Default)]
 struct Requests {
     notes: Vec<Notification>,
     warnings: Vec<SqlError>,
@@ -28,10 +37,35 @@ struct Requests {
     wanted: Vec<(Key, Mode)>,
     /// Advisory locks that were taken at once: given back when the statement starts again.
     taken: Vec<(Key, Mode)>,
+    /// Advisory locks that were unlocked, and how often. They are still held, as the statement may start again.
+    released: FxHashMap<(Key, Mode), u32>,
     /// Sessions that were told to end, and how long to wait for that.
     farewells: Vec<(i32, Duration)>,
     /// `pg_sleep`: slept when the statement ends.
     sleep: Duration,
+}
+
+impl Requests {
+    fn add(&mut self, later: Self) {
+        let Self { notes, warnings, wanted, taken, released, farewells, sleep } = later;
+        self.notes.extend(notes);
+        self.warnings.extend(warnings);
+        self.wanted.extend(wanted);
+        self.taken.extend(taken);
+        released.into_iter().for_each(|(lock, count)| *self.released.entry(lock).or_default() += count);
+        self.farewells.extend(farewells);
+        self.sleep = self.sleep.saturating_add(sleep);
+    }
+}
+
+impl Ledger {
+    fn parts(&mut self) -> impl Iterator<Item = &mut Requests> {
+        self.kept.iter_mut().chain([&mut self.since])
+    }
+
+    fn keep(&mut self) {
+        self.kept.get_or_insert_default().add(std::mem::take(&mut self.since));
+    }
 }
 
 /// The way from functions to their session. Any thread may call it.
@@ -46,20 +80,25 @@ pub(crate) struct Asked {
     /// How other clusters were then.
     pub(crate) clusters: Vec<cairn_sql_catalog::system::cluster::ClusterNow>,
     any: Arc<AtomicBool>,
-    requests: Arc<Mutex<Requests>>,
+    ledger: Arc<Mutex<Ledger>>,
 }
 
 type Answer = Result<Datum, SqlError>;
 
 impl Asked {
     pub(crate) fn new(process: i32, database: Oid, advisory: Advisory, backends: Backends) -> Self {
-        let (any, requests) = (Arc::default(), Arc::default());
-        Self { process, database, advisory, backends, scene: None, clusters: Vec::new(), any, requests }
+        let (any, ledger) = (Arc::default(), Arc::default());
+        Self { process, database, advisory, backends, scene: None, clusters: Vec::new(), any, ledger }
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn ask<T>(&self, request: impl FnOnce(&mut Requests) -> T) -> T {
+        let mut ledger = self.ledger();
         self.any.store(true, Ordering::Release);
-        request(&mut self.requests.lock().unwrap_or_else(PoisonError::into_inner))
+        request(&mut ledger.since)
     }
 
     /// Has nothing been asked for?
@@ -67,17 +106,49 @@ impl Asked {
         !self.any.load(Ordering::Acquire)
     }
 
+    /// The statement is over, however it went: it lets go of what it has unlocked. The rest is the caller's.
     fn take(&self) -> Option<Requests> {
-        let any = self.any.load(Ordering::Acquire) && self.any.swap(false, Ordering::AcqRel);
-        any.then(|| std::mem::take(&mut *self.requests.lock().unwrap_or_else(PoisonError::into_inner)))
+        if self.is_silent() {
+            return None;
+        }
+        self.let_go();
+        let mut ledger = self.ledger();
+        self.any.store(false, Ordering::Release);
+        ledger.keep();
+        ledger.kept.take()
     }
 
-    /// The statement starts again: what it asked for so far is forgotten.
-    pub(crate) fn forget(&self) {
-        if let Some(requests) = self.take() {
-            for (key, mode) in requests.taken {
+    /// Others may have the advisory locks that were unlocked. From now on that cannot be taken back.
+    pub(crate) fn let_go(&self) {
+        if self.is_silent() {
+            return;
+        }
+        let released: Vec<_> = self.ledger().parts().flat_map(|requests| requests.released.drain()).collect();
+        for ((key, mode), count) in released {
+            for _ in 0..count {
                 self.advisory.unlock(self.process, key, mode);
             }
+        }
+    }
+
+    /// What was asked for so far stands.
+    pub(crate) fn keep(&self) {
+        if !self.is_silent() {
+            self.ledger().keep();
+        }
+    }
+
+    /// The statement starts again: what it asked for is forgotten, unless it was kept.
+    pub(crate) fn forget(&self) {
+        if self.is_silent() {
+            return;
+        }
+        let mut ledger = self.ledger();
+        self.any.store(ledger.kept.is_some(), Ordering::Release);
+        let forgotten = std::mem::take(&mut ledger.since);
+        drop(ledger);
+        for (key, mode) in forgotten.taken {
+            self.advisory.unlock(self.process, key, mode);
         }
     }
 
@@ -99,6 +170,7 @@ impl Asked {
             "pg_sleep" | "pg_sleep_for" | "pg_sleep_until" => Some(Ok(self.sleep(args, now))),
             "pg_advisory_unlock_all" => {
                 self.advisory.unlock_all(self.process, false);
+                self.ledger().parts().for_each(|requests| requests.released.clear());
                 Some(Ok(Datum::text("")))
             }
             "pg_cancel_backend" | "pg_terminate_backend" => Some(self.stop(name == "pg_terminate_backend", args)),
@@ -183,6 +255,21 @@ impl Asked {
         Ok(Datum::text(""))
     }
 
+    /// `false`: it is not held so, or not any more when the statement has ended.
+    fn unlock(&self, key: Key, mode: Mode) -> bool {
+        let holds = self.advisory.holds(self.process, key, mode);
+        let mut ledger = self.ledger();
+        self.any.store(true, Ordering::Release);
+        let released: u32 = ledger.parts().filter_map(|requests| requests.released.get(&(key, mode))).sum();
+        if released < holds {
+            *ledger.since.released.entry((key, mode)).or_default() += 1;
+        } else {
+            let message = format!("you don't own a lock of type {}", mode.name());
+            ledger.since.warnings.push(SqlError::new(SqlState::WARNING, message));
+        }
+        released < holds
+    }
+
     /// `pg_[try_]advisory_[xact_]{lock,unlock}[_shared]`
     fn lock(&self, name: &str, args: &[Datum]) -> Option<Answer> {
         let (tries, name) = match name.strip_prefix("pg_try_advisory_") {
@@ -199,12 +286,7 @@ impl Asked {
         };
         let key = Key { database: self.database, class, object, kind };
         if name == "unlock" {
-            let held = self.advisory.unlock(self.process, key, mode);
-            if !held {
-                let message = format!("you don't own a lock of type {}", mode.name());
-                self.ask(|requests| requests.warnings.push(SqlError::new(SqlState::WARNING, message)));
-            }
-            return Some(Ok(Datum::Bool(held)));
+            return Some(Ok(Datum::Bool(self.unlock(key, mode))));
         }
         let taken = self.advisory.try_lock(self.process, key, mode);
         self.ask(|requests| match taken {

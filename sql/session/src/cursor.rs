@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_analytics::Spool;
-use cairn_sql_binder::tree::{Body, Distinct, Expr, FromItem, OutputColumn, Query, Statement, Target};
+use cairn_sql_binder::tree::{Body, Distinct, FromItem, OutputColumn, Query, Statement, Target};
 use cairn_sql_binder::utility::{FetchDirection, Utility};
 use cairn_sql_catalog::Oid;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -93,7 +93,7 @@ struct Declared<'a> {
 /// Can PostgreSQL read the plan of such a query backwards? One of a single table, sorted or not.
 fn goes_back(query: &Query) -> bool {
     let Body::Select(select) = &query.body else { return matches!(query.body, Body::Values(_)) };
-    let sets = |target: &Target| target.expr.any(|part| matches!(part, Expr::SetCall { .. }));
+    let sets = |target: &Target| target.expr.returns_set();
     let from = match select.from.as_slice() {
         [] => true,
         [FromItem::Join { .. }] => false,
@@ -143,13 +143,7 @@ impl Session {
         if !query.locking.is_empty() {
             self.check_writes(locking_name(query), prepared.tables())?;
         }
-        let running = if let Some(brought) = self.brought_here(query, &prepared, params, deadline).await? {
-            self.start_analytics(&brought, params, deadline).await?
-        } else if let Some(rows) = self.settled_query(query, &prepared, params, deadline).await? {
-            self.start_analytics(&rows, params, deadline).await?
-        } else {
-            self.start_query(query, &prepared, params, deadline).await?
-        };
+        let running = self.start_inner_query(query, &prepared, params, deadline).await?;
         let rows = if hold || scroll == Some(true) {
             Rows::Kept(self.keep_all(running, deadline).await?)
         } else {

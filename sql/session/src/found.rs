@@ -80,6 +80,7 @@ impl Session {
         }
         // What was read for the rows counts, also when a turn is taken back.
         self.keep_progress();
+        self.keep_effects();
         let mut answer = Vec::with_capacity(rows.len());
         // Without the statement, which may hold many rows.
         let bare = part(prepared, Statement::Query(Box::new(apart.over(&[]))))?;
@@ -98,7 +99,7 @@ impl Session {
                     Err(stop) => self.pause_turn(stop, deadline).await?,
                 }
             }
-            self.sequences.borrow_mut().keep_drawn();
+            self.keep_effects();
             self.aside.calls.leave_behind();
             self.breathe(deadline).await?;
         }
@@ -109,7 +110,7 @@ impl Session {
     async fn pause_turn(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
         self.wait_out(stop, deadline).await?;
         match self.resume_statement()? {
-            true => self.sequences.borrow_mut().take_back_drawn(&mut self.core.sequences.borrow_mut()),
+            true => self.take_back_effects(),
             false => self.restart_statement()?,
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Functions that need the session: sequences, settings, identity; and the catalog's own functions.
 
 use std::cell::RefCell;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cairn_sql_catalog::functions::{self as catalog_functions, FOR_SUPERUSERS, Facts};
 use cairn_sql_catalog::rights::{Kind, Privileges};
@@ -12,7 +12,7 @@ use cairn_sql_catalog::system::session::{SETTINGS, Setting, TIME_ZONES, time_zon
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::functions::row_address::CURSOR_PLACES;
 use cairn_sql_types::functions::{is_of_large_objects, procedure};
-use cairn_sql_types::kernel::{EvalContext, Function, Host};
+use cairn_sql_types::kernel::{EvalContext, Function, Host, ScalarFn, Volatility};
 use cairn_sql_types::large::{self, LARGE_BYTES};
 use cairn_sql_types::user::UserType;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
@@ -23,6 +23,7 @@ use crate::asked::Asked;
 use crate::core::Core;
 use crate::domains::Domains;
 use crate::facts::LazyFacts;
+use crate::set_config::{SetConfig, SettingWish, SettingWishes};
 use crate::settings::definition;
 use crate::settings::{Definition, definitions};
 use crate::two_phase::PreparedTransactions;
@@ -76,9 +77,6 @@ impl SequenceMemory {
     }
 }
 
-/// What a call of `set_config` asks for: name, value (`None`: the default), local.
-pub(crate) type SettingWish = (String, Option<String>, bool);
-
 /// The host on the core's thread.
 pub(crate) struct SessionHost<'a> {
     pub(crate) core: &'a Core,
@@ -86,7 +84,7 @@ pub(crate) struct SessionHost<'a> {
     pub(crate) facts: LazyFacts<'a>,
     pub(crate) memory: &'a RefCell<SequenceMemory>,
     /// `set_config` calls of this statement, carried out when it ends.
-    pub(crate) set_config: &'a RefCell<Vec<SettingWish>>,
+    pub(crate) set_config: &'a RefCell<SettingWishes>,
     /// What functions ask of their session.
     pub(crate) asked: &'a Asked,
     /// What becomes of calls that take long.
@@ -94,6 +92,36 @@ pub(crate) struct SessionHost<'a> {
 }
 
 impl SessionHost<'_> {
+    /// The value of a call that runs no statements.
+    fn answer(
+        &self,
+        function: &'static Function,
+        context: &EvalContext<'_>,
+        args: &[Datum],
+    ) -> Result<Datum, SqlError> {
+        match function.name {
+            "nextval" => self.next_value(args),
+            "currval" => self.current_value(args),
+            "lastval" => self.last_value(),
+            "setval" => self.set_value(args),
+            "set_config" => self.set_config(args),
+            "pg_stat_reset" => {
+                self.facts.forget_counts();
+                Ok(Datum::text(""))
+            }
+            "pg_export_snapshot" => Ok(self.facts.snapshot().map_or(Datum::Null, Datum::text)),
+            "pg_sequence_last_value" => {
+                let position = self.core.sequences.borrow().position(&*self.sequence(args.first())?);
+                Ok(if position.called { Datum::Int8(position.last) } else { Datum::Null })
+            }
+            "pg_notification_queue_usage" => Ok(Datum::Float8(self.core.hub.borrow().usage())),
+            name => match self.asked.call(name, args, self.core.now()) {
+                Some(answer) => answer,
+                None => catalog_functions::call(self.catalog, self.facts.get(), function, context, args),
+            },
+        }
+    }
+
     fn sequence(&self, arg: Option<&Datum>) -> Result<Arc<Sequence>, SqlError> {
         let oid = match arg {
             Some(Datum::Oid(oid)) => Oid(*oid),
@@ -192,7 +220,7 @@ impl SessionHost<'_> {
     fn set_config(&self, args: &[Datum]) -> Result<Datum, SqlError> {
         let wish = asked_setting(args)?;
         let kept = self.facts.settings().kept_as(&wish.0, wish.1.as_deref())?;
-        self.set_config.borrow_mut().push(wish);
+        self.set_config.borrow_mut().add([wish]);
         Ok(Datum::text(kept))
     }
 }
@@ -240,30 +268,28 @@ fn check_call(who: Option<&Identity>, asked: &Asked, name: &str, args: &[Datum])
 impl Host for SessionHost<'_> {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         check_call(self.facts.guarded(), self.asked, function.name, args)?;
-        match function.name {
-            "nextval" => self.next_value(args),
-            "currval" => self.current_value(args),
-            "lastval" => self.last_value(),
-            "setval" => self.set_value(args),
-            "set_config" => self.set_config(args),
-            "pg_stat_reset" => {
-                self.facts.forget_counts();
-                Ok(Datum::text(""))
+        let name = function.name;
+        let stops = is_of_large_objects(name) || procedure::is_call(name);
+        match self.patience {
+            Patience::Hands(aside) if stops => aside.calls.answer(name, args),
+            _ if stops => Err(SqlError::unsupported(format!("{name}() here"))),
+            Patience::Hands(aside) if function.volatility == Volatility::Volatile => {
+                aside.calls.draw(name, args, || self.answer(function, context, args))
             }
-            "pg_export_snapshot" => Ok(self.facts.snapshot().map_or(Datum::Null, Datum::text)),
-            "pg_sequence_last_value" => {
-                let position = self.core.sequences.borrow().position(&*self.sequence(args.first())?);
-                Ok(if position.called { Datum::Int8(position.last) } else { Datum::Null })
-            }
-            "pg_notification_queue_usage" => Ok(Datum::Float8(self.core.hub.borrow().usage())),
-            name if is_of_large_objects(name) || procedure::is_call(name) => match self.patience {
-                Patience::Hands(aside) => aside.calls.answer(name, args),
-                Patience::Computes | Patience::Refuses => Err(SqlError::unsupported(format!("{name}() here"))),
-            },
-            name => match self.asked.call(name, args, self.core.now()) {
-                Some(answer) => answer,
-                None => catalog_functions::call(self.catalog, self.facts.get(), function, context, args),
-            },
+            _ => self.answer(function, context, args),
+        }
+    }
+
+    fn draw(
+        &self,
+        name: &'static str,
+        kernel: ScalarFn,
+        context: &EvalContext<'_>,
+        args: &[Datum],
+    ) -> Result<Datum, SqlError> {
+        match self.patience {
+            Patience::Hands(aside) => aside.calls.draw(name, args, || kernel(context, args)),
+            Patience::Computes | Patience::Refuses => kernel(context, args),
         }
     }
 
@@ -317,9 +343,6 @@ impl Host for SessionHost<'_> {
         self.core.next_random()
     }
 }
-
-/// `set_config` calls of a query on the pool, carried out when it has ended.
-pub(crate) type SetConfig = Arc<Mutex<Vec<SettingWish>>>;
 
 /// The host on the analytics pool: catalog functions, but nothing that changes sequences.
 #[derive(Debug)]
@@ -379,7 +402,11 @@ impl Host for PoolHost {
                 Ok(Datum::text(kept))
             }
             name => match self.asked.call(name, args, self.clock) {
-                Some(answer) => answer,
+                Some(answer) => {
+                    // The query may go on after its statement, for a cursor.
+                    self.asked.let_go();
+                    answer
+                }
                 None => catalog_functions::call(&self.catalog, &self.facts, function, context, args),
             },
         }

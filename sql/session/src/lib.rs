@@ -73,6 +73,7 @@ mod role;
 mod run;
 mod session;
 mod sessions;
+mod set_config;
 pub mod settings;
 mod snapshot;
 mod stages;

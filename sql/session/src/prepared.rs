@@ -153,6 +153,11 @@ impl Prepared {
         self.bound.as_ref().is_some_and(|bound| bound.flags.procedures)
     }
 
+    /// Does it stop for calls? See [`crate::statement_calls`].
+    pub(crate) fn stops_for_calls(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.procedures || bound.flags.large_objects)
+    }
+
     /// Do parts of it have to be carried out first?
     pub(crate) fn is_staged(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.staged)

@@ -19,12 +19,13 @@ use crate::command::command_name;
 use crate::facts::LazyFacts;
 use crate::failure::{Failure, txn_error};
 use crate::guest::not_here;
-use crate::host::{PoolHost, SessionHost, SetConfig};
+use crate::host::{PoolHost, SessionHost};
 use crate::prepared::Prepared;
 use crate::rest::Held;
 use crate::result::{ClientSink, CollectSink};
 use crate::run::{Completed, Wish};
 use crate::session::Session;
+use crate::set_config::SetConfig;
 use crate::settings::Executor;
 
 /// Rounds of fetching blocks after which a query that still misses memory runs whole in the pool. A join takes one for each
@@ -435,7 +436,7 @@ impl Session {
     pub(crate) fn finish(&mut self, running: &Running) {
         self.absorb(&running.reads);
         if let Ok(mut asked) = running.set_config.lock() {
-            self.set_config.borrow_mut().append(&mut asked);
+            self.set_config.borrow_mut().add(asked.drain(..));
         }
     }
 

@@ -210,10 +210,10 @@ impl Session {
             Some(_) if self.calls_triggers(&prepared) => {
                 Box::pin(self.write_with_triggers(&prepared, params, wish, deadline, client)).await?
             }
-            Some(_) => {
-                let written = self.run_write(prepared.clone(), params, wish, deadline, client).await;
-                self.as_if_planned(&prepared, params, written)?
-            }
+            Some(_) => match self.run_write(prepared.clone(), params, wish, deadline, client).await {
+                Ok(Completed::Tag(tag)) if tag.parts().1 != Some(0) => Completed::Tag(tag),
+                written => self.as_if_planned(&prepared, params, written)?,
+            },
             None => Completed::Empty,
         };
         if lone_read && self.asked.is_silent() {
@@ -221,7 +221,7 @@ impl Session {
             if let (Completed::Tag(_), State::Implicit(active)) = (&completed, &mut self.state) {
                 active.only_reads = active.read_later.is_empty();
             }
-        } else {
+        } else if self.leaves_work() {
             self.end_statement(deadline, client).await?;
         }
         Ok(completed)
@@ -299,7 +299,12 @@ impl Session {
         }
         self.check_late(&prepared)?;
         loop {
-            prepared = self.current(prepared).await?;
+            if !self.is_current(&prepared) {
+                prepared = self.current(prepared).await?;
+            }
+            if prepared.stops_for_calls() {
+                self.aside.calls.expect_some();
+            }
             match self.try_claim(&prepared)? {
                 None => return Ok(prepared),
                 Some(ticket) => {
@@ -325,10 +330,13 @@ impl Session {
         })
     }
 
+    fn is_current(&self, prepared: &Prepared) -> bool {
+        prepared.catalog_version == self.catalog_version() || prepared.is_part || prepared.bound.is_none()
+    }
+
     /// The statement as the newest catalog has it.
     pub(crate) async fn current(&mut self, prepared: Rc<Prepared>) -> Result<Rc<Prepared>, SqlError> {
-        let version = self.catalog_version();
-        if prepared.catalog_version == version || prepared.is_part || prepared.bound.is_none() {
+        if self.is_current(&prepared) {
             return Ok(prepared);
         }
         let again = match self.prepare_again(&prepared) {
@@ -347,8 +355,8 @@ impl Session {
         Ok(again)
     }
 
-    /// A constant part that fails ends a write before it begins, as in PostgreSQL: the numbers that it drew are free again, and it
-    /// fails without a row, too.
+    /// For a write that has failed, or found no row. A constant part that fails ends a write before it begins, as in PostgreSQL: the numbers
+    /// that it drew are free again, and it fails without a row, too.
     fn as_if_planned(
         &self,
         prepared: &Prepared,
@@ -356,7 +364,7 @@ impl Session {
         written: Result<Completed, Failure>,
     ) -> Result<Completed, Failure> {
         let matters = match &written {
-            Ok(Completed::Tag(tag)) => tag.parts().1 == Some(0),
+            Ok(Completed::Tag(_)) => true,
             Err(Failure::Sql(_)) => self.sequences.borrow().has_drawn(),
             _ => false,
         };
@@ -378,13 +386,35 @@ impl Session {
 
     /// Takes a statement back, to run it again.
     pub(crate) fn restart_statement(&mut self) -> Result<(), SqlError> {
-        self.set_config.borrow_mut().clear();
-        self.asked.forget();
+        self.take_back_effects();
         self.aside.calls.begin_again();
-        self.sequences.borrow_mut().take_back_drawn(&mut self.core.sequences.borrow_mut());
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
         core.with_shard(|shard| shard.restart_statement(&mut active.txn)).map_err(txn_error)
+    }
+
+    /// What the statement's functions have drawn and asked for so far stands: those calls are not made again.
+    pub(crate) fn keep_effects(&self) {
+        self.sequences.borrow_mut().keep_drawn();
+        self.set_config.borrow_mut().keep();
+        self.asked.keep();
+    }
+
+    /// What they have drawn and asked for since then goes.
+    pub(crate) fn take_back_effects(&self) {
+        self.set_config.borrow_mut().forget();
+        self.asked.forget();
+        self.sequences.borrow_mut().take_back_drawn(&mut self.core.sequences.borrow_mut());
+    }
+
+    /// Is there anything for [`Self::end_statement`]? Most statements save themselves the call.
+    fn leaves_work(&self) -> bool {
+        self.sequences.borrow().has_drawn()
+            || self.core.sequences.borrow().has_unsaved()
+            || self.settings.decoded().witness.is_some()
+            || self.far.has_heard()
+            || !self.set_config.borrow().is_empty()
+            || !self.asked.is_silent()
     }
 
     /// Carries out what the statement's functions asked for: sequence positions, settings, and see [`crate::asked`].
@@ -401,8 +431,7 @@ impl Session {
         if self.far.has_heard() {
             Box::pin(self.settle_heard(deadline)).await?;
         }
-        let changes = std::mem::take(&mut *self.set_config.borrow_mut());
-        for (name, value, local) in changes {
+        for (name, value, local) in self.set_config.take().into_all() {
             match name.to_ascii_lowercase().as_str() {
                 who @ ("role" | "session_authorization") => self.become_role(who, value.as_deref(), local, client)?,
                 _ => self.set(&name, value.as_deref(), local, client)?,

@@ -23,7 +23,7 @@ use crate::cursor::Cursor;
 use crate::database::{Database, begin_with};
 use crate::far::Branches;
 use crate::guest::Postcard;
-use crate::host::{SequenceMemory, SettingWish};
+use crate::host::SequenceMemory;
 use crate::large_object::Descriptors;
 use crate::named::Named;
 use crate::notify::{Notification, Talk};
@@ -31,6 +31,7 @@ use crate::portal::{Portal, Statement};
 use crate::procedure::Known;
 use crate::role::check_setting;
 use crate::sessions::{Origin, Presence};
+use crate::set_config::SettingWishes;
 use crate::settings::Settings;
 use crate::temporary::OwnObjects;
 use crate::witness::Witness;
@@ -73,7 +74,7 @@ pub struct Session {
     pub(crate) time_noted: Cell<bool>,
     /// Settings that a failure has taken back, and the client has not heard of.
     pub(crate) news: Vec<(&'static str, String)>,
-    pub(crate) set_config: RefCell<Vec<SettingWish>>,
+    pub(crate) set_config: RefCell<SettingWishes>,
     /// What else the statement's functions ask for.
     pub(crate) asked: Asked,
     /// Advisory locks that end with the transaction, in the order they were taken.

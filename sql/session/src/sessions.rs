@@ -457,6 +457,7 @@ impl Session {
     /// Others see that this session waits for its client.
     pub(crate) fn rest(&self) {
         use crate::block::State;
+        self.asked.let_go();
         self.time_noted.set(false);
         self.presence.changed.set(self.core.now());
         self.presence.doing.set(match self.state {

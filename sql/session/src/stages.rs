@@ -18,6 +18,7 @@ use cairn_txn::SpaceId;
 
 use crate::failure::{Failure, txn_error};
 use crate::prepared::Prepared;
+use crate::query::Running;
 use crate::rest::Held;
 use crate::result::CollectSink;
 use crate::session::Session;
@@ -74,6 +75,23 @@ impl Session {
         let rows = self.collect_query(&inner, params, deadline).await?.rows.into();
         let rows = Query::of_rows(query.columns.clone(), rows);
         Ok(Some(part(prepared, Statement::Query(Box::new(rows)))?))
+    }
+
+    /// Starts the query of a cursor or of COPY, wherever its rows are and whatever has to come first.
+    pub(crate) async fn start_inner_query(
+        &mut self,
+        query: &Query,
+        prepared: &Prepared,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Running, Failure> {
+        if let Some(brought) = self.brought_here(query, prepared, params, deadline).await? {
+            return self.start_analytics(&brought, params, deadline).await;
+        }
+        match self.settled_query(query, prepared, params, deadline).await? {
+            Some(rows) => self.start_analytics(&rows, params, deadline).await,
+            None => self.start_query(query, prepared, params, deadline).await,
+        }
     }
 
     /// Does the short executor take the statement whole, locks and all?
@@ -269,7 +287,7 @@ impl Session {
         };
         self.scratch.begin_again();
         self.aside.forget();
-        self.sequences.borrow_mut().keep_drawn();
+        self.keep_effects();
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
         core.with_shard(|shard| shard.settle_statement(&mut active.txn));

@@ -4,7 +4,8 @@
 //! ```text
 //!   SELECT lo_get(image) FROM picture     stop at call 1 -> carried out      again: stop at call 2 -> carried out     again: all there
 //! ```
-//! So a statement with n calls runs n + 1 times.
+//! So a statement with n calls runs n + 1 times. What it has drawn on its way to a call (`random()`, `nextval()`, an advisory lock) it is
+//! given again, too: it comes to the same call, and nothing happens twice.
 
 use std::cell::{Cell, RefCell};
 use std::time::Instant;
@@ -23,13 +24,28 @@ struct Call {
     args: Vec<Datum>,
 }
 
+/// A call and its value.
+type Answered = (Call, Datum);
+
+/// The way to a call that was carried out.
+#[derive(Debug)]
+struct Leg {
+    /// The volatile calls since the one before.
+    drawn: Vec<Answered>,
+    end: Answered,
+}
+
 /// Calls of the running statement, in the order in which it comes to them.
 #[derive(Debug, Default)]
 pub(crate) struct StatementCalls {
+    /// The statement has such calls. Others need not remember what they draw.
+    expected: Cell<bool>,
     wanted: RefCell<Option<Call>>,
-    /// With their answers.
-    done: RefCell<Vec<(Call, Datum)>>,
-    next: Cell<usize>,
+    done: RefCell<Vec<Leg>>,
+    /// What was drawn behind the last of them.
+    drawn: RefCell<Vec<Answered>>,
+    /// The leg that the statement is on, and how often it has drawn there.
+    place: Cell<(usize, usize)>,
     /// Some were carried out since the statement began: it cannot be taken back to there any more.
     any: Cell<bool>,
 }
@@ -37,9 +53,10 @@ pub(crate) struct StatementCalls {
 impl StatementCalls {
     /// The answer to the next call; or it is left to be carried out, and the statement has to stop.
     pub(crate) fn answer(&self, name: &'static str, args: &[Datum]) -> Result<Datum, SqlError> {
-        match self.done.borrow().get(self.next.get()) {
-            Some((call, answer)) if call.is(name, args) => {
-                self.next.set(self.next.get() + 1);
+        let (leg, _) = self.place.get();
+        match self.done.borrow().get(leg) {
+            Some(Leg { end: (call, answer), .. }) if call.is(name, args) => {
+                self.place.set((leg + 1, 0));
                 Ok(answer.clone())
             }
             Some(_) => Err(changed()),
@@ -50,27 +67,58 @@ impl StatementCalls {
         }
     }
 
+    /// The value of any other volatile call: the one that it had here before, if a call that was carried out came after it.
+    pub(crate) fn draw(
+        &self,
+        name: &'static str,
+        args: &[Datum],
+        compute: impl FnOnce() -> Result<Datum, SqlError>,
+    ) -> Result<Datum, SqlError> {
+        if !self.expected.get() {
+            return compute();
+        }
+        let (leg, draws) = self.place.get();
+        let Some(before) = self.done.borrow().get(leg).map(|leg| leg.drawn.get(draws).cloned()) else {
+            let value = compute()?;
+            self.drawn.borrow_mut().push((Call { name, args: args.to_vec() }, value.clone()));
+            return Ok(value);
+        };
+        self.place.set((leg, draws + 1));
+        // Rows may have changed under the statement. That matters only if it comes to another call.
+        before.filter(|(call, _)| call.is(name, args)).map_or_else(compute, |(_, value)| Ok(value))
+    }
+
     /// A statement begins.
     pub(crate) fn begin(&self) {
         self.any.set(false);
+        self.expected.set(false);
         if self.wanted.borrow().is_some() {
             self.wanted.take();
         }
     }
 
+    /// The statement has such calls.
+    pub(crate) fn expect_some(&self) {
+        self.expected.set(true);
+    }
+
     /// The statement runs again: it will come to its first call again.
     pub(crate) fn begin_again(&self) {
-        self.next.set(0);
+        self.place.take();
+        if self.expected.get() {
+            self.drawn.take();
+        }
     }
 
     /// The statement will not come to those calls again whose answers it has had.
     pub(crate) fn leave_behind(&self) {
-        self.done.borrow_mut().drain(..self.next.take());
+        self.done.borrow_mut().drain(..self.place.get().0);
+        self.begin_again();
     }
 
     /// What the statement does from here on is not what it did before.
     pub(crate) fn go_on(&self) {
-        self.next.set(0);
+        self.begin_again();
         let mut done = self.done.borrow_mut();
         if !done.is_empty() {
             done.clear();
@@ -98,10 +146,12 @@ impl Session {
     /// Carries out the call for which the running statement has stopped. `false`: it stopped for something else.
     pub(crate) async fn call_for_statement(&mut self, deadline: Option<Instant>) -> Result<bool, Failure> {
         let Some(call) = self.aside.calls.wanted.take() else { return Ok(false) };
+        let drawn = self.aside.calls.drawn.take();
         // What the statement did since it last kept its progress goes: it will do it again.
         if !self.resume_statement()? {
             return Ok(true);
         }
+        self.keep_effects();
         let scratch = std::mem::take(&mut self.scratch);
         let before_stages = self.before_stages.take();
         let calls = std::mem::take(&mut self.aside.calls);
@@ -113,7 +163,7 @@ impl Session {
         (self.scratch, self.before_stages, self.aside.calls) = (scratch, before_stages, calls);
         self.far.resume(far);
         self.witness.mark = mark;
-        self.aside.calls.done.borrow_mut().push((call, answer?));
+        self.aside.calls.done.borrow_mut().push(Leg { drawn, end: (call, answer?) });
         self.aside.calls.any.set(true);
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");

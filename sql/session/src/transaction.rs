@@ -444,6 +444,7 @@ impl Session {
 
     /// A statement failed: its transaction fails with it. Called for every error that the client is told.
     pub fn statement_failed(&mut self) {
+        self.set_config.take();
         self.asked.forget_requests();
         let goes_back = match &self.state {
             State::Block(active) | State::Failed(Some(active)) => !active.savepoints.is_empty(),

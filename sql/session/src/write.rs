@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_base::Timestamp;
-use cairn_sql_binder::tree::{Expr, InsertSource, Statement};
+use cairn_sql_binder::tree::{Expr, InsertSource, Query, Statement};
 use cairn_sql_short::{Done, ExecContext, RowSink, ShortPlan, Stop};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -196,7 +196,10 @@ impl Session {
         deadline: Option<Instant>,
         attempt: impl FnMut(&mut Self, &[Vec<Datum>]) -> Result<T, Stop>,
     ) -> Result<Option<T>, Failure> {
-        let found = self.find_rows(plan, prepared, params, deadline).await?;
+        let found = match plan.row_query() {
+            Some(query) => self.find_rows(query, prepared, params, deadline).await?,
+            None => Found::default(),
+        };
         self.carry_out_for(found, plan, prepared, params, deadline, attempt).await
     }
 
@@ -231,8 +234,10 @@ impl Session {
             if self.goes_on_after(stop, deadline).await? {
                 continue;
             }
-            if !self.still_found(&found) {
-                found = self.find_rows(plan, prepared, params, deadline).await?;
+            if !self.still_found(&found)
+                && let Some(query) = plan.row_query()
+            {
+                found = self.find_rows(query, prepared, params, deadline).await?;
             }
         }
     }
@@ -263,12 +268,11 @@ impl Session {
 
     async fn find_rows(
         &mut self,
-        plan: &ShortPlan,
+        query: &Query,
         prepared: &Prepared,
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Found, Failure> {
-        let Some(query) = plan.row_query() else { return Ok(Found::default()) };
         let apart = if prepared.calls_on_core() { query.calls_apart() } else { None };
         let query = apart.as_ref().map_or(query, |apart| &apart.rows);
         let running = self.start_query(query, prepared, params, deadline).await?;

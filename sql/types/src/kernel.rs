@@ -216,6 +216,16 @@ impl Default for EvalSettings {
 pub trait Host {
     /// Calls a host function.
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError>;
+    /// Calls a volatile kernel. A statement that runs again may be given the value that it had.
+    fn draw(
+        &self,
+        _name: &'static str,
+        kernel: ScalarFn,
+        context: &EvalContext<'_>,
+        args: &[Datum],
+    ) -> Result<Datum, SqlError> {
+        kernel(context, args)
+    }
     /// The text of a `regclass`, `regtype`, `regproc`, `regnamespace` or `regrole` value; `None`: print the number.
     fn reg_out(&self, ty: TypeId, oid: u32) -> Option<String>;
     /// The OID behind a name of such a type.

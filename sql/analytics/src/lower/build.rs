@@ -82,11 +82,6 @@ pub(super) fn has_subquery(expr: &Tree) -> bool {
     expr.any(Tree::is_subquery)
 }
 
-/// Does it contain a set-returning call?
-pub(super) fn returns_set(expr: &Tree) -> bool {
-    expr.any(|part| matches!(part, Tree::SetCall { .. }))
-}
-
 /// Must its rows be kept for a second reader? Computing them again would cost more than reading a table, or give others: LIMIT takes any of
 /// equal rows, and a sum of floats depends on their order. Some rows can be read only once.
 pub(super) fn needs_keeping(plan: &LogicalPlan) -> bool {

@@ -10,7 +10,7 @@ use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, lit};
 use rustc_hash::FxHashSet;
 
-use super::build::{aggregate, append_all, join_plans, needs_keeping, project, returns_set};
+use super::build::{aggregate, append_all, join_plans, needs_keeping, project};
 use super::scope::{Name, Plan, Slot, is_volatile, literal};
 use super::{Domain, Lowerer};
 use crate::aggregate::{Call, Kernel, Stage};
@@ -51,7 +51,7 @@ impl Lowerer {
         for key in &grouping.keys {
             trees.push(self.without_subqueries(&mut plan, key.clone())?);
         }
-        if trees.iter().any(returns_set) {
+        if trees.iter().any(Tree::returns_set) {
             // Sets among the keys give their rows before anything is grouped.
             trees = self.set_calls(&mut plan, trees)?;
         }

@@ -7,7 +7,7 @@
 use cairn_sql_binder::tree::{Distinct, Expr as Tree, Query, RelId, Select};
 use cairn_sql_types::{Datum, SqlError};
 
-use super::build::{project, returns_set};
+use super::build::project;
 use super::scope::{Name, Plan, Slot};
 use super::{Lowered, Lowerer};
 
@@ -23,7 +23,7 @@ pub(super) struct LateSets {
 
 /// Do this query's sets come last?
 pub(super) fn come_last(query: &Query, select: &Select) -> bool {
-    let is_set = |target: usize| select.targets.get(target).is_some_and(|target| returns_set(&target.expr));
+    let is_set = |target: usize| select.targets.get(target).is_some_and(|target| target.expr.returns_set());
     let distinct = match &select.distinct {
         Distinct::No => &[][..],
         Distinct::On(targets) => targets,
@@ -57,7 +57,7 @@ impl Lowerer {
     }
 
     fn carry(&mut self, plan: &mut Plan, rel: RelId, expr: Tree, carried: &mut Vec<Slot>) -> Result<Tree, SqlError> {
-        if returns_set(&expr) {
+        if expr.returns_set() {
             return expr.map_children(&mut |child| self.carry(plan, rel, child, carried));
         }
         if matches!(expr, Tree::Const(..) | Tree::Param(..)) {

@@ -82,11 +82,7 @@ impl Lowerer {
     }
 
     fn values(&mut self, rows: &[Vec<Tree>], domain: Option<&Domain>) -> Result<Lowered, SqlError> {
-        let plain = |value: &Tree| {
-            !has_subquery(value)
-                && value.columns().is_empty()
-                && !value.any(|part| matches!(part, Tree::SetCall { .. }))
-        };
+        let plain = |value: &Tree| !has_subquery(value) && value.columns().is_empty() && !value.returns_set();
         if domain.is_some_and(|domain| !domain.columns.is_empty()) || !rows.iter().flatten().all(plain) {
             return self.values_as_selects(rows, domain);
         }

@@ -3,7 +3,6 @@
 use cairn_sql_binder::tree::{Distinct, Expr as Tree, Select};
 use cairn_sql_types::SqlError;
 
-use super::build::returns_set;
 use super::condition::conjuncts;
 use super::late_sets::LateSets;
 use super::scope::{Name, Slot};
@@ -48,12 +47,12 @@ impl Lowerer {
         }
         let mut carried = Vec::new();
         if let Some(late) = sets_late.as_deref_mut() {
-            for (place, target) in targets.iter_mut().enumerate().filter(|(_, target)| returns_set(target)) {
+            for (place, target) in targets.iter_mut().enumerate().filter(|(_, target)| target.returns_set()) {
                 let taken = target.clone();
                 *target = self.put_off(&mut plan, late, place, taken, &mut carried)?;
             }
         }
-        let sets = targets.iter().any(returns_set);
+        let sets = targets.iter().any(Tree::returns_set);
         if sets {
             targets = self.set_calls(&mut plan, targets)?;
         }

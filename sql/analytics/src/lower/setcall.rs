@@ -9,7 +9,7 @@ use datafusion::arrow::datatypes::Field;
 use datafusion::common::{DFSchema, JoinType};
 use datafusion::logical_expr::{Extension, LogicalPlan, lit};
 
-use super::build::{join_plans, returns_set};
+use super::build::join_plans;
 use super::scope::{Name, Plan, Slot};
 use super::{Lowerer, window};
 use crate::error;
@@ -160,7 +160,7 @@ impl Lowerer {
 
     pub(super) fn set_argument(&mut self, plan: &mut Plan, arg: &Tree) -> Result<Slot, SqlError> {
         let mut arg = self.without_subqueries(plan, arg.clone())?;
-        if returns_set(&arg) {
+        if arg.returns_set() {
             // The inner set's rows come first, then this one's for each of them.
             arg = self.set_calls(plan, vec![arg])?.remove(0);
         }
@@ -174,7 +174,7 @@ impl Lowerer {
     /// Set-returning calls in a select list: the targets over their rows. Calls inside others' arguments come first, all in step, then
     /// those around them: `generate_series(generate_series(1, 2), generate_series(2, 3))` is 1, 2, then 2, 3.
     pub(super) fn set_calls(&mut self, plan: &mut Plan, mut targets: Vec<Tree>) -> Result<Vec<Tree>, SqlError> {
-        while targets.iter().any(returns_set) {
+        while targets.iter().any(Tree::returns_set) {
             targets = self.innermost_set_calls(plan, targets)?;
         }
         Ok(targets)
@@ -214,7 +214,7 @@ impl Lowerer {
         calls: &mut Vec<(&'static Function, Vec<Slot>, Type)>,
     ) -> Result<Tree, SqlError> {
         match expr {
-            Tree::SetCall { function, args, ty } if !args.iter().any(returns_set) => {
+            Tree::SetCall { function, args, ty } if !args.iter().any(Tree::returns_set) => {
                 let args = args.iter().map(|arg| self.set_argument(plan, arg)).collect::<Result<Vec<_>, _>>()?;
                 calls.push((function, args, ty));
                 Ok(Tree::Column(rel, calls.len() - 1, ty))

@@ -357,9 +357,7 @@ fn is_plain(subquery: &Subquery, select: &Select, run: &Run) -> bool {
         conjuncts(filter, run, &mut conditions);
     }
     let uses_outer = |expr: &Tree| !rels(expr).is_disjoint(&outer);
-    let plain_target = |expr: &Tree| {
-        !has_subquery(expr) && !is_volatile(expr) && !expr.any(|part| matches!(part, Tree::SetCall { .. }))
-    };
+    let plain_target = |expr: &Tree| !has_subquery(expr) && !is_volatile(expr) && !expr.returns_set();
     query.limit.is_none()
         && query.offset.is_none()
         && select.grouping.is_none()

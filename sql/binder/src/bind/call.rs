@@ -221,6 +221,7 @@ impl Binder<'_> {
                     self.flags.moves_sequence = Some(found.name);
                 }
                 self.flags.on_core |= is_of_core(found.name);
+                self.flags.large_objects |= cairn_sql_types::functions::is_of_large_objects(found.name);
                 self.flags.acts |= super::effects::acts(found.name);
                 self.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(found.name);
                 self.flags.sessions |= found.name == "pg_blocking_pids";

@@ -105,9 +105,7 @@ impl Binder<'_> {
         }
         let mut scope = self.scope_item(rel, &own_name, None, columns, table.alias.as_ref())?;
         scope.scalar_function = scalar;
-        let nested = |call: &Expr| {
-            !matches!(call, Expr::SetCall { .. }) && call.any(|part| matches!(part, Expr::SetCall { .. }))
-        };
+        let nested = |call: &Expr| !matches!(call, Expr::SetCall { .. }) && call.returns_set();
         if calls.iter().any(nested) {
             return match calls.pop() {
                 Some(call) if alone && !ordinality => {

@@ -21,7 +21,7 @@ pub(super) fn narrow(query: &mut Query, wanted: Wanted<'_>) {
     let passes_rows = select.grouping.is_none()
         && select.windows.is_empty()
         && select.distinct == Distinct::No
-        && !select.targets.iter().any(|target| returns_set(&target.expr))
+        && !select.targets.iter().any(|target| target.expr.returns_set())
         && query.order_by.is_empty();
     let is_known = query.limit.iter().chain(&query.offset).all(|count| is_steady(count) && count.columns().is_empty());
     if let [FromItem::Subquery { subquery, .. }] = select.from.as_mut_slice()
@@ -42,7 +42,7 @@ fn is_not_zero(limit: &Expr) -> Option<Expr> {
 
 /// Copies the parts of a condition to the subqueries that they are about. Answers whether the last of them has got all.
 pub(super) fn restrict_sources(from: &mut [FromItem], filter: Option<&Expr>, wanted: Wanted<'_>) -> bool {
-    let conditions = filter.map(conjuncts).unwrap_or_default();
+    let conditions = filter.map(Expr::conjuncts).unwrap_or_default();
     let mut has_all = false;
     for item in from {
         has_all = restrict_source(item, &conditions, wanted);
@@ -50,22 +50,10 @@ pub(super) fn restrict_sources(from: &mut [FromItem], filter: Option<&Expr>, wan
     has_all
 }
 
-/// The parts of a condition between its ANDs.
-pub(super) fn conjuncts(condition: &Expr) -> Vec<&Expr> {
-    match condition {
-        Expr::And(parts) => parts.iter().flat_map(conjuncts).collect(),
-        only => vec![only],
-    }
-}
-
-pub(super) fn returns_set(expr: &Expr) -> bool {
-    expr.any(|part| matches!(part, Expr::SetCall { .. }))
-}
-
 fn restrict_source(item: &mut FromItem, conditions: &[&Expr], wanted: Wanted<'_>) -> bool {
     match item {
         FromItem::Join { kind, left, right, on } => {
-            let own = on.as_ref().map(conjuncts).unwrap_or_default();
+            let own = on.as_ref().map(Expr::conjuncts).unwrap_or_default();
             let both = [conditions, &own].concat();
             let (for_left, for_right): (&[&Expr], &[&Expr]) = match kind {
                 JoinKind::Inner | JoinKind::Cross => (&both, &both),
@@ -110,7 +98,7 @@ fn restrict(query: &mut Query, rel: RelId, condition: &Expr) -> bool {
             let place = if select.grouping.is_some() { &mut select.having } else { &mut select.filter };
             *place = Some(match place.take() {
                 None => own,
-                Some(before) => Expr::And(conjuncts(&before).into_iter().cloned().chain([own]).collect()),
+                Some(before) => Expr::And(before.conjuncts().into_iter().cloned().chain([own]).collect()),
             });
             true
         }

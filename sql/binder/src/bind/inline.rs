@@ -129,19 +129,7 @@ impl Binder<'_> {
             value.ok_or_else(|| mismatch(ty.id, &format!("Actual return type is {}.", super::type_name(from))))
         })?;
         let value = domain.map_or(value.clone(), |domain| self.checked(value, domain));
-        let null = |arg: Expr| Expr::IsNull { arg: Box::new(arg), negated: false };
-        let asked: Vec<Expr> = asked
-            .into_iter()
-            .filter(|arg| !matches!(arg, Expr::Const(value, _) if !value.is_null()))
-            .map(null)
-            .collect();
-        let any = match asked.len() {
-            0 => return Ok(value),
-            1 => asked.into_iter().next().expect("there is one"),
-            _ => Expr::Or(asked),
-        };
-        let nothing = Expr::Const(Datum::Null, value.ty());
-        Ok(Expr::Case { ty: value.ty(), branches: vec![(any, nothing)], otherwise: Box::new(value) })
+        self.unless_null(asked, value)
     }
 
     /// A call in FROM, if the function is a user's.

@@ -15,7 +15,7 @@ use cairn_sql_types::Datum;
 
 use super::Binder;
 use super::effects::{Effect, Effects};
-use super::hand_down::{conjuncts, narrow, restrict_sources, returns_set};
+use super::hand_down::{narrow, restrict_sources};
 use crate::core_calls::{Calls, needs_core};
 use crate::ddl::Ddl;
 use crate::stages::Visit;
@@ -274,7 +274,7 @@ impl<'b, 'a> Walk<'b, 'a> {
             let has_inputs = value.any(|part| matches!(part, Expr::Aggregate(..) | Expr::Window(..)));
             if inputs_act && has_inputs || self.acts(value, least) {
                 has_unread_effect = true;
-            } else if !are_compared && !sorted.contains(&at) && !returns_set(value) {
+            } else if !are_compared && !sorted.contains(&at) && !value.returns_set() {
                 *value = Expr::Const(Datum::Null, value.ty());
             }
         }
@@ -289,7 +289,7 @@ impl<'b, 'a> Walk<'b, 'a> {
                 self.as_subqueries(right);
             }
             FromItem::Function { rel, calls, columns, ordinality: false, .. }
-                if calls.iter().map(Expr::ty).eq(columns.iter().copied()) && !calls.iter().any(returns_set) =>
+                if calls.iter().map(Expr::ty).eq(columns.iter().copied()) && !calls.iter().any(Expr::returns_set) =>
             {
                 let read = self.read_of(*rel, columns.len());
                 let mut is_missed = |(at, call): (usize, &mut Expr)| {
@@ -376,7 +376,7 @@ fn demand_below(query: &Query, demand: Demand) -> Demand {
         Body::Select(select) => Some(select),
         Body::Values(_) | Body::SetOperation { .. } => None,
     };
-    let conditions = select.and_then(|select| select.filter.as_ref()).map(conjuncts).unwrap_or_default();
+    let conditions = select.and_then(|select| select.filter.as_ref()).map(Expr::conjuncts).unwrap_or_default();
     let is_empty = matches!(query.limit, Some(Expr::Const(Datum::Int8(0), _)))
         || conditions.iter().any(|condition| matches!(condition, Expr::Const(Datum::Bool(false) | Datum::Null, _)));
     if demand == Demand::Perhaps || is_empty {
@@ -399,7 +399,7 @@ fn shows_sorted(query: &Query) -> bool {
 
 fn is_taken_whole(query: &Query, demand: Demand) -> bool {
     let is_one_row = matches!(&query.body, Body::Select(select)
-        if select.from.is_empty() && !select.targets.iter().any(|target| returns_set(&target.expr)));
+        if select.from.is_empty() && !select.targets.iter().any(|target| target.expr.returns_set()));
     demand == Demand::All || demand == Demand::First && is_one_row
 }
 

@@ -275,7 +275,7 @@ fn check_lockable(query: &Query, words: &str) -> Result<(), SqlError> {
     if !select.windows.is_empty() {
         return refuse("window functions");
     }
-    if select.targets.iter().any(|target| target.expr.any(|expr| matches!(expr, Expr::SetCall { .. }))) {
+    if select.targets.iter().any(|target| target.expr.returns_set()) {
         return refuse("set-returning functions in the target list");
     }
     Ok(())

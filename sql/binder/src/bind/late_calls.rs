@@ -22,9 +22,10 @@ impl Binder<'_> {
             return Ok(query);
         }
         let Body::Select(select) = &query.body else { return Ok(query) };
-        let late: Vec<bool> = select.targets.iter().map(|target| !target.hidden && has_effect(&target.expr)).collect();
+        let late: Vec<bool> =
+            select.targets.iter().map(|target| !target.hidden && shows_its_time(&target.expr)).collect();
         let sorted_by = query.order_by.iter().any(|key| late[key.target]);
-        let movable = |expr: &Expr| !expr.any(|part| part.is_subquery() || matches!(part, Expr::SetCall { .. }));
+        let movable = |expr: &Expr| !expr.any(Expr::is_subquery) && !expr.returns_set();
         let mut candidates = select.targets.iter().zip(&late).filter(|(_, late)| **late);
         if sorted_by
             || select.distinct != Distinct::No
@@ -68,7 +69,8 @@ impl Binder<'_> {
     }
 }
 
-pub(super) fn has_effect(expr: &Expr) -> bool {
+/// Could anybody tell when it is computed? That is so for more calls than [have an effect](super::effects): `currval` sees those of others.
+pub(super) fn shows_its_time(expr: &Expr) -> bool {
     expr.any(|part| match part {
         Expr::Call { function, .. } => function.volatility == Volatility::Volatile && !PURE.contains(&function.name),
         _ => false,

@@ -7,7 +7,7 @@ use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::from::check_duplicates;
-use super::late_calls::{has_effect, over};
+use super::late_calls::{over, shows_its_time};
 use super::scope::ScopeItem;
 use super::{Binder, Place};
 use crate::merge::{Merge, MergeAction, MergeClause, Values};
@@ -103,7 +103,7 @@ impl Binder<'_> {
         let rel = self.new_rel();
         let (mut inputs, mut columns) = (Vec::with_capacity(values.len()), Vec::with_capacity(values.len()));
         for (column, value) in values {
-            let late = has_effect(&value) && !value.any(Expr::is_subquery);
+            let late = shows_its_time(&value) && !value.any(Expr::is_subquery);
             let value = match late {
                 true => over(value, rel, 0, &mut inputs)?,
                 false => {

@@ -53,6 +53,7 @@ mod scope;
 mod search;
 mod select;
 mod setop;
+mod strict;
 mod subquery;
 mod system_columns;
 mod target;

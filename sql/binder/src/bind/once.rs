@@ -27,7 +27,7 @@ impl Binder<'_> {
         };
         let body = body(self, Placed { expr: Expr::Operand(column_type(&value)), pos })?;
         // What stands beside a set is taken out of its expression.
-        match [&value, &body].iter().any(|expr| expr.any(|part| matches!(part, Expr::SetCall { .. }))) {
+        match [&value, &body].iter().any(|expr| expr.returns_set()) {
             true => body.with_copies_of(&value),
             false => Ok(Expr::Once { ty: body.ty(), value: Box::new(value), body: Box::new(body) }),
         }

@@ -250,7 +250,7 @@ fn parts(query: Query) -> Result<Parts, &'static str> {
     }
     let visible = select.targets.into_iter().filter(|target| !target.hidden).map(|target| target.expr);
     let targets: Vec<Expr> = visible.collect();
-    if targets.iter().any(|target| target.any(|part| matches!(part, Expr::SetCall { .. }))) {
+    if targets.iter().any(|target| target.returns_set()) {
         return Err("Views that return set-returning functions are not automatically updatable.");
     }
     Ok((select.from, select.filter, targets))

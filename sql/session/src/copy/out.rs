@@ -38,13 +38,7 @@ impl Session {
         };
         let own = prepared.as_deref().unwrap_or(outer);
         let columns = query.columns.clone();
-        let mut running = if let Some(brought) = self.brought_here(&query, own, params, deadline).await? {
-            self.start_analytics(&brought, params, deadline).await?
-        } else if let Some(rows) = self.settled_query(&query, own, params, deadline).await? {
-            self.start_analytics(&rows, params, deadline).await?
-        } else {
-            self.start_query(&query, own, params, deadline).await?
-        };
+        let mut running = self.start_inner_query(&query, own, params, deadline).await?;
         if format.parquet {
             let copied = self.copy_out_parquet(&mut running.rows, &columns, deadline, client).await?;
             self.absorb(&running.reads);

@@ -131,6 +131,8 @@ pub(crate) enum Callee {
     Scalar(ScalarFn),
     /// With the types of its arguments.
     Typed(TypedFn, Box<[TypeId]>),
+    /// With its name: see [`cairn_sql_types::kernel::Host::draw`].
+    Volatile(&'static str, ScalarFn),
     /// The session or the catalog.
     Host(&'static Function),
 }

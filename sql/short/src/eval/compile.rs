@@ -2,7 +2,7 @@
 
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery, Subscript as TreeSubscript};
 use cairn_sql_types::TypeId;
-use cairn_sql_types::kernel::{Body, Function, ScalarFn};
+use cairn_sql_types::kernel::{Body, Function, ScalarFn, Volatility};
 
 use super::code::{Callee, Code, Subscript};
 use crate::plan::{NotShort, Planner, QueryPlan, is_volatile};
@@ -200,6 +200,9 @@ impl<'a> Compiler<'a> {
         let codes = self.all(args)?;
         let strict = function.strict;
         let callee = match function.body {
+            Body::Scalar(kernel) if function.volatility == Volatility::Volatile => {
+                Callee::Volatile(function.name, kernel)
+            }
             Body::Scalar(kernel) => {
                 return Ok(match <[Code; 2]>::try_from(codes.into_vec()) {
                     Ok(pair) => Code::Binary { kernel, strict, args: Box::new(pair) },

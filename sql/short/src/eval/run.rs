@@ -187,6 +187,7 @@ fn call(callee: &Callee, strict: bool, args: &[Code], frame: &Frame<'_>) -> Eval
     let takes_long = values.iter().any(Datum::is_large);
     let done = match callee {
         Callee::Host(function) => return frame.context.host.call(function, frame.context, &values),
+        Callee::Volatile(name, kernel) => return frame.context.host.draw(name, *kernel, frame.context, &values),
         _ if takes_long => Err(large::elsewhere()),
         Callee::Scalar(kernel) => kernel(frame.context, &values),
         Callee::Typed(kernel, types) => kernel(frame.context, types, &values),

@@ -7,7 +7,6 @@ use cairn_sql_catalog::schema::{SystemRelation, SystemRows, Table};
 use cairn_sql_catalog::system::activity::shows_sessions;
 
 use super::NotShort;
-use super::walk;
 
 /// One table of a flattened FROM.
 pub(crate) struct Item<'e> {
@@ -47,7 +46,7 @@ impl<'e> Flat<'e> {
             _ => from.iter().try_for_each(|item| flat.add(item))?,
         }
         if let Some(filter) = filter {
-            walk::conjuncts(filter, &mut flat.conjuncts);
+            flat.conjuncts.extend(filter.conjuncts());
         }
         Ok(flat)
     }
@@ -85,7 +84,7 @@ impl<'e> Flat<'e> {
         match kind {
             JoinKind::Inner | JoinKind::Cross => {
                 self.add(right)?;
-                on.into_iter().for_each(|on| walk::conjuncts(on, &mut self.conjuncts));
+                self.conjuncts.extend(on.into_iter().flat_map(Expr::conjuncts));
                 Ok(())
             }
             _ => {
@@ -93,8 +92,7 @@ impl<'e> Flat<'e> {
                     return Err(NotShort("an outer join with more than one table on its inner side"));
                 };
                 let after = self.items[before..].iter().map(|item| item.rel).collect();
-                let mut conditions = Vec::new();
-                on.into_iter().for_each(|on| walk::conjuncts(on, &mut conditions));
+                let conditions = on.into_iter().flat_map(Expr::conjuncts).collect();
                 let left = Some(LeftJoin { on: conditions, after });
                 self.items.push(Item { rel: *rel, table, alias, left });
                 Ok(())

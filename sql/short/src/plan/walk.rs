@@ -27,11 +27,3 @@ pub(crate) fn is_volatile(expr: &Expr) -> bool {
         _ => false,
     })
 }
-
-/// Splits a condition at its ANDs.
-pub(crate) fn conjuncts<'e>(expr: &'e Expr, out: &mut Vec<&'e Expr>) {
-    match expr {
-        Expr::And(args) => args.iter().for_each(|arg| conjuncts(arg, out)),
-        other => out.push(other),
-    }
-}

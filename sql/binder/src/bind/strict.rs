@@ -1,0 +1,62 @@
+//! A STRICT function in SQL answers NULL where an argument is NULL.
+//!
+//! Asking computes the argument, and the body computes it again. So it is not asked where the answer is known, or changes nothing.
+
+use cairn_sql_types::kernel::Volatility;
+use cairn_sql_types::{Datum, SqlError, TypeId};
+
+use super::Binder;
+use super::effects::{Effect, Effects};
+use crate::tree::Expr;
+
+impl Binder<'_> {
+    /// The body of a function, in which these arguments stand already, or NULL.
+    pub(super) fn unless_null(&self, args: Vec<Expr>, body: Expr) -> Result<Expr, SqlError> {
+        let mut effects = Effects::new(self.catalog);
+        let mut asked = Vec::new();
+        for arg in args.into_iter().filter(|arg| !is_never_null(arg)) {
+            let effect = arg.any(|part| effects.of(part) != Effect::Nothing);
+            if effect && is_null_with(&body, &arg) {
+                continue;
+            }
+            if arg.any(|part| effects.of(part) == Effect::Changes) {
+                let error = SqlError::unsupported("an argument with an effect for this STRICT function");
+                return Err(error.hint("Compute it in FROM: SELECT f(x) FROM (SELECT g() x) s."));
+            }
+            asked.push(Expr::IsNull { arg: Box::new(arg), negated: false });
+        }
+        let any = match asked.len() {
+            0 => return Ok(body),
+            1 => asked.remove(0),
+            _ => Expr::Or(asked),
+        };
+        let nothing = Expr::Const(Datum::Null, body.ty());
+        Ok(Expr::Case { ty: body.ty(), branches: vec![(any, nothing)], otherwise: Box::new(body) })
+    }
+}
+
+/// Values, the next number of a sequence, and arithmetic over them.
+fn is_never_null(expr: &Expr) -> bool {
+    let is_whole = |ty: TypeId| matches!(ty, TypeId::INT2 | TypeId::INT4 | TypeId::INT8);
+    match expr {
+        Expr::Const(value, _) => !value.is_null(),
+        Expr::Relabel(arg, _) | Expr::ViaText(arg, _) | Expr::Length { arg, .. } => is_never_null(arg),
+        Expr::Call { function, args, ty } => {
+            let computes = (is_whole(ty.id) || ty.id == TypeId::NUMERIC)
+                && function.volatility == Volatility::Immutable
+                && args.iter().all(|arg| is_whole(arg.ty().id));
+            (computes || function.name == "nextval") && args.iter().all(is_never_null)
+        }
+        _ => false,
+    }
+}
+
+/// Does `whole` compute `part` in any case, and is NULL where that is?
+fn is_null_with(whole: &Expr, part: &Expr) -> bool {
+    whole.is_same(part)
+        || match whole {
+            Expr::Relabel(arg, _) | Expr::ViaText(arg, _) | Expr::Length { arg, .. } => is_null_with(arg, part),
+            Expr::Call { function, args, .. } => function.strict && args.iter().any(|arg| is_null_with(arg, part)),
+            _ => false,
+        }
+}
