@@ -55,6 +55,9 @@ select set_config('drawn.a', 'kept', false), said('x');
 select set_config('drawn.a', 'lost', false), 1 / (id - id) from item;
 select count(*) from (select nextval('s')) z;
 show drawn.a;
+create function careful() returns text language plpgsql as $$ begin begin perform 1; perform 1 / 0; exception when others then null; end; return current_setting('drawn.a'); end $$;
+select set_config('drawn.a', 'before', false), careful();
+show drawn.a;
 -- What a stage has asked for stays when a later part begins again.
 select lo_from_bytea(4711, 'abc');
 -- in one place
@@ -75,3 +78,16 @@ select or_none(said(null)::bigint), or_none(said('3')::bigint);
 -- refused
 select or_none(logged(7));
 select or_none(x) from (select logged(7) x) z;
+-- A write of several turns makes each call once.
+create table many (id int primary key, v bigint);
+insert into many select g, 0 from generate_series(1, 1200) g;
+truncate log;
+-- in one place
+update many set v = logged(1) + nextval('s');
+-- in one place
+select count(*), (select count(distinct v) from many) from log;
+truncate log;
+-- in one place
+delete from many where logged(id) > 1190;
+-- in one place
+select count(*), count(distinct i) from log;

@@ -184,3 +184,25 @@ fn a_statement_with_very_many_calls_hears_a_cancel_request_and_its_timeout() {
     let statement = "select id from heap group by id having length(lo_get(77)) > 0";
     cancelled_and_timed_out(&server, &mut client, statement);
 }
+
+/// What a function has written cannot be taken back alone, so the write cannot begin again.
+#[test]
+fn a_write_with_calls_that_waits_for_a_row_does_nothing_twice() {
+    let server = Server::start(&[]);
+    let (mut writer, mut holder) = (server.connect(), server.connect());
+    writer.set_patience(Duration::from_secs(120));
+    writer.ok("create table counter (id int primary key, v int not null); create table log (id int)");
+    writer.ok("insert into counter select i, 0 from generate_series(1, 1100) i");
+    writer.ok(
+        "create function one(x int) returns int language plpgsql as 'begin insert into log values (x); return 1; end'",
+    );
+    writer.ok("set default_transaction_isolation = 'read committed'");
+    holder.ok("begin; select from counter where id = 1100 for update");
+    let write = "update counter set v = v + one(id)";
+    writer.ask(write);
+    server.connect().until_one_waits(120);
+    holder.ok("commit");
+    assert_eq!(writer.outcome(), "40001");
+    writer.ok(write);
+    assert_eq!(writer.ok("select min(v), max(v), (select count(*) from log) from counter").text(), "1,1,1100");
+}

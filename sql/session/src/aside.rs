@@ -41,6 +41,12 @@ impl Aside {
         Err(elsewhere())
     }
 
+    /// A turn has ended: what it has asked for is not asked for again.
+    pub(crate) fn end_turn(&self) {
+        self.done.borrow_mut().clear();
+        self.calls.leave_behind();
+    }
+
     /// What was computed is not asked for again.
     pub(crate) fn forget(&self) {
         let mut done = self.done.borrow_mut();

@@ -305,6 +305,12 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), SqlError> {
+        for (name, value, local) in self.set_config.take().into_all() {
+            match name.to_ascii_lowercase().as_str() {
+                who @ ("role" | "session_authorization") => self.become_role(who, value.as_deref(), local, client)?,
+                _ => self.set(&name, value.as_deref(), local, client)?,
+            }
+        }
         let Some(requests) = self.asked.take() else { return Ok(()) };
         let held =
             |locks: &[(Key, Mode)]| locks.iter().copied().filter(|(_, mode)| mode.transaction).collect::<Vec<_>>();

@@ -431,12 +431,6 @@ impl Session {
         if self.far.has_heard() {
             Box::pin(self.settle_heard(deadline)).await?;
         }
-        for (name, value, local) in self.set_config.take().into_all() {
-            match name.to_ascii_lowercase().as_str() {
-                who @ ("role" | "session_authorization") => self.become_role(who, value.as_deref(), local, client)?,
-                _ => self.set(&name, value.as_deref(), local, client)?,
-            }
-        }
         self.grant_requests(deadline, client).await?;
         Ok(())
     }

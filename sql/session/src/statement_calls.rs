@@ -46,8 +46,10 @@ pub(crate) struct StatementCalls {
     drawn: RefCell<Vec<Answered>>,
     /// The leg that the statement is on, and how often it has drawn there.
     place: Cell<(usize, usize)>,
-    /// Some were carried out since the statement began: it cannot be taken back to there any more.
+    /// Some were carried out since the statement, or this part of it, began: it cannot be taken back to there any more.
     any: Cell<bool>,
+    /// Answers to some of those are not at hand any more.
+    any_behind: Cell<bool>,
 }
 
 impl StatementCalls {
@@ -90,7 +92,6 @@ impl StatementCalls {
 
     /// A statement begins.
     pub(crate) fn begin(&self) {
-        self.any.set(false);
         self.expected.set(false);
         if self.wanted.borrow().is_some() {
             self.wanted.take();
@@ -110,15 +111,23 @@ impl StatementCalls {
         }
     }
 
-    /// The statement will not come to those calls again whose answers it has had.
+    /// The statement will not come to those calls again whose answers it has had. It may have come further before: a turn ends by the clock.
     pub(crate) fn leave_behind(&self) {
-        self.done.borrow_mut().drain(..self.place.get().0);
+        let (legs, draws) = self.place.get();
+        let mut done = self.done.borrow_mut();
+        done.drain(..legs);
+        if let Some(Leg { drawn, .. }) = done.first_mut() {
+            drawn.drain(..draws.min(drawn.len()));
+        }
+        self.any_behind.set(self.any_behind.get() || legs > 0);
         self.begin_again();
     }
 
     /// What the statement does from here on is not what it did before.
     pub(crate) fn go_on(&self) {
         self.begin_again();
+        self.any.set(false);
+        self.any_behind.set(false);
         let mut done = self.done.borrow_mut();
         if !done.is_empty() {
             done.clear();
@@ -128,6 +137,11 @@ impl StatementCalls {
     /// Has the statement done what cannot be taken back?
     pub(crate) fn any(&self) -> bool {
         self.any.get()
+    }
+
+    /// Would it make calls a second time if it went all its way again?
+    pub(crate) fn any_behind(&self) -> bool {
+        self.any_behind.get()
     }
 }
 

@@ -213,6 +213,7 @@ impl Session {
         deadline: Option<Instant>,
         mut attempt: impl FnMut(&mut Self, &[Vec<Datum>]) -> Result<T, Stop>,
     ) -> Result<Option<T>, Failure> {
+        let mut has_paused = false;
         loop {
             let stop = match attempt(self, &found.rows) {
                 Ok(done) => {
@@ -231,12 +232,20 @@ impl Session {
                 }
                 Err(stop) => stop,
             };
+            has_paused |= matches!(stop, Stop::Pause);
             if self.goes_on_after(stop, deadline).await? {
                 continue;
+            }
+            // A call has made the turns before it final, or its answer has gone with its turn.
+            if has_paused && self.aside.calls.any() {
+                return Err(statement_calls::changed().into());
             }
             if !self.still_found(&found)
                 && let Some(query) = plan.row_query()
             {
+                if self.aside.calls.any_behind() {
+                    return Err(statement_calls::changed().into());
+                }
                 found = self.find_rows(query, prepared, params, deadline).await?;
             }
         }
@@ -250,7 +259,7 @@ impl Session {
         }
         if matches!(stop, Stop::Pause) {
             self.keep_progress();
-            self.aside.forget();
+            self.aside.end_turn();
             self.breathe(deadline).await?;
             return Ok(true);
         }

@@ -60,6 +60,8 @@ impl Session {
                 }
             }
         }
+        // What its caller has asked for comes first, and is not taken back by an EXCEPTION in here.
+        self.grant_requests(deadline, &mut inside).await?;
         let implicit = self.open_block();
         self.calls += 1;
         let done = Box::pin(self.answer_of(&routine, &block, deadline, &mut inside)).await;
