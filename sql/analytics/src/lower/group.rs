@@ -17,6 +17,7 @@ use crate::aggregate::{Call, Kernel, Stage};
 use crate::value::is_canonical;
 
 /// An aggregate call whose arguments are columns.
+#[derive(Clone)]
 struct Prepared {
     call: Call,
     args: Vec<Slot>,
@@ -77,14 +78,18 @@ impl Lowerer {
                 *slot = plan.slot(name)?.clone();
             }
         }
-        if grouping.sets.iter().any(Vec::is_empty)
-            && let Some(domain) = domain.filter(|domain| !domain.columns.is_empty())
-        {
-            self.keep_empty_groups(&mut plan, domain, &mut outer, &mut calls)?;
-        }
+        let domain = domain.filter(|domain| !domain.columns.is_empty());
         let mut groups = Vec::with_capacity(grouping.sets.len());
         for set in &grouping.sets {
-            groups.push(self.group_set(&plan, &keys, set, &calls, &outer, ids)?);
+            // Only the empty set has a group where there are no rows.
+            groups.push(match domain.filter(|_| set.is_empty()) {
+                None => self.group_set(&plan, &keys, set, &calls, &outer, ids)?,
+                Some(domain) => {
+                    let (mut plan, mut outer, mut calls) = (plan.clone(), outer.clone(), calls.clone());
+                    self.keep_empty_groups(&mut plan, domain, &mut outer, &mut calls)?;
+                    self.group_set(&plan, &keys, set, &calls, &outer, ids)?
+                }
+            });
         }
         let mut result = self.union_groups(groups)?;
         if let Some(rel) = grouping.rel {
