@@ -151,15 +151,15 @@ impl Statement {
         read.0
     }
 
-    /// Reads these rows wherever it names their tables.
-    pub fn put_rows(&mut self, mut tables: TableRows) {
+    /// Reads these rows wherever it names their tables. A relation may stand in several places: BETWEEN, for one, copies its operand.
+    pub fn put_rows(&mut self, tables: &TableRows) {
         let row_ids = tables.iter().map(|(rel, rows)| (*rel, rows.columns().len() - 1)).collect();
         self.visit(&mut RowIds(row_ids));
         self.visit(&mut Sources(&mut |item| {
             if let FromItem::Table { rel, .. } = item
-                && let Some(rows) = tables.remove(rel)
+                && let Some(rows) = tables.get(rel)
             {
-                *item = FromItem::File { rel: *rel, file: rows };
+                *item = FromItem::File { rel: *rel, file: rows.clone() };
             }
         }));
     }

@@ -73,7 +73,9 @@ impl Session {
         let read = statement.columns_read();
         let is_far = |mention: &Mention| !mention.table.clusters.is_empty();
         let (mut left, mut near): (Vec<Mention>, Vec<Mention>) = statement.mentions().into_iter().partition(is_far);
-        left.retain(wanted);
+        // A subquery that was copied has the same relations in each place.
+        let mut seen = BTreeSet::new();
+        left.retain(|mention| wanted(mention) && seen.insert(mention.rel));
         near.retain(|mention| !mention.conditions.is_empty() && !mention.table.is_temporary());
         // Where a table stands twice, it may come once.
         let mut columns: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();

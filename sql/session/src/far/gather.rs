@@ -85,7 +85,7 @@ impl Session {
         if statement.locked_relations().iter().any(|rel| found.contains_key(rel)) {
             return Err(refused("FOR UPDATE/SHARE in this subquery of a table of another tier").into());
         }
-        statement.put_rows(found);
+        statement.put_rows(&found);
         Ok(())
     }
 
