@@ -68,7 +68,9 @@ impl Deparser<'_, '_> {
             Expr::Quantified { array, test, all } => self.quantified(array, test, *all)?,
             Expr::Case { branches, otherwise, .. } => self.case(None, branches, otherwise)?,
             Expr::Once { value, body, .. } => match &**body {
-                Expr::Case { branches, otherwise, .. } => self.case(Some(value), branches, otherwise)?,
+                Expr::Case { branches, otherwise, .. } if matches!(branches[..], [(Expr::Call { .. }, _), ..]) => {
+                    self.case(Some(value), branches, otherwise)?
+                }
                 other => self.expr(&other.clone().with_copies_of(value)?)?,
             },
             Expr::Coalesce(args, _) => format!("COALESCE({})", self.list(args)?),

@@ -523,7 +523,7 @@ pub enum Expr {
     Once {
         /// The operand.
         value: Box<Expr>,
-        /// A simple CASE, NULLIF, or [`Expr::Quantified`].
+        /// A simple CASE, NULLIF, [`Expr::Quantified`], or the body of a STRICT function.
         body: Box<Expr>,
         /// The body's type.
         ty: Type,

@@ -105,6 +105,16 @@ impl Binder<'_> {
     }
 
     fn inline(&mut self, routine: &Routine, args: Vec<Expr>) -> Result<Expr, SqlError> {
+        if routine.strict
+            && let Some(once) = self.with_effect_once(&args, |this, args| this.body_for(routine, args))?
+        {
+            return Ok(once);
+        }
+        self.body_for(routine, args)
+    }
+
+    /// A function's text with these arguments in the places of its parameters.
+    fn body_for(&mut self, routine: &Routine, args: Vec<Expr>) -> Result<Expr, SqlError> {
         let ty = Type::plain(TypeId(routine.result));
         let (ty, domain) = self.base_type(ty)?;
         let body = body_of(&routine.body, str::to_owned)?;

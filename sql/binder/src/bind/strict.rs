@@ -1,17 +1,48 @@
 //! A STRICT function in SQL answers NULL where an argument is NULL.
 //!
-//! Asking computes the argument, and the body computes it again. So it is not asked where the answer is known, or changes nothing.
+//! Asking computes the argument, and the body computes it again. An argument with an effect becomes the value of an [`Expr::Once`]. Where that
+//! cannot be, it is not asked if the answer is known, or changes nothing.
 
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use super::Binder;
+use super::collation::column_type;
 use super::effects::{Effect, Effects};
 use crate::tree::Expr;
 
 impl Binder<'_> {
+    /// A call that computes its only argument with an effect first. `None`: it has no such argument, or a body that cannot share a value.
+    pub(super) fn with_effect_once(
+        &mut self,
+        args: &[Expr],
+        body: impl FnOnce(&mut Self, Vec<Expr>) -> Result<Expr, SqlError>,
+    ) -> Result<Option<Expr>, SqlError> {
+        if has_null(args) {
+            return Ok(None);
+        }
+        let mut effects = Effects::new(self.catalog);
+        let mut acting = (0..args.len()).filter(|at| args[*at].any(|part| effects.of(part) != Effect::Nothing));
+        let (Some(at), None) = (acting.next(), acting.next()) else { return Ok(None) };
+        let mut args = args.to_vec();
+        let operand = Expr::Operand(column_type(&args[at]));
+        let value = std::mem::replace(&mut args[at], operand);
+        let body = body(self, args)?;
+        // These are computed apart, or have an operand of their own.
+        let is_apart = |part: &Expr| match part {
+            Expr::Call { function, .. } => function.volatility == Volatility::Volatile,
+            part => part.is_subquery() || matches!(part, Expr::Once { .. }),
+        };
+        let shares = !(body.any(is_apart) || body.returns_set() || value.returns_set());
+        Ok(shares.then(|| Expr::Once { ty: body.ty(), value: Box::new(value), body: Box::new(body) }))
+    }
+
     /// The body of a function, in which these arguments stand already, or NULL.
     pub(super) fn unless_null(&self, args: Vec<Expr>, body: Expr) -> Result<Expr, SqlError> {
+        let nothing = Expr::Const(Datum::Null, body.ty());
+        if has_null(&args) {
+            return Ok(nothing);
+        }
         let mut effects = Effects::new(self.catalog);
         let mut asked = Vec::new();
         for arg in args.into_iter().filter(|arg| !is_never_null(arg)) {
@@ -30,9 +61,13 @@ impl Binder<'_> {
             1 => asked.remove(0),
             _ => Expr::Or(asked),
         };
-        let nothing = Expr::Const(Datum::Null, body.ty());
         Ok(Expr::Case { ty: body.ty(), branches: vec![(any, nothing)], otherwise: Box::new(body) })
     }
+}
+
+/// Beside a constant NULL, PostgreSQL does not compute the other arguments either.
+fn has_null(args: &[Expr]) -> bool {
+    args.iter().any(|arg| matches!(arg, Expr::Const(Datum::Null, _)))
 }
 
 /// Values, the next number of a sequence, and arithmetic over them.
