@@ -176,11 +176,7 @@ impl Advisory {
 
     /// Is a key locked beyond the end of the transaction?
     pub(crate) fn is_held_beyond(&self, process: i32, key: Key) -> bool {
-        let table = self.table();
-        let holds = table.locks.get(&key).and_then(|lock| lock.holders.get(&process).copied());
-        holds.is_some_and(|mut holds| {
-            [false, true].into_iter().any(|shared| *holds.of(Mode { shared, transaction: false }) > 0)
-        })
+        [false, true].into_iter().any(|shared| self.holds(process, key, Mode { shared, transaction: false }) > 0)
     }
 
     /// What one process holds belongs to another one from now on. Nobody can come between.
