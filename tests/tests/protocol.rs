@@ -81,6 +81,25 @@ fn status_follows_the_transaction() {
 }
 
 #[test]
+fn a_client_hears_of_settings_that_functions_change() {
+    let (_server, mut client) = server_with_table();
+    client.ok("create function named(name text) returns int language plpgsql as
+               $$ begin perform set_config('application_name', name, false); return 1; end $$");
+    client.ok("create function one() returns int language plpgsql as 'begin return 1; end'");
+    let mut last_heard = |text: &str| {
+        client.ask(text);
+        let messages = client.read_to_ready().expect("an answer");
+        let values = messages.iter().filter(|message| message.kind == b'S');
+        let mut values = values.filter_map(|message| message.body.strip_prefix(b"application_name\0"));
+        values.next_back().map(|value| String::from_utf8_lossy(value).trim_end_matches('\0').to_owned())
+    };
+    assert_eq!(last_heard("select named('inside')").as_deref(), Some("inside"));
+    assert_eq!(last_heard("select set_config('application_name', 'before', false), one()").as_deref(), Some("before"));
+    assert_eq!(last_heard("select named('lost'); select 1 / 0").as_deref(), Some("before"));
+    assert_eq!(last_heard("select named('first'); set application_name = 'second'").as_deref(), Some("second"));
+}
+
+#[test]
 fn portals_stop_at_their_row_limit() {
     let (_server, mut client) = server_with_table();
     let query = "select id from t where id between 1 and 10 order by id";

@@ -72,8 +72,8 @@ pub struct Session {
     pub(crate) series_began: Option<i64>,
     /// Is the time of the message that came last also that of the next? See [`Session::note_time_again`].
     pub(crate) time_noted: Cell<bool>,
-    /// Settings that a failure has taken back, and the client has not heard of.
-    pub(crate) news: Vec<(&'static str, String)>,
+    /// Settings that a failure has taken back, or a function has changed, and the client has not heard of.
+    pub(crate) news: Vec<&'static str>,
     pub(crate) set_config: RefCell<SettingWishes>,
     /// What else the statement's functions ask for.
     pub(crate) asked: Asked,
@@ -217,12 +217,13 @@ impl Session {
 
     /// Settings that clients follow and that have changed without an answer: told before the client is asked for more.
     pub fn take_news(&mut self) -> Vec<(&'static str, String)> {
-        for (name, value) in &self.news {
+        let news: Vec<_> = self.news.drain(..).filter_map(|name| Some((name, self.settings.get(name).ok()?))).collect();
+        for (name, value) in &news {
             if *name == "application_name" {
                 value.clone_into(&mut self.presence.application.borrow_mut());
             }
         }
-        std::mem::take(&mut self.news)
+        news
     }
 
     /// Notices below this are not for the client.

@@ -1,4 +1,4 @@
-//! What calls of `set_config` ask for. Settings change when the statement has ended, and not at all if it fails.
+//! What calls of `set_config` ask for. Settings change when the statement has ended or calls a function in PL/pgSQL, and not at all if it fails.
 
 use std::sync::{Arc, Mutex};
 

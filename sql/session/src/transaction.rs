@@ -466,7 +466,7 @@ impl Session {
                 self.core.with_shard(|shard| shard.abort(active.txn));
                 self.database.count(false);
                 let taken_back = self.settings.end_transaction(false);
-                self.news.extend(taken_back);
+                self.news.extend(taken_back.into_iter().map(|(name, _)| name));
                 self.end_requests();
                 self.close_transaction_portals();
             }

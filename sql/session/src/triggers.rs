@@ -152,7 +152,7 @@ impl Session {
         let done = Box::pin(self.change_rows(&work, statement, true, &mut inside)).await;
         self.before_stages = before_stages;
         self.close_block(implicit);
-        self.told.append(&mut inside.notices);
+        self.keep_word_of(&mut inside);
         done
     }
 
@@ -189,7 +189,7 @@ impl Session {
             }
         }
         self.close_block(implicit);
-        self.told.append(&mut inside.notices);
+        self.keep_word_of(&mut inside);
         done.map(|()| written)
     }
 

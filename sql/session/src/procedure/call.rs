@@ -67,7 +67,7 @@ impl Session {
         let done = Box::pin(self.answer_of(&routine, &block, deadline, &mut inside)).await;
         self.calls -= 1;
         self.close_block(implicit);
-        self.told.append(&mut inside.notices);
+        self.keep_word_of(&mut inside);
         self.procedures.insert(*oid, Known { routine, block, texts: inside.texts });
         done
     }

@@ -13,6 +13,8 @@ use rustc_hash::FxHashMap;
 
 use super::scope::{Scope, Value};
 use crate::client::{Client, CopyInput, Format, Formats, Severity};
+use crate::session::Session;
+use crate::settings::definition;
 use crate::tag::Tag;
 
 /// What a running block knows, and what it has to say.
@@ -55,6 +57,18 @@ pub(super) struct Text {
     /// The text with parameters, and which variables those are.
     pub(super) text: String,
     pub(super) used: Vec<usize>,
+}
+
+impl Session {
+    /// Keeps what a function has to say, until the client can be told.
+    pub(crate) fn keep_word_of(&mut self, inside: &mut Inside) {
+        self.told.append(&mut inside.notices);
+        for setting in inside.settings.drain(..).filter_map(|(name, _)| definition(&name)) {
+            if !self.news.contains(&setting.name) {
+                self.news.push(setting.name);
+            }
+        }
+    }
 }
 
 impl Inside {
