@@ -78,11 +78,14 @@ select or_none(said(null)::bigint), or_none(said('3')::bigint);
 truncate log;
 select or_none(logged(7)), or_none(logged(null));
 create function either(x bigint, y bigint) returns bigint strict language sql as 'select coalesce(x, y) + x';
-select either(nextval('s'), null), either(nextval('s'), 1), either(null, logged(8)), either(logged(9), twice(2)), currval('s');
+create function first_of(x bigint, y bigint) returns bigint strict language sql as 'select coalesce(x, y)';
+select first_of(nextval('s'), null), either(nextval('s'), 1), either(null, logged(8)), either(logged(9), twice(2)), currval('s');
 select g, either(nextval('s'), nullif(g, 2)) from generate_series(1, 3) g;
 select count(*), sum(i) from log;
 -- refused
-select either(logged(1), logged(2));
+select first_of(logged(1), logged(2));
+-- refused
+select either(logged(1), null);
 select or_none(x) from (select logged(7) x) z;
 -- A write of several turns makes each call once.
 create table many (id int primary key, v bigint);
