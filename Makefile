@@ -19,7 +19,7 @@ help:
 	@echo "make crash    1,000 times kill -9 and 100 cut logs under load (CAIRN_CRASHES=n for more or less)"
 	@echo "make faults   500 errors of the disk, one at a time (CAIRN_FAULTS=n for more or less)"
 	@echo "make fixture NAME=...  writes a data directory that later versions must open: see tests/fixtures/README.md"
-	@echo "make compare [QUERIES=200000]  random queries beside PostgreSQL 15, which has to be installed"
+	@echo "make compare [QUERIES=200000] [SPREAD_QUERIES=20000]  random queries beside PostgreSQL 15, which has to be installed"
 	@echo "make clients  programs written for PostgreSQL against the server: ORMs, migration tools, dbt, PgBouncer"
 	@echo "make torture  sends hostile input for about an hour"
 	@echo "make fuzz TARGET=sql [SECONDS=60] [FILE=...]   runs one fuzzer (see docs/fuzzing.md)"
@@ -82,10 +82,11 @@ fixture: tools
 	CAIRN_BIN=$(CAIRN) CAIRN_FIXTURE=$(NAME) cargo test --release --workspace --test fixture -- --ignored write_a_fixture
 
 QUERIES ?= 200000
+SPREAD_QUERIES ?= 20000
 
 compare: tools
 	cargo build --release -p cairn
-	CAIRN_BIN=$(CAIRN) CAIRN_QUERIES=$(QUERIES) scripts/with-postgres \
+	CAIRN_BIN=$(CAIRN) CAIRN_QUERIES=$(QUERIES) CAIRN_SPREAD_QUERIES=$(SPREAD_QUERIES) scripts/with-postgres \
 		cargo test --release --workspace --test random_queries -- --nocapture
 
 # The first time their packages are installed, which takes minutes.
