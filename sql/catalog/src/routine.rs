@@ -230,6 +230,13 @@ impl Catalog {
         self.routines.0.values()
     }
 
+    /// What it would be without some of them.
+    pub fn without_routines(&self, routines: &[Oid]) -> Self {
+        let mut catalog = self.clone();
+        Arc::make_mut(&mut catalog.routines.0).retain(|oid, _| !routines.contains(oid));
+        catalog
+    }
+
     /// The function with this number.
     pub fn routine(&self, oid: Oid) -> Option<&Arc<Routine>> {
         self.routines.0.get(&oid)

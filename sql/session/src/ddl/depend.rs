@@ -46,6 +46,8 @@ pub(super) enum Dependent {
     Statistics(Oid, Oid),
     /// A trigger: its table, itself.
     Trigger(Oid, Oid),
+    /// A function.
+    Routine(Oid),
     /// A domain over a type that goes.
     Type(TypeId),
     /// An attribute of a composite type.
@@ -111,10 +113,15 @@ impl Dependents {
                 Dependent::Member
                 | Dependent::Collation
                 | Dependent::Extension(_)
+                | Dependent::Routine(_)
                 | Dependent::Type(_)
                 | Dependent::Attribute(..) => None,
             };
-            let known = matches!(&dependent, Dependent::View(view) if self.has_view(*view));
+            let known = match &dependent {
+                Dependent::View(view) => self.has_view(*view),
+                Dependent::Routine(routine) => self.has_routine(*routine),
+                _ => false,
+            };
             if !known && !relation.is_some_and(|oid| going.contains(&oid)) {
                 self.found.push((dependent, line));
                 self.subjects.push(subject);
@@ -124,6 +131,10 @@ impl Dependents {
 
     pub(super) fn has_type(&self, ty: TypeId) -> bool {
         self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::Type(own) if *own == ty))
+    }
+
+    pub(super) fn has_routine(&self, oid: Oid) -> bool {
+        self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::Routine(own) if *own == oid))
     }
 
     pub(super) fn has_column(&self, table: Oid, column: usize) -> bool {
@@ -267,6 +278,7 @@ impl Work<'_> {
                 }
                 Dependent::Statistics(table, own) => self.drop_statistics(*table, *own)?,
                 Dependent::Trigger(table, own) => self.drop_trigger(*table, *own)?,
+                Dependent::Routine(routine) => self.edit.remove_routine(*routine).map_err(stop)?,
                 Dependent::Type(ty) => self.edit.remove_type(*ty).map_err(stop)?,
                 Dependent::Attribute(ty, name) => self.drop_attribute(*ty, name)?,
             }

@@ -140,6 +140,11 @@ impl Work<'_> {
             inside.extend(own);
         }
         self.add_types_of(schemas, &inside, &mut dependents);
+        for schema in schemas {
+            let (object, mut found) = (format!("schema {}", self.schema_name(*schema)), Dependents::default());
+            self.add_routines(&object, &mut found, |own| own.schema == schema.0);
+            dependents.append_outside(found, &inside);
+        }
         self.add_dependents(&inside, &mut dependents);
         for collation in collations {
             let mut found = Dependents::default();

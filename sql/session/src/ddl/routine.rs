@@ -1,12 +1,11 @@
 //! CREATE, ALTER and DROP FUNCTION.
 
-use std::sync::Arc;
-
 use cairn_sql_binder::ddl::RoutineDdl;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::routine::Routine;
+use cairn_sql_types::TypeId;
 
-use super::depend::Dependents;
+use super::depend::{Dependent, Dependents};
 use super::{Outcome, Work, stop};
 use crate::prepare::binds;
 
@@ -22,41 +21,53 @@ impl Work<'_> {
                 Ok((*tag).to_owned())
             }
             RoutineDdl::Drop { routines, cascade, tag } => {
-                let names: Vec<String> = routines
-                    .iter()
-                    .filter_map(|oid| self.catalog().routine(*oid))
-                    .map(|own| own.name.clone())
-                    .collect();
-                let signature = |own: &Arc<Routine>| {
-                    let types: Vec<String> = own.signature().into_iter().map(|ty| ty.sql_name()).collect();
-                    format!("{}({})", own.name, types.join(","))
-                };
-                let shown: Vec<String> =
-                    routines.iter().filter_map(|oid| self.catalog().routine(*oid)).map(signature).collect();
-                // Whose text names one of them, and could be read so far?
-                let views = self.catalog().stored_queries().filter(|view| {
-                    let text = view.query.to_lowercase();
-                    names.iter().any(|name| text.contains(&name.to_lowercase()))
-                        && binds(&self.edit.catalog, self.bind, self.eval, view)
-                });
-                let views: Vec<_> = views.cloned().collect();
-                for oid in routines {
-                    self.edit.remove_routine(*oid).map_err(stop)?;
-                }
-                let gone = format!("function {}", shown.join(", "));
-                let mut found = Dependents::default();
-                for view in views.iter().filter(|view| !binds(&self.edit.catalog, self.bind, self.eval, view)) {
-                    self.add_view(view.oid, &gone, &mut found);
-                }
-                for table in self.catalog().tables() {
-                    self.add_triggers(table, &gone, &mut found, |own| routines.contains(&Oid(own.routine)));
-                }
+                let shown: Vec<String> = routines.iter().map(|oid| self.shown_routine(*oid)).collect();
+                let (gone, mut found) = (format!("function {}", shown.join(", ")), Dependents::default());
+                self.add_callers(routines, &gone, &mut found);
                 if !cascade && !found.found.is_empty() {
                     return Err(found.refuse(&gone));
                 }
                 self.drop_dependents(&found)?;
+                routines.iter().try_for_each(|oid| self.edit.remove_routine(*oid)).map_err(stop)?;
                 Ok((*tag).to_owned())
             }
         }
+    }
+
+    /// The functions that need an object which goes, and what needs them.
+    pub(super) fn add_routines(&self, object: &str, found: &mut Dependents, needs: impl Fn(&Routine) -> bool) {
+        for oid in self.catalog().routines().filter(|own| needs(own)).map(|own| Oid(own.oid)) {
+            if !found.has_routine(oid) {
+                let subject = format!("function {}", self.shown_routine(oid));
+                found.push(Dependent::Routine(oid), subject.clone(), object);
+                self.add_callers(&[oid], &subject, found);
+            }
+        }
+    }
+
+    /// The views and triggers that need one of these functions.
+    fn add_callers(&self, routines: &[Oid], object: &str, found: &mut Dependents) {
+        let (with, without) = (self.catalog(), self.catalog().without_routines(routines));
+        let names: Vec<String> =
+            routines.iter().filter_map(|oid| with.routine(*oid)).map(|own| own.name.to_lowercase()).collect();
+        for view in with.stored_queries() {
+            let text = view.query.to_lowercase();
+            if names.iter().any(|name| text.contains(name))
+                && self.binds(view)
+                && !binds(&without, self.bind, self.eval, view)
+            {
+                self.add_view(view.oid, object, found);
+            }
+        }
+        for table in with.tables() {
+            self.add_triggers(table, object, found, |own| routines.contains(&Oid(own.routine)));
+        }
+    }
+
+    /// A function with its arguments' types, as messages show it.
+    fn shown_routine(&self, oid: Oid) -> String {
+        let name = self.eval.host.reg_out(TypeId::REGPROC, oid.0).unwrap_or_else(|| oid.0.to_string());
+        let types = self.before.routine(oid).map(|own| own.signature()).unwrap_or_default();
+        format!("{name}({})", types.into_iter().map(|ty| self.shown_type(ty)).collect::<Vec<_>>().join(","))
     }
 }

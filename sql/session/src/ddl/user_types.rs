@@ -139,7 +139,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// What needs a type that goes: array columns, domains over it, attributes and columns, and then views, defaults and checks
+    /// What needs a type that goes: array columns, domains over it, attributes, columns and functions, and then views, defaults and checks
     /// that name it.
     pub(super) fn add_type_dependents(&self, ty: TypeId, going: &[TypeId], found: &mut Dependents) {
         let object = format!("type {}", self.shown_type(ty));
@@ -171,6 +171,10 @@ impl Work<'_> {
                     found.push(Dependent::Column(table.oid, at), subject, &object);
                 }
             }
+            self.add_routines(&object, found, |own| {
+                let mut types = own.parameters.iter().map(|parameter| parameter.ty).chain([own.result]);
+                types.any(|own| Some(TypeId(own)) == declared)
+            });
         }
         self.add_texts(ty, &tables, &object, found);
     }

@@ -1,0 +1,27 @@
+-- Functions go with their schema, and with the types that they take or return.
+create schema tools;
+create table tools.own (n int);
+create function tools.twice(n int) returns int language sql as 'select 2 * n';
+drop schema tools;
+create function tools.stamp() returns trigger language plpgsql as 'begin new.n := -1; return new; end';
+create trigger stamps before insert on tools.own for each row execute function tools.stamp();
+create table counted (n int);
+create trigger stamps before insert on counted for each row execute function tools.stamp();
+create view doubled as select tools.twice(n) from counted;
+drop schema tools cascade;
+select count(*) from pg_proc where proname in ('twice', 'stamp');
+select count(*) from pg_trigger where tgname = 'stamps';
+select to_regclass('doubled');
+insert into counted values (1) returning n;
+create type mood as enum ('fine', 'poor');
+create function is_fine(m mood) returns bool language sql as $$select m = 'fine'$$;
+create function moods() returns mood[] language sql as $$select array['fine'::mood]$$;
+create view asked as select cardinality(moods());
+drop type mood;
+drop type mood cascade;
+select count(*) from pg_proc where proname in ('is_fine', 'moods');
+select to_regclass('asked');
+create function all_counted() returns setof counted language sql as 'select * from counted';
+drop table counted;
+drop table counted cascade;
+select count(*) from pg_proc where proname = 'all_counted';
