@@ -207,6 +207,7 @@ impl Host {
     async fn status(&self) -> Status {
         let mut status = Status::of(&self.replica.group(), &self.identity.cluster_name);
         status.number = self.identity.cluster.clone();
+        status.is_closed = self.replica.core().is_none();
         if let Some(core) = self.replica.core() {
             status.notes.extend(core.notes_on_tiers());
             status.holdings = Some(core.holdings());

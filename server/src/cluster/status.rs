@@ -30,6 +30,9 @@ pub(super) struct Status {
     /// What it has.
     #[serde(default)]
     pub(super) holdings: Option<Holdings>,
+    /// The leader cannot serve clients yet.
+    #[serde(default)]
+    pub(super) is_closed: bool,
 }
 
 /// One of its instances.
@@ -93,6 +96,7 @@ impl Status {
             notes: group.is_stuck().then(|| NOBODY_HAS_ALL.to_owned()).into_iter().collect(),
             sets: Vec::new(),
             holdings: None,
+            is_closed: false,
         }
     }
 
@@ -213,6 +217,7 @@ impl Status {
                 "Not reached: {}. Start them again, or let `cairn expel` send away what will not come back.",
                 offline.join(", ")
             )),
+            _ if self.is_closed => Some(format!("{} leads, but the database is not open yet: ask again in a moment.", self.leader)),
             online if online < self.copies_wanted => {
                 let is_placed = self.instances.iter().any(|instance| !instance.failure_domain.is_empty());
                 let apart = if is_placed { ", in other failure domains" } else { "" };
@@ -231,4 +236,20 @@ fn place(failure_domain: &[(String, String)]) -> String {
 /// So many copies, in words.
 pub(super) fn copies(number: usize) -> String {
     format!("{number} {}", if number == 1 { "copy" } else { "copies" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_is_not_well_before_the_database_is_open() {
+        let leader = r#"{"number": 1, "name": "one", "role": "leader", "votes": true, "address": "", "clients": "",
+            "tier": "", "failure_domain": "", "online": true, "matched": 1}"#;
+        let instances = vec![serde_json::from_str(leader).expect("an instance")];
+        let mut status = Status { leader: "one".to_owned(), copies_wanted: 1, instances, ..Status::default() };
+        assert_eq!(status.verdict(), "All is well: 1 copy.");
+        status.is_closed = true;
+        assert_eq!(status.verdict(), "one leads, but the database is not open yet: ask again in a moment.");
+    }
 }
