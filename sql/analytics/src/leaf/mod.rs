@@ -23,7 +23,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use cairn_sql_catalog::schema::TableKey;
-use cairn_sql_types::{Datum, TypeId};
+use cairn_sql_types::{Datum, SqlError, TypeId};
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -270,6 +270,12 @@ impl ExecutionPlan for LeafExec {
     }
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        // Its rows must have been brought here: it would pass for empty.
+        if let Source::Table(table) = &self.source
+            && !table.clusters.is_empty()
+        {
+            return Err(wrap(SqlError::internal(format!("table \"{}\" is read where its rows are not", table.name))));
+        }
         let memory = MemoryConsumer::new("scan").register(context.memory_pool());
         let schema = self.schema();
         let wanted = self.wanted.clone().offered(self.offered.clone(), schema.clone());
