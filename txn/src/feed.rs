@@ -135,7 +135,7 @@ impl Feeder {
             let waiting = feed.waiting.fetch_add(record.len(), Ordering::Relaxed) + record.len();
             sender.send(Told { at, record: record.clone() }).is_err() || waiting > WAITING_MAX
         });
-        let has_trails = self.trails.borrow_mut().tell(record);
+        let has_trails = self.trails.borrow_mut().tell(at, record);
         self.is_open.set(has_trails || open.is_some());
     }
 }

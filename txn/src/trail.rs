@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use cairn_base::SpaceId;
+use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::Op;
 
 use crate::record::{self, Ops};
@@ -23,7 +23,7 @@ pub struct Trail {
 #[derive(Debug)]
 struct Left {
     spaces: Vec<SpaceId>,
-    records: RefCell<VecDeque<Arc<[u8]>>>,
+    records: RefCell<VecDeque<(Timestamp, Arc<[u8]>)>>,
 }
 
 impl Trail {
@@ -32,11 +32,21 @@ impl Trail {
     pub fn follow<E>(
         &mut self,
         most: usize,
+        each: impl FnMut(SpaceId, &[u8], Option<&[u8]>) -> Result<(), E>,
+    ) -> Result<bool, E> {
+        self.follow_upto(Timestamp::MAX, most, each)
+    }
+
+    /// The same for the writes that a snapshot sees. Later ones stay.
+    pub fn follow_upto<E>(
+        &mut self,
+        snapshot: Timestamp,
+        most: usize,
         mut each: impl FnMut(SpaceId, &[u8], Option<&[u8]>) -> Result<(), E>,
     ) -> Result<bool, E> {
         let mut records = self.left.records.borrow_mut();
         for _ in 0..most {
-            let Some(record) = records.front() else { break };
+            let Some((_, record)) = records.front().filter(|(at, _)| *at <= snapshot) else { break };
             let (op, next) = Ops::op_and_next(record, self.place);
             match op {
                 _ if !self.left.spaces.contains(&op.space()) => {}
@@ -49,7 +59,7 @@ impl Trail {
                 records.pop_front();
             }
         }
-        Ok(records.is_empty())
+        Ok(records.front().is_none_or(|(at, _)| *at > snapshot))
     }
 }
 
@@ -65,11 +75,11 @@ impl Trails {
     }
 
     /// A record has become visible. `false`: nobody wants to know any more.
-    pub(crate) fn tell(&mut self, record: &Arc<[u8]>) -> bool {
+    pub(crate) fn tell(&mut self, at: Timestamp, record: &Arc<[u8]>) -> bool {
         self.0.retain(|left| left.strong_count() > 0);
         for left in self.0.iter().filter_map(Weak::upgrade) {
             if record::ops(record).any(|(_, op)| left.spaces.contains(&op.space())) {
-                left.records.borrow_mut().push_back(record.clone());
+                left.records.borrow_mut().push_back((at, record.clone()));
             }
         }
         !self.0.is_empty()
@@ -78,8 +88,6 @@ impl Trails {
 
 #[cfg(test)]
 mod tests {
-    use cairn_base::Timestamp;
-
     use super::*;
     use crate::record::RecordWriter;
 
@@ -114,21 +122,36 @@ mod tests {
     fn writes_to_its_spaces_come_in_order_and_in_steps() {
         let mut trails = Trails::default();
         let mut trail = trails.begin(vec![SpaceId(1), SpaceId(3)]);
-        trails.tell(&record(&[(1, "a", Some("1")), (2, "b", Some("2")), (3, "c", None)]));
-        trails.tell(&record(&[(2, "d", Some("3"))]));
-        trails.tell(&record(&[(1, "a", None)]));
+        trails.tell(Timestamp(1), &record(&[(1, "a", Some("1")), (2, "b", Some("2")), (3, "c", None)]));
+        trails.tell(Timestamp(1), &record(&[(2, "d", Some("3"))]));
+        trails.tell(Timestamp(1), &record(&[(1, "a", None)]));
         assert_eq!(followed(&mut trail, 2), ("a=1 ".to_owned(), false));
         assert_eq!(trail.follow(9, |_, _, _| Err("busy")), Err("busy"));
         assert_eq!(followed(&mut trail, 2), ("c=gone a=gone ".to_owned(), true));
     }
 
     #[test]
+    fn writes_that_a_snapshot_does_not_see_stay_for_later() {
+        let mut trails = Trails::default();
+        let mut trail = trails.begin(vec![SpaceId(1)]);
+        trails.tell(Timestamp(5), &record(&[(1, "a", None)]));
+        trails.tell(Timestamp(6), &record(&[(1, "b", None)]));
+        let mut keys = Vec::new();
+        let is_end = trail.follow_upto(Timestamp(5), 9, |_, key, _| {
+            keys.extend_from_slice(key);
+            Ok::<_, ()>(())
+        });
+        assert_eq!((keys, is_end), (b"a".to_vec(), Ok(true)));
+        assert_eq!(followed(&mut trail, 9), ("b=gone ".to_owned(), true));
+    }
+
+    #[test]
     fn nothing_is_kept_for_one_that_was_dropped() {
         let (mut trails, record) = (Trails::default(), record(&[(1, "a", None)]));
         let trail = trails.begin(vec![SpaceId(1)]);
-        assert!(trails.tell(&record));
+        assert!(trails.tell(Timestamp(1), &record));
         drop(trail);
-        assert!(!trails.tell(&record));
+        assert!(!trails.tell(Timestamp(1), &record));
         assert_eq!(Arc::strong_count(&record), 1);
     }
 }
