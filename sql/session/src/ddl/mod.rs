@@ -122,6 +122,8 @@ impl Session {
             && let ([AlterTable::SetEngine(engine)], true) = (&actions[..], in_use)
         {
             Box::pin(self.change_engine((table, &tables), engine, deadline, client)).await?;
+            // Its clusters have the engine. What is left for `after_change` are the lists of its keys, which go with its spaces.
+            self.far.before = self.core.has_far_tiers().then(|| self.catalog());
             return Ok(Completed::tag(tag));
         }
         if self.core.has_far_tiers() && self.far.before.is_none() {
