@@ -504,6 +504,29 @@ fn circles_of_waits_over_tiers_end() {
 }
 
 #[test]
+fn a_table_has_copies_as_long_as_it_has_a_primary_key() {
+    let tiers = Tiers::start(&[]);
+    let mut client = tiers.home.connect();
+    let has_copy = || tiers.inside(0).ok("select to_regclass('country') is not null").text() == "t";
+    client.ok("create table country (id int primary key, code text unique) distributed globally");
+    client.ok("insert into country values (1, 'a'), (2, 'b')");
+    eventually(30, "there is a copy", has_copy);
+    client.ok(
+        "create table person (country text references country (code)) in tier cold; insert into person values ('a')",
+    );
+    for loss in ["drop constraint country_pkey", "drop column id"] {
+        client.ok(&format!("alter table country {loss}"));
+        eventually(30, "the copy has gone", || !has_copy());
+        assert_eq!(client.ok("select code from person join country on code = country").text(), "a");
+        assert_eq!(client.err("insert into person values ('c')"), "23503");
+        assert_eq!(client.err("delete from country where code = 'a'"), "23503");
+        client.ok("alter table country add column if not exists id int; update country set id = ascii(code)");
+        client.ok("alter table country add primary key (id)");
+        eventually(30, "the copy is back", has_copy);
+    }
+}
+
+#[test]
 fn small_tables_are_everywhere() {
     let mut tiers = Tiers::spread(&[]);
     let mut client = tiers.home.connect();

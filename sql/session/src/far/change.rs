@@ -80,6 +80,7 @@ impl Session {
             Ddl::SetTier(_) | Ddl::CreateTableAs { .. } => return self.keep_lists(true, deadline).await,
             _ => {}
         }
+        self.give_up_copies(deadline).await?;
         let values = self.first_values(ddl)?;
         let misplaced = self.loosen_misplaced(ddl, &before, deadline).await?;
         self.follow(&before, &values, None, deadline).await?;

@@ -76,6 +76,15 @@ impl Session {
         Ok(())
     }
 
+    /// The schema has changed here: a table that has lost its primary key loses its copies, whose rows nothing would find.
+    pub(super) async fn give_up_copies(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
+        let is_keyless = |table: &&Arc<Table>| !table.copies.is_empty() && table.primary_key().is_empty();
+        loop {
+            let Some(table) = self.catalog().tables().find(is_keyless).cloned() else { return Ok(()) };
+            self.put_apart(&Table { copies: Vec::new(), ..(*table).clone() }, deadline).await?;
+        }
+    }
+
     /// Rows may exchange values that are unique, or have those of others that have gone. Then the old ones have to go first: those that come
     /// again without anybody who refers to them noticing. Answers the keys of rows that have gone.
     async fn exchange_copies(
