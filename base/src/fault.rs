@@ -116,6 +116,7 @@ mod selected {
         OvertakeNews: "a commit reaches a cluster ahead of an earlier one while somebody is about to read there",
         TwoMoments: "a transaction may commit while somebody opens the snapshots of several clusters",
         MoveUnderWriters: "rows move to other clusters while transactions are at work on them",
+        MoveWithoutChanges: "a table leaves its clusters without what was committed there while it was copied",
         LookAtOldPlaces: "who has an older snapshot looks for rows where they have moved since",
     } threads {
         PublishRelaxed: "memtx publishes an edge of the tree without ordering what it leads to",

@@ -35,10 +35,15 @@ impl Tiers {
 
     /// One cluster for each of these names.
     pub fn start_with(sets: &[impl AsRef<str> + Sync], parameters: &[&str]) -> Self {
+        Self::start_all(sets, parameters, &[])
+    }
+
+    /// The same where the clusters have parameters, too.
+    pub fn start_all(sets: &[impl AsRef<str> + Sync], parameters: &[&str], theirs: &[(&str, &str)]) -> Self {
         let home = Server::prepare(parameters);
         let mut tiers = Self { home, far: Vec::new(), inside: Vec::new(), known: Vec::new() };
         std::thread::scope(|scope| {
-            let started: Vec<_> = sets.iter().map(|set| scope.spawn(|| start(set.as_ref()))).collect();
+            let started: Vec<_> = sets.iter().map(|set| scope.spawn(|| start(set.as_ref(), theirs))).collect();
             started.into_iter().for_each(|one| tiers.add(one.join().expect("a cluster")));
         });
         tiers.learn();
@@ -47,7 +52,7 @@ impl Tiers {
 
     /// One more cluster for the node's tables. It does not know yet: see [`Self::learn`].
     pub fn start_cluster(&mut self, set: &str) {
-        self.add(start(set));
+        self.add(start(set, &[]));
     }
 
     fn add(&mut self, (known, inside, cluster): (String, u16, Cluster)) {
@@ -70,10 +75,11 @@ impl Tiers {
 }
 
 /// A cluster of one instance: its name and address, where it shows what it has itself, and the cluster.
-fn start(set: &str) -> (String, u16, Cluster) {
+fn start(set: &str, parameters: &[(&str, &str)]) -> (String, u16, Cluster) {
     let mut cluster = Cluster::default();
     let mut instance = cluster.another(2);
     instance.set_parameter("instance.tier", set.split('/').next().expect("a name"));
+    parameters.iter().for_each(|(name, value)| instance.set_parameter(name, value));
     let port = free_port();
     instance.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
     instance.restart().unwrap_or_else(|error| panic!("{set} did not start: {error}"));

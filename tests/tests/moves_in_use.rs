@@ -119,6 +119,165 @@ fn a_table_leaves_for_other_clusters_and_changes_its_engine_there() {
     }
 }
 
+/// Clusters and a node of which none lets a transaction hold all of the table.
+fn narrow_tiers() -> Tiers {
+    let sets = ["cold", "hot/1", "hot/2"];
+    Tiers::start_all(&sets, &["instance.transaction.memory=1M"], &[("instance.transaction.memory", "1M")])
+}
+
+#[test]
+fn a_table_goes_between_other_clusters_and_comes_back() {
+    let mut rng = StdRng::seed_from_u64(seed());
+    let mut tiers = narrow_tiers();
+    let mut client = tiers.home.connect();
+    fill(&mut client, "in tier cold");
+    for (tier, clusters) in
+        [("hot", "{hot/1}"), ("default", "{}"), ("hot distributed by (id)", "{hot/1,hot/2}"), ("default", "{}")]
+    {
+        move_while_written(&tiers.home, &format!("set tier {tier}"), &mut rng);
+        assert_eq!(client.ok(PLACE).text(), format!("memtx,{clusters}"));
+    }
+    for nth in 0..3 {
+        eventually(60, "nothing stays behind", || tiers.inside(nth).ok(PLACE).text().is_empty());
+    }
+    tiers.home.kill();
+    tiers.home.restart().expect("it starts again");
+    check(&mut tiers.home.connect());
+}
+
+#[test]
+fn unique_values_go_from_cluster_to_cluster_while_their_table_comes_back() {
+    let mut rng = StdRng::seed_from_u64(seed());
+    let tiers = Tiers::spread(&[]);
+    let mut client = tiers.home.connect();
+    fill(&mut client, "distributed by (id) in tier hot");
+    client.ok("create unique index on item (code); create unique index on model (code)");
+    move_while_written(&tiers.home, "set tier default", &mut rng);
+    assert_eq!(client.err("insert into item values (-5, -2)"), "23505");
+}
+
+#[test]
+fn unique_keys_hold_over_clusters_in_another_engine() {
+    let tiers = Tiers::spread(&[]);
+    let mut client = tiers.home.connect();
+    client.ok("create table item (id int primary key, code int unique) distributed by (id) in tier hot");
+    client.ok("insert into item values (0, 0)");
+    for engine in ["vinyl", "memtx"] {
+        client.ok(&format!("alter table item set using {engine}"));
+        // Some of these belong to another cluster than the first row.
+        (1..20).for_each(|id| assert_eq!(client.err(&format!("insert into item values ({id}, 0)")), "23505"));
+    }
+}
+
+#[test]
+fn rows_without_a_key_move_while_they_are_written() {
+    let tiers = narrow_tiers();
+    let mut client = tiers.home.connect();
+    client.ok("create table item (id int, pad text); create table model (id int, pad text)");
+    let both = |client: &mut Client, change: &str| {
+        drop(client.ok(&format!("{}; {}", change.replace('@', "item"), change.replace('@', "model"))))
+    };
+    // Each row is there five times.
+    for _ in 0..5 {
+        both(&mut client, "insert into @ select i, repeat(md5(i::text), 4) from generate_series(0, 1999) i");
+    }
+    for (round, tier) in (1..).zip(["cold", "hot", "default", "hot distributed by (id)", "default"]) {
+        let (mut mover, mut open) = held_up(&tiers.home, &format!("set tier {tier}"));
+        both(
+            &mut client,
+            &format!("delete from @ where id = {round}; insert into @ values (100, 'new'), (100, 'new')"),
+        );
+        both(&mut client, "update @ set pad = pad || '?' where id between 90 and 110");
+        both(&mut open, "update @ set id = id + 1 where id between 100 and 120");
+        open.ok("commit");
+        assert_eq!(mover.outcome(), "ok", "{tier}");
+        let all = |table| format!("select count(*), md5(string_agg(t::text, '' order by id, pad)) from {table} t");
+        assert_eq!(client.ok(&all("item")).text(), client.ok(&all("model")).text(), "{tier}");
+    }
+}
+
+#[test]
+fn foreign_keys_hold_while_a_table_comes_back() {
+    let tiers = Tiers::start(&[]);
+    let mut client = tiers.home.connect();
+    client.ok("create table kind (id int primary key); insert into kind values (0), (1), (2)");
+    client.ok("create table item (id int primary key, kind int references kind on delete cascade, n int) in tier cold");
+    client.ok("create table part (id int primary key, item int references item on delete cascade)");
+    client
+        .ok("insert into item values (0, 0, 0), (1, 1, 0), (2, 2, 0); insert into part values (0, 0), (1, 1), (2, 2)");
+    let (mut mover, mut open) = held_up(&tiers.home, "set tier default");
+    client.ok("delete from kind where id = 1; update item set n = 1");
+    open.ok("commit");
+    assert_eq!(mover.outcome(), "ok");
+    assert_eq!(client.ok("select part.id, n from part left join item on item = item.id order by 1").text(), "0,1;2,1");
+    assert_eq!(client.err("insert into item values (3, 1)"), "23503");
+    client.ok("delete from kind where id = 2");
+    assert_eq!(client.ok("select id from part").text(), "0");
+}
+
+#[test]
+fn a_move_between_clusters_that_is_cut_off_leaves_the_table_as_it_was() {
+    let mut tiers = narrow_tiers();
+    let mut client = tiers.home.connect();
+    fill(&mut client, "in tier cold");
+    for tier in ["hot", "default"] {
+        let (mut mover, _open) = held_up(&tiers.home, &format!("set tier {tier}"));
+        client.ok(&format!("select pg_cancel_backend({})", mover.key.0));
+        assert_eq!(mover.outcome(), "57014");
+        check(&mut mover);
+    }
+    let _both = held_up(&tiers.home, "set tier default");
+    tiers.home.kill();
+    tiers.home.restart().expect("it starts again");
+    let mut client = tiers.home.connect();
+    assert_eq!(client.ok(PLACE).text(), "memtx,{cold}");
+    assert_eq!(tiers.inside(1).ok(PLACE).text(), "");
+    client.ok("alter table item set tier default");
+    check(&mut client);
+}
+
+#[test]
+fn a_table_that_is_not_spread_leaves_a_cluster_without_weight_while_it_is_used() {
+    let mut tiers = Tiers::spread(&[]);
+    fill(&mut tiers.home.connect(), "in tier hot");
+    // The move cannot make the table there before somebody uses it.
+    let mut there = tiers.inside(1);
+    there.ok("begin; create table obstacle ()");
+    tiers.home.set_parameter("cluster.weights", "hot/1=0");
+    tiers.learn();
+    let (mut client, mut open) = (tiers.home.connect(), tiers.home.connect());
+    open.ok("begin; select * from item where id = 0");
+    there.ok("rollback");
+    let waits = "select count(*) from pg_stat_activity where application_name = 'cairn moves rows' and wait_event_type = 'Lock'";
+    eventually(60, "the move waits", || client.ok(waits).text() == "1");
+    open.ok("delete from item where id < 5; delete from model where id < 5; commit");
+    eventually(60, "it has moved", || client.ok(PLACE).text() == "memtx,{hot/2}");
+    check(&mut client);
+}
+
+#[test]
+fn a_cursor_has_the_keys_of_the_changes_that_its_transaction_has_seen() {
+    let tiers = Tiers::start(&[]);
+    let (mut client, mut other) = (tiers.home.connect(), tiers.home.connect());
+    client.ok("create table item (a text, b int, n int, primary key (b, a)); create table far (id int) in tier cold");
+    client.ok("insert into item values ('before', 0, 0); create role stranger");
+    client.ok("begin isolation level read committed; declare c cursor for changes of item");
+    other.ok("insert into item values ('x', 1, 0); delete from item where b = 0");
+    assert_eq!(client.ok("fetch all from c").text(), "");
+    client.ok("select 1");
+    other.ok("update item set n = 1");
+    assert_eq!(client.ok("fetch all from c").text(), "0,before;1,x");
+    client.ok("select 1");
+    assert_eq!(client.ok("fetch 5 from c").text(), "1,x");
+    assert_eq!(client.err("fetch backward from c"), "55000");
+    for (before, table, state) in
+        [("", "item", "25P01"), ("begin;", "far", "0A000"), ("begin; set local role stranger;", "item", "42501")]
+    {
+        client.ok("rollback");
+        assert_eq!(client.err(&format!("{before} declare c cursor for changes of {table}")), state);
+    }
+}
+
 #[test]
 fn a_cluster_lets_others_work_while_it_changes_an_engine() {
     let tiers = Tiers::start(&[]);

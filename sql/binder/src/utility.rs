@@ -154,6 +154,13 @@ pub enum Utility {
         /// BINARY
         binary: bool,
     },
+    /// DECLARE name CURSOR FOR CHANGES OF table
+    DeclareChanges {
+        /// Name.
+        name: String,
+        /// The table.
+        table: cairn_sql_catalog::schema::Oid,
+    },
     /// FETCH / MOVE from a cursor
     Fetch {
         /// Cursor.

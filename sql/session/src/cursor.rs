@@ -3,6 +3,7 @@
 //! A cursor reads the snapshot of its DECLARE, so later changes do not show. One that only goes forward takes its rows from the
 //! running query as they are fetched. `SCROLL` and `WITH HOLD` compute all rows at once, and keep them in a file where they are many.
 //! Where nothing is said, and PostgreSQL could read its plan backwards, the rows that were fetched are remembered as long as they are few.
+//! One for a table's [changes](crate::changes) never ends: a later FETCH may have more.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,7 +14,9 @@ use cairn_sql_binder::tree::{Body, Distinct, FromItem, OutputColumn, Query, Stat
 use cairn_sql_binder::utility::{FetchDirection, Utility};
 use cairn_sql_catalog::Oid;
 use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::{LockMode, Wait};
 
+use crate::changes::Changes;
 use crate::client::{Client, Format, Formats};
 use crate::command::locking_name;
 use crate::failure::Failure;
@@ -67,6 +70,7 @@ enum Rows {
         ended: bool,
     },
     Kept(Spool),
+    Changes(Changes),
 }
 
 /// What a FETCH or MOVE does: it goes over rows in one direction, or to one row.
@@ -124,14 +128,7 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
         let Declared { name, hold, .. } = declared(prepared);
-        if !hold && !self.in_block() {
-            let message = "DECLARE CURSOR can only be used in transaction blocks";
-            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message).into());
-        }
-        if self.cursors.contains_key(name) || self.portals.has(name) {
-            let message = format!("cursor \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message).into());
-        }
+        self.check_new_cursor(name, hold)?;
         self.ensure_transaction(None)?;
         self.begin_statement()?;
         if self.core.has_far_tiers() {
@@ -156,24 +153,63 @@ impl Session {
         };
         let scroll = scroll.unwrap_or_else(|| goes_back(query));
         let columns = query.columns[..query.columns.len() - usize::from(rows_of.is_some())].into();
-        let (text, declared) = (self.source_of(&prepared), self.settings.decoded().eval.statement_start);
-        let depth = self.state.active_ref().map_or(0, |active| active.savepoints.len());
-        let cursor = Cursor {
+        let cursor = Cursor { rows_of, scroll, hold, binary, ..self.new_cursor(&prepared, columns, rows) };
+        self.cursors.insert(name.to_owned(), cursor);
+        Ok(())
+    }
+
+    /// DECLARE ... FOR CHANGES OF
+    pub(crate) async fn declare_changes(
+        &mut self,
+        name: &str,
+        table: Oid,
+        prepared: &Prepared,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        self.check_new_cursor(name, false)?;
+        self.begin_statement()?;
+        // Its rows stay where they are from now on.
+        self.lock_table_as(table, LockMode::KeyShare, Wait::Wait, deadline, Self::restart_statement).await?;
+        let Some(table) = self.catalog().table(table).cloned() else {
+            return Err(SqlError::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile").into());
+        };
+        if !table.clusters.is_empty() {
+            return Err(SqlError::unsupported("a cursor for the changes of a table of another tier").into());
+        }
+        let changes = self.changes_of(&table);
+        let cursor = self.new_cursor(prepared, changes.columns(), Rows::Changes(changes));
+        self.cursors.insert(name.to_owned(), cursor);
+        Ok(())
+    }
+
+    /// 25P01, 42P03
+    fn check_new_cursor(&self, name: &str, hold: bool) -> Result<(), SqlError> {
+        if !hold && !self.in_block() {
+            let message = "DECLARE CURSOR can only be used in transaction blocks";
+            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+        }
+        if self.cursors.contains_key(name) || self.portals.has(name) {
+            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
+        }
+        Ok(())
+    }
+
+    /// One that goes forward, and ends with the running transaction.
+    fn new_cursor(&self, prepared: &Prepared, columns: Arc<[OutputColumn]>, rows: Rows) -> Cursor {
+        Cursor {
             columns,
-            rows_of,
+            rows_of: None,
             rows,
             at: 0,
             failed: false,
-            scroll,
-            hold,
+            scroll: false,
+            hold: false,
             fresh: true,
-            depth,
-            binary,
-            text,
-            declared,
-        };
-        self.cursors.insert(name.to_owned(), cursor);
-        Ok(())
+            depth: self.state.active_ref().map_or(0, |active| active.savepoints.len()),
+            binary: false,
+            text: self.source_of(prepared),
+            declared: self.settings.decoded().eval.statement_start,
+        }
     }
 
     /// Takes a query's rows to its end, into a file where they are many.
@@ -291,6 +327,16 @@ impl Session {
                     cursor.scroll = false;
                 }
                 Ok(row)
+            }
+            Rows::Changes(changes) => {
+                while let Coming::Next { wanted } = walk.next_coming(cursor.at) {
+                    let Some(key) = self.next_change(changes, deadline).await? else { break };
+                    cursor.at += 1;
+                    if wanted {
+                        return Ok(Some(key));
+                    }
+                }
+                Ok(None)
             }
             Rows::Coming { held, current } => loop {
                 match walk.next_coming(cursor.at) {
@@ -429,7 +475,7 @@ impl Cursor {
     /// As `WHERE CURRENT OF` asks for it.
     pub(crate) fn place(&self, name: &str) -> Vec<Datum> {
         let row = match (&self.rows, self.at.checked_sub(1)) {
-            (_, None) => None,
+            (_, None) | (Rows::Changes(_), _) => None,
             (Rows::Coming { current, .. }, _) => current.clone(),
             (Rows::Remembered { rows, .. }, Some(at)) => rows.get(at).cloned(),
             (Rows::Kept(spool), Some(at)) => spool.recent(at, 1).and_then(|mut rows| rows.pop()),
@@ -462,7 +508,7 @@ impl Cursor {
         let len = match &self.rows {
             Rows::Kept(spool) => spool.len(),
             Rows::Remembered { rows, .. } => rows.len(),
-            Rows::Coming { .. } => 0,
+            Rows::Coming { .. } | Rows::Changes(_) => 0,
         };
         Ok(match direction {
             FetchDirection::All => Step::Forward(usize::MAX),

@@ -33,6 +33,7 @@ mod at_once;
 mod block;
 mod call;
 mod cancel;
+mod changes;
 mod client;
 mod command;
 mod constraints;

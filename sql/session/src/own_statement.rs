@@ -10,12 +10,12 @@ use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::client::{Client, CopyInput, Format, Formats, Severity};
 use crate::failure::{Failure, txn_error};
-use crate::run::Wish;
+use crate::run::{Completed, Wish};
 use crate::session::Session;
 use crate::tag::Tag;
 
 impl Session {
-    /// Runs one statement, whose text must name everything with its schema. Answers the rows of a query.
+    /// Runs one statement, whose text must name everything with its schema. Answers the rows that it returns.
     pub(crate) async fn run_own(
         &mut self,
         text: &str,
@@ -41,9 +41,11 @@ impl Session {
             return Ok(Vec::new());
         }
         let formats = Formats::default();
-        let wish = Wish { formats: &formats, rows_max: None, describe: false, alone: false };
-        self.run_write(prepared, params, wish, deadline, &mut Nobody).await?;
-        Ok(Vec::new())
+        let wish = Wish { formats: &formats, rows_max: Some(0), describe: false, alone: false };
+        Ok(match self.run_write(prepared, params, wish, deadline, &mut Nobody).await? {
+            Completed::Suspended(held) => held.rows.into(),
+            Completed::Tag(_) | Completed::Empty => Vec::new(),
+        })
     }
 }
 

@@ -272,9 +272,6 @@ impl Session {
             false => self.commit_here(client).await,
         };
         self.far.end();
-        if self.far.drops() {
-            self.drop_now(done.is_ok()).await;
-        }
         done?;
         if let Some(dropped) = self.far.dropped.take() {
             self.core.drop_there(dropped, client).await;

@@ -139,6 +139,10 @@ impl Session {
                 self.declare(&prepared, params, deadline).await?;
                 "DECLARE CURSOR"
             }
+            Utility::DeclareChanges { name, table } => {
+                Box::pin(self.declare_changes(name, *table, &prepared, deadline)).await?;
+                "DECLARE CURSOR"
+            }
             Utility::Fetch { name, direction, is_move } => {
                 return self.fetch(name, *direction, *is_move, wish, client).await;
             }

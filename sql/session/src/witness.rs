@@ -22,6 +22,8 @@ use crate::session::Session;
 
 /// The setting, and the message.
 pub(crate) const NAME: &str = "cairn.witness";
+/// Its value for who wants to hear of nothing, and fills a table that it has made: the rows can [go ahead](crate::ahead).
+pub(crate) const FILLS: &str = "fills";
 /// Between tables, and between what is said of one: its number, schema, name and columns.
 pub(crate) const TABLE: char = '\u{1e}';
 pub(crate) const WORD: char = '\u{1f}';
@@ -69,8 +71,14 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
-        if let Some(words) = self.settings.decoded().witness.clone() {
-            self.witnessed(words, deadline).await?.iter().for_each(|told| client.parameter_status(NAME, told));
+        match self.settings.decoded().witness.clone() {
+            Some(words) if *words == *FILLS && self.state.active_ref().is_some() => {
+                self.send_rows_ahead(deadline).await?
+            }
+            Some(words) => {
+                self.witnessed(words, deadline).await?.iter().for_each(|told| client.parameter_status(NAME, told));
+            }
+            None => {}
         }
         Ok(())
     }

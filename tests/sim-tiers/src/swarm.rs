@@ -14,6 +14,8 @@ pub struct Swarm {
     pub clients: u64,
     /// What they do, and how often.
     pub workloads: Vec<(Workload, u64)>,
+    /// Have accounts a primary key?
+    pub has_keys: bool,
     /// Longest pause between two transactions, in nanoseconds.
     pub pause: u64,
     /// How long messages take.
@@ -69,6 +71,7 @@ impl Swarm {
         let mut swarm = Self {
             clients: rng.between(1, 6),
             workloads,
+            has_keys: rng.percent(70),
             pause: rng.choose(&[0, MILLI, 20 * MILLI]),
             messages: rng.choose(&[
                 delay(0, 0),

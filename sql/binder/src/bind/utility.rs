@@ -76,6 +76,13 @@ impl Binder<'_> {
                 self.flags.locking = true;
                 Utility::LockTable { tables: self.tables_to_lock(tables, *wanted)?, mode: *mode, nowait: *nowait }
             }
+            Syntax::DeclareChanges { name, table } => {
+                let table = self.table(table)?;
+                if self.catalog.held(self.asking(), Kind::Relation, table.oid, Privileges::SELECT).0.is_empty() {
+                    return Err(denied("table", &table.name));
+                }
+                Utility::DeclareChanges { name: name.text.to_string(), table: table.oid }
+            }
             Syntax::Declare { name, query, hold, scroll, binary } => {
                 let addressed = self.with_row_address(query);
                 let rows_of = addressed.as_ref().map(|(_, table)| *table);

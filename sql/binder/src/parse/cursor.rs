@@ -9,6 +9,9 @@ impl Parser<'_> {
     pub(super) fn declare(&mut self) -> Parsed<Utility> {
         self.skip(1);
         let name = self.name()?;
+        if self.eat_words(&["cursor", "for", "changes", "of"]) {
+            return Ok(Utility::DeclareChanges { name, table: self.object_name()? });
+        }
         let (mut scroll, mut hold, mut binary) = (None, false, false);
         loop {
             match self.word_ahead(0) {

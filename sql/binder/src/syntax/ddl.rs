@@ -551,6 +551,10 @@ pub(crate) enum Utility {
         scroll: Option<bool>,
         binary: bool,
     },
+    DeclareChanges {
+        name: Name,
+        table: ObjectName,
+    },
     Fetch {
         name: Name,
         direction: FetchDirection,

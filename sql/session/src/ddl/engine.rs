@@ -47,7 +47,6 @@ impl Session {
         }
         self.take_over(others, deadline, async |session| session.write_again(&mut trail, &moved, deadline).await)
             .await?;
-        self.see_now()?;
         let change = |work: &mut Work<'_>| {
             if table.key == TableKey::RowId {
                 work.row_ids.rename(work.edit.shard, work.edit.txn, table.space, moved.spaces[0].1)?;

@@ -1,4 +1,4 @@
-//! Tables that move while they are used: to another engine (`engine`), or to another tier (`far::in_use`).
+//! Tables that move while they are used: to another engine (`engine`), or to another tier (`far::transport`).
 //!
 //! ```text
 //!   others     read and write .............................................| wait | read and write
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use cairn_sql_binder::ddl::{AlterTable, Ddl};
 use cairn_sql_binder::utility::IsolationLevel;
-use cairn_sql_catalog::schema::{Table, TableKey};
+use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{LockMode, SavepointId, Shard, Wait};
 
@@ -29,17 +29,13 @@ const CIRCLES_MAX: usize = 3;
 /// Operations of a trail that are looked at in one step: about a millisecond.
 pub(crate) const WRITES_AT_ONCE: usize = 2_048;
 
-/// Can others use the table during this statement? Not one with copies everywhere: these are written anew under its lock.
+/// Can others use the table during this statement? A table with copies everywhere changes its engine under its lock.
 fn can_be_used(ddl: &Ddl) -> bool {
     match ddl {
         Ddl::AlterTable { table, actions, .. } => {
             matches!(actions[..], [AlterTable::SetEngine(_)]) && table.copies.is_empty()
         }
-        // Rows that change meanwhile are found there by their keys.
-        Ddl::SetTier(new) => {
-            let leaves = new.table.clusters.is_empty() && !new.clusters.is_empty();
-            leaves && new.table.copies.is_empty() && matches!(new.table.key, TableKey::Primary { .. })
-        }
+        Ddl::SetTier(_) => true,
         _ => false,
     }
 }
@@ -80,7 +76,9 @@ impl Session {
             let refused = match locked {
                 Ok(()) => {
                     self.in_txn(|shard, txn| shard.release(txn, before)).map_err(txn_error)?;
-                    return catch_up(self).await;
+                    catch_up(self).await?;
+                    // The locks stand, also where the statement has to begin again.
+                    return Ok(self.see_now()?);
                 }
                 Err(Failure::Sql(refused)) => refused,
                 Err(failure) => return Err(failure),

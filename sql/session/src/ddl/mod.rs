@@ -134,7 +134,7 @@ impl Session {
                 return self.create_table_as(&prepared, table, query, params, temporary, deadline, client).await;
             }
             Ddl::SetTier(new) => {
-                Box::pin(self.set_tier(new, in_use.then_some(&tables), deadline, client)).await?;
+                Box::pin(self.set_tier(new, &tables, deadline, client)).await?;
                 return Ok(Completed::Tag("ALTER TABLE".to_owned().into()));
             }
             Ddl::Refresh { table, query } => {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use cairn_base::fault;
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use cairn_sql_binder::FarTier;
-use cairn_sql_binder::ddl::SetTier;
+use cairn_sql_binder::ddl::{Ddl, SetTier};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::spread::{Moving, Shares, Spread};
 use cairn_sql_catalog::{Catalog, Oid};
@@ -42,6 +42,10 @@ use crate::session::{ConnectInfo, Session};
 const ROWS_AT_ONCE: usize = 500;
 /// Least pause between two steps. It is as long as the step was: half of the time is others' alone.
 const PAUSE: Duration = Duration::from_millis(5);
+/// For so long a table that has been copied whole tries for its lock, and holds up changes of the schema. Then it begins again, later.
+const TRIES: &str = "5s";
+/// A cluster that does not drop tables within this time keeps them: nobody can reach them.
+const DROPS: Duration = Duration::from_secs(5);
 
 /// What tables have in common that move together: tier, clusters, and the types of their keys.
 type Family<'a> = (&'a str, &'a Vec<Arc<str>>, Vec<u32>);
@@ -61,6 +65,12 @@ enum Step {
     Copy(Arc<Table>, Vec<Arc<str>>),
     /// These have a copy that nobody wants.
     Forget(Arc<Table>, Vec<Arc<str>>),
+}
+
+/// Tables that clusters have no part in any more, by their names.
+struct Left {
+    clusters: Vec<Arc<str>>,
+    names: Vec<String>,
 }
 
 impl Step {
@@ -255,16 +265,27 @@ impl Core {
 }
 
 impl Session {
-    /// The next step, in a transaction of its own.
     async fn next_step(&mut self, except: &BTreeSet<Oid>) -> Result<(), Failure> {
+        let left = self.with_catalog(async |session| session.take_step(except).await).await?;
+        if let Some(Left { clusters, names }) = left {
+            for cluster in &clusters {
+                let _ = self.with_catalog(async |session| session.drop_left(cluster, &names).await).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Does something in a transaction of its own, which has the catalog's lock.
+    async fn with_catalog<T>(&mut self, work: impl AsyncFnOnce(&mut Self) -> Result<T, Failure>) -> Result<T, Failure> {
         self.note_time();
         self.ensure_transaction(None)?;
-        let done = match self.begin_statement() {
-            Ok(()) => self.take_step(except).await,
-            Err(error) => Err(error.into()),
+        let done = async {
+            self.begin_statement()?;
+            self.lock_catalog(None).await?;
+            work(self).await
         };
-        match done {
-            Ok(()) => Ok(self.commit(&mut Nobody).await?),
+        match done.await {
+            Ok(done) => Ok(self.commit(&mut Nobody).await.map(|()| done)?),
             Err(failure) => {
                 self.abort(&mut Nobody);
                 Err(failure)
@@ -272,14 +293,28 @@ impl Session {
         }
     }
 
-    async fn take_step(&mut self, except: &BTreeSet<Oid>) -> Result<(), Failure> {
-        self.lock_catalog(None).await?;
-        let Some(step) = Step::next(&self.catalog(), &self.core.far_tiers(), except) else { return Ok(()) };
-        for table in step.tables().iter().filter(|_| !fault!(MoveUnderWriters)) {
+    /// Lets a cluster drop tables, but for those that have come back since. As a part of the transaction: a command that arrives late must
+    /// not meet a newer table of that name.
+    async fn drop_left(&mut self, cluster: &Arc<str>, names: &[String]) -> Result<(), Failure> {
+        let catalog = self.catalog();
+        let there = catalog.tables().filter(|table| table.is_on(cluster));
+        let there: BTreeSet<String> = there.map(|table| self.full_name(table)).collect();
+        let left = names.iter().filter(|name| !there.contains(*name));
+        let commands: Vec<String> = left.map(|name| format!("DROP TABLE IF EXISTS {name} CASCADE")).collect();
+        self.far.shapes_inside = true;
+        self.command_on(cluster, &commands, Some(self.core.moment() + DROPS)).await
+    }
+
+    /// Answers what is to go on clusters when it has committed.
+    async fn take_step(&mut self, except: &BTreeSet<Oid>) -> Result<Option<Left>, Failure> {
+        let Some(step) = Step::next(&self.catalog(), &self.core.far_tiers(), except) else { return Ok(None) };
+        let locks_first = !matches!(step, Step::Whole(..)) && !fault!(MoveUnderWriters);
+        for table in step.tables().iter().filter(|_| locks_first) {
             self.lock_table(table, Wait::Wait, None).await?;
         }
+        let names = step.tables().iter().map(|table| self.full_name(table)).collect();
         match step {
-            Step::Move(tables) => self.move_some(&tables).await,
+            Step::Move(tables) => self.move_some(&tables).await?,
             Step::Begin(tables, clusters, shares) => {
                 let old = &tables[0].clusters;
                 let sets: Vec<Arc<str>> = clusters.iter().filter(|cluster| !old.contains(cluster)).cloned().collect();
@@ -290,14 +325,13 @@ impl Session {
                     let moving = Moving { shares: shares.clone(), upto: Vec::new() };
                     Spread { moving: Some(moving), ..spread.clone() }
                 };
-                self.change_places(&tables, begin, &clusters).await
+                self.change_places(&tables, begin, &clusters).await?;
             }
             Step::Leave(tables, left) => {
                 let mut clusters = tables[0].clusters.clone();
-                let seat = Seat::beside(&tables[0], vec![clusters.remove(left)]);
+                let leaves = clusters.remove(left);
                 self.change_places(&tables, |spread| Spread::at_rest(spread.shares.without(left)), &clusters).await?;
-                self.forget_there(seat, &tables);
-                Ok(())
+                return Ok(Some(Left { clusters: vec![leaves], names }));
             }
             Step::Whole(table, cluster) => {
                 let new = SetTier {
@@ -307,7 +341,9 @@ impl Session {
                     spread: None,
                     table,
                 };
-                self.set_tier(&new, None, None, &mut Nobody).await
+                let users = self.tables_of(&Ddl::SetTier(new.clone()));
+                self.settings.set("lock_timeout", Some(TRIES), true)?;
+                self.set_tier(&new, &users, None, &mut Nobody).await?;
             }
             Step::Copy(table, sets) => {
                 let seat = Seat::beside(&table, sets);
@@ -318,21 +354,15 @@ impl Session {
                     self.send_all(&table, &Load::of(Arc::new(there)), None).await?;
                 }
                 let copies = table.copies.iter().chain(&seat.sets).cloned().collect();
-                self.put_tables(&[Table { copies, ..(*table).clone() }]).await
+                self.put_tables(&[Table { copies, ..(*table).clone() }]).await?;
             }
             Step::Forget(table, extra) => {
                 let copies = table.copies.iter().filter(|copy| !extra.contains(copy)).cloned().collect();
                 self.put_tables(&[Table { copies, ..(*table).clone() }]).await?;
-                self.forget_there(Seat::beside(&table, extra), std::slice::from_ref(&table));
-                Ok(())
+                return Ok(Some(Left { clusters: extra, names }));
             }
         }
-    }
-
-    /// Clusters lose their tables when the transaction has committed.
-    fn forget_there(&mut self, seat: Seat, tables: &[Arc<Table>]) {
-        let names: Vec<String> = tables.iter().map(|table| self.full_name(table)).collect();
-        self.far.later = vec![(seat, format!("DROP TABLE IF EXISTS {} CASCADE", names.join(", ")))];
+        Ok(None)
     }
 
     /// Says in the catalog where these tables' rows are now.

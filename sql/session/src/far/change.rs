@@ -332,18 +332,6 @@ impl Session {
         };
         self.with_branch(cluster, !inside, deadline, work).await
     }
-
-    /// Tables that have gone here go there now; `has_committed`: or they have not.
-    pub(crate) async fn drop_now(&mut self, has_committed: bool) {
-        for (seat, command) in std::mem::take(&mut self.far.later).into_iter().filter(|_| has_committed) {
-            for set in &seat.sets {
-                let work =
-                    async |_: &mut Self, joined: &mut Joined| Ok(joined.branch.command(&command).await.map(drop)?);
-                // Nobody can reach what stays.
-                let _ = self.with_branch(set, true, None, work).await;
-            }
-        }
-    }
 }
 
 /// The query for a `class` or a `type` of this name without the mark.

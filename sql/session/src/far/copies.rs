@@ -7,11 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_base::key::{KeyOrder, KeyReader};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Distribution, Table, TableKey, TableKind};
 use cairn_sql_types::functions::quote_ident;
-use cairn_sql_types::key::decode_key;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use cairn_txn::KeyRange;
 
@@ -20,6 +18,7 @@ use super::join::{Joined, after_loss};
 use super::moved::Load;
 use super::seat::Seat;
 use super::spread::{as_key, names, parameters, rows_at_once};
+use crate::changes::key_values;
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -117,7 +116,7 @@ impl Session {
     }
 
     /// Deletes the rows with these keys on some clusters.
-    pub(super) async fn delete_on(
+    async fn delete_on(
         &mut self,
         table: &Table,
         clusters: &[Arc<str>],
@@ -133,7 +132,7 @@ impl Session {
     }
 
     /// The rows with these keys that there are, and the keys of those that have gone.
-    pub(super) async fn rows_now(
+    async fn rows_now(
         &mut self,
         table: &Table,
         keys: &[Vec<Datum>],
@@ -241,11 +240,4 @@ fn key_bytes(table: &Table, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
     let columns = Load::columns_of(table);
     let place = |column: &usize| columns.iter().position(|at| at == column).unwrap_or(0);
     as_key(table, table.primary_key(), table.primary_key().iter().map(|column| &row[place(column)]))
-}
-
-/// The values of a row's key.
-pub(super) fn key_values(table: &Table, key: &[u8]) -> Result<Vec<Datum>, SqlError> {
-    let mut reader = KeyReader::new(key);
-    let value = |column: &usize| decode_key(table.columns[*column].ty.id, KeyOrder::ASC, &mut reader);
-    table.primary_key().iter().map(value).collect()
 }

@@ -17,7 +17,7 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use super::answer::{Answer, Value};
 use super::found_here::{Returning, Written};
 use super::seat::Seat;
-use super::spread::{Placed, names, parameters, rows_at_once, whole_row, with_places};
+use super::spread::{Placed, names, new_rows, rows_at_once, whole_row, with_places};
 use crate::client::{Client, Formats};
 use crate::failure::Failure;
 use crate::own_statement::Nobody;
@@ -229,17 +229,9 @@ impl Session {
         let mut returned = (by_set.len() > 1 && !types.is_empty()).then(BTreeMap::<usize, Vec<Datum>>::new);
         let alias = if alias.is_empty() { String::new() } else { format!(" AS {alias}") };
         let head = format!("INSERT INTO {}{alias}", self.full_name(table));
-        let values = |rows: usize| match into {
-            [] => format!("SELECT FROM generate_series(1, {rows})"),
-            _ => format!(
-                "({}) OVERRIDING SYSTEM VALUE VALUES {}",
-                names(table, into),
-                parameters(rows, into.len(), own.len())
-            ),
-        };
         for (set, rows) in by_set {
             for rows in rows.chunks(rows_at_once(into.len())) {
-                let text = format!("{head} {} {tail}", values(rows.len()));
+                let text = format!("{head} {} {tail}", new_rows(table, into, rows.len(), own.len()));
                 let into_types = into.iter().map(|column| table.columns[*column].ty.id);
                 let mut values = own.clone();
                 for (_, row) in rows {

@@ -24,7 +24,7 @@ use super::seat::Seat;
 use crate::block::isolation_name;
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::witness::NAME;
+use crate::witness::{FILLS, NAME};
 
 /// Settings that change what a statement means or how long it may take.
 const FOLLOWED: [&str; 12] = [
@@ -54,8 +54,6 @@ pub(crate) struct Branches {
     pub(super) constraints: Vec<Constrain>,
     /// The catalog as the running change of the schema has found it.
     pub(crate) before: Option<Arc<Catalog>>,
-    /// What is to go there once it has gone here.
-    pub(super) later: Vec<(Seat, String)>,
     /// A database that is to go there once it has gone here.
     pub(crate) dropped: Option<Dropped>,
     /// The running statement has done there what it had to do.
@@ -70,6 +68,8 @@ pub(crate) struct Branches {
     pub(crate) imports: Option<Names>,
     /// The running statement sees one moment of all clusters.
     pub(super) holds: bool,
+    /// It fills a table that nobody else knows, with rows that constraints know already.
+    pub(super) fills: bool,
     /// The transaction ends with the running statement, which is about no rows but those that it names.
     pub(super) ends_here: bool,
     /// Rows that the running statement is about, and whether it changes them.
@@ -158,14 +158,13 @@ impl Branches {
     pub(crate) fn give_up(&mut self) {
         self.joined.retain(|joined| !joined.takes_part);
         self.lost = false;
-        self.later.clear();
         self.constraints.clear();
         self.end();
     }
 
     /// Nothing is known of the next statement yet.
     pub(crate) fn begin_statement(&mut self) {
-        (self.settled, self.holds, self.ends_here) = (false, false, false);
+        (self.settled, self.holds, self.ends_here, self.fills) = (false, false, false, false);
         (self.about, self.relocates, self.before, self.shapes_inside) = (None, None, None, false);
         self.forget();
     }
@@ -217,11 +216,6 @@ impl Branches {
         (self.shares, self.imports) = (None, None);
         self.changed = Rows::default();
         self.due.clear();
-    }
-
-    /// Is there something to drop?
-    pub(crate) fn drops(&self) -> bool {
-        !self.later.is_empty()
     }
 
     /// The branches on some clusters: those that take part, where there are several.
@@ -362,7 +356,7 @@ impl Session {
         let is_said = |name: &String| joined.settings.iter().any(|(said, _)| said == name);
         settings.retain(|(name, value)| name != "session_replication_role" || value != "origin" || is_said(name));
         settings.extend(self.settings.custom().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
-        settings.push((NAME.to_owned(), self.words_for(tier)));
+        settings.push((NAME.to_owned(), if self.far.fills { FILLS.to_owned() } else { self.words_for(tier) }));
         if joined.settings != settings {
             let set =
                 |(name, value): &(String, String)| format!("set_config({}, {}, false)", quoted(name), quoted(value));

@@ -13,6 +13,7 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use super::spread::{as_key, columns, parameters, rows_at_once, set_of, types_of, whole_row};
+use crate::changes::address;
 use crate::failure::Failure;
 use crate::prepare::default_of;
 use crate::session::Session;
@@ -52,15 +53,22 @@ impl Key<'_> {
         }
     }
 
-    fn types(&self) -> Vec<TypeId> {
+    pub(super) fn types(&self) -> Vec<TypeId> {
         match self.0.primary_key() {
             [] => vec![TypeId::TID],
             key => types_of(self.0, key),
         }
     }
 
+    /// The key and some columns as a list, and their types.
+    pub(super) fn and_columns(&self, columns: &[usize]) -> (String, Vec<TypeId>) {
+        let mut names = self.names();
+        names.extend(columns.iter().map(|column| format!("own.{}", quote_ident(&self.0.columns[*column].name))));
+        (names.join(", "), [self.types(), types_of(self.0, columns)].concat())
+    }
+
     /// Makes the key that one of the clusters has sent what it is here.
-    fn take_in(&self, set: usize, row: &mut [Datum]) -> Result<(), SqlError> {
+    pub(super) fn take_in(&self, set: usize, row: &mut [Datum]) -> Result<(), SqlError> {
         if self.0.primary_key().is_empty() {
             row[0] = row_id(set, &row[0])?;
         }
@@ -87,11 +95,11 @@ impl Key<'_> {
             let sets = match (key, &row[0], columns(table).iter().map(value).collect::<Option<Vec<_>>>()) {
                 ([], Datum::Int8(id), _) => {
                     let (set, own) = ((id >> ROW_ID_BITS) as usize, id & ((1 << ROW_ID_BITS) - 1));
-                    row[0] = Datum::Packed(TypeId::TID, own.to_be_bytes()[2..].into());
+                    row[0] = address(own);
                     set..set + 1
                 }
                 (.., Some(place)) => set_of(table, &place).map(|set| set..set + 1)?,
-                (.., None) => 0..table.clusters.len(),
+                (.., None) => 0..table.clusters.len().max(1),
             };
             sets.for_each(|set| by_set.entry(set).or_default().push(row.clone()));
         }
@@ -127,22 +135,53 @@ impl Session {
             LockWait::NoWait => " NOWAIT",
             LockWait::SkipLocked => " SKIP LOCKED",
         };
-        let key = Key(table);
-        let (names, types, mut locked) = (key.names().join(", "), key.types(), BTreeSet::new());
-        for (set, keys) in key.by_set(rows.iter().map(|row| row[..key.len()].to_vec()))? {
+        let (key, name) = (Key(table), self.full_name(table));
+        let (names, types) = key.and_columns(&[]);
+        let lock = |among: &str| format!("SELECT {names} FROM {name} AS own WHERE {among} FOR {strength}{wait}");
+        let keys = rows.iter().map(|row| row[..key.len()].to_vec()).collect();
+        let locked = self.about_keys(table, keys, lock, &types, deadline).await?;
+        Ok(locked.iter().map(|found| key.bytes(found)).collect::<Result<_, _>>()?)
+    }
+
+    /// Runs a statement wherever rows with these keys may be. `text` gets the condition for them, in which the table is `own`. What it
+    /// returns has these types, and begins with the key.
+    pub(super) async fn about_keys(
+        &mut self,
+        table: &Table,
+        keys: Vec<Vec<Datum>>,
+        text: impl Fn(&str) -> String,
+        returned: &[TypeId],
+        deadline: Option<Instant>,
+    ) -> Result<Vec<Vec<Datum>>, Failure> {
+        let (key, mut rows) = (Key(table), Vec::new());
+        for (set, keys) in key.by_set(keys.into_iter())? {
             for keys in keys.chunks(rows_at_once(key.len())) {
-                let (name, among) = (self.full_name(table), key.is_among(keys.len(), key.len()));
-                let text = format!("SELECT {names} FROM {name} AS own WHERE {among} FOR {strength}{wait}");
-                let values = self.binary(types.iter().copied().cycle().zip(keys.iter().flatten()))?;
-                for mut found in
-                    self.answers_of(&table.clusters[set], (&text, &values), &types, usize::MAX, deadline).await?
+                let (text, values) = (text(&key.is_among(keys.len(), key.len())), keys.concat());
+                for mut row in self.answers_at((table, set), &text, (&key.types(), &values), returned, deadline).await?
                 {
-                    key.take_in(set, &mut found)?;
-                    locked.insert(key.bytes(&found)?);
+                    key.take_in(set, &mut row)?;
+                    rows.push(row);
                 }
             }
         }
-        Ok(locked)
+        Ok(rows)
+    }
+
+    /// What a statement returns on one of a table's clusters, or here where it has none. Its parameters have these types, again and again.
+    pub(super) async fn answers_at(
+        &mut self,
+        (table, set): (&Table, usize),
+        text: &str,
+        (types, values): (&[TypeId], &[Datum]),
+        returned: &[TypeId],
+        deadline: Option<Instant>,
+    ) -> Result<Vec<Vec<Datum>>, Failure> {
+        let types = types.iter().copied().cycle().take(values.len());
+        let Some(cluster) = table.clusters.get(set) else {
+            return Box::pin(self.run_own(text, &types.collect::<Vec<_>>(), values, deadline)).await;
+        };
+        let values = self.binary(types.zip(values))?;
+        self.answers_of(cluster, (text, &values), returned, usize::MAX, deadline).await
     }
 
     /// Gives all rows the default of a new column.

@@ -11,16 +11,12 @@ use cairn_sql_short::apart::UniqueKey;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
-use super::join::Joined;
 use super::keys::{LISTS, list_name, place_of};
 use super::refused;
 use super::seat::Seat;
 use super::spread::{columns, names, whole_row};
 use crate::failure::Failure;
 use crate::session::Session;
-
-/// Rows that are read at a time.
-const ROWS_AT_ONCE: usize = 2_000;
 
 /// The keys of a table that need a list: rows with equal values could be on different clusters.
 fn keys_to_list(table: &Arc<Table>, session: &Session) -> Result<Vec<UniqueKey>, SqlError> {
@@ -147,39 +143,6 @@ impl Session {
             self.in_batches(set, &query, &types, deadline, list).await?;
         }
         Ok(())
-    }
-
-    /// Works through what a cluster answers to a query, however much it is.
-    pub(super) async fn in_batches(
-        &mut self,
-        set: &Arc<str>,
-        query: &str,
-        types: &[TypeId],
-        deadline: Option<Instant>,
-        mut work: impl AsyncFnMut(&mut Self, Vec<Vec<Datum>>) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let declare = format!("DECLARE \"cairn walks\" NO SCROLL CURSOR FOR {query}");
-        self.command_in(set, &declare, deadline).await?;
-        let fetch = format!("FETCH {ROWS_AT_ONCE} FROM \"cairn walks\"");
-        loop {
-            let rows = self.answers_of(set, (&fetch, &[]), types, ROWS_AT_ONCE, deadline).await?;
-            let is_last = rows.len() < ROWS_AT_ONCE;
-            let done = work(self, rows).await;
-            if done.is_err() || is_last {
-                return done.and(self.command_in(set, "CLOSE \"cairn walks\"", deadline).await);
-            }
-        }
-    }
-
-    /// Says something to a cluster as a part of the running transaction.
-    pub(super) async fn command_in(
-        &mut self,
-        set: &Arc<str>,
-        command: &str,
-        deadline: Option<Instant>,
-    ) -> Result<(), Failure> {
-        let say = async |session: &mut Self, joined: &mut Joined| Ok(session.order(joined, command, deadline).await?);
-        self.with_branch(set, false, deadline, say).await
     }
 
     async fn list_rows(

@@ -14,12 +14,13 @@
 //!
 //! Reading order: `seat` (who keeps a table), `branch` (the other end), `join` (when it takes part). Statements that run there: `spread`,
 //! `route`, `answer`, `partial`. Those that run here: `gather`, `fetch` and `fetched` (reads); `found_here`, `insert`, `merge`, `locking` and
-//! `keyed` (writes and locks). Then `moment` and `mark` (what is read or copied of several clusters), `commit`, `news` and `settle` (all or
-//! nothing), `deadlock`, `change`, `respread` and `databases` (the schema), `moved` and `in_use` (to another tier or engine), `balance` (to other clusters), `copies`.
-//! Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`.
+//! `keyed` (writes and locks). Then `moment` and `mark` (what is read or copied of several clusters), `commit`, `news`, `settle` and `doubts` (all or
+//! nothing), `deadlock`, `change`, `respread` and `databases` (the schema), `moved` and `transport` (to another tier), `engine`, `balance` (to
+//! other clusters), `copies`. Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`.
 
 mod answer;
 mod balance;
+mod batches;
 mod branch;
 mod change;
 mod commit;
@@ -29,12 +30,13 @@ mod copies;
 mod copy;
 mod databases;
 mod deadlock;
+mod doubts;
+mod engine;
 mod explain;
 mod fetch;
 mod fetched;
 mod found_here;
 mod gather;
-mod in_use;
 mod insert;
 mod join;
 mod keyed;
@@ -56,6 +58,7 @@ mod sets;
 mod settle;
 mod sizes;
 mod spread;
+mod transport;
 
 use std::rc::Rc;
 use std::sync::Arc;

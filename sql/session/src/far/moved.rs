@@ -2,43 +2,36 @@
 //!
 //! A table that is spread, and stays so, only gets its new tier here: its rows find their places step by step while it is used (`balance`).
 //!
-//! Any other one is made there first. Then one transaction over all that take part moves the rows and says in the catalog where they are
-//! now: whoever waits for the table finds it whole in one place. One that leaves this cluster [is used](super::in_use) until the last moment.
+//! Any other one is made at its new place, in one transaction over all that take part. That one [brings the rows](super::transport) while the
+//! table is used, and says in the catalog where they are now: whoever waits for the table finds it whole in one place.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::ddl::SetTier;
+use cairn_sql_catalog::edit::new_spaces;
 use cairn_sql_catalog::schema::{ForeignKey, Table};
 use cairn_sql_catalog::spread::{Shares, Spread, is_apart};
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use super::change::FirstValues;
 use super::seat::Seat;
-use super::spread::{names, parameters};
+use super::spread::names;
 use crate::client::{Client, Severity};
-use crate::ddl::Work;
+use crate::ddl::{Work, stop};
 use crate::failure::Failure;
-use crate::rest::Held;
 use crate::session::Session;
 
-/// Rows on their way at a time.
-const ROWS_AT_ONCE: usize = 2_000;
-
 impl Session {
-    /// All of it that happens in the statement's transaction. `in_use`: these tables are not locked yet.
+    /// All of it that happens in the statement's transaction. `users`: the tables that nobody may use at its end.
     pub(crate) async fn set_tier(
         &mut self,
         new: &SetTier,
-        in_use: Option<&[Arc<Table>]>,
+        users: &[Arc<Table>],
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
         let (old, before) = (&new.table, self.catalog());
-        if old.foreign_keys.iter().any(|key| key.target == old.oid) {
-            // A row may arrive before the one that it refers to.
-            self.settings.set("session_replication_role", Some("replica"), true)?;
-        }
         let mut moved = Table {
             tier: Some(new.tier.as_str().into()),
             clusters: new.clusters.clone(),
@@ -63,8 +56,12 @@ impl Session {
             .iter_mut()
             .for_each(|key| key.apart = target(key).is_none_or(|target| parts(&copy, key, target)));
         let moves = old.clusters != moved.clusters;
+        // A table takes the place of its copies, which whoever uses it counts on.
+        if !moves || !old.copies.is_empty() {
+            self.take_over(users, deadline, async |_| Ok(())).await?;
+        }
         if moves {
-            self.move_whole(old, &moved, in_use, deadline, client).await?;
+            self.move_whole(old, &moved, users, deadline, client).await?;
         } else if is_spread_anew {
             self.distribute(&moved, moved.distribution.clone(), deadline).await?;
         } else {
@@ -80,9 +77,9 @@ impl Session {
 
     async fn move_whole(
         &mut self,
-        old: &Table,
+        old: &Arc<Table>,
         moved: &Table,
-        in_use: Option<&[Arc<Table>]>,
+        users: &[Arc<Table>],
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
@@ -91,27 +88,44 @@ impl Session {
             let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
             return Err(error.hint("Move it to another tier first, such as this cluster's own.").into());
         }
-        let load = Load::of(Arc::new(moved.clone()));
-        if let Some(seat) = Seat::of_table(moved) {
-            // Where there are copies, they stay until the transaction has committed: whoever changes the table counts on them.
-            self.far.shapes_inside = old.copies.iter().any(|copy| seat.sets.contains(copy));
-            self.make_there(std::slice::from_ref(&load.table), &seat, deadline).await?;
-        }
-        let is_here = old.clusters.is_empty();
-        match in_use {
-            Some(others) => self.send_all_in_use((old, others), &load, deadline).await?,
-            None if is_here => self.send_all(old, &load, deadline).await?,
-            None => {}
-        }
+        let new = self.make_room(moved, deadline, client).await?;
+        self.transport((old, &new), users, deadline).await?;
+        let moved = Table { references_off: old.references_off, ..(*new).clone() };
         let change = |work: &mut Work<'_>| {
-            let tag = work.set_tier(moved, is_here)?;
-            work.part_references(moved).map(|()| tag)
+            if moved.clusters.is_empty() {
+                old.spaces().try_for_each(|space| work.edit.drop_space(space)).map_err(stop)?;
+            }
+            let tag = work.set_tier(&moved, old.clusters.is_empty())?;
+            work.part_references(&moved).map(|()| tag)
         };
-        self.change_catalog(deadline, client, false, &[change]).await?;
-        for set in &old.clusters {
-            self.bring_all(old, set, &load, deadline).await?;
+        self.change_catalog(deadline, client, false, &[change]).await.map(drop)
+    }
+
+    /// Makes a table at its new place, empty, for this transaction alone. Its foreign keys rest: a row may arrive before the one that it
+    /// refers to, and goes and comes again when it has changed.
+    async fn make_room(
+        &mut self,
+        moved: &Table,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Arc<Table>, Failure> {
+        let Some(seat) = Seat::of_table(moved) else {
+            // Not in the catalog's rows yet: who writes the table's row has its lock.
+            let change = |work: &mut Work<'_>| {
+                let spaces = new_spaces(work.edit.shard, work.edit.txn, moved, moved.space.engine()).map_err(stop)?;
+                work.edit.catalog.put_table(Table { references_off: true, ..spaces.apply(moved) });
+                Ok(String::new())
+            };
+            self.change_catalog(deadline, client, false, &[change]).await?;
+            let made = self.catalog().table(moved.oid).cloned();
+            return Ok(made.ok_or_else(|| SqlError::internal("a table has gone on its way"))?);
+        };
+        if moved.foreign_keys.iter().any(|key| key.target == moved.oid) {
+            self.settings.set("session_replication_role", Some("replica"), true)?;
         }
-        Ok(())
+        let new = Arc::new(moved.clone());
+        self.make_inside(std::slice::from_ref(&new), &seat, deadline).await?;
+        Ok(new)
     }
 
     /// The rest, for a table that has rows outside of its tier: the transaction commits, and the client waits until they have arrived.
@@ -156,36 +170,11 @@ impl Session {
         load: &Load,
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
-        let text = format!("SELECT {} FROM {}", load.names(), self.full_name(table));
-        let prepared = self.prepare_one(&text, &[])?;
-        let prepared = self.claim(prepared, deadline).await?;
-        let running = self.start_analytics(&prepared, &[], deadline).await?;
-        let mut held = Held { more: Some(self.keep_running(running)), ..Held::default() };
-        let mut rows = Vec::new();
-        while let Some(row) = self.next_row(&mut held, deadline).await? {
-            rows.push(row);
-            if rows.len() == ROWS_AT_ONCE {
-                self.load(load, std::mem::take(&mut rows), deadline).await?;
-            }
-        }
-        self.load(load, rows, deadline).await
+        let query = format!("SELECT {} FROM {}", names(table, &load.columns), self.full_name(table));
+        self.in_batches_here(&query, deadline, async |session, rows| session.load(load, rows, deadline).await).await
     }
 
-    /// The rows that a cluster has come here, or go on to the next one.
-    async fn bring_all(
-        &mut self,
-        table: &Table,
-        set: &Arc<str>,
-        load: &Load,
-        deadline: Option<Instant>,
-    ) -> Result<(), Failure> {
-        let types: Vec<TypeId> = load.columns.iter().map(|column| table.columns[*column].ty.id).collect();
-        let query = format!("SELECT {} FROM {}", load.names(), self.full_name(table));
-        self.in_batches(set, &query, &types, deadline, async |session, rows| session.load(load, rows, deadline).await)
-            .await
-    }
-
-    /// Writes rows of a table at its new place.
+    /// Writes rows of a table on the clusters that they belong to.
     pub(crate) async fn load(
         &mut self,
         load: &Load,
@@ -195,23 +184,10 @@ impl Session {
         if rows.is_empty() {
             return Ok(());
         }
-        if Seat::of_table(&load.table).is_some() {
-            let sent = self.send_silently(&load.table, &load.columns, rows, deadline).await;
-            // Constraints know these rows.
-            self.far.heard.clear();
-            return sent;
-        }
-        let width = load.columns.len();
-        let text = format!(
-            "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE VALUES {}",
-            self.full_name(&load.table),
-            load.names(),
-            parameters(rows.len(), width, 0)
-        );
-        let types = load.columns.iter().map(|column| load.table.columns[*column].ty.id);
-        let types: Vec<TypeId> = types.cycle().take(width * rows.len()).collect();
-        let values: Vec<Datum> = rows.into_iter().flatten().collect();
-        self.run_own(&text, &types, &values, deadline).await.map(drop)
+        let sent = self.send_silently(&load.table, &load.columns, rows, deadline).await;
+        // Constraints know these rows.
+        self.far.heard.clear();
+        sent
     }
 }
 
@@ -229,14 +205,6 @@ impl Load {
     /// All that are not computed from others.
     pub(super) fn columns_of(table: &Table) -> Vec<usize> {
         table.live_columns().filter(|(_, column)| !column.generated).map(|(position, _)| position).collect()
-    }
-
-    pub(super) fn clusters(&self) -> &[Arc<str>] {
-        &self.table.clusters
-    }
-
-    fn names(&self) -> String {
-        names(&self.table, &self.columns)
     }
 }
 

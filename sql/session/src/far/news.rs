@@ -1,4 +1,4 @@
-//! What clusters have not heard yet, and what nobody here knows yet.
+//! What clusters have not heard yet.
 //!
 //! A transaction has committed before the clusters that took part hear of it. So a statement for one of them waits until it has heard what was
 //! decided before about the rows that the statement is about; or all, where later statements of the same transaction will see no more.
@@ -18,15 +18,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_base::{SpaceId, Timestamp, fault};
-use cairn_sql_catalog::{Oid, prepared};
-use cairn_sql_types::large::elsewhere;
-use cairn_sql_types::{SqlError, SqlState};
+use cairn_base::fault;
+use cairn_sql_catalog::Oid;
+use cairn_sql_types::SqlError;
 use tokio::sync::Notify;
 
 use super::join::Joined;
 use crate::core::Core;
-use crate::prepared::Prepared;
 use crate::session::Session;
 
 /// Rows that a statement is about, or that a transaction may have changed: by table, and there by hashes of their keys; `None`: any.
@@ -234,40 +232,6 @@ impl News {
     }
 }
 
-/// Promises that were found at the start. Whether they hold is not known yet, so what they change is neither old nor new.
-#[derive(Default)]
-pub(crate) struct Doubts {
-    promises: RefCell<BTreeSet<u32>>,
-    change: Notify,
-    /// When rows of a space were last changed by one of them.
-    late: RefCell<BTreeMap<SpaceId, Timestamp>>,
-}
-
-impl Doubts {
-    pub(crate) fn add(&self, promise: u32) {
-        self.promises.borrow_mut().insert(promise);
-    }
-
-    pub(crate) fn remove(&self, promise: u32) {
-        if self.promises.borrow_mut().remove(&promise) {
-            self.change.notify_waiters();
-        }
-    }
-
-    pub(crate) fn are_none(&self) -> bool {
-        self.promises.borrow().is_empty()
-    }
-
-    pub(crate) fn has(&self, promise: u32) -> bool {
-        self.promises.borrow().contains(&promise)
-    }
-
-    /// One of them has committed now, and has changed these spaces.
-    pub(crate) fn note_late(&self, spaces: Vec<SpaceId>, at: Timestamp) {
-        self.late.borrow_mut().extend(spaces.into_iter().map(|space| (space, at)));
-    }
-}
-
 impl Session {
     /// Something is about to commit on one cluster alone, and comes after all that has committed so far.
     pub(super) async fn before_commit_on(&self, cluster: &str, deadline: Option<Instant>) -> Result<(), SqlError> {
@@ -275,79 +239,5 @@ impl Session {
         self.interruptible(deadline, news.until_in_turn(cluster, news.count.get())).await?;
         self.core.between_moments().await;
         Ok(())
-    }
-
-    /// Is there anything that [`Self::until_certain`] might wait for?
-    pub(crate) fn has_doubts(&self) -> bool {
-        !self.core.undertakings.doubts.are_none()
-    }
-
-    /// May a promise of which nobody knows whether it holds have made what a statement names?
-    fn is_shape_open(&self) -> bool {
-        let prepared = self.core.prepared.table();
-        let promises = self.core.undertakings.doubts.promises.borrow();
-        promises.iter().any(|one| prepared.get(one).is_some_and(|one| one.reshapes))
-    }
-
-    /// What a statement names does not exist. Where it may yet, the statement is bound again, by [`Self::until_shaped`]'s callers.
-    pub(crate) fn missing_for_now(&self, error: SqlError) -> SqlError {
-        let is_missing = matches!(
-            error.state(),
-            SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN | SqlState::INVALID_SCHEMA_NAME
-        );
-        if is_missing && self.has_doubts() && self.is_shape_open() { elsewhere() } else { error }
-    }
-
-    /// Waits until it is known what tables there are.
-    pub(crate) async fn until_shaped(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
-        let doubts = &self.core.undertakings.doubts;
-        loop {
-            let change = doubts.change.notified();
-            if doubts.are_none() || !self.is_shape_open() {
-                return Ok(());
-            }
-            self.interruptible(deadline, change).await?;
-        }
-    }
-
-    /// Waits until it is known what a statement's tables hold. Answers whether that took a while.
-    pub(crate) async fn until_certain(&self, prepared: &Prepared, deadline: Option<Instant>) -> Result<bool, SqlError> {
-        let doubts = &self.core.undertakings.doubts;
-        let mut waited = false;
-        loop {
-            let change = doubts.change.notified();
-            if doubts.are_none() || !self.is_doubtful(prepared) {
-                return Ok(waited);
-            }
-            self.interruptible(deadline, change).await?;
-            waited = true;
-        }
-    }
-
-    /// 40001: a transaction whose client was answered before this one began has changed a statement's tables, and was in doubt until after
-    /// this one's snapshot.
-    pub(crate) fn check_late(&self, prepared: &Prepared) -> Result<(), SqlError> {
-        let late = self.core.undertakings.doubts.late.borrow();
-        let Some(active) = self.state.active_ref().filter(|_| !late.is_empty()) else { return Ok(()) };
-        let catalog = self.catalog();
-        let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
-        match tables.find(|table| late.get(&table.space).is_some_and(|at| active.txn.snapshot() < *at)) {
-            None => Ok(()),
-            Some(table) => {
-                let message =
-                    format!("it was not known yet what table \"{}\" holds when the transaction began", table.name);
-                let error = SqlError::new(SqlState::SERIALIZATION_FAILURE, message);
-                Err(error.hint("The transaction might succeed if retried."))
-            }
-        }
-    }
-
-    fn is_doubtful(&self, prepared: &Prepared) -> bool {
-        let catalog = self.catalog();
-        let promises = self.core.undertakings.doubts.promises.borrow();
-        let spaces = prepared.tables().iter().filter_map(|used| Some(catalog.table(used.table)?.space));
-        self.core.with_shard(|shard| {
-            spaces.into_iter().any(|space| promises.iter().any(|one| shard.may_write(&prepared::place(*one), space)))
-        })
     }
 }

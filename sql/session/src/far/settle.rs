@@ -25,9 +25,10 @@ use cairn_txn::{Access, Decision, Isolation, Shard, Txn, TxnError};
 
 use super::branch::Branch;
 use super::deadlock::Speakers;
+use super::doubts::Doubts;
 use super::join::unreachable;
 use super::moment::Shared;
-use super::news::{Doubts, Knows, News, Rows};
+use super::news::{Knows, News, Rows};
 use crate::core::Core;
 use crate::failure::{catalog_error, txn_error};
 use crate::two_phase::Shape;

@@ -113,6 +113,14 @@ pub(super) fn parameters(rows: usize, width: usize, taken: usize) -> String {
     (0..rows).map(row).collect::<Vec<_>>().join(", ")
 }
 
+/// What follows the table's name in an INSERT of so many rows of parameters, behind those that are taken.
+pub(super) fn new_rows(table: &Table, into: &[usize], rows: usize, taken: usize) -> String {
+    match into {
+        [] => format!("SELECT FROM generate_series(1, {rows})"),
+        _ => format!("({}) OVERRIDING SYSTEM VALUE VALUES {}", names(table, into), parameters(rows, into.len(), taken)),
+    }
+}
+
 /// The values that decide where a row is.
 fn key_of(table: &Table, row: &[Datum], places: &[Option<usize>]) -> Result<Vec<Datum>, SqlError> {
     let value = |(place, column): (&Option<usize>, &usize)| match place.map(|place| &row[place]) {

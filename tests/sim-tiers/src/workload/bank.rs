@@ -14,8 +14,9 @@ const ACCOUNTS: u64 = 6;
 const EACH: i64 = 100;
 
 pub(super) async fn prepare(mut talk: Talk<'_>) -> Option<()> {
+    let key = if talk.world.swarm.has_keys { "primary key" } else { "not null" };
     for (name, place) in PLACES {
-        talk.ask(&format!("create table bank_{name} (id int primary key, balance int not null) {place}")).await?;
+        talk.ask(&format!("create table bank_{name} (id int {key}, balance int not null) {place}")).await?;
         let rows: Vec<String> = (1..=ACCOUNTS).map(|id| format!("({id}, {EACH})")).collect();
         talk.ask(&format!("insert into bank_{name} values {}", rows.join(", "))).await?;
     }

@@ -1,0 +1,79 @@
+//! The keys of the rows that commits change in a table, for whoever copies it while it is used: a move here, or one that speaks through this
+//! session and says `DECLARE name CURSOR FOR CHANGES OF table`.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_base::key::{KeyOrder, KeyReader};
+use cairn_sql_binder::tree::OutputColumn;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_types::key::decode_key;
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
+use cairn_txn::Trail;
+
+use crate::ddl::in_use::WRITES_AT_ONCE;
+use crate::session::Session;
+
+/// A table's changes from some moment on.
+#[derive(Debug)]
+pub(crate) struct Changes {
+    table: Arc<Table>,
+    trail: Trail,
+    /// Taken from the trail, and not asked for yet.
+    keys: VecDeque<Vec<Datum>>,
+}
+
+impl Changes {
+    /// The primary key's, or `ctid`.
+    pub(crate) fn columns(&self) -> Arc<[OutputColumn]> {
+        let column = |name: &str, ty| OutputColumn { name: name.into(), ty, source: None };
+        match self.table.primary_key() {
+            [] => [column("ctid", Type::plain(TypeId::TID))].into(),
+            key => key.iter().map(|at| &self.table.columns[*at]).map(|own| column(&own.name, own.ty)).collect(),
+        }
+    }
+}
+
+impl Session {
+    /// Begins to hear of changes. Every statement that begins later sees all those that came before.
+    pub(crate) fn changes_of(&mut self, table: &Arc<Table>) -> Changes {
+        let trail = self.in_txn(|shard, _| shard.trail(vec![table.space]));
+        Changes { table: table.clone(), trail, keys: VecDeque::new() }
+    }
+
+    /// The key of the next change. `None`: the transaction's last statement has seen no more.
+    pub(crate) async fn next_change(
+        &mut self,
+        Changes { table, trail, keys }: &mut Changes,
+        deadline: Option<Instant>,
+    ) -> Result<Option<Vec<Datum>>, SqlError> {
+        while keys.is_empty() {
+            let seen = self.in_txn(|_, txn| txn.snapshot());
+            let note = |_, key: &[u8], _: Option<&[u8]>| key_values(table, key).map(|key| keys.push_back(key));
+            if trail.follow_upto(seen, WRITES_AT_ONCE, note)? {
+                break;
+            }
+            self.breathe(deadline).await?;
+        }
+        Ok(keys.pop_front())
+    }
+}
+
+/// The values of a row's primary key, or its `ctid`.
+pub(crate) fn key_values(table: &Table, key: &[u8]) -> Result<Vec<Datum>, SqlError> {
+    let mut reader = KeyReader::new(key);
+    let mut next = |ty| decode_key(ty, KeyOrder::ASC, &mut reader);
+    match table.primary_key() {
+        [] => match next(TypeId::INT8)? {
+            Datum::Int8(id) => Ok(vec![address(id)]),
+            _ => Err(SqlError::internal("a row id is no number")),
+        },
+        key => key.iter().map(|column| next(table.columns[*column].ty.id)).collect(),
+    }
+}
+
+/// The `ctid` of the row with this hidden id.
+pub(crate) fn address(id: i64) -> Datum {
+    Datum::Packed(TypeId::TID, id.to_be_bytes()[2..].into())
+}
