@@ -99,5 +99,13 @@ CREATE FUNCTION unknown_result(int) RETURNS anycompatible LANGUAGE sql AS 'SELEC
 CREATE TYPE two_parts AS (x int, y text);
 CREATE FUNCTION x_of(two_parts) RETURNS int LANGUAGE sql AS 'SELECT $1.x';
 SELECT x_of(ROW(3, 'c')::two_parts);
+CREATE FUNCTION x_of_all(two_parts[], numeric, timestamptz) RETURNS int LANGUAGE sql AS 'SELECT 1';
+SELECT oid::regprocedure FROM pg_proc WHERE proname IN ('x_of', 'x_of_all') ORDER BY proname;
+SELECT 'x_of(two_parts)'::regprocedure, 'x_of_all(corpus.two_parts[], numeric(10, 2), timestamp with time zone)'::regprocedure;
+SELECT 'x_of(two_parts[])'::regprocedure;
+SELECT 'abs(two_parts)'::regprocedure;
+SELECT 'x_of(no_such_type)'::regprocedure;
+SELECT to_regprocedure('x_of(int)'), has_function_privilege('x_of(two_parts)', 'execute');
+DROP FUNCTION x_of_all;
 DROP FUNCTION x_of, pair_of(anyelement), first_of(anyarray, anyelement), parts_of, least_of, twice_named;
 DROP TYPE two_parts;

@@ -28,7 +28,8 @@ pub fn reg_out(catalog: &Catalog, facts: &Facts, ty: TypeId, oid: u32) -> Option
                 true => name,
                 false => format!("{}.{name}", schema.unwrap_or_default()),
             };
-            let types: Vec<String> = own.signature().into_iter().map(|ty| ty.sql_name()).collect();
+            let shown = |ty: TypeId| catalog.type_name(ty, &facts.search_path).unwrap_or_else(|| ty.sql_name());
+            let types: Vec<String> = own.signature().into_iter().map(shown).collect();
             Some(if ty == TypeId::REGPROC { name } else { format!("{name}({})", types.join(",")) })
         }
         TypeId::REGPROC => functions::by_oid(oid)
@@ -77,7 +78,7 @@ pub fn reg_in(catalog: &Catalog, facts: &Facts, ty: TypeId, name: &str) -> Resul
         return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function \"{name}\" does not exist")));
     }
     if matches!(ty, TypeId::REGPROCEDURE | TypeId::REGOPER | TypeId::REGOPERATOR) {
-        return signatures::find(ty, name);
+        return signatures::find(catalog, facts, ty, name);
     }
     let parts = split_name(name)?;
     let missing = |state, what: &str| SqlError::new(state, format!("{what} \"{name}\" does not exist"));
@@ -95,10 +96,7 @@ pub fn reg_in(catalog: &Catalog, facts: &Facts, ty: TypeId, name: &str) -> Resul
         TypeId::REGCLASS => find_relation(catalog, facts, &parts)
             .map(|oid| oid.0)
             .ok_or_else(|| missing(SqlState::UNDEFINED_TABLE, "relation")),
-        TypeId::REGTYPE => match type_name::parse_type_name(name) {
-            Ok(ty) => Ok(ty.id.0),
-            Err(error) => find_type(catalog, facts, name).map(|ty| ty.0).ok_or(error),
-        },
+        TypeId::REGTYPE => type_named(catalog, facts, name).map(|ty| ty.0),
         TypeId::REGNAMESPACE => match parts.as_slice() {
             [schema] => catalog.schema(schema).map(|schema| schema.oid.0),
             _ => None,
@@ -119,32 +117,24 @@ pub fn reg_in(catalog: &Catalog, facts: &Facts, ty: TypeId, name: &str) -> Resul
             SqlError::new(SqlState::UNDEFINED_OBJECT, message)
         }),
         TypeId::REGPROC => find_function(parts.last().map_or("", String::as_str), name),
-        _ => signatures::find(ty, name),
+        _ => signatures::find(catalog, facts, ty, name),
     }
 }
 
 /// A function that a user has defined, by name or with its argument types.
 fn find_routine(catalog: &Catalog, facts: &Facts, text: &str) -> Result<Option<u32>, SqlError> {
-    let name = text.split_once('(').map_or(text, |(name, _)| name);
+    let (name, wanted) = match text.contains('(') {
+        true => signatures::split(catalog, facts, text).map(|(name, types)| (name, Some(types)))?,
+        false => (text, None),
+    };
     let parts = split_name(name)?;
     let path = match parts.as_slice() {
         [schema, _] => catalog.schema(schema).map(|schema| schema.oid).into_iter().collect(),
         _ => facts.search_path.clone(),
     };
     let name = parts.last().map_or("", String::as_str);
-    let wanted = text.split_once('(').map(|(_, types)| types.trim_end().trim_end_matches(')').replace(' ', ""));
     let fits = |own: &&std::sync::Arc<crate::routine::Routine>| {
-        let types: Vec<String> = own.signature().into_iter().map(|ty| ty.sql_name().replace(' ', "")).collect();
-        wanted.as_ref().is_none_or(|wanted| {
-            let given = wanted.split(',').filter(|ty| !ty.is_empty());
-            let given: Vec<String> = given
-                .map(|ty| {
-                    type_name::parse_type_name(ty)
-                        .map_or_else(|_| ty.to_owned(), |ty| ty.id.sql_name().replace(' ', ""))
-                })
-                .collect();
-            given == types
-        })
+        wanted.as_ref().is_none_or(|wanted| own.signature().into_iter().map(Some).eq(wanted.iter().copied()))
     };
     let found = path.into_iter().find_map(|schema| catalog.routines_named(schema, name).find(fits).map(|own| own.oid));
     Ok(found)
@@ -182,6 +172,11 @@ fn may_hold_functions(catalog: &Catalog, name: &str) -> bool {
         }),
         _ => true,
     }
+}
+
+/// Any type by its name.
+pub(super) fn type_named(catalog: &Catalog, facts: &Facts, name: &str) -> Result<TypeId, SqlError> {
+    type_name::parse_type_name(name).map(|ty| ty.id).or_else(|error| find_type(catalog, facts, name).ok_or(error))
 }
 
 /// A user's type by its name, arrays as `mood[]` or `_mood`.

@@ -4,7 +4,9 @@ use cairn_sql_types::extension::UNACCENT;
 use cairn_sql_types::functions::{self, quote_ident};
 use cairn_sql_types::{SqlError, SqlState, TypeId, aggregates, io, operators, type_name};
 
-use super::names::split_name;
+use super::Facts;
+use super::names::{split_name, type_named};
+use crate::snapshot::Catalog;
 
 /// Name and argument types of anything that can be called.
 fn signature(oid: u32) -> Option<(String, Vec<TypeId>)> {
@@ -42,14 +44,14 @@ pub(super) fn show(ty: TypeId, oid: u32) -> Option<String> {
 }
 
 /// The OID behind the name of such a type.
-pub(super) fn find(ty: TypeId, text: &str) -> Result<u32, SqlError> {
+pub(super) fn find(catalog: &Catalog, facts: &Facts, ty: TypeId, text: &str) -> Result<u32, SqlError> {
     let missing = |what: &str| {
         let state = if ty == TypeId::REGPROCEDURE { SqlState::UNDEFINED_FUNCTION } else { SqlState::UNDEFINED_OBJECT };
         SqlError::new(state, format!("{what} \"{text}\" does not exist"))
     };
     match ty {
-        TypeId::REGPROCEDURE => procedure(text)?.ok_or_else(|| missing("function")),
-        TypeId::REGOPERATOR => operator(text)?
+        TypeId::REGPROCEDURE => procedure(split(catalog, facts, text)?)?.ok_or_else(|| missing("function")),
+        TypeId::REGOPERATOR => operator(split(catalog, facts, text)?)?
             .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {text}"))),
         TypeId::REGOPER => match operators::by_name(unqualified(text)) {
             [one] => Ok(one.oid),
@@ -68,8 +70,11 @@ fn unqualified(name: &str) -> &str {
     name.strip_prefix("pg_catalog.").unwrap_or(name)
 }
 
-/// `name(type, ...)`: the name and the types; `None` stands for NONE.
-fn split_signature(text: &str) -> Result<(&str, Vec<Option<TypeId>>), SqlError> {
+/// A name and the types of arguments; `None` stands for NONE.
+type Signature<'t> = (&'t str, Vec<Option<TypeId>>);
+
+/// Reads `name(type, ...)`.
+pub(super) fn split<'t>(catalog: &Catalog, facts: &Facts, text: &'t str) -> Result<Signature<'t>, SqlError> {
     let refuse = |what: &str| SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, what);
     let (name, rest) = text.split_once('(').ok_or_else(|| refuse("expected a left parenthesis"))?;
     let inside = rest.trim_end().strip_suffix(')').ok_or_else(|| refuse("expected a right parenthesis"))?;
@@ -91,7 +96,7 @@ fn split_signature(text: &str) -> Result<(&str, Vec<Option<TypeId>>), SqlError> 
                 }
                 types.push(match ty.eq_ignore_ascii_case("none") {
                     true => None,
-                    false => Some(type_name::parse_type_name(ty)?.id),
+                    false => Some(type_named(catalog, facts, ty)?),
                 });
             }
             _ => {}
@@ -100,8 +105,7 @@ fn split_signature(text: &str) -> Result<(&str, Vec<Option<TypeId>>), SqlError> 
     Ok((name, types))
 }
 
-fn procedure(text: &str) -> Result<Option<u32>, SqlError> {
-    let (name, types) = split_signature(text)?;
+fn procedure((name, types): Signature<'_>) -> Result<Option<u32>, SqlError> {
     let parts = split_name(name)?;
     let name = parts.last().map_or("", String::as_str);
     let Some(types) = types.into_iter().collect::<Option<Vec<TypeId>>>() else { return Ok(None) };
@@ -113,8 +117,7 @@ fn procedure(text: &str) -> Result<Option<u32>, SqlError> {
     Ok(found)
 }
 
-fn operator(text: &str) -> Result<Option<u32>, SqlError> {
-    let (name, types) = split_signature(text)?;
+fn operator((name, types): Signature<'_>) -> Result<Option<u32>, SqlError> {
     let too_many = |what: &str, hint: &str| Err(SqlError::new(SqlState::of(b"54023"), what).hint(hint));
     match *types.as_slice() {
         [left, Some(right)] => Ok(operators::exact(unqualified(name), left, right).map(|operator| operator.oid)),

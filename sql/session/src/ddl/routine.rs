@@ -1,5 +1,7 @@
 //! CREATE, ALTER and DROP FUNCTION.
 
+use std::cell::LazyCell;
+
 use cairn_sql_binder::ddl::RoutineDdl;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::routine::Routine;
@@ -47,7 +49,8 @@ impl Work<'_> {
 
     /// The views and triggers that need one of these functions.
     fn add_callers(&self, routines: &[Oid], object: &str, found: &mut Dependents) {
-        let (with, without) = (self.catalog(), self.catalog().without_routines(routines));
+        let with = self.catalog();
+        let without = LazyCell::new(|| with.without_routines(routines));
         let names: Vec<String> =
             routines.iter().filter_map(|oid| with.routine(*oid)).map(|own| own.name.to_lowercase()).collect();
         for view in with.stored_queries() {
@@ -66,8 +69,6 @@ impl Work<'_> {
 
     /// A function with its arguments' types, as messages show it.
     fn shown_routine(&self, oid: Oid) -> String {
-        let name = self.eval.host.reg_out(TypeId::REGPROC, oid.0).unwrap_or_else(|| oid.0.to_string());
-        let types = self.before.routine(oid).map(|own| own.signature()).unwrap_or_default();
-        format!("{name}({})", types.into_iter().map(|ty| self.shown_type(ty)).collect::<Vec<_>>().join(","))
+        self.eval.host.reg_out(TypeId::REGPROCEDURE, oid.0).unwrap_or_else(|| oid.0.to_string())
     }
 }
