@@ -224,3 +224,44 @@ fn pgbench_goes_on_while_instances_come_and_go() {
     let longest = times.iter().max().expect("there were some") / 1000;
     println!("1 to {instances} instances and back: {} transactions, the longest took {longest} ms", times.len());
 }
+
+/// A cluster stands still when it is to get its part of a table `used`. Meanwhile others use that.
+fn a_silent_newcomer_holds_nobody_up(place: &str) {
+    let mut cluster = Cluster::with_hot_tier(1);
+    for set in ["hot/1: 1 copy", "hot/2: 1 copy"] {
+        cluster.add_hot();
+        cluster.until(set);
+    }
+    cluster.command(&["weight", "hot/2", "0"]).expect("there is such a set");
+    let mut client = cluster.connect(0);
+    for (table, place) in [("used", place), ("item", "distributed by (id) in tier hot")] {
+        client.ok(&format!("create table {table} (id int primary key, v int) {place}"));
+        client.ok(&format!("insert into {table} select generate_series(1, 3000), 0"));
+    }
+    let joined = "select count(*), sum(used.v) from item join used using (id)";
+    let moves = "select count(*) from pg_stat_activity where application_name = 'cairn moves rows'";
+    eventually(60, "the first has its part", || client.ok(&format!("explain {joined}")).text().starts_with("On hot/1"));
+    eventually(60, "nothing moves", || client.ok(moves).value() == "0");
+    cluster.instances[2].signal(libc::SIGSTOP);
+    cluster.command(&["weight", "hot/2", "1"]).expect("there is such a set");
+    eventually(60, "the move begins", || client.ok(moves).value() == "1");
+    client.ok("set lock_timeout = '1s'");
+    for id in 1..=100 {
+        client.ok(&format!("update used set v = 1 where id = {id}"));
+    }
+    client.ok("reset lock_timeout");
+    cluster.instances[2].signal(libc::SIGCONT);
+    // Copies come first. Each cluster joins its own rows.
+    eventually(60, "each has half", || shares(&mut client) == "hot/1,1500,1500;hot/2,1500,1500");
+    assert_eq!(client.ok(joined).text(), "3000,100");
+}
+
+#[test]
+fn a_cluster_that_is_slow_to_take_its_share_holds_nobody_up() {
+    a_silent_newcomer_holds_nobody_up("distributed by (id) in tier hot");
+}
+
+#[test]
+fn a_cluster_that_is_slow_to_take_its_copy_holds_nobody_up() {
+    a_silent_newcomer_holds_nobody_up("distributed globally");
+}

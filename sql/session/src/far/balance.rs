@@ -24,7 +24,6 @@ use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::{decode_key, encode_key};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
-use cairn_txn::Wait;
 
 use super::copies::wants_copies;
 use super::gather::ROWS_MAX;
@@ -61,8 +60,8 @@ enum Step {
     Leave(Vec<Arc<Table>>, usize),
     /// It goes to another cluster as it is.
     Whole(Arc<Table>, Arc<str>),
-    /// These clusters get a copy.
-    Copy(Arc<Table>, Vec<Arc<str>>),
+    /// This cluster gets a copy.
+    Copy(Arc<Table>, Arc<str>),
     /// These have a copy that nobody wants.
     Forget(Arc<Table>, Vec<Arc<str>>),
 }
@@ -167,8 +166,7 @@ impl Step {
         if !wanted || !targets.all(|target| catalog.table(target).is_some_and(|target| is_ready(target))) {
             return None;
         }
-        let missing: Vec<Arc<str>> = all().filter(|cluster| !table.copies.contains(cluster)).cloned().collect();
-        (!missing.is_empty()).then(|| Self::Copy(table.clone(), missing))
+        all().find(|cluster| !table.copies.contains(cluster)).map(|cluster| Self::Copy(table.clone(), cluster.clone()))
     }
 }
 
@@ -308,19 +306,22 @@ impl Session {
     /// Answers what is to go on clusters when it has committed.
     async fn take_step(&mut self, except: &BTreeSet<Oid>) -> Result<Option<Left>, Failure> {
         let Some(step) = Step::next(&self.catalog(), &self.core.far_tiers(), except) else { return Ok(None) };
-        let locks_first = !matches!(step, Step::Whole(..)) && !fault!(MoveUnderWriters);
-        for table in step.tables().iter().filter(|_| locks_first) {
-            self.lock_table(table, Wait::Wait, None).await?;
-        }
         let names = step.tables().iter().map(|table| self.full_name(table)).collect();
         match step {
-            Step::Move(tables) => self.move_some(&tables).await?,
+            Step::Move(tables) => {
+                for cluster in &tables[0].clusters {
+                    self.command_on(cluster, &["SELECT".to_owned()], None).await?;
+                }
+                self.shut_out_users(&tables).await?;
+                self.move_some(&tables).await?;
+            }
             Step::Begin(tables, clusters, shares) => {
                 let old = &tables[0].clusters;
                 let sets: Vec<Arc<str>> = clusters.iter().filter(|cluster| !old.contains(cluster)).cloned().collect();
                 if !sets.is_empty() {
                     self.make_there(&tables, &Seat::beside(&tables[0], sets), None).await?;
                 }
+                self.shut_out_users(&tables).await?;
                 let begin = |spread: &Spread| {
                     let moving = Moving { shares: shares.clone(), upto: Vec::new() };
                     Spread { moving: Some(moving), ..spread.clone() }
@@ -328,6 +329,7 @@ impl Session {
                 self.change_places(&tables, begin, &clusters).await?;
             }
             Step::Leave(tables, left) => {
+                self.shut_out_users(&tables).await?;
                 let mut clusters = tables[0].clusters.clone();
                 let leaves = clusters.remove(left);
                 self.change_places(&tables, |spread| Spread::at_rest(spread.shares.without(left)), &clusters).await?;
@@ -345,24 +347,31 @@ impl Session {
                 self.settings.set("lock_timeout", Some(TRIES), true)?;
                 self.set_tier(&new, &users, None, &mut Nobody).await?;
             }
-            Step::Copy(table, sets) => {
-                let seat = Seat::beside(&table, sets);
+            Step::Copy(table, cluster) => {
+                let (tables, seat) = (std::slice::from_ref(&table), Seat::beside(&table, vec![cluster.clone()]));
                 // As a part of the transaction: what a server began that is not there any more must not replace a copy that is.
-                self.make_inside(std::slice::from_ref(&table), &seat, None).await?;
-                for set in &seat.sets {
-                    let there = Table { clusters: vec![set.clone()], ..(*table).clone() };
-                    self.send_all(&table, &Load::of(Arc::new(there)), None).await?;
-                }
-                let copies = table.copies.iter().chain(&seat.sets).cloned().collect();
+                self.make_inside(tables, &seat, None).await?;
+                self.settings.set("lock_timeout", Some(TRIES), true)?;
+                let there = Table { clusters: seat.sets, ..(*table).clone() };
+                self.transport((&table, &there), tables, None).await?;
+                let copies = table.copies.iter().cloned().chain([cluster]).collect();
                 self.put_tables(&[Table { copies, ..(*table).clone() }]).await?;
             }
             Step::Forget(table, extra) => {
+                self.shut_out_users(std::slice::from_ref(&table)).await?;
                 let copies = table.copies.iter().filter(|copy| !extra.contains(copy)).cloned().collect();
                 self.put_tables(&[Table { copies, ..(*table).clone() }]).await?;
                 return Ok(Some(Left { clusters: extra, names }));
             }
         }
         Ok(None)
+    }
+
+    /// Nobody else uses these tables until the step ends. So it comes when all clusters that the step needs have answered: one that is just
+    /// starting, or looks for a leader, must not hold up those who use the others.
+    async fn shut_out_users(&mut self, tables: &[Arc<Table>]) -> Result<(), Failure> {
+        let tables = if fault!(MoveUnderWriters) { &[] } else { tables };
+        self.take_over(tables, None, async |_| Ok(())).await
     }
 
     /// Says in the catalog where these tables' rows are now.

@@ -70,7 +70,7 @@ impl Session {
             gone.push((table, left));
         }
         for (table, keys) in gone.iter().rev() {
-            self.delete_on(table, &table.copies, keys, deadline).await?;
+            self.delete_from_copies(table, keys, deadline).await?;
         }
         Ok(())
     }
@@ -100,11 +100,11 @@ impl Session {
                 for keys in keys.chunks(ROWS_AT_ONCE) {
                     gone.extend(self.rows_now(table, keys, deadline).await?.1);
                 }
-                self.delete_on(table, &table.copies, &gone, deadline).await?;
+                self.delete_from_copies(table, &gone, deadline).await?;
                 let role = |role: &str| format!("SET LOCAL session_replication_role = {role}");
                 let own = self.settings.get("session_replication_role")?;
                 self.tell_each(&table.copies, &role("replica"), &[], deadline).await?;
-                self.delete_on(table, &table.copies, keys, deadline).await?;
+                self.delete_from_copies(table, keys, deadline).await?;
                 self.write_copies(table, keys, deadline).await?;
                 self.tell_each(&table.copies, &role(&own), &[], deadline).await?;
                 gone
@@ -115,18 +115,17 @@ impl Session {
         Ok(gone)
     }
 
-    /// Deletes the rows with these keys on some clusters.
-    async fn delete_on(
+    /// Deletes the rows with these keys everywhere but here.
+    async fn delete_from_copies(
         &mut self,
         table: &Table,
-        clusters: &[Arc<str>],
         keys: &[Vec<Datum>],
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
         for keys in keys.chunks(ROWS_AT_ONCE) {
             let (filter, values) = self.with_keys(table, keys)?;
             let text = format!("DELETE FROM {}{filter}", self.full_name(table));
-            self.tell_each(clusters, &text, &values, deadline).await?;
+            self.tell_each(&table.copies, &text, &values, deadline).await?;
         }
         Ok(())
     }

@@ -137,7 +137,7 @@ impl Session {
         let keep = async |session: &mut Self, at: usize, mut rows: Vec<Vec<Datum>>| {
             let set = table.clusters.iter().position(|own| *own == sets[at]).unwrap_or_default();
             for address in rows.iter_mut().filter_map(|row| row.last_mut()).filter(|_| read.contains(&ROW_ID_COLUMN)) {
-                *address = row_id(set, address)?;
+                *address = Datum::Int8(row_id(set, address)?);
             }
             pile.add(rows, session, deadline).await
         };

@@ -22,10 +22,10 @@ use crate::session::Session;
 const ROW_ID_BITS: u32 = 47;
 
 /// The id of the row that has this `ctid` on one of its table's clusters.
-pub(super) fn row_id(set: usize, address: &Datum) -> Result<Datum, SqlError> {
+pub(super) fn row_id(set: usize, address: &Datum) -> Result<i64, SqlError> {
     let Datum::Packed(_, address) = address else { return Err(SqlError::internal("a row without an address")) };
     let own = address.iter().fold(0, |own, byte| own << 8 | i64::from(*byte));
-    Ok(Datum::Int8((set as i64) << ROW_ID_BITS | own))
+    Ok((set as i64) << ROW_ID_BITS | own)
 }
 
 /// How the rows of a table are told apart. The rows that its methods get begin with these values.
@@ -70,7 +70,7 @@ impl Key<'_> {
     /// Makes the key that one of the clusters has sent what it is here.
     pub(super) fn take_in(&self, set: usize, row: &mut [Datum]) -> Result<(), SqlError> {
         if self.0.primary_key().is_empty() {
-            row[0] = row_id(set, &row[0])?;
+            row[0] = Datum::Int8(row_id(set, &row[0])?);
         }
         Ok(())
     }

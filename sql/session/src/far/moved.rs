@@ -16,7 +16,6 @@ use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use super::change::FirstValues;
 use super::seat::Seat;
-use super::spread::names;
 use crate::client::{Client, Severity};
 use crate::ddl::{Work, stop};
 use crate::failure::Failure;
@@ -161,17 +160,6 @@ impl Session {
         }
         self.ensure_transaction(None)?;
         Ok(self.begin_statement()?)
-    }
-
-    /// The rows that are here go where they belong.
-    pub(super) async fn send_all(
-        &mut self,
-        table: &Table,
-        load: &Load,
-        deadline: Option<Instant>,
-    ) -> Result<(), Failure> {
-        let query = format!("SELECT {} FROM {}", names(table, &load.columns), self.full_name(table));
-        self.in_batches_here(&query, deadline, async |session, rows| session.load(load, rows, deadline).await).await
     }
 
     /// Writes rows of a table on the clusters that they belong to.

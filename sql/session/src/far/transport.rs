@@ -128,7 +128,7 @@ impl Session {
         for keys in keys.chunks(ROWS_AT_ONCE) {
             let there = match transport.has_key() {
                 true => keys.to_vec(),
-                false => keys.iter().filter_map(|key| transport.ids.remove(&id_of(key)?)).map(as_key).collect(),
+                false => keys.iter().filter_map(|key| transport.ids.remove(&id_of(key)?)).map(key_of).collect(),
             };
             let delete = |among: &str| format!("DELETE FROM {name} AS own WHERE {among}");
             self.about_keys(transport.new, there, delete, &[], deadline).await?;
@@ -195,7 +195,7 @@ impl Session {
                 let values: Vec<Datum> = rows.iter_mut().flat_map(|(_, values)| std::mem::take(values)).collect();
                 let made = self.answers_at((new, set), &text, (&types, &values), returned, deadline).await?;
                 for ((key, _), address) in rows.iter().zip(made) {
-                    transport.ids.extend(id_of(key).zip(id_of(&[row_id(set, &address[0])?])));
+                    transport.ids.extend(id_of(key).zip(Some(row_id(set, &address[0])?)));
                 }
             }
         }
@@ -215,6 +215,6 @@ fn id_of(key: &[Datum]) -> Option<i64> {
     }
 }
 
-fn as_key(id: i64) -> Vec<Datum> {
+fn key_of(id: i64) -> Vec<Datum> {
     vec![Datum::Int8(id)]
 }
