@@ -352,3 +352,44 @@ fn rows_may_refer_to_those_that_move_later() {
         assert_eq!(client.err("insert into tree values (0, -1)"), "23503");
     }
 }
+
+/// Three clusters, of which the second of tier `hot` has no weight yet; and a table of tier `cold`.
+fn with_an_idle_cluster() -> Tiers {
+    let tiers = Tiers::start_with(&["cold", "hot/1", "hot/2"], &["cluster.weights=hot/2=0"]);
+    fill(&mut tiers.home.connect(), "in tier cold");
+    tiers
+}
+
+#[test]
+fn a_table_that_somebody_holds_keeps_no_other_one_from_moving() {
+    let mut tiers = with_an_idle_cluster();
+    tiers.home.connect().ok("create table held (id bigint primary key) distributed by (id) in tier hot");
+    // Nothing moves before the table is held.
+    tiers.far[2].instances[0].signal(libc::SIGSTOP);
+    tiers.home.set_parameter("cluster.weights", "hot/2=1");
+    tiers.learn();
+    let (mut client, mut open) = (tiers.home.connect(), tiers.home.connect());
+    open.ok("begin isolation level read committed; lock table held in access share mode");
+    tiers.far[2].instances[0].signal(libc::SIGCONT);
+    client.ok("alter table item set tier hot distributed by (id)");
+    assert_eq!(client.ok(PLACE).text(), "memtx,{hot/1,hot/2}");
+    let held = "select clusters from cairn_table where tablename = 'held'";
+    assert_eq!(client.ok(held).text(), "{hot/1}");
+    open.ok("commit");
+    eventually(60, "it moves, too", || client.ok(held).text() == "{hot/1,hot/2}");
+    check(&mut client);
+}
+
+#[test]
+fn lock_timeout_ends_the_wait_for_rows_that_do_not_move() {
+    let tiers = with_an_idle_cluster();
+    let mut client = tiers.home.connect();
+    tiers.far[1].instances[0].signal(libc::SIGSTOP);
+    let said =
+        tiers.home.psql(&["-c", "set lock_timeout = '1s'", "-c", "alter table item set tier hot distributed by (id)"]);
+    let warning = String::from_utf8_lossy(&said.stderr);
+    assert!(warning.contains("goes on moving") && warning.contains("within lock_timeout"), "{warning}");
+    tiers.far[1].instances[0].signal(libc::SIGCONT);
+    eventually(60, "it has arrived", || client.ok(PLACE).text() == "memtx,{hot/1}");
+    check(&mut client);
+}

@@ -211,25 +211,40 @@ impl Core {
     /// Does everything that is to be done in a database now. The first error comes back at the end.
     pub(super) async fn balance(self: &Rc<Self>, database: &str) -> Result<(), SqlError> {
         let _alone = self.undertakings.balances.lock().await;
-        let mut stuck = BTreeSet::new();
+        // What has failed waits for the next time. What others hold has its next turn when everything else is done, or held, too.
+        let (mut stuck, mut held) = (BTreeSet::new(), BTreeSet::new());
         let mut done = Ok(());
         let mut session: Option<Session> = None;
         while !self.has_failed() {
             let catalog = self.find_database(database, &self.config.owner)?.catalog();
-            let Some(step) = Step::next(&catalog, &self.far_tiers(), &stuck) else { break };
+            let except = &stuck | &held;
+            let step = match Step::next(&catalog, &self.far_tiers(), &except) {
+                Some(step) => step,
+                None if held.is_empty() => break,
+                None => {
+                    held.clear();
+                    continue;
+                }
+            };
             let session = match &mut session {
                 Some(session) => session,
                 none => none.insert(self.session_of_its_own("cairn moves rows", database)?),
             };
             let began = self.moment();
-            if let Err(failure) = session.next_step(&stuck).await {
+            if let Err(failure) = session.next_step(&except).await {
                 let error = SqlError::from(failure);
                 let meets_others =
                     [SqlState::LOCK_NOT_AVAILABLE, SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED]
                         .contains(&error.fields().state);
-                if !meets_others {
-                    stuck.extend(step.tables().iter().map(|table| table.oid));
-                    done = done.and(Err(error));
+                let tables = step.tables().iter().map(|table| table.oid);
+                match step {
+                    _ if !meets_others => {
+                        stuck.extend(tables);
+                        done = done.and(Err(error));
+                    }
+                    // Rows that refer to it cannot go there before it.
+                    Step::Copy(..) => {}
+                    _ => held.extend(tables),
                 }
             }
             self.pause(self.moment().duration_since(began).max(PAUSE)).await;

@@ -6,7 +6,7 @@
 //! table is used, and says in the catalog where they are now: whoever waits for the table finds it whole in one place.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cairn_sql_binder::ddl::SetTier;
 use cairn_sql_catalog::edit::new_spaces;
@@ -20,6 +20,9 @@ use crate::client::{Client, Severity};
 use crate::ddl::{Work, stop};
 use crate::failure::Failure;
 use crate::session::Session;
+
+/// How often somebody who waits for a table's rows looks how far they are.
+const LOOK: Duration = Duration::from_secs(1);
 
 impl Session {
     /// All of it that happens in the statement's transaction. `users`: the tables that nobody may use at its end.
@@ -148,15 +151,26 @@ impl Session {
         }
         self.commit(client).await?;
         let (core, database) = (self.core.clone(), self.presence.database_name.clone());
-        let moves = tokio::task::spawn_local(async move { core.balance(&database).await });
-        if let Ok(Err(reason)) = self.interruptible(deadline, moves).await?
-            && is_outside(self)
-        {
+        let mut moves = tokio::task::spawn_local(async move { core.balance(&database).await });
+        let patience = Some(self.settings.decoded().lock_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
+        let place = |session: &Self| {
+            session.catalog().table(new.table.oid).map(|table| (table.clusters.clone(), table.spread.clone()))
+        };
+        let mut has_stood = Duration::ZERO;
+        // Other tables may go on moving for long, or not at all while somebody holds them.
+        let reason = loop {
+            let (before, had_arrived) = (place(self), !is_outside(self));
+            if let Ok(ended) = self.interruptible(deadline, self.core.within(LOOK, &mut moves)).await? {
+                break ended.ok().and_then(Result::err).map(|error| error.fields().message.clone());
+            }
+            has_stood = if place(self) == before { has_stood + LOOK } else { Duration::ZERO };
+            if had_arrived || patience.is_some_and(|patience| has_stood >= patience) {
+                break Some("None of its rows has moved within lock_timeout.".to_owned());
+            }
+        };
+        if let Some(reason) = reason.filter(|_| is_outside(self)) {
             let message = format!("table \"{}\" has not arrived yet, and goes on moving", new.table.name);
-            client.notice(
-                Severity::Warning,
-                &SqlError::new(SqlState::WARNING, message).detail(reason.fields().message.clone()),
-            );
+            client.notice(Severity::Warning, &SqlError::new(SqlState::WARNING, message).detail(reason));
         }
         self.ensure_transaction(None)?;
         Ok(self.begin_statement()?)
