@@ -1,5 +1,7 @@
 //! Expressions without rows: arguments of EXECUTE, defaults.
 
+use std::sync::LazyLock;
+
 use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_types::casts::coerce_length;
@@ -12,8 +14,9 @@ use crate::plan::{PlanOptions, Planner};
 
 /// Evaluates an expression without columns and subqueries, and brings its value to `ty` as an assignment would.
 pub fn eval_constant(expr: &Expr, ty: Type, params: &[Datum], context: &EvalContext<'_>) -> Result<Datum, SqlError> {
-    let catalog = Catalog::default();
-    let value = eval(expr, &catalog, params, context)?;
+    // Making one takes longer than most expressions, and every statement for another cluster has some.
+    static EMPTY: LazyLock<Catalog> = LazyLock::new(Catalog::default);
+    let value = eval(expr, &EMPTY, params, context)?;
     coerce_length(assigned(value, expr.ty(), ty, context)?, ty, false)
 }
 
