@@ -2,76 +2,86 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use cairn_base::seam::{Clock, SystemClock};
+use cairn_config::Config;
 use cairn_engine_api::{EngineError, Persisted};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_analytics::start_detached;
 use cairn_sql_session::{ClusterNow, Core, CoreConfig, Line, LocalFuture, Outlook, Services};
-use cairn_sql_wire::{Guest, Hosts, carry_all, host};
+use cairn_sql_wire::{Guest, Hosts, host};
 use cairn_txn::{CommitLog, CommitLogError, Encoded, Engines, LogIndex, NoApplier, ReadTask, Shard, ShardConfig};
 use tokio::sync::mpsc;
 
 use crate::node::CORE_STACK_BYTES;
+use crate::{machine, relief};
 
-/// Starts `count` threads for the guests of a core that was set up by `config`.
+/// Until when hosts may answer, by the system's monotonic clock in nanoseconds. The leader of a cluster passes its lease on in this way.
+#[derive(Debug, Default)]
+pub(crate) struct Permit(AtomicU64);
+
+impl Permit {
+    /// For a server that nobody can replace.
+    pub(crate) fn for_ever() -> Self {
+        Self(AtomicU64::new(u64::MAX))
+    }
+
+    /// Sets its end; `None`: it has come.
+    pub(crate) fn set(&self, until: Option<u64>) {
+        self.0.store(until.unwrap_or(0), Ordering::SeqCst);
+    }
+
+    fn holds(&self) -> bool {
+        SystemClock::new().monotonic_nanos() < self.0.load(Ordering::SeqCst)
+    }
+}
+
+/// What a thread needs to serve the guests of a core.
+#[derive(Clone)]
+struct Gear {
+    engines: Engines,
+    outlook: Arc<Outlook>,
+    permit: Arc<Permit>,
+    analytics: Arc<Analytics>,
+    config: CoreConfig,
+}
+
+/// Starts a thread for each further core that `config` gives the server, if there is any. They serve the guests of a core that was set up
+/// by `core_config`, and end when nobody holds the answer any more.
 pub(crate) fn start(
-    count: usize,
-    core: &Core,
+    config: &Config,
+    (core, core_config): (&Core, CoreConfig),
     analytics: &Arc<Analytics>,
-    config: &CoreConfig,
-) -> Result<Hosts, String> {
+    permit: Arc<Permit>,
+) -> Result<Option<Rc<Hosts>>, String> {
+    let count = machine::cores(config.cores) - 1;
+    if count == 0 {
+        return Ok(None);
+    }
     let (outlook, engines) = (core.share(count), core.with_shard(|shard| shard.engines().clone()));
-    spawn(count, |number| {
-        let (outlook, analytics, engines, config) =
-            (outlook.clone(), analytics.clone(), engines.clone(), config.clone());
-        move |guests| run(number, engines, outlook, analytics, config, guests)
-    })
-}
-
-/// Starts `count` threads that only carry connections' bytes.
-pub(crate) fn start_carriers(count: usize) -> Result<Hosts, String> {
-    spawn(count, |_| {
-        |guests| {
-            tokio::task::LocalSet::new().block_on(&runtime()?, carry_all(guests));
-            Ok(())
-        }
-    })
-}
-
-fn spawn<Run: FnOnce(mpsc::UnboundedReceiver<Guest>) -> Result<(), String> + Send + 'static>(
-    count: usize,
-    work: impl Fn(usize) -> Run,
-) -> Result<Hosts, String> {
+    let gear = Gear { engines, outlook, permit, analytics: analytics.clone(), config: core_config };
     let mut ways = Vec::new();
     for number in 0..count {
-        let (way, guests) = mpsc::unbounded_channel();
-        let run = work(number);
+        let (gear, (way, guests)) = (gear.clone(), mpsc::unbounded_channel());
         let thread = std::thread::Builder::new().name(format!("core-{}", number + 2)).stack_size(CORE_STACK_BYTES);
         let serve = move || {
-            if let Err(error) = run(guests) {
+            if let Err(error) = run(number, gear, guests) {
                 tracing::error!(%error, "a core cannot start; the others serve its clients");
             }
         };
         start_detached(thread, serve).map_err(|error| format!("cannot start core {}: {error}", number + 2))?;
         ways.push(way);
     }
-    Ok(Hosts::new(ways))
+    let hosts = Rc::new(Hosts::new(ways));
+    tokio::task::spawn_local(relief::run(config.pg_carriers, Rc::downgrade(&hosts)));
+    Ok(Some(hosts))
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime, String> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())
-}
-
-fn run(
-    number: usize,
-    engines: Engines,
-    outlook: Arc<Outlook>,
-    analytics: Arc<Analytics>,
-    config: CoreConfig,
-    guests: mpsc::UnboundedReceiver<Guest>,
-) -> Result<(), String> {
-    let runtime = runtime()?;
+fn run(number: usize, gear: Gear, guests: mpsc::UnboundedReceiver<Guest>) -> Result<(), String> {
+    let Gear { engines, outlook, permit, analytics, config } = gear;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
     let shard = Shard::new(
         ShardConfig::default(),
@@ -83,7 +93,8 @@ fn run(
     );
     let core = Core::open_host(config, shard, &outlook, analytics, clock, Rc::new(NoServices), rand::random())
         .map_err(|error| error.to_string())?;
-    tokio::task::LocalSet::new().block_on(&runtime, host(core, outlook, number, guests));
+    let may_answer = Box::new(move || permit.holds());
+    tokio::task::LocalSet::new().block_on(&runtime, host(core, outlook, may_answer, number, guests));
     Ok(())
 }
 

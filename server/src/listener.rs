@@ -115,6 +115,7 @@ pub(crate) fn reception(
         attention,
         standing,
         hosts: None,
+        keeps_readers: false,
     })
 }
 

@@ -27,7 +27,7 @@ use crate::temp_dir::TempDir;
 use crate::tiers::{self, Tiers};
 use crate::upkeep::{Seat, Single, Upkeep};
 use crate::validation::validator;
-use crate::{busy_poll, cluster, hosts, listener, log, machine, process, relief, shutdown};
+use crate::{busy_poll, cluster, hosts, listener, log, machine, process, shutdown};
 
 /// Threads that block on the disk for the core.
 pub(crate) const READERS: usize = 2;
@@ -133,10 +133,7 @@ impl Node {
             .map_err(|error| format!("cannot open the database: {error}"))?;
         tiers::look_after(&core)?;
         let cancels = Cancels::new(config.pg_connections_max);
-        let hosts = match machine::cores(config.cores) - 1 {
-            0 => None,
-            others => Some(Rc::new(hosts::start(others, &core, &analytics, &core_config)?)),
-        };
+        let hosts = hosts::start(&config, (&core, core_config), &analytics, Arc::new(hosts::Permit::for_ever()))?;
         let seat = Rc::new(Single { core: core.clone(), log: log.clone() });
         let upkeep = Upkeep::new(&config, seat, log.clone(), note, engines, appliers)?;
         let node = Rc::new(Node { config, core, analytics, log, upkeep, cancels, hosts, tiers });
@@ -163,8 +160,6 @@ impl Node {
         let watch = (!patience.is_zero()).then(|| {
             tokio::task::spawn_local(busy_poll::run(reception.attention.clone(), self.analytics.clone(), patience))
         });
-        let relief = self.hosts.clone();
-        let relief = relief.map(|hosts| tokio::task::spawn_local(relief::run(self.config.pg_carriers, hosts)));
         let door = Rc::new(listener::Door::new(reception, self.config.pg_connections_max));
         let way: listener::Way = Rc::new(move |stream| listener::welcome(stream, &door));
         serve_there(&self.tiers, &self.core, &way);
@@ -218,7 +213,7 @@ impl Node {
             }
         };
         housekeeper.abort();
-        syncer.into_iter().chain(watch).chain(relief).for_each(|task| task.abort());
+        syncer.into_iter().chain(watch).for_each(|task| task.abort());
         ended
     }
 

@@ -6,7 +6,7 @@
 //! What they carry makes this core half as busy, so it stays at that.
 
 use std::fs::read_to_string;
-use std::rc::Rc;
+use std::rc::Weak;
 use std::time::{Duration, Instant};
 
 use cairn_sql_wire::Hosts;
@@ -24,9 +24,9 @@ const RESTED: f64 = 0.4;
 const SPARE: f64 = 0.75;
 
 /// Lets `hosts` carry connections always, or never; or, if nothing is `wanted`, when it helps.
-pub(crate) async fn run(wanted: Option<bool>, hosts: Rc<Hosts>) {
+pub(crate) async fn run(wanted: Option<bool>, hosts: Weak<Hosts>) {
     match wanted {
-        Some(carry) => hosts.set_carry(carry),
+        Some(carry) => hosts.upgrade().iter().for_each(|hosts| hosts.set_carry(carry)),
         None => match Beat::start(SOON, || {}) {
             Ok(beat) => look(hosts, beat).await,
             Err(error) => tracing::warn!(%error, "no thread to watch the core: it keeps its sockets"),
@@ -34,8 +34,8 @@ pub(crate) async fn run(wanted: Option<bool>, hosts: Rc<Hosts>) {
     }
 }
 
-/// Looks for ever: a share of time is measured over some time, and nobody tells when it changes.
-async fn look(hosts: Rc<Hosts>, beat: Beat) {
+/// Looks as long as there are hosts: a share of time is measured over some time, and nobody tells when it changes.
+async fn look(hosts: Weak<Hosts>, beat: Beat) {
     let metrics = Handle::current().metrics();
     let (mut last, mut carries) = (Reading::take(&metrics), false);
     loop {
@@ -44,6 +44,7 @@ async fn look(hosts: Rc<Hosts>, beat: Beat) {
         while last.at.elapsed() < pause - SOON / 2 {
             beat.next().await;
         }
+        let Some(hosts) = hosts.upgrade() else { return };
         last = last.next(&metrics);
         let wanted = if carries { last.busy > RESTED } else { last.busy > TIRED && last.idle >= SPARE };
         if wanted != carries {

@@ -233,6 +233,17 @@ impl Server {
         self.process.as_mut().is_some_and(|process| process.try_wait().is_ok_and(|status| status.is_none()))
     }
 
+    /// How long the threads of its other cores have computed. They do nothing where no client is.
+    pub fn time_of_other_cores(&self) -> Duration {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid())).expect("it runs").flatten();
+        let of = |path: PathBuf| {
+            let name = std::fs::read_to_string(path.join("comm")).ok()?;
+            let nanos = std::fs::read_to_string(path.join("schedstat")).ok()?.split(' ').next()?.parse().ok()?;
+            name.starts_with("core-").then_some(Duration::from_nanos(nanos))
+        };
+        tasks.filter_map(|task| of(task.path())).sum()
+    }
+
     /// Runs psql with these arguments against this server.
     pub fn psql(&self, arguments: &[&str]) -> Output {
         self.client_program("psql")

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use cairn_tests::Cluster;
 use cairn_tests::tools::{program, require};
+use cairn_tests::{Cluster, Server};
 
 /// What an authority signs, and with what.
 struct Authority {
@@ -48,6 +48,37 @@ impl Authority {
     }
 }
 
+/// Encrypted sessions through an instance read for long enough to go to another core of the `server`, and come back for a large answer.
+fn use_other_cores(instance: &Server, server: &Server, directory: &Path) {
+    const READS: usize = 1_000;
+    let script = directory.join("script.sql");
+    let reads = "select v from t where id = 1;\n".repeat(READS);
+    let large = "select repeat('x', 999) from generate_series(1, 20000);";
+    let make = "create table t (id int primary key, v text); insert into t values (1, 'one');";
+    std::fs::write(&script, format!("{make}\n{reads}{large}\ndrop table t;")).expect("writable");
+    let wanted = "one\n".repeat(READS) + &("x".repeat(999) + "\n").repeat(20_000);
+    let before = server.time_of_other_cores();
+    // Cores take turns.
+    for _ in 0..2 {
+        let mut psql = instance.client_program("psql");
+        let output = psql.env("PGSSLMODE", "require").arg("-XAtqf").arg(&script).output().expect("psql is there");
+        assert!(output.stdout == wanted.as_bytes(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+    assert!(server.time_of_other_cores() > before + Duration::from_millis(2), "all was done on one core");
+}
+
+#[test]
+fn encrypted_sessions_read_on_other_cores() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let ours = Authority::new(&directory.path().join("ours"));
+    ours.sign();
+    let mut server = Server::prepare(&["instance.cores=2", "instance.pg.carriers=off"]);
+    server.set_parameter("instance.pg.tls_certificate", &ours.file("instance.pem"));
+    server.set_parameter("instance.pg.tls_key", &ours.file("instance.key"));
+    server.restart().expect("starts");
+    use_other_cores(&server, &server, directory.path());
+}
+
 #[test]
 fn instances_know_each_other_by_certificates() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -79,6 +110,13 @@ fn instances_know_each_other_by_certificates() {
         psql.env("PGSSLMODE", "require").args(["-XAtc", "select ssl from pg_stat_ssl where pid = pg_backend_pid()"]);
         let output = psql.output().expect("psql is there");
         assert_eq!(String::from_utf8_lossy(&output.stdout), "t\n", "{}", String::from_utf8_lossy(&output.stderr));
+    }
+    let leader = status(&settings).expect("all is well");
+    let leads =
+        |peer: &u16| leader.lines().any(|line| line.contains("  leader") && line.contains(&format!(":{peer} ")));
+    let leader = &cluster.instances[cluster.peers.iter().position(leads).expect("one leads")];
+    for instance in &cluster.instances {
+        use_other_cores(instance, leader, directory.path());
     }
     let strange: Vec<String> = others.parameters().iter().map(|(key, file)| format!("{key}={file}")).collect();
     let refused = status(&strange).expect_err("signed by somebody else");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cairn_tests::client::failure;
 use cairn_tests::frames::{bind, execute, parse_as, query, sync};
-use cairn_tests::{Client, Server, eventually, number};
+use cairn_tests::{Client, Cluster, Server, Tiers, eventually, number};
 
 /// More plain reads in a row than a session runs before it goes to another core.
 const READS: usize = 300;
@@ -15,17 +15,6 @@ const READS: usize = 300;
 const ROUNDS: u64 = 1_000;
 /// After so many of them each reader has a table changed: they are elsewhere then.
 const ROUNDS_BETWEEN: u64 = 200;
-
-/// How long the threads of the other cores have computed. They do nothing where no client is.
-fn computed(server: &Server) -> Duration {
-    let tasks = std::fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it runs").flatten();
-    let of = |path: std::path::PathBuf| {
-        let name = std::fs::read_to_string(path.join("comm")).ok()?;
-        let nanos = std::fs::read_to_string(path.join("schedstat")).ok()?.split(' ').next()?.parse().ok()?;
-        name.starts_with("core-").then_some(Duration::from_nanos(nanos))
-    };
-    tasks.filter_map(|task| of(task.path())).sum()
-}
 
 /// Connections that the server has open.
 fn sockets(server: &Server) -> usize {
@@ -48,7 +37,29 @@ fn read_often(client: &mut Client, text: &str) {
 
 #[test]
 fn readers_elsewhere_see_what_was_answered_and_one_moment() {
-    let server = Server::start(&["instance.cores=3"]);
+    read_beside_writers(&Server::start(&["instance.cores=3"]));
+}
+
+#[test]
+fn so_do_those_of_a_leader() {
+    let cluster = without_carriers(3);
+    read_beside_writers(&cluster.instances[cluster.leader()]);
+}
+
+/// Instances whose other cores do nothing but read.
+fn without_carriers(copies: usize) -> Cluster {
+    let mut cluster = Cluster::default();
+    for _ in 0..copies {
+        let mut instance = cluster.another(copies);
+        instance.set_parameter("instance.pg.carriers", "off");
+        instance.restart().expect("it starts");
+        cluster.instances.push(instance);
+    }
+    cluster.until_well(copies);
+    cluster
+}
+
+fn read_beside_writers(server: &Server) {
     let mut client = server.connect();
     client.ok("create table counter (id int primary key, n bigint not null)");
     client.ok("create table account (id int primary key, balance bigint not null)");
@@ -56,7 +67,7 @@ fn readers_elsewhere_see_what_was_answered_and_one_moment() {
     client.ok("insert into counter values (1, 0)");
     client.ok("insert into account values (1, 500), (2, 500)");
     client.ok("insert into shape values (1, 0)");
-    let (rounds, before) = (number("CAIRN_READS", ROUNDS), computed(&server));
+    let (rounds, before) = (number("CAIRN_READS", ROUNDS), server.time_of_other_cores());
     let (counted, shaped, done) = (AtomicU64::default(), AtomicU64::default(), AtomicBool::default());
     let (counted, shaped, done) = (&counted, &shaped, &done);
     let goes_on = || !done.load(Ordering::SeqCst);
@@ -114,7 +125,89 @@ fn readers_elsewhere_see_what_was_answered_and_one_moment() {
         done.store(true, Ordering::SeqCst);
         assert!(ended.into_iter().all(|reader| reader.is_ok()), "a reader has failed");
     });
-    assert!(computed(&server) > before + SOME_READS, "nobody read elsewhere");
+    assert!(server.time_of_other_cores() > before + SOME_READS, "nobody read elsewhere");
+}
+
+/// Sessions of which every second one is on the other core.
+fn readers(server: &Server, count: usize, text: &str) -> Vec<Client> {
+    let before = server.time_of_other_cores();
+    let mut readers: Vec<Client> = (0..count).map(|_| server.connect()).collect();
+    for reader in &mut readers {
+        read_often(reader, text);
+        read_often(reader, text);
+    }
+    assert!(server.time_of_other_cores() > before + SOME_READS, "nobody read elsewhere");
+    readers
+}
+
+#[test]
+fn other_cores_of_a_leader_that_has_stood_still_answer_nothing_old() {
+    const VALUE: &str = "select v from t where id = 1";
+    let cluster = without_carriers(3);
+    let leader = cluster.leader();
+    let old = &cluster.instances[leader];
+    old.connect().ok("create table t (id int primary key, v text); insert into t values (1, 'old')");
+    let mut readers = readers(old, 8, VALUE);
+    old.signal(libc::SIGSTOP);
+    let change = || cluster.connect((leader + 1) % 3).query("update t set v = 'new'");
+    eventually(60, "another one leads", || change().is_ok());
+    readers.iter_mut().for_each(|reader| reader.ask(VALUE));
+    old.signal(libc::SIGCONT);
+    for reader in &mut readers {
+        let said: Vec<u8> = std::iter::from_fn(|| reader.read().ok())
+            .map(|message| message.kind)
+            .take_while(|kind| *kind != b'Z')
+            .collect();
+        assert!(!said.contains(&b'D'), "it has answered");
+    }
+    drop(readers);
+    eventually(60, "a follower has no other cores", || old.time_of_other_cores().is_zero());
+}
+
+#[test]
+fn readers_elsewhere_see_a_commit_over_clusters_once_it_is_answered() {
+    const VALUE: &str = "select n from here where id = 1";
+    let tiers = Tiers::start(&["instance.cores=2", "instance.pg.carriers=off"]);
+    let mut writer = here_and_there(&tiers);
+    for round in 1..=20 {
+        let mut readers = readers(&tiers.home, 2, VALUE);
+        writer.ok("update here set n = n + 1; update there set n = n + 1");
+        for reader in readers.iter_mut().rev() {
+            assert_eq!(reader.ok(VALUE).value(), round.to_string());
+        }
+    }
+}
+
+#[test]
+fn what_is_in_doubt_is_read_on_no_core() {
+    let mut tiers = Tiers::start(&["instance.cores=2"]);
+    let (mut writer, mut other) = (here_and_there(&tiers), tiers.home.connect());
+    other.ok("create table certain (id int primary key)");
+    writer.ok("begin; update here set n = 1; update there set n = 1");
+    tiers.far[0].instances[0].signal(libc::SIGSTOP);
+    writer.ask("commit");
+    eventually(60, "it has promised here", || other.ok("select count(*) from pg_prepared_xacts").value() == "1");
+    other.ok("insert into certain values (1)");
+    tiers.home.kill();
+    tiers.home.restart().expect("it starts again");
+    for _ in 0..2 {
+        let mut reader = tiers.home.connect();
+        reader.ok("set default_transaction_isolation = 'read committed'");
+        read_often(&mut reader, "select id from certain where id = 1");
+        reader.ask("select n from here where id = 1");
+        reader.set_patience(Duration::from_secs(1));
+        assert!(reader.read().is_err(), "nobody knows the answer");
+    }
+}
+
+/// Makes a row in the database's own cluster, and one in another.
+fn here_and_there(tiers: &Tiers) -> Client {
+    let mut client = tiers.home.connect();
+    for (name, place) in [("here", ""), ("there", "in tier cold")] {
+        client.ok(&format!("create table {name} (id int primary key, n int) {place}"));
+        client.ok(&format!("insert into {name} values (1, 0)"));
+    }
+    client
 }
 
 #[test]
@@ -128,12 +221,12 @@ fn a_session_takes_its_things_along_and_brings_them_back() {
     let mut client = server.connect();
     client.ok("set datestyle = 'German'");
     client.ok("prepare here as select d from day where d > $1");
-    let before = computed(&server);
+    let before = server.time_of_other_cores();
     read_often(&mut client, "select d from day where id = 1");
     for _ in 0..READS {
         assert_eq!(client.ok("select d from day where id = 1").value(), "01.02.2026");
     }
-    assert!(computed(&server) > before + SOME_READS, "it did not go");
+    assert!(server.time_of_other_cores() > before + SOME_READS, "it did not go");
     // Prepared there, used there and at home.
     let mut messages = [
         parse_as("there", "select d from day where id = 1", &[]),
@@ -210,12 +303,12 @@ fn a_connection_that_another_core_carries_is_like_any() {
     let server = Server::start(&["instance.cores=2", "instance.pg.carriers=on"]);
     let mut client = server.connect();
     client.ok("create table t (id int primary key, v text)");
-    let before = computed(&server);
+    let before = server.time_of_other_cores();
     // Much more than is under way between two cores, each way.
     let rows: String = (1..=20_000).map(|id| format!("{id}\t{}\n", "x".repeat(100))).collect();
     assert_eq!(client.run_copy("copy t from stdin", Some(&rows)).1, None);
     assert!(client.ok("copy t to stdout").copied == rows, "the rows are others");
-    assert!(computed(&server) > before + SOME_READS, "nobody carries it");
+    assert!(server.time_of_other_cores() > before + SOME_READS, "nobody carries it");
     // It comes home to read on another core, and is carried again.
     for round in 0..3 {
         read_often(&mut client, "select v from t where id = 1");

@@ -75,12 +75,11 @@ use self::replica::{Parts, Replica, ReplicaSeat, open_shard};
 pub(crate) use self::tiers::clusters_now;
 use crate::applier::Appliers;
 use crate::engines::{Home, Registration};
-use crate::hosts::start_carriers;
 use crate::node::{DRAIN, READERS, analytics, log_options, take_reports};
 use crate::readers::Readers;
 use crate::tiers::Tiers;
 use crate::upkeep::{Seat, Upkeep};
-use crate::{listener, log, machine, process, relief, shutdown};
+use crate::{listener, log, process, shutdown};
 
 /// The group's unit of time.
 const TICK: Duration = Duration::from_millis(100);
@@ -429,10 +428,6 @@ impl Instance {
         let front = Front::new(credentials.clone(), &identity, &config.tier);
         let links = Links::start(identity.id, own.peer.clone(), identity.cluster.clone(), credentials.clone(), clock);
         let links = links.map_err(|error| format!("cannot start the links to other instances: {error}"))?;
-        let carriers = match machine::cores(config.cores) - 1 {
-            0 => None,
-            others => Some(Rc::new(start_carriers(others)?)),
-        };
         let clock: Rc<dyn Clock> = Rc::new(clock);
         let replica = Replica::new(Parts {
             engines: engines.clone(),
@@ -449,7 +444,6 @@ impl Instance {
             config: config.clone(),
             note: LogNote::of_cluster(&dir),
             tiers: Tiers::of(&config)?,
-            carriers: carriers.clone(),
         });
         replica.links.follow(replica.group().members().present());
         let wanted = replica.group().members().copies();
@@ -490,9 +484,6 @@ impl Instance {
             }
         }
         tasks.spawn_local(host.listen(hosts));
-        if let Some(carriers) = carriers {
-            tasks.spawn_local(relief::run(config.pg_carriers, carriers));
-        }
         tasks.spawn_local(upkeep.clone().run(inbox));
         let driver = tokio::task::spawn_local(drive(replica.clone(), upkeep.clone(), log, kick, incoming));
         let receiver = tokio::task::spawn_local(take_reports(seat as Rc<dyn Seat>, reports));
@@ -582,7 +573,7 @@ async fn drive(
                     replica.take(packet);
                 }
             }
-            _ = tick.tick() => replica.group_mut().tick(),
+            _ = tick.tick() => replica.tick(),
             () = kick.notified() => {}
         }
         replica.links.core_lives();

@@ -22,7 +22,7 @@ use cairn_replication::governor::Step;
 use cairn_replication::{Base, Group, Member};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{Core, LocalFuture};
-use cairn_sql_wire::{Auth, Cancels, Hosts, Reception, Standing};
+use cairn_sql_wire::{Auth, Cancels, Reception, Standing};
 use cairn_storage::{Log, LogNote, Noted, Registered};
 use cairn_txn::record::RecordError;
 use cairn_txn::{CommitLog, Engines, Foreign, LogIndex, NoApplier, Shard, ShardConfig};
@@ -39,6 +39,7 @@ use super::reading::{Followed, Freshness, ReadingRoom};
 use super::serve_there;
 use super::status::Status;
 use crate::applier::Appliers;
+use crate::hosts::{self, Permit};
 use crate::listener::{self, Door};
 use crate::node::{core_config, shard_config};
 use crate::readers::Readers;
@@ -94,7 +95,8 @@ pub(super) struct Replica {
     kick: Rc<Notify>,
     note: LogNote,
     pub(super) tiers: Rc<Tiers>,
-    pub(super) carriers: Option<Rc<Hosts>>,
+    /// The lease, for the other cores of a leader.
+    permit: RefCell<Option<Arc<Permit>>>,
 }
 
 /// What a replica is made of.
@@ -113,8 +115,6 @@ pub(super) struct Parts {
     pub(super) kick: Rc<Notify>,
     pub(super) note: LogNote,
     pub(super) tiers: Rc<Tiers>,
-    /// Other cores.
-    pub(super) carriers: Option<Rc<Hosts>>,
 }
 
 /// A shard over engines that have everything up to `start`.
@@ -147,7 +147,6 @@ impl Replica {
             kick,
             note,
             tiers,
-            carriers,
         } = parts;
         let committed = RefCell::new(Committed::behind(shard.durable_point().index));
         let is_arbiter = group.borrow().is_arbiter();
@@ -179,7 +178,7 @@ impl Replica {
             kick,
             note,
             tiers,
-            carriers,
+            permit: RefCell::default(),
         })
     }
 
@@ -396,8 +395,9 @@ impl Replica {
 
     fn lead(self: &Rc<Self>) -> Result<(), String> {
         let Stage::Follower(followed) = self.stage.replace(Stage::Between) else { return Ok(()) };
+        let core_config = core_config(&self.config, &self.engines, self.clock.as_ref());
         let core = Core::open(
-            core_config(&self.config, &self.engines, self.clock.as_ref()),
+            core_config.clone(),
             self.without_readers(followed),
             self.analytics.clone(),
             self.clock.clone(),
@@ -409,13 +409,15 @@ impl Replica {
         self.serves_in.set(self.group.borrow().status().term);
         let lease = Rc::new(Lease { replica: self.clone(), core: core.clone() });
         let most = self.config.pg_connections_max;
-        let door = |auth: Option<Auth>| {
+        let permit = Arc::new(Permit::default());
+        let hosts = hosts::start(&self.config, (&core, core_config), &self.analytics, permit.clone())?;
+        self.permit.replace(hosts.is_some().then_some(permit));
+        let reception = || {
             let reception = listener::reception(&self.config, core.clone(), self.cancels.clone(), Some(lease.clone()))?;
-            let auth = auth.unwrap_or_else(|| reception.auth.clone());
-            let hosts = self.carriers.clone();
-            Ok::<_, String>(Rc::new(Door::new(Reception { auth, hosts, ..reception }, most)))
+            Ok::<_, String>(Reception { hosts: hosts.clone(), ..reception })
         };
-        let doors = (door(None)?, door(Some(Auth::Trust))?);
+        let inner = Reception { auth: Auth::Trust, keeps_readers: true, ..reception()? };
+        let doors = (Rc::new(Door::new(reception()?, most)), Rc::new(Door::new(inner, most)));
         tiers::look_after(&core)?;
         let door = doors.0.clone();
         let way: listener::Way = Rc::new(move |stream| listener::welcome(stream, &door));
@@ -510,6 +512,7 @@ impl Replica {
     fn step_down(self: &Rc<Self>) {
         let Some(core) = self.core() else { return };
         tracing::info!("this instance leads the cluster no more");
+        self.permit.take().iter().for_each(|permit| permit.set(None));
         self.front.open(None);
         self.stage.replace(Stage::Between);
         self.left_at.set(core.with_shard(|shard| shard.durable_point()));
@@ -558,7 +561,23 @@ impl Replica {
     /// Hands the leadership to somebody else, before this instance stops. Clients get no answers from here any more.
     pub(super) fn hand_over(&self) -> bool {
         self.leadership.borrow_mut().give_up();
-        self.group_mut().hand_over()
+        let has_heir = self.group_mut().hand_over();
+        // Before the heir hears of it.
+        self.pass_lease_on();
+        has_heir
+    }
+
+    /// Time passes for the group.
+    pub(super) fn tick(&self) {
+        self.group_mut().tick();
+        self.pass_lease_on();
+    }
+
+    /// Tells a leader's other cores until when they may answer.
+    fn pass_lease_on(&self) {
+        if let Some(permit) = &*self.permit.borrow() {
+            permit.set(self.group.borrow().lease_until(self.now(), TICK.as_nanos() as u64));
+        }
     }
 
     /// Is nobody else elected yet, for certain?

@@ -13,8 +13,8 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cairn_base::EngineCode;
 use cairn_base::seam::Clock;
+use cairn_base::{EngineCode, Fate, LogIndex};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_catalog::shared::Shared;
 use cairn_sql_catalog::{Catalog, Oid};
@@ -112,6 +112,18 @@ impl Core {
             *outlook.tables() = self.tables();
             outlook.tide.open();
         }
+    }
+
+    /// Clients may hear of what the log has not got yet, up to here. Hosts read what it has, so until then they read nothing.
+    pub(crate) fn read_at_home_until(self: &Rc<Self>, index: LogIndex) {
+        let Some(outlook) = self.outlook.get().filter(|_| index > self.waits.durable_now()) else { return };
+        let (core, tide) = (self.clone(), outlook.tide.clone());
+        tide.shut();
+        tokio::task::spawn_local(async move {
+            if core.waits.durable(index).await == Fate::Happened {
+                tide.open();
+            }
+        });
     }
 
     /// A host: a core for guests. `shard` stands over the engines of the core that has given this outlook.

@@ -151,6 +151,7 @@ impl Core {
         if decision == Decision::Commit {
             // Its client is answered before the log has the decision.
             self.undertakings.decided.set(self.undertakings.decided.get().max(index));
+            self.read_at_home_until(index);
         }
         Ok(index)
     }

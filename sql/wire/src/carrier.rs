@@ -57,15 +57,6 @@ impl Carried {
     }
 }
 
-/// Carries connections for ever. Sessions find no place here.
-pub async fn carry_all(mut guests: mpsc::UnboundedReceiver<Guest>) {
-    while let Some(guest) = guests.recv().await {
-        if let Guest::Connection(load) = guest {
-            tokio::task::spawn_local(carry(load));
-        }
-    }
-}
-
 /// Carries a connection's bytes until home wants it back, or has gone.
 pub(crate) async fn carry(Load { road, mut pipe, mut back }: Load) {
     let Ok(mut stream) = Stream::arrive(road) else { return };
@@ -118,6 +109,8 @@ impl Way {
                     written => self.done += written,
                 }
             }
+            // Encryption keeps what the socket has not taken at once.
+            ready!(Pin::new(&mut *to).poll_flush(context))?;
             (self.done, self.end) = (0, 0);
             let mut piece = ReadBuf::new(&mut self.bytes);
             ready!(Pin::new(&mut *from).poll_read(context, &mut piece))?;

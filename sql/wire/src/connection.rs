@@ -59,8 +59,10 @@ pub struct Reception {
     pub attention: Rc<Attention>,
     /// Asked before answers leave; `None`: they always may.
     pub standing: Option<Rc<dyn Standing>>,
-    /// Other cores, which carry connections' bytes and, where answers may always leave, answer short reads.
+    /// Other cores, which carry connections' bytes and answer short reads.
     pub hosts: Option<Rc<Hosts>>,
+    /// Sessions read nowhere but on their own core: those of other clusters count on its newest rows.
+    pub keeps_readers: bool,
 }
 
 /// Serves one connection to its end.
@@ -75,8 +77,7 @@ pub async fn serve(stream: Stream, reception: &Reception) -> Result<(), Connecti
             let attention = reception.attention.clone();
             let mut connection = Connection::new(buffered, session, attention);
             connection.hosts.clone_from(&reception.hosts);
-            // Only here it is known whether answers may leave.
-            connection.stays = reception.standing.is_some();
+            connection.stays = reception.keeps_readers;
             let ended = connection.run().await;
             connection.session.close();
             connection.finish(ended).await

@@ -110,9 +110,15 @@ pub(crate) async fn travel(way: &mpsc::UnboundedSender<Guest>, road: Road, lugga
     returned.await.map_err(|_| lost())
 }
 
-/// Serves guests for ever. `number`: which of the hosts this is.
-pub async fn host(core: Rc<Core>, outlook: Arc<Outlook>, number: usize, mut guests: mpsc::UnboundedReceiver<Guest>) {
-    let host = Rc::new(Host { core, outlook, number, era: Cell::new(0) });
+/// Serves guests until nobody has a way here any more. `number`: which of the hosts this is.
+pub async fn host(
+    core: Rc<Core>,
+    outlook: Arc<Outlook>,
+    may_answer: Box<dyn Fn() -> bool>,
+    number: usize,
+    mut guests: mpsc::UnboundedReceiver<Guest>,
+) {
+    let host = Rc::new(Host { core, outlook, may_answer, number, era: Cell::new(0) });
     while let Some(guest) = guests.recv().await {
         let host = host.clone();
         match guest {
@@ -125,6 +131,8 @@ pub async fn host(core: Rc<Core>, outlook: Arc<Outlook>, number: usize, mut gues
 struct Host {
     core: Rc<Core>,
     outlook: Arc<Outlook>,
+    /// Does this server still speak for the database? Asked after reading, not before: the process may have stood still in between.
+    may_answer: Box<dyn Fn() -> bool>,
     number: usize,
     /// Of the tables that this core knows.
     era: Cell<u64>,
@@ -183,7 +191,8 @@ impl Host {
         let tide = &self.outlook.tide;
         let begun = double.buffered.mark();
         let done = pin!(double.carry_out(series.length)).poll(&mut Context::from_waker(Waker::noop()));
-        let answered = tide.still(look).then_some(matches!(done, Poll::Ready(Ok(true))));
+        let counts = tide.still(look) && (self.may_answer)();
+        let answered = counts.then_some(matches!(done, Poll::Ready(Ok(true))));
         tide.done(self.number);
         if answered != Some(true) {
             double.buffered.take_up(begun);

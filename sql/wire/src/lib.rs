@@ -37,7 +37,6 @@ pub use attention::Attention;
 pub use auth::{Auth, Binding, Verifier};
 pub use buffer::Standing;
 pub use cancel::{Cancels, Registration};
-pub use carrier::carry_all;
 pub use connection::{ConnectionError, Reception, serve};
 pub use guest::{Guest, Hosts, host};
 pub use handshake::{send_away, turn_away};

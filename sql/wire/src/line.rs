@@ -4,6 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
@@ -23,6 +24,18 @@ impl Line {
         match self {
             Self::Open(tcp) => tcp,
             Self::Sealed(tls) => tls.get_ref().0,
+        }
+    }
+
+    /// From now on this thread's runtime waits for its socket. Encryption notices nothing of that.
+    pub(crate) fn join_runtime(&mut self) {
+        let tcp = match self {
+            Self::Open(tcp) => tcp,
+            Self::Sealed(tls) => tls.get_mut().0,
+        };
+        // Where the process may open no more files, the runtime that has the socket goes on waking whoever reads it.
+        if let Ok(own) = SockRef::from(&*tcp).try_clone().and_then(|socket| TcpStream::from_std(socket.into())) {
+            *tcp = own;
         }
     }
 }

@@ -40,7 +40,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + fmt::Debug> Pipe for T {}
 /// A connection on its way to another core's runtime.
 #[derive(Debug)]
 pub(crate) enum Road {
-    Tcp(std::net::TcpStream),
+    Tcp(Line),
+    Tls(Box<TlsStream<Line>>),
     Unix(std::os::unix::net::UnixStream),
 }
 
@@ -54,9 +55,9 @@ impl Stream {
         }
     }
 
-    /// Can it move to another core? One whose encryption is at work cannot.
+    /// Can it move to another core?
     pub(crate) fn can_leave(&self) -> bool {
-        matches!(self, Stream::Tcp(Line::Open(_)) | Stream::Unix(_))
+        matches!(self, Stream::Tcp(_) | Stream::Tls(_) | Stream::Unix(_))
     }
 
     /// Has another core the socket, and passes on what is said?
@@ -67,7 +68,8 @@ impl Stream {
     /// Takes leave of this core's runtime.
     pub(crate) fn leave(self) -> io::Result<Road> {
         match self {
-            Stream::Tcp(Line::Open(tcp)) => tcp.into_std().map(Road::Tcp),
+            Stream::Tcp(line) => Ok(Road::Tcp(line)),
+            Stream::Tls(tls) => Ok(Road::Tls(tls)),
             Stream::Unix(unix) => unix.into_std().map(Road::Unix),
             _ => Err(io::ErrorKind::Unsupported.into()),
         }
@@ -76,7 +78,14 @@ impl Stream {
     /// Joins this core's runtime.
     pub(crate) fn arrive(road: Road) -> io::Result<Self> {
         Ok(match road {
-            Road::Tcp(tcp) => Stream::Tcp(Line::Open(TcpStream::from_std(tcp)?)),
+            Road::Tcp(mut line) => {
+                line.join_runtime();
+                Stream::Tcp(line)
+            }
+            Road::Tls(mut tls) => {
+                tls.get_mut().0.join_runtime();
+                Stream::Tls(tls)
+            }
             Road::Unix(unix) => Stream::Unix(UnixStream::from_std(unix)?),
         })
     }

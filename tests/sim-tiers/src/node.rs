@@ -119,6 +119,11 @@ impl Node {
         self.life.as_ref().map(|life| &life.core)
     }
 
+    /// How many records its log has.
+    pub fn records(&self) -> usize {
+        self.disk.records().len()
+    }
+
     /// Can its tasks go on?
     pub fn is_awake(&self) -> bool {
         self.life.as_ref().is_some_and(|life| life.awake.is_on())
@@ -237,6 +242,7 @@ async fn receive(core: Rc<Core>, mut arrivals: Arrivals, cancels: Cancels) {
         attention: Rc::default(),
         standing: None,
         hosts: None,
+        keeps_readers: false,
     });
     while let Some(pipe) = arrivals.recv().await {
         let reception = reception.clone();

@@ -143,7 +143,7 @@ impl Session {
         let name = undertaking.name.clone();
         self.settle_deferred().await?;
         let Some(active) = self.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
-        let (id, writes_here) = (active.txn.id(), active.txn.has_writes());
+        let id = active.txn.id();
         let clusters = names(&parts);
         core.with_shard(|shard| decided::note(shard, &mut active.txn, &name, &clusters)).map_err(catalog_error)?;
         let Promise { number, wait } = self.promise(&name, clusters).await?;
@@ -176,10 +176,6 @@ impl Session {
             Ok(index) => {
                 self.last_commit = self.last_commit.max(index);
                 self.pass_on(parts, undertaking, before, index);
-                if writes_here && core.outlook.get().is_some() {
-                    // Other cores read what the log has.
-                    core.waits.durable(index).await;
-                }
             }
             Err(_) => core.undertakings.doubts.add(number),
         }

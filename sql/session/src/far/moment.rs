@@ -41,14 +41,12 @@ const ANSWER: Duration = Duration::from_secs(1);
 
 impl Core {
     /// Something is about to count on other clusters: not while somebody looks at several.
-    pub(super) async fn between_moments(&self) {
+    pub(super) async fn between_moments(self: &Rc<Self>) {
         if !fault!(TwoMoments) {
             drop(self.undertakings.moments.write().await);
         }
-        if self.outlook.get().is_some() {
-            // Who reads on another core later sees as much as they did.
-            self.waits.durable(self.undertakings.seen.get()).await;
-        }
+        // Who reads here later sees as much as they did.
+        self.read_at_home_until(self.undertakings.seen.get());
     }
 }
 
