@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use crate::run::{Failure, Outcome, Plan, analytics, run};
+use crate::run::{Failure, Outcome, Plan, Run, analytics, run, run_script};
+use crate::swarm::Swarm;
 
 /// Stack of a thread: expressions and plans are walked recursively.
 const STACK_BYTES: usize = 64 << 20;
@@ -57,7 +58,15 @@ pub fn campaign(seeds: Range<u64>, threads: usize, go_on: bool, progress: &(dyn 
 
 /// Runs one seed on a thread of its own.
 pub fn alone(plan: Plan) -> Result<Outcome, Box<Failure>> {
-    let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
-    let run = thread.spawn(move || run(plan, &analytics())).expect("the system gives a thread");
-    run.join().expect("panics are caught")
+    on_large_stack(move || run(plan, &analytics()))
+}
+
+/// Starts the first clusters of a swarm, and lets a script do the rest: for counting what something costs.
+pub fn scripted(swarm: Swarm, script: fn(&mut Run)) {
+    on_large_stack(move || run_script(swarm, script));
+}
+
+fn on_large_stack<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(work).expect("the system gives a thread");
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -11,6 +11,7 @@ use cairn_sim::chance::Chance;
 use cairn_sim::world::Violation;
 use cairn_sql_analytics::{Analytics, AnalyticsConfig, CopyLimits, Threads};
 use cairn_sql_session::{Applicant, FarTier};
+use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 
 use crate::check;
@@ -103,10 +104,10 @@ pub fn analytics() -> Arc<Analytics> {
 /// Runs a plan.
 pub fn run(plan: Plan, analytics: &Arc<Analytics>) -> Result<Outcome, Box<Failure>> {
     note_panics();
-    // Timers of connections that nobody turns: they never fire.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    let runtime = idle_runtime();
     let _entered = runtime.enter();
-    let mut run = Run::new(plan, analytics.clone());
+    let mut rng = SimRng::new(plan.seed);
+    let mut run = Run::new(Swarm::draw(&mut rng.split()), rng, plan.print, analytics.clone());
     let world = run.world.clone();
     let done = catch_unwind(AssertUnwindSafe(|| run.play()));
     let panic = PANICS.take().unwrap_or_default().into_iter().next();
@@ -125,9 +126,24 @@ pub fn run(plan: Plan, analytics: &Arc<Analytics>) -> Result<Outcome, Box<Failur
     }
 }
 
+/// A run without troubles, and without clients but those of the script.
+pub(crate) fn run_script(swarm: Swarm, script: fn(&mut Run)) {
+    let runtime = idle_runtime();
+    let _entered = runtime.enter();
+    let mut run = Run::new(swarm, SimRng::new(0), false, analytics());
+    run.prepare();
+    script(&mut run);
+}
+
+/// For timers of connections. Nobody turns it: they never fire.
+fn idle_runtime() -> Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime")
+}
+
 /// A run under way.
-struct Run {
-    world: Rc<World>,
+pub struct Run {
+    /// What clients see of it.
+    pub world: Rc<World>,
     ground: Rc<Ground>,
     nodes: Vec<Node>,
     /// Clients.
@@ -139,9 +155,7 @@ struct Run {
 }
 
 impl Run {
-    fn new(plan: Plan, analytics: Arc<Analytics>) -> Self {
-        let mut rng = SimRng::new(plan.seed);
-        let swarm = Swarm::draw(&mut rng.split());
+    fn new(swarm: Swarm, mut rng: SimRng, print: bool, analytics: Arc<Analytics>) -> Self {
         let time = Time::default();
         let net = Net::new(time.clone(), swarm.messages, rng.split());
         let ground =
@@ -156,19 +170,16 @@ impl Run {
             settles: swarm.settles,
             moves: swarm.moves,
         };
-        let world = World::new(swarm, time, net, plan.print);
+        let world = World::new(swarm, time, net, print);
         let nodes = vec![Node::new(HOME), Node::new("cold")];
         Self { world, ground, nodes, tasks: LocalSet::new(), awake: Awake::new(), setting, rng, instances: 0 }
     }
 
     fn play(&mut self) {
         self.world.say(format_args!("{:?}", self.world.swarm));
-        for place in 0..self.nodes.len() {
-            self.start(place);
-        }
         self.prepare();
-        let clients = Rc::new(Cell::new(self.world.swarm.clients));
-        for who in 1..=self.world.swarm.clients {
+        let clients = Rc::new(Cell::new(self.world.swarm.clients + 1));
+        for who in 0..=self.world.swarm.clients {
             let (world, rng, clients) = (self.world.clone(), self.rng.split(), clients.clone());
             self.tasks.spawn_local(async move {
                 workload::live(world, who, rng).await;
@@ -203,6 +214,9 @@ impl Run {
 
     /// Makes the first clusters and all tables.
     fn prepare(&mut self) {
+        for place in 0..self.nodes.len() {
+            self.start(place);
+        }
         for _ in 0..self.world.swarm.clusters {
             self.join();
             self.run_for(200 * MILLI);
@@ -231,8 +245,13 @@ impl Run {
         }
     }
 
+    /// How many records the log of a cluster has.
+    pub fn records(&self, cluster: &str) -> Option<usize> {
+        self.nodes.iter().find(|node| node.name == cluster).map(Node::records)
+    }
+
     /// Does something on the clients' side. `None`: it does not end.
-    fn wait_for<T: 'static>(&mut self, work: impl Future<Output = T> + 'static) -> Option<T> {
+    pub fn wait_for<T: 'static>(&mut self, work: impl Future<Output = T> + 'static) -> Option<T> {
         let answer = Rc::new(RefCell::new(None));
         let answered = answer.clone();
         self.tasks.spawn_local(async move {

@@ -18,6 +18,8 @@ pub struct Swarm {
     pub has_keys: bool,
     /// Longest pause between two transactions, in nanoseconds.
     pub pause: u64,
+    /// How often in a hundred times a client thinks between two statements of a transaction.
+    pub thinks: u64,
     /// How long messages take.
     pub messages: Delay,
     /// How long the logs take to write.
@@ -73,6 +75,7 @@ impl Swarm {
             workloads,
             has_keys: rng.percent(70),
             pause: rng.choose(&[0, MILLI, 20 * MILLI]),
+            thinks: rng.choose(&[0, 0, 5, 30]),
             messages: rng.choose(&[
                 delay(0, 0),
                 delay(20 * MICRO, 100 * MICRO),

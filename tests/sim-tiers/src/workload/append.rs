@@ -6,7 +6,7 @@ use cairn_base::seam::sim::SimRng;
 use cairn_serial::{History, Object, Observed, Operation, UNANSWERED};
 use cairn_sim::chance::Chance;
 
-use super::PLACES;
+use super::{PLACES, think};
 use crate::check::are_found;
 use crate::talk::{Fate, Talk};
 
@@ -76,6 +76,7 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
             }
             let (text, wish) = wish(&talk, writes, rng);
             done.push((wish, talk.ask(&text).await?));
+            think(talk.world, rng).await;
             if let Some(since) = savepoint.filter(|_| rng.percent(50)) {
                 talk.ask("rollback to a").await?;
                 taken_back.extend(done[since..].iter().filter_map(|(wish, _)| wish.appended()));

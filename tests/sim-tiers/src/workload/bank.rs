@@ -3,10 +3,11 @@
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
-use super::{PLACES, begin, begin_to_read, numbers};
+use super::{PLACES, Workload, begin, begin_to_read, has, numbers, think, travel};
 use crate::check::are_found;
 use crate::client::Rows;
 use crate::talk::{Fate, Talk};
+use crate::time::MILLI;
 use crate::world::World;
 
 /// Accounts in each table.
@@ -35,6 +36,7 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     }
     talk.ask(&begin(rng)).await?;
     add(&mut talk, from, -amount, rng).await?;
+    think(talk.world, rng).await;
     add(&mut talk, to, amount, rng).await?;
     talk.commit("commit").await.map(drop)
 }
@@ -88,7 +90,8 @@ async fn look(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     } else {
         talk.ask(&begin_to_read(rng)).await?;
         for select in &selects {
-            rows.extend(talk.ask(select).await?);
+            rows.extend(find(&mut talk, select, ACCOUNTS).await?);
+            think(talk.world, rng).await;
         }
         talk.commit("commit").await?.0
     };
@@ -96,6 +99,42 @@ async fn look(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
         count(talk.world, &rows);
     }
     Some(())
+}
+
+/// Looks at one table, and at the others when their rows have had the time to move. Where tables travel, one is sent on its way meanwhile.
+pub(super) async fn look_late(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
+    let mut tables = PLACES.map(|(name, _)| format!("bank_{name}"));
+    tables.rotate_left(rng.place(PLACES.len()));
+    talk.ask(&begin_to_read(rng)).await?;
+    let mut rows = find(&mut talk, &format!("select balance from {}", tables[0]), ACCOUNTS).await?;
+    match has(talk.world, Workload::Travel) && rng.percent(60) {
+        true => travel::send_aside(talk.world, &tables[1 + rng.place(tables.len() - 1)], rng).await,
+        false => talk.world.time.sleep(rng.between(1, 1_000) * MILLI).await,
+    }
+    for table in &tables[1..] {
+        let select = format!("select balance from {table}");
+        if !table.ends_with("hot") {
+            rows.extend(find(&mut talk, &select, ACCOUNTS).await?);
+            continue;
+        }
+        // A key leads only to the cluster that has it now.
+        for id in 1..=ACCOUNTS {
+            rows.extend(find(&mut talk, &format!("{select} where id = {id}"), 1).await?);
+        }
+    }
+    if talk.commit("commit").await?.0 == Fate::Committed {
+        count(talk.world, &rows);
+    }
+    Some(())
+}
+
+/// Asks for accounts. They are always there, also for a transaction that will not commit.
+async fn find(talk: &mut Talk<'_>, select: &str, accounts: u64) -> Option<Rows> {
+    let rows = talk.ask(select).await?;
+    if rows.len() as u64 != accounts {
+        talk.world.accuse("bank", format!("{select}: {} of {accounts} accounts", rows.len()));
+    }
+    Some(rows)
 }
 
 fn count(world: &World, rows: &Rows) {

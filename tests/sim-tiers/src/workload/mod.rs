@@ -97,20 +97,35 @@ impl Workload {
     }
 }
 
-/// A client from start to end.
+/// A client from start to end. Number 0 is slow, and only looks at the bank, if there is one.
 pub async fn live(world: Rc<World>, who: u64, mut rng: SimRng) {
     let mut client = None;
-    while !world.is_over.get() {
+    while !world.is_over.get() && (who > 0 || has(&world, Workload::Bank)) {
         if client.is_none() {
             client = world.connect(&mut rng).await;
         }
         let weights = world.swarm.workloads.iter().map(|(_, weight)| *weight);
         let place = rng.weighted(weights).unwrap_or(0);
         let talk = Talk { world: &world, who, client: &mut client, but: "" };
-        let done = world.swarm.workloads[place].0.step(talk, &mut rng).await;
+        let done = match who {
+            0 => bank::look_late(talk, &mut rng).await,
+            _ => world.swarm.workloads[place].0.step(talk, &mut rng).await,
+        };
         // Whoever fails does not try again at once: where messages take no time, it would do so for ever.
         let least = if done.is_some() { 0 } else { rng.between(1, 5) * MILLI };
         world.time.sleep(rng.between(least, world.swarm.pause.max(least))).await;
+    }
+}
+
+/// Is this kind of work done in a run?
+fn has(world: &World, workload: Workload) -> bool {
+    world.swarm.workloads.iter().any(|(own, _)| *own == workload)
+}
+
+/// Perhaps a pause within a transaction, long enough for rows to move.
+async fn think(world: &World, rng: &mut SimRng) {
+    if rng.percent(world.swarm.thinks) {
+        world.time.sleep(rng.between(1, 300) * MILLI).await;
     }
 }
 

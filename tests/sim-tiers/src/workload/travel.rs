@@ -5,18 +5,30 @@ use cairn_sim::chance::Chance;
 
 use super::{PLACES, Workload};
 use crate::talk::Talk;
+use crate::world::World;
+
+/// Where it is already, or on some of these clusters; or all instances of the tier have left.
+const REFUSALS: &str = "0A000 55000";
+const TIERS: [&str; 3] = ["tier default", "tier cold", "tier hot distributed by (id)"];
 
 pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
-    // Where it is already, or on some of these clusters; or all instances of the tier have left.
-    talk.but = "0A000 55000";
+    talk.but = REFUSALS;
     let tables: Vec<String> =
         talk.world.swarm.workloads.iter().flat_map(|(workload, _)| tables_of(*workload)).collect();
     if rng.percent(80) {
         return None;
     }
     let table = &tables[rng.place(tables.len())];
-    let to = rng.choose(&["tier default", "tier cold", "tier hot distributed by (id)", "using memtx", "using twin"]);
+    let to = rng.choose(&[&TIERS[..], &["using memtx", "using twin"]].concat());
     talk.commit(&format!("alter table {table} set {to}")).await.map(drop)
+}
+
+/// Tries to move a table by a session of its own, for somebody who is in the middle of a transaction, and may be in its way.
+pub(super) async fn send_aside(world: &World, table: &str, rng: &mut SimRng) {
+    let mut client = world.connect(rng).await;
+    let mut talk = Talk { world, who: 0, client: &mut client, but: REFUSALS };
+    talk.ask("set lock_timeout = '1s'").await;
+    talk.commit(&format!("alter table {table} set {}", rng.choose(&TIERS))).await;
 }
 
 fn tables_of(workload: Workload) -> Vec<String> {
