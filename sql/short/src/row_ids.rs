@@ -57,8 +57,8 @@ impl RowIds {
 
 /// The greatest id in a space; 0 where there is none.
 fn last_id(shard: &mut Shard, space: SpaceId) -> Result<i64, Stop> {
-    // Every insert asks this counter first, so nothing newer than the durable state can be there yet.
-    let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadOnly)?;
+    // As a writer, who sees what the log has not got yet: a transaction that was prepared before the start may just have committed.
+    let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
     let found = shard.begin_statement(&mut txn).map_err(Stop::from).and_then(|()| {
         let mut cursor = shard.scan(&txn, space, KeyRange::ALL, Direction::Backward)?;
         match cursor.next()? {

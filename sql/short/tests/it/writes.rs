@@ -185,6 +185,20 @@ fn rows_without_primary_key_are_found_again() {
     assert_eq!(rows(&mut world, "h"), ["1|y", "1|y", "2|x", "3|x"]);
 }
 
+/// So it is when a transaction commits that was prepared before the start.
+#[test]
+fn the_first_row_id_comes_behind_rows_that_the_log_has_not_got_yet() {
+    let mut world = World::new();
+    let t = world.table(NewTable { name: "h", columns: vec![("a", TypeId::INT4, false)], ..NewTable::default() });
+    let add = |a| insert_stmt(insert(&t, vec![vec![int(a)]]));
+    let mut txn = world.begin(Isolation::ReadCommitted);
+    world.step(&mut txn, &add(1), &[]).unwrap();
+    world.shard.commit(txn).unwrap();
+    world.row_ids = RowIds::new();
+    world.run(&add(2)).unwrap();
+    assert_eq!(rows(&mut world, "h"), ["1", "2"]);
+}
+
 /// `p(id)`, and `c(id, p)` referring to it with these actions.
 fn family(on_delete: ForeignAction, on_update: ForeignAction, indexed: bool) -> World {
     let mut world = World::new();
