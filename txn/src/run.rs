@@ -70,6 +70,11 @@ impl Run {
         Self { record, contents }
     }
 
+    /// Does a space go with it?
+    pub(crate) fn drops(&self, space: SpaceId) -> bool {
+        self.contents.dropped.contains(&space)
+    }
+
     pub(crate) fn into_parts(self) -> (Rc<Record>, Contents) {
         (self.record, self.contents)
     }

@@ -138,6 +138,11 @@ impl Encoded {
         self.contents.written().filter(|space| !self.contents.created.contains(space))
     }
 
+    /// Spaces that go with it.
+    pub(super) fn dropped(&self) -> impl Iterator<Item = SpaceId> {
+        self.contents.dropped.iter().copied()
+    }
+
     /// The record as it commits at `at`, and the file that has it.
     pub(super) fn stamped(mut self, at: Timestamp) -> (Arc<[u8]>, Contents, Option<LaidBy>) {
         stamp(&mut self.record, at);

@@ -37,7 +37,7 @@ use crate::readset::Read;
 use crate::record::{Record, RecordView, stamp};
 use crate::run::{Contents, Run};
 use crate::txn::{State, Txn};
-use crate::writeset::WriteSet;
+use crate::writeset::{SpaceChange, WriteSet};
 
 /// Longest row of a stored transaction.
 const PART_BYTES: usize = MIB;
@@ -191,6 +191,10 @@ impl Shard {
             return Err(TxnError::TooLarge { limit: self.config.batch_bytes_max as u64 });
         }
         self.check_written(&proposal.record)?;
+        self.check_promised_spaces(proposal.record.dropped())?;
+        if self.undecided.iter().any(|other| proposal.record.written().any(|space| other.writes.drops(space))) {
+            return Err(self.refuse(Conflict::ConcurrentUpdate));
+        }
         self.validate(state).map_err(|conflict| self.refuse(conflict))?;
         // The order of decisions is not ours to choose: neither may write what the other has read.
         let meets = |other: &Undecided| {
@@ -357,6 +361,13 @@ impl Shard {
         if self.undecided.is_empty() || fault!(PreparedReadsLapse) {
             return Ok(());
         }
+        match encoded {
+            None => self.check_promised_spaces(state.writes.spaces().iter().filter_map(|change| match change {
+                SpaceChange::Dropped(space) => Some(*space),
+                SpaceChange::Created(..) => None,
+            }))?,
+            Some(encoded) => self.check_promised_spaces(encoded.dropped())?,
+        }
         self.validate(state).map_err(|conflict| self.refuse(conflict))?;
         let meets = |other: &&Undecided| match encoded {
             None => state.writes.iter().any(|(space, key, _)| other.reads.contains(space, key)),
@@ -367,6 +378,13 @@ impl Shard {
             None => Ok(()),
             Some(other) => Err(self.wait_for_decision(state, Rest::Commit(encoded.take()), other)),
         }
+    }
+
+    /// 40001 where a prepared transaction has written to a space that is to go. Locks above this layer see to that; but its commit
+    /// cannot be refused, and no later start could get past it.
+    fn check_promised_spaces(&mut self, mut dropped: impl Iterator<Item = SpaceId>) -> Result<(), TxnError> {
+        let is_written = |space| self.undecided.iter().any(|one| one.writes.touches(space, Read::Range(KeyRange::ALL)));
+        if dropped.any(is_written) { Err(self.refuse(Conflict::ConcurrentUpdate)) } else { Ok(()) }
     }
 
     /// 40001 unless all that a transaction without writes has read is so now, whatever becomes of those that are prepared.

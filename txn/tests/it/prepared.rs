@@ -139,6 +139,37 @@ fn who_would_depend_on_a_decision_is_not_prepared_before_it() {
 }
 
 #[test]
+fn no_space_goes_under_what_it_has_written() {
+    fn writer(world: &mut World) -> Txn {
+        let mut txn = world.rw(Isolation::ReadCommitted);
+        world.put(&mut txn, S, "a", "1");
+        txn
+    }
+    fn dropper(world: &mut World) -> Txn {
+        let mut txn = world.rw(Isolation::ReadCommitted);
+        world.shard.drop_space(&mut txn, S).unwrap();
+        txn
+    }
+    let mut world = World::new();
+    let txn = writer(&mut world);
+    prepare(&mut world, txn, "writes");
+    let txn = dropper(&mut world);
+    assert!(is_serialization(world.shard.commit(txn)));
+    let txn = dropper(&mut world);
+    assert!(is_serialization(try_prepare(&mut world, txn, "drops")));
+    decide(&mut world, "writes", Decision::Commit);
+    assert_eq!(rows(&mut world, S), ["a=1"]);
+
+    let txn = dropper(&mut world);
+    prepare(&mut world, txn, "drops");
+    let txn = writer(&mut world);
+    assert!(is_serialization(try_prepare(&mut world, txn, "writes")));
+    decide(&mut world, "drops", Decision::Commit);
+    world.settle();
+    assert_eq!(world.shard.poisoned(), None);
+}
+
+#[test]
 fn a_commit_that_is_given_up_while_it_waits_leaves_nothing() {
     let mut world = World::new();
     world.seed(T, &[("a", "1")]);
