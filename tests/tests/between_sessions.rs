@@ -117,6 +117,44 @@ fn a_lock_timeout_set_in_a_transaction_counts_in_it() {
 }
 
 #[test]
+fn tables_that_foreign_keys_change_keep_their_shape_until_the_end() {
+    let server = Server::start(&[]);
+    let (mut writer, mut other) = (server.connect(), server.connect());
+    writer.ok("create table a (id int primary key, v int);
+        create table b (id int primary key references a on delete cascade on update cascade);
+        create table c (b int references b on delete set null on update cascade);
+        insert into a values (1, 0), (2, 0); insert into b values (1); insert into c values (1)");
+    other.ok("set lock_timeout = '20ms'");
+    for write in [
+        "delete from a",
+        "update a set id = id + 10",
+        "insert into a values (1, 0) on conflict (id) do update set id = 7",
+        "merge into a using (values (1)) s (id) on a.id = s.id when matched then delete",
+        "with gone as (delete from a where id = 1) update a set v = 1 where id = 2",
+        "explain analyze delete from a",
+    ] {
+        writer.ok("begin");
+        writer.ok(write);
+        for change in [
+            "create index on c (b)",
+            "alter table c set using vinyl",
+            "truncate c",
+            "alter table c alter b set not null",
+        ] {
+            assert_eq!(other.err(change), "55P03", "{change} beside {write}");
+        }
+        writer.ok("rollback");
+    }
+    // What leaves the keys as they are holds up nobody.
+    writer.ok("begin; update a set v = 1; insert into a values (3, 0) on conflict (id) do update set v = 2");
+    other.ok("create index on c (b)");
+    writer.ok("update a set id = 5 where id = 1; prepare transaction 'x'");
+    assert_eq!(other.err("alter table c set using vinyl"), "55P03");
+    other.ok("commit prepared 'x'");
+    assert_eq!(other.ok("select b from c where b = 5").text(), "5");
+}
+
+#[test]
 fn sessions_can_be_seen_cancelled_and_ended_by_others() {
     let server = Server::start(&[]);
     let (mut one, mut two) = (server.connect(), server.connect());

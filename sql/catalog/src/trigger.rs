@@ -1,5 +1,6 @@
 //! Triggers: functions that a table calls when its rows change.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cairn_sql_types::functions::quote_ident;
@@ -202,15 +203,36 @@ impl Catalog {
             .collect()
     }
 
+    /// Tables whose rows foreign keys look at or change when values go away in those columns of `table` that `changes` names.
+    pub fn followers(&self, table: &Table, changes: impl Fn(usize) -> bool) -> Vec<Oid> {
+        let acts = |action| !matches!(action, ForeignAction::NoAction | ForeignAction::Restrict);
+        let mut keys: Vec<_> = self.keys_into(table).collect();
+        keys.retain(|(_, key)| key.target_columns.iter().any(|column| changes(*column)));
+        let (mut reached, mut changed) = (BTreeSet::new(), BTreeSet::new());
+        while let Some((child, key)) = keys.pop() {
+            reached.insert(child.oid);
+            if (acts(key.on_delete) || acts(key.on_update)) && changed.insert(child.oid) {
+                keys.extend(self.keys_into(child));
+            }
+        }
+        reached.into_iter().collect()
+    }
+
+    /// The foreign keys that refer to a table, each with its own.
+    fn keys_into(&self, table: &Table) -> impl Iterator<Item = (&Arc<Table>, &ForeignKey)> {
+        table.referenced_by.iter().filter_map(|(child, key)| {
+            let child = self.table(*child)?;
+            Some((child, child.foreign_keys.iter().find(|own| own.oid == *key)?))
+        })
+    }
+
     fn keys_that_change(
         &self,
         table: &Table,
         event: Event,
         changed: &[usize],
     ) -> Vec<(&Arc<Table>, &ForeignKey, Event)> {
-        let acting = |(child, key): &(Oid, Oid)| {
-            let child = self.table(*child)?;
-            let key = child.foreign_keys.iter().find(|own| own.oid == *key)?;
+        let acting = self.keys_into(table).filter_map(|(child, key)| {
             let action = match event {
                 Event::Delete => key.on_delete,
                 Event::Update if key.target_columns.iter().any(|column| changed.contains(column)) => key.on_update,
@@ -221,8 +243,8 @@ impl Catalog {
                 ForeignAction::Cascade if event == Event::Delete => Some((child, key, Event::Delete)),
                 _ => Some((child, key, Event::Update)),
             }
-        };
-        table.referenced_by.iter().filter_map(acting).collect()
+        });
+        acting.collect()
     }
 
     fn leads_to_triggers(&self, table: &Table, event: Event, changed: &[usize], seen: &mut Vec<(Oid, Event)>) -> bool {

@@ -5,8 +5,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_analytics::{Measured, PreparedQuery};
-use cairn_sql_binder::tree::{OutputColumn, Query, Statement};
+use cairn_sql_binder::tree::{ConflictAction, OutputColumn, Query, Statement};
+use cairn_sql_binder::utility::{CopySource, Utility};
 use cairn_sql_binder::{Bound, Lifted, Notice, TableUse};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::trigger::Event;
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::{NotShort, ShortPlan};
 use cairn_sql_types::Type;
 
@@ -44,6 +48,8 @@ pub(crate) struct Prepared {
     pub(crate) is_found_away: OnceCell<bool>,
     /// Does this write call triggers?
     pub(crate) calls_triggers: OnceCell<bool>,
+    /// See [`Self::followers`].
+    followers: OnceCell<Vec<Oid>>,
     /// Does it compute something of constants?
     pub(crate) has_constants: OnceCell<bool>,
     /// Can a core that only reads answer it?
@@ -71,6 +77,7 @@ impl Prepared {
             takes_longer: Lately::default(),
             is_found_away: OnceCell::new(),
             calls_triggers: OnceCell::new(),
+            followers: OnceCell::new(),
             has_constants: OnceCell::new(),
             suits_hosts: OnceCell::new(),
             stands_alone: OnceCell::new(),
@@ -117,6 +124,17 @@ impl Prepared {
     /// Tables it touches.
     pub(crate) fn tables(&self) -> &[TableUse] {
         self.bound.as_ref().map_or(&[], |bound| &bound.tables)
+    }
+
+    /// Tables that it does not name, and whose rows foreign keys may make it look at or change.
+    pub(crate) fn followers(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> &[Oid] {
+        self.followers.get_or_init(|| {
+            let Some(bound) = &self.bound else { return Vec::new() };
+            let catalog = catalog();
+            let written = bound.tables.iter().filter(|used| used.write).filter_map(|used| catalog.table(used.table));
+            let changes = |table: &Table, column| bound.flags.staged || may_change(&bound.statement, table, column);
+            written.flat_map(|table| catalog.followers(table, |column| changes(table, column))).collect()
+        })
     }
 
     /// What binding it had to say.
@@ -179,4 +197,26 @@ impl Prepared {
             _ => None,
         }
     }
+}
+
+/// May values go away that are in this column of a table that a statement writes?
+fn may_change(statement: &Statement, table: &Table, column: usize) -> bool {
+    let (target, assignments) = match statement {
+        Statement::Update(update) => (&update.table, &update.assignments),
+        Statement::Insert(insert) => match insert.on_conflict.as_ref().map(|conflict| &conflict.action) {
+            Some(ConflictAction::Update { assignments, .. }) => (&insert.table, assignments),
+            Some(ConflictAction::Nothing) | None => return false,
+        },
+        Statement::Delete(_) | Statement::Merge(_) | Statement::Query(_) => return true,
+        Statement::Ddl(_) => return false,
+        Statement::Utility(utility) => {
+            return match &**utility {
+                Utility::Copy(copy) => matches!(copy.source, CopySource::Query(..)),
+                Utility::Explain { statement, .. } => may_change(statement, table, column),
+                _ => false,
+            };
+        }
+    };
+    let is_computed = table.columns[column].generated || table.calls_triggers(Event::Update);
+    target.oid != table.oid || is_computed || assignments.iter().any(|(assigned, _)| *assigned == column)
 }

@@ -273,7 +273,7 @@ impl Session {
         Ok(())
     }
 
-    /// Takes the shared lock of every table that the statement touches, so that no DDL changes it until the transaction ends; and
+    /// Takes the shared lock of every table that the statement or its foreign keys touch, so that no DDL changes it until the transaction ends; and
     /// binds the statement again where the catalog has changed meanwhile.
     pub(crate) async fn claim(
         &mut self,
@@ -317,10 +317,11 @@ impl Session {
 
     fn try_claim(&mut self, prepared: &Prepared) -> Result<Option<Ticket>, SqlError> {
         let (core, objects) = (self.core.clone(), self.database.home.objects);
+        let followers = prepared.followers(|| self.catalog()).iter().copied();
         let active = self.state.active().expect("a transaction was begun");
         core.with_shard(|shard| {
-            for used in prepared.tables() {
-                let key = table_lock_key(used.table);
+            for table in prepared.tables().iter().map(|used| used.table).chain(followers) {
+                let key = table_lock_key(table);
                 match shard.lock(&mut active.txn, objects, &key, LockMode::KeyShare, Wait::Wait).map_err(txn_error)? {
                     Lock::Granted | Lock::Skipped => {}
                     Lock::Queued(ticket) => return Ok(Some(ticket)),
