@@ -79,6 +79,21 @@ fn unique_keys_hold_over_clusters() {
 }
 
 #[test]
+fn rows_that_do_nothing_are_checked_first() {
+    let tiers = Tiers::spread(&[]);
+    let mut client = tiers.home.connect();
+    client.ok(
+        "create table t (id int primary key, u int unique, v int not null, w int generated always as (v * 2) stored,
+        check (w < 10)) distributed by (id) in tier hot",
+    );
+    client.ok("insert into t values (1, 1, 1)");
+    for (rows, state) in [("(2, 1, 5)", "23514"), ("(2, 1, null)", "23502"), ("(2, 2, 1), (3, 2, 5)", "23514")] {
+        assert_eq!(client.err(&format!("insert into t values {rows} on conflict do nothing")), state, "{rows}");
+    }
+    assert_eq!(client.ok("insert into t values (2, 1, 4) on conflict do nothing").tag, "INSERT 0 0");
+}
+
+#[test]
 fn upserts_find_rows_on_other_clusters() {
     let tiers = Tiers::spread(&[]);
     let mut client = tiers.home.connect();

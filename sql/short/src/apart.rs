@@ -8,7 +8,8 @@ use cairn_sql_catalog::schema::{ForeignKey, Oid, Table, TableKey};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
-use crate::eval::Source;
+use crate::eval::{Frame, Source};
+use crate::plan::{NotShort, PlanOptions, Planner};
 use crate::shape::{Entry, TableShape, Which};
 use crate::write::messages::{self, Words};
 
@@ -84,6 +85,34 @@ impl UniqueKey {
         let words = Words { catalog, context };
         crate::ddl::not_unique(words, &self.shape.table, self.shape.parts(self.which), name, &Source::Values(row))
     }
+}
+
+/// NOT NULL and CHECK for new rows that no server gets to see: they hold before a conflict is looked for.
+pub fn check_rows(
+    table: &Arc<Table>,
+    rows: Vec<Vec<Datum>>,
+    catalog: &Catalog,
+    context: &EvalContext<'_>,
+) -> Result<(), SqlError> {
+    let (planner, words) = (Planner::new(catalog, PlanOptions::default()), Words { catalog, context });
+    let unsupported = |reason: NotShort| SqlError::unsupported(reason.0);
+    let generated = planner.generated(table).map_err(unsupported)?;
+    let checks = planner.table_checks(table).map_err(unsupported)?;
+    for mut row in rows {
+        for (column, code) in &generated {
+            row[*column] = code.eval(&Frame::new(context, &[], &[]).with_sources(&[Source::Values(&row)]))?;
+        }
+        let sources = [Source::Values(&row)];
+        if let Some((null, _)) = table.live_columns().find(|(at, column)| column.not_null && row[*at].is_null()) {
+            return Err(messages::not_null(words, table, null, &sources[0]));
+        }
+        for check in &checks {
+            if matches!(check.code.eval(&Frame::new(context, &[], &[]).with_sources(&sources))?, Datum::Bool(false)) {
+                return Err(messages::check(words, table, &check.name, &sources[0]));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// 23503 for a key that is partly NULL, where MATCH FULL forbids it.

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::tree::{ConflictAction, Insert};
 use cairn_sql_catalog::Oid;
-use cairn_sql_short::apart::UniqueKey;
+use cairn_sql_short::apart::{UniqueKey, check_rows};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::keys::{Listed, place_of};
@@ -82,18 +82,21 @@ impl Session {
                 own.iter().copied().filter(|key| !taken.contains_key(*key) && !claimed(key)).collect();
             if wanted.is_empty() {
                 let mut mine: BTreeSet<&Key> = BTreeSet::new();
-                let mut kept = Vec::with_capacity(rows.len());
+                let (mut kept, mut skipped) = (Vec::with_capacity(rows.len()), Vec::new());
                 for ((set, row), keys) in rows.drain(..).zip(&keys) {
                     let other = keys.iter().find_map(|key| taken.get(key));
                     let meets = other.is_some() || keys.iter().any(|key| mine.contains(key));
                     match other {
                         Some(place) if updates => kept.push((set_at(table, place)?, row)),
-                        _ if meets => {}
+                        _ if meets => skipped.push(whole_row(table, into, row)),
                         _ => {
                             mine.extend(keys);
                             kept.push((set, row));
                         }
                     }
+                }
+                if !skipped.is_empty() {
+                    self.with_eval(|context| check_rows(table, skipped, &self.catalog(), context))?;
                 }
                 return Ok(kept);
             }

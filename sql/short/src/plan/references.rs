@@ -119,7 +119,7 @@ impl Planner<'_> {
         Ok(ParentKey { key: key.clone(), which, columns, parent })
     }
 
-    fn table_checks(&self, table: &Arc<Table>) -> Result<Vec<Check>, NotShort> {
+    pub(crate) fn table_checks(&self, table: &Arc<Table>) -> Result<Vec<Check>, NotShort> {
         let settings = BindSettings::default();
         let bind = |check| {
             let bound = neutral::with(self.catalog, |context| {
@@ -136,7 +136,7 @@ impl Planner<'_> {
     }
 
     /// How generated columns are computed.
-    fn generated(&self, table: &Arc<Table>) -> Result<Vec<(usize, Code)>, NotShort> {
+    pub(crate) fn generated(&self, table: &Arc<Table>) -> Result<Vec<(usize, Code)>, NotShort> {
         let settings = BindSettings::default();
         let compile = |(column, _)| {
             let bound = neutral::with(self.catalog, |context| {
