@@ -364,6 +364,9 @@ fn with_an_idle_cluster() -> Tiers {
 fn a_table_that_somebody_holds_keeps_no_other_one_from_moving() {
     let mut tiers = with_an_idle_cluster();
     tiers.home.connect().ok("create table held (id bigint primary key) distributed by (id) in tier hot");
+    tiers.home.connect().ok("create database other");
+    let other = |tiers: &Tiers, text: &str| tiers.home.psql(&["-d", "other", "-Atc", text]).stdout;
+    other(&tiers, "create table t (id int primary key) distributed by (id) in tier hot");
     // Nothing moves before the table is held.
     tiers.far[2].instances[0].signal(libc::SIGSTOP);
     tiers.home.set_parameter("cluster.weights", "hot/2=1");
@@ -373,6 +376,8 @@ fn a_table_that_somebody_holds_keeps_no_other_one_from_moving() {
     tiers.far[2].instances[0].signal(libc::SIGCONT);
     client.ok("alter table item set tier hot distributed by (id)");
     assert_eq!(client.ok(PLACE).text(), "memtx,{hot/1,hot/2}");
+    let elsewhere = "select clusters from cairn_table where tablename = 't'";
+    eventually(60, "those of other databases move", || other(&tiers, elsewhere) == b"{hot/1,hot/2}\n");
     let held = "select clusters from cairn_table where tablename = 'held'";
     assert_eq!(client.ok(held).text(), "{hot/1}");
     open.ok("commit");

@@ -178,7 +178,7 @@ impl Core {
         let shared = self.shared.borrow().clone();
         let others = shared.databases.iter().filter(|other| !other.closed).map(|other| other.name.clone());
         for database in std::iter::once(first).chain(others) {
-            done = done.and(self.balance(&database).await);
+            done = done.and(self.balance(&database, || false).await);
         }
         done = done.and(self.forget_sets().await);
         let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
@@ -208,24 +208,28 @@ impl Core {
         notes
     }
 
-    /// Does everything that is to be done in a database now. The first error comes back at the end.
-    pub(super) async fn balance(self: &Rc<Self>, database: &str) -> Result<(), SqlError> {
+    /// Does everything that can be done in a database now. The first error comes back at the end. Tables that others hold have another turn
+    /// as long as somebody `waits`; other databases have theirs in between.
+    pub(super) async fn balance(self: &Rc<Self>, database: &str, waits: impl Fn() -> bool) -> Result<(), SqlError> {
+        loop {
+            let mut held = BTreeSet::new();
+            let done = self.balance_unless_held(database, &mut held).await;
+            if held.is_empty() || !waits() {
+                return done;
+            }
+        }
+    }
+
+    async fn balance_unless_held(self: &Rc<Self>, database: &str, held: &mut BTreeSet<Oid>) -> Result<(), SqlError> {
         let _alone = self.undertakings.balances.lock().await;
-        // What has failed waits for the next time. What others hold has its next turn when everything else is done, or held, too.
-        let (mut stuck, mut held) = (BTreeSet::new(), BTreeSet::new());
+        // What has failed waits for the next time.
+        let mut stuck = BTreeSet::new();
         let mut done = Ok(());
         let mut session: Option<Session> = None;
         while !self.has_failed() {
             let catalog = self.find_database(database, &self.config.owner)?.catalog();
-            let except = &stuck | &held;
-            let step = match Step::next(&catalog, &self.far_tiers(), &except) {
-                Some(step) => step,
-                None if held.is_empty() => break,
-                None => {
-                    held.clear();
-                    continue;
-                }
-            };
+            let except = &stuck | &*held;
+            let Some(step) = Step::next(&catalog, &self.far_tiers(), &except) else { break };
             let session = match &mut session {
                 Some(session) => session,
                 none => none.insert(self.session_of_its_own("cairn moves rows", database)?),

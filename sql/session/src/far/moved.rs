@@ -5,6 +5,7 @@
 //! Any other one is made at its new place, in one transaction over all that take part. That one [brings the rows](super::transport) while the
 //! table is used, and says in the catalog where they are now: whoever waits for the table finds it whole in one place.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -151,7 +152,10 @@ impl Session {
         }
         self.commit(client).await?;
         let (core, database) = (self.core.clone(), self.presence.database_name.clone());
-        let mut moves = tokio::task::spawn_local(async move { core.balance(&database).await });
+        let waiting = Rc::new(());
+        let waiter = Rc::downgrade(&waiting);
+        let waits = move || waiter.strong_count() > 0;
+        let mut moves = tokio::task::spawn_local(async move { core.balance(&database, waits).await });
         let patience = Some(self.settings.decoded().lock_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
         let place = |session: &Self| {
             session.catalog().table(new.table.oid).map(|table| (table.clusters.clone(), table.spread.clone()))
