@@ -1,8 +1,13 @@
 //! A node whose tables may live on another cluster.
 
+use std::time::{Duration, Instant};
+
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::server::{Server, free_port};
+
+/// A decision that takes longer is held up by the test itself.
+const NEWS: Duration = Duration::from_secs(10);
 
 /// A node, and the clusters that keep other tiers of its tables.
 pub struct Tiers {
@@ -68,9 +73,17 @@ impl Tiers {
     }
 
     /// A connection to one of the clusters itself. Those that come to its other port are served by `home`.
+    ///
+    /// A cluster hears of a commit later than the client: this waits for decisions that are on their way.
     pub fn inside(&self, nth: usize) -> Client {
         self.far[nth].leader();
-        Client::connect(self.inside[nth]).unwrap_or_else(|error| panic!("cannot connect: {error}"))
+        let mut client = Client::connect(self.inside[nth]).unwrap_or_else(|error| panic!("cannot connect: {error}"));
+        let mut undecided = || client.ok("select gid from pg_prepared_xacts where gid like 'cairn:%'").rows;
+        let (awaited, since) = (undecided(), Instant::now());
+        while undecided().iter().any(|name| awaited.contains(name)) && since.elapsed() < NEWS {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        client
     }
 }
 

@@ -710,7 +710,8 @@ fn rows_find_their_places_by_themselves() {
     });
     assert_eq!(client.ok("select sum(balance) from purse").value(), (ACCOUNTS * 200).to_string());
     for table in ["purse", "done", "item"] {
-        assert_eq!(tiers.inside(0).err(&format!("select from {table}")), "42P01");
+        let is_gone = format!("select to_regclass('{table}') is null");
+        eventually(30, "it has dropped its tables", || tiers.inside(0).ok(&is_gone).value() == "t");
     }
     tiers.known.remove(0);
     tiers.learn();
