@@ -173,17 +173,24 @@ impl Step {
 impl Core {
     /// Lets rows of all databases go where they belong, until there is nothing left to do. To be called every now and then.
     pub async fn balance_tiers(self: &Rc<Self>) -> Result<(), SqlError> {
-        let mut done = Ok(());
-        let first = self.shared.borrow().name_of_first().unwrap_or(&self.config.database).to_owned();
-        let shared = self.shared.borrow().clone();
-        let others = shared.databases.iter().filter(|other| !other.closed).map(|other| other.name.clone());
-        for database in std::iter::once(first).chain(others) {
-            done = done.and(self.balance(&database, || false).await);
+        loop {
+            let (mut done, mut is_held) = (Ok(()), false);
+            let shared = self.shared.borrow().clone();
+            let first = shared.name_of_first().unwrap_or(&self.config.database);
+            let others = shared.databases.iter().filter(|other| !other.closed).map(|other| other.name.as_str());
+            for database in std::iter::once(first).chain(others) {
+                let mut held = BTreeSet::new();
+                done = done.and(self.balance_unless_held(database, &mut held).await);
+                is_held |= !held.is_empty();
+            }
+            done = done.and(self.forget_sets().await);
+            let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
+            self.undertakings.misplaced.replace(trouble.unwrap_or_default());
+            // A table that is much used is held often: it must not wait for the next call each time.
+            if !is_held {
+                return done;
+            }
         }
-        done = done.and(self.forget_sets().await);
-        let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
-        self.undertakings.misplaced.replace(trouble.unwrap_or_default());
-        done
     }
 
     /// What whoever asks how things are should know: rows are on their way, or do not get where they belong.
@@ -208,8 +215,7 @@ impl Core {
         notes
     }
 
-    /// Does everything that can be done in a database now. The first error comes back at the end. Tables that others hold have another turn
-    /// as long as somebody `waits`; other databases have theirs in between.
+    /// Does everything that can be done in one database. Tables that others hold have another turn as long as somebody `waits`.
     pub(super) async fn balance(self: &Rc<Self>, database: &str, waits: impl Fn() -> bool) -> Result<(), SqlError> {
         loop {
             let mut held = BTreeSet::new();
@@ -220,6 +226,7 @@ impl Core {
         }
     }
 
+    /// One turn. Tables that others hold are left out, and come into `held`. The first error comes back at the end.
     async fn balance_unless_held(self: &Rc<Self>, database: &str, held: &mut BTreeSet<Oid>) -> Result<(), SqlError> {
         let _alone = self.undertakings.balances.lock().await;
         // What has failed waits for the next time.
