@@ -1,5 +1,7 @@
 //! SET USING and SET TIER while others use the table: they go on, and what they write arrives.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
@@ -383,6 +385,43 @@ fn a_table_that_somebody_holds_keeps_no_other_one_from_moving() {
     open.ok("commit");
     eventually(60, "it moves, too", || client.ok(held).text() == "{hot/1,hot/2}");
     check(&mut client);
+}
+
+#[test]
+fn tables_move_in_whatever_order_their_users_lock_them() {
+    let mut tiers = with_an_idle_cluster();
+    // Those with keys of one type move together.
+    let families = [("int", ["a1", "a2", "a3"]), ("smallint", ["b3", "b2", "b1"])];
+    for (ty, tables) in families {
+        for table in BTreeSet::from(tables) {
+            tiers
+                .home
+                .connect()
+                .ok(&format!("create table {table} (id {ty} primary key) distributed by (id) in tier hot"));
+        }
+    }
+    // Nothing moves before they are used.
+    tiers.far[2].instances[0].signal(libc::SIGSTOP);
+    tiers.home.set_parameter("cluster.weights", "hot/2=1");
+    tiers.learn();
+    let stop = Arc::new(AtomicBool::new(false));
+    let user = |number: usize| {
+        let (mut client, stop) = (tiers.home.connect(), stop.clone());
+        let locks =
+            families[number % 2].1.map(|table| format!("lock {table} in access share mode; select pg_sleep(0.01);"));
+        thread::spawn(move || {
+            while !stop.load(Ordering::Relaxed) {
+                client.run(&format!("begin isolation level read committed; {}", locks.concat()));
+                client.ok("rollback");
+            }
+        })
+    };
+    let users: Vec<_> = (0..12).map(user).collect();
+    tiers.far[2].instances[0].signal(libc::SIGCONT);
+    let (mut client, moved) = (tiers.home.connect(), "select count(*) from cairn_share where buckets = 1500");
+    eventually(90, "both clusters have half of each", || client.ok(moved).value() == "12");
+    stop.store(true, Ordering::Relaxed);
+    users.into_iter().for_each(|user| user.join().expect("a user comes to an end"));
 }
 
 #[test]

@@ -23,6 +23,7 @@ use rustc_hash::FxHashMap;
 
 use crate::advisory::Advisory;
 use crate::database::Database;
+use crate::ddl::in_use::LockOrder;
 use crate::domains::Domains;
 use crate::failure::{catalog_error, txn_error};
 use crate::far::{Line, Sets, Undertakings};
@@ -121,6 +122,7 @@ pub struct Core {
     pub(crate) backends: Backends,
     pub(crate) sequences: RefCell<Sequences>,
     pub(crate) row_ids: RefCell<RowIds>,
+    pub(crate) lock_order: LockOrder,
     pub(crate) plans: RefCell<PlanCache>,
     pub(crate) domains: Arc<Domains>,
     pub(crate) analytics: Arc<Analytics>,
@@ -221,6 +223,7 @@ impl Core {
             backends: Backends::default(),
             sequences: RefCell::new(loaded.sequences),
             row_ids: RefCell::default(),
+            lock_order: LockOrder::default(),
             plans: RefCell::default(),
             domains: Arc::default(),
             analytics,

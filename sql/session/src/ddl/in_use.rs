@@ -7,12 +7,14 @@
 //! All of it is one transaction, which holds the catalog's lock: whatever fails, the table is where it was. What others commit meanwhile
 //! comes by a [`Trail`](cairn_txn::Trail).
 
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_sql_binder::ddl::{AlterTable, Ddl};
 use cairn_sql_binder::utility::IsolationLevel;
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::schema::{Oid, Table};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{LockMode, SavepointId, Shard, Wait};
 
@@ -28,6 +30,29 @@ const CIRCLES_MAX: usize = 3;
 
 /// Operations of a trail that are looked at in one step: about a millisecond.
 pub(crate) const WRITES_AT_ONCE: usize = 2_048;
+
+/// The order in which moves lock tables. Against that of the tables' users each try would close a circle; so a table that a move did not
+/// get comes first from then on.
+#[derive(Default)]
+pub(crate) struct LockOrder(RefCell<VecDeque<Oid>>);
+
+impl LockOrder {
+    /// Tables that are remembered.
+    const TABLES_MAX: usize = 256;
+
+    fn of(&self, tables: &[Arc<Table>]) -> Vec<Oid> {
+        let (known, mut all) = (self.0.borrow(), Vec::from_iter(tables.iter().map(|table| table.oid)));
+        all.sort_by_cached_key(|table| known.iter().position(|one| one == table).unwrap_or(usize::MAX));
+        all
+    }
+
+    fn put_first(&self, table: Oid) {
+        let mut known = self.0.borrow_mut();
+        known.retain(|other| *other != table);
+        known.push_front(table);
+        known.truncate(Self::TABLES_MAX);
+    }
+}
 
 /// Can others use the table during this statement? A table with copies everywhere changes its engine under its lock.
 fn can_be_used(ddl: &Ddl) -> bool {
@@ -113,8 +138,10 @@ impl Session {
 
     async fn lock_all(&mut self, tables: &[Arc<Table>], deadline: Option<Instant>) -> Result<(), Failure> {
         self.see_now()?;
-        for table in tables {
-            self.lock_table_as(table.oid, LockMode::Update, Wait::Wait, deadline, Self::see_now).await?;
+        let core = self.core.clone();
+        for table in core.lock_order.of(tables) {
+            let locked = self.lock_table_as(table, LockMode::Update, Wait::Wait, deadline, Self::see_now).await;
+            locked.inspect_err(|_| core.lock_order.put_first(table))?;
         }
         Ok(())
     }
