@@ -74,7 +74,14 @@ pub enum Ddl {
         /// All of its parameters.
         options: Vec<(String, String)>,
     },
-    /// REINDEX, CLUSTER without a table: all is in order already, so only names are checked.
+    /// REINDEX
+    Reindex {
+        /// What is made anew, table by table. None of them lacks an index.
+        tables: Vec<Indexes>,
+        /// How messages call it, where it can't run inside a transaction block.
+        alone: Option<&'static str>,
+    },
+    /// CLUSTER without an index, and the like: all is in order already, so only names are checked.
     Maintained {
         /// The command tag.
         tag: &'static str,
@@ -698,13 +705,29 @@ pub enum AlterTable {
     SetTriggers(Vec<Arc<Trigger>>),
 }
 
+/// Indexes of one table.
+#[derive(Clone, Debug)]
+pub struct Indexes {
+    /// The table.
+    pub table: Arc<Table>,
+    /// This one; `None`: all.
+    pub only: Option<Oid>,
+}
+
+impl Indexes {
+    /// Is this index of the table among them?
+    pub fn has(&self, index: &Index) -> bool {
+        self.only.is_none_or(|only| only == index.oid)
+    }
+}
+
 impl Ddl {
     /// How messages call it, if it can't run inside a transaction block.
     pub fn runs_alone(&self) -> Option<&'static str> {
         match self {
             Ddl::CreateIndex { concurrently: true, .. } => Some("CREATE INDEX CONCURRENTLY"),
             Ddl::Drop { concurrently: true, .. } => Some("DROP INDEX CONCURRENTLY"),
-            Ddl::Maintained { alone, .. } => *alone,
+            Ddl::Maintained { alone, .. } | Ddl::Reindex { alone, .. } => *alone,
             Ddl::SetTier(_) => Some("ALTER TABLE SET TIER"),
             _ => None,
         }

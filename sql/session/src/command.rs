@@ -56,6 +56,7 @@ fn ddl_name(ddl: &Ddl) -> &'static str {
         Ddl::Truncate { .. } => "TRUNCATE TABLE",
         Ddl::SetIndexOptions { .. } => "ALTER INDEX",
         Ddl::Cluster { .. } => "CLUSTER",
+        Ddl::Reindex { .. } => "REINDEX",
         Ddl::Maintained { tag, .. } | Ddl::Statistics { tag, .. } | Ddl::Triggers { tag, .. } => tag,
         Ddl::Type(ddl) => ddl.tag(),
         Ddl::Collation(CollationDdl::Put { tag, .. }) => tag,

@@ -18,6 +18,7 @@ pub(crate) mod in_use;
 mod keys;
 mod materialized;
 mod move_schema;
+mod reindex;
 mod retype;
 mod rights;
 mod routine;
@@ -137,6 +138,10 @@ impl Session {
                 Box::pin(self.set_tier(new, &tables, deadline, client)).await?;
                 return Ok(Completed::Tag("ALTER TABLE".to_owned().into()));
             }
+            Ddl::Reindex { tables, .. } => {
+                Box::pin(self.reindex(tables, temporary, deadline, client)).await?;
+                return Ok(Completed::tag("REINDEX"));
+            }
             Ddl::Refresh { table, query } => {
                 return self.refresh(&prepared, table, query.as_deref(), deadline, client).await;
             }
@@ -217,6 +222,7 @@ impl Session {
             Ddl::HandOver { class: class::RELATION, object, .. } => own(object),
             Ddl::Drop { relations, .. } => relations.iter().all(own),
             Ddl::Truncate { tables, .. } => tables.iter().all(|table| table.is_temporary()),
+            Ddl::Reindex { tables, .. } => tables.iter().all(|one| one.table.is_temporary()),
             Ddl::Nothing { .. } | Ddl::LargeObjects { .. } => true,
             _ => false,
         }
@@ -257,6 +263,7 @@ impl Session {
                 catalog.tables().filter(|table| schemas.contains(&table.schema)).cloned().collect()
             }
             Ddl::Truncate { tables, .. } => tables.clone(),
+            Ddl::Reindex { tables, .. } => tables.iter().map(|one| one.table.clone()).collect(),
             Ddl::SetTier(new) => {
                 let targets = new.table.foreign_keys.iter().map(|key| &key.target);
                 let others = new.table.referenced_by.iter().map(|(other, _)| other).chain(targets).filter_map(of);
@@ -290,6 +297,7 @@ impl Work<'_> {
             }
             Ddl::Refresh { .. } => Err(SqlError::internal("REFRESH runs its query first").into()),
             Ddl::SetTier(_) => Err(SqlError::internal("SET TIER moves the rows").into()),
+            Ddl::Reindex { .. } => Err(SqlError::internal("REINDEX runs table by table").into()),
             Ddl::CreateSchema { name, if_not_exists, owner } => self.create_schema(name, *if_not_exists, *owner),
             Ddl::CreateExtension { name, schema } => self.create_extension(name, *schema),
             Ddl::DropExtensions { extensions, cascade } => self.drop_extensions(extensions, *cascade),

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::ddl::{AlterTable, Ddl};
+use cairn_sql_binder::ddl::{AlterTable, Ddl, Indexes};
 use cairn_sql_binder::elsewhere::Writer;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::outline::{FirstValue, Outline};
@@ -76,6 +76,7 @@ impl Session {
                 self.check_index_free(table, &index.name, deadline).await?
             }
             Ddl::Truncate { tables, .. } => return self.empty_there(tables, &before, deadline).await,
+            Ddl::Reindex { tables, .. } => return self.reindex_there(tables, &before, deadline).await,
             // They have told them already.
             Ddl::SetTier(_) | Ddl::CreateTableAs { .. } => return self.keep_lists(true, deadline).await,
             _ => {}
@@ -201,6 +202,28 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// REINDEX
+    async fn reindex_there(
+        &mut self,
+        tables: &[Indexes],
+        before: &Catalog,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        for cluster in clusters_of(before) {
+            let mut commands = Vec::new();
+            for one in tables.iter().filter(|one| one.table.is_on(&cluster)) {
+                let indexes = one.table.indexes.iter().filter(|index| one.has(index));
+                commands.extend(
+                    indexes.map(|index| format!("REINDEX INDEX {}", self.name_in(one.table.schema, &index.name))),
+                );
+            }
+            self.far.reshapes |= !commands.is_empty();
+            self.command_on(&cluster, &commands, deadline).await?;
+        }
+        // New spaces here have new lists.
+        self.keep_lists(true, deadline).await
     }
 
     /// Do others know this table, or is it new in the running transaction?

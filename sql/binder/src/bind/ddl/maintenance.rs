@@ -1,4 +1,6 @@
-//! REINDEX, CLUSTER, ALTER INDEX: there is nothing to repair or to sort, so names are checked and settings kept.
+//! REINDEX, CLUSTER, ALTER INDEX. There is nothing to sort, so for the last two names are checked and settings kept.
+
+use std::sync::Arc;
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{Method, Relation, Table, TableKey};
@@ -6,7 +8,7 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use crate::bind::Binder;
 use crate::bind::names::missing_relation;
-use crate::ddl::Ddl;
+use crate::ddl::{Ddl, Indexes};
 use crate::syntax::ast::{Name, ObjectName};
 use crate::syntax::ddl::{AlterIndex, Reindex, ReindexWhat};
 
@@ -18,34 +20,40 @@ impl Binder<'_> {
             Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
         };
         let mut alone = syntax.concurrently.then_some("REINDEX CONCURRENTLY");
-        match syntax.what {
+        let all = |table: &Arc<Table>| Indexes { table: table.clone(), only: None };
+        let lasting = self.catalog.tables().filter(|table| !table.is_temporary());
+        let mut tables = match syntax.what {
             ReindexWhat::Index => match self.maintained(name)? {
-                Relation::Index(..) | Relation::PrimaryKey(_) => {}
+                Relation::Index(table, index) => vec![Indexes { table: table.clone(), only: Some(index.oid) }],
+                Relation::PrimaryKey(_) => Vec::new(),
                 _ => return wrong("an index"),
             },
             ReindexWhat::Table => match self.maintained(name)? {
-                Relation::Table(_) | Relation::System(_) => {}
+                Relation::Table(table) => vec![all(table)],
+                Relation::System(_) => Vec::new(),
                 _ => return wrong("a table or materialized view"),
             },
             ReindexWhat::Schema => {
-                if self.catalog.schema(name.last()).is_none() {
+                let Some(schema) = self.catalog.schema(name.last()) else {
                     let message = format!("schema \"{}\" does not exist", name.last());
                     return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
-                }
+                };
                 alone = Some("REINDEX SCHEMA");
+                lasting.filter(|table| table.schema == schema.oid).map(all).collect()
             }
             ReindexWhat::Database | ReindexWhat::System => {
                 let database = &self.settings.database;
                 if name.last() != database && !matches!(name.last(), "postgres" | "cairn") {
                     return Err(SqlError::unsupported_message("can only reindex the currently open database"));
                 }
-                alone = Some(match syntax.what {
-                    ReindexWhat::System => "REINDEX SYSTEM",
-                    _ => "REINDEX DATABASE",
-                });
+                let is_system = matches!(syntax.what, ReindexWhat::System);
+                alone = Some(if is_system { "REINDEX SYSTEM" } else { "REINDEX DATABASE" });
+                lasting.filter(|_| !is_system).map(all).collect()
             }
-        }
-        Ok(Ddl::Maintained { tag: "REINDEX", alone })
+        };
+        tables.retain(|one| one.table.schema != Oid::PG_CATALOG && !one.table.indexes.is_empty());
+        tables.sort_by_key(|one| one.table.oid);
+        Ok(Ddl::Reindex { tables, alone })
     }
 
     pub(crate) fn cluster(&mut self, table: Option<&ObjectName>, index: Option<&Name>) -> Result<Ddl, SqlError> {

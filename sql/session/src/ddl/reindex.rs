@@ -1,0 +1,55 @@
+//! REINDEX: indexes are filled anew from the rows, in spaces of their own. A primary key is the order of the rows themselves.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::ddl::Indexes;
+use cairn_sql_short::ddl::Task;
+use cairn_sql_types::{SqlError, SqlState};
+
+use super::{Outcome, Work, engine_options, stop};
+use crate::client::{Client, Severity};
+use crate::failure::Failure;
+use crate::session::Session;
+
+impl Session {
+    /// The transaction has the locks of the tables.
+    pub(super) async fn reindex(
+        &mut self,
+        tables: &[Indexes],
+        temporary: bool,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<(), Failure> {
+        let mut changes = Vec::new();
+        for indexes in tables {
+            // Deferred checks find their rows by what the transaction has written to the indexes that it had.
+            match self.check_nothing_due("REINDEX", &indexes.table) {
+                Ok(()) => changes.push(move |work: &mut Work<'_>| work.reindex(indexes)),
+                Err(due) => {
+                    let warning = SqlError::new(SqlState::WARNING, format!("{}, skipping", due.fields().message));
+                    client.notice(Severity::Warning, &warning);
+                }
+            }
+        }
+        self.change_catalog(deadline, client, temporary, &changes).await.map(drop)
+    }
+}
+
+impl Work<'_> {
+    fn reindex(&mut self, indexes: &Indexes) -> Outcome {
+        let table = self.table(indexes.table.oid)?;
+        let options = engine_options(&table.engine, &table.options);
+        let mut changed = (*table).clone();
+        for index in changed.indexes.iter_mut().filter(|index| indexes.has(index)) {
+            self.edit.drop_space(index.space).map_err(stop)?;
+            Arc::make_mut(index).space = self.edit.new_space(table.space.engine(), &options).map_err(stop)?;
+        }
+        self.edit.mark_rewritten(&mut changed);
+        let table = self.edit.put_table(changed).map_err(stop)?;
+        for index in table.indexes.iter().filter(|index| indexes.has(index) && index.has_entries()) {
+            self.tasks.push(Task::FillIndex { table: table.clone(), index: index.clone() });
+        }
+        Ok(String::new())
+    }
+}

@@ -1,0 +1,61 @@
+//! REINDEX mends an index that does not match its rows. Here the text of a float makes them differ, which depends on a setting.
+
+use cairn_tests::{Server, Tiers};
+
+#[test]
+fn an_index_gets_the_entries_of_its_rows() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    for (table, engine, reindex) in [
+        ("table", "memtx", "index t_f"),
+        ("table", "vinyl", "table t"),
+        ("table", "memtx", "index concurrently t_f"),
+        ("table", "vinyl", "schema public"),
+        ("table", "memtx", "database postgres"),
+        ("temporary table", "memtx", "table t"),
+    ] {
+        client.ok(&format!("create {table} t (id int primary key, v int unique, x float8) using {engine}"));
+        client.ok("insert into t select i, i, i + 0.21 from generate_series(1, 2000) i");
+        client.ok("reset extra_float_digits; create unique index t_f on t ((x::text)); set extra_float_digits = -10");
+        let by_index = "select id from t where x::text = '1999.2'";
+        assert_eq!(client.ok(by_index).text(), "", "its entries are the old ones");
+        client.ok("begin; reindex table t; rollback");
+        assert_eq!(client.ok(by_index).text(), "", "it was taken back");
+        assert_eq!(client.ok(&format!("reindex {reindex}")).tag, "REINDEX");
+        assert_eq!(client.ok(by_index).text(), "1999", "{reindex}");
+        assert_eq!(client.ok("select id from t where v = 1999").text(), "1999", "{reindex}");
+        client.ok("set extra_float_digits = -13");
+        assert_eq!(client.err(&format!("reindex {reindex}")), "23505", "two digits are the same for many");
+        client.ok("drop table t");
+    }
+}
+
+#[test]
+fn checks_that_are_due_stay_so() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table a (k int unique); create table b (k int references a (k) initially deferred)");
+    client.ok("insert into a values (1); insert into b values (1)");
+    client.ok("begin; delete from a; reindex table a");
+    assert_eq!(client.err("commit"), "23503");
+}
+
+#[test]
+fn other_clusters_make_theirs_anew_and_keys_hold_over_all() {
+    let tiers = Tiers::spread(&[]);
+    let mut client = tiers.home.connect();
+    client.ok("create table t (id int primary key, email text unique, v int) distributed by (id) in tier hot");
+    client.ok("create index on t (v); insert into t select i, 'p' || i, i from generate_series(1, 200) i");
+    for (round, reindex) in (1..).zip(["index t_email_key", "index t_v_idx", "table t", "database postgres"]) {
+        // A snapshot from before cannot read what has been made anew.
+        let mut old = [0, 1].map(|nth| tiers.inside(nth));
+        old.iter_mut().for_each(|old| drop(old.ok("begin isolation level repeatable read read only; select 1")));
+        client.ok(&format!("reindex {reindex}"));
+        old.iter_mut().for_each(|old| assert_eq!(old.err("select id from t where v = 7"), "40001", "{reindex}"));
+        for id in 1001..1010 {
+            assert_eq!(client.err(&format!("insert into t values ({id}, 'p7', 0)")), "23505", "{reindex}");
+        }
+        client.ok(&format!("insert into t values (-{round}, 'new{round}', 0)"));
+        assert_eq!(client.ok("select id from t where v = 7").value(), "7");
+    }
+}
