@@ -38,6 +38,10 @@ fn checks_that_are_due_stay_so() {
     client.ok("insert into a values (1); insert into b values (1)");
     client.ok("begin; delete from a; reindex table a");
     assert_eq!(client.err("commit"), "23503");
+    // Equal keys are allowed until the end, and a new index would refuse them now.
+    client.ok("create table u (k int unique initially deferred)");
+    client.ok("begin; insert into u values (1), (1); reindex table u");
+    assert_eq!(client.err("commit"), "23505");
 }
 
 #[test]

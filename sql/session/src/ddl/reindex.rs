@@ -23,7 +23,7 @@ impl Session {
     ) -> Result<(), Failure> {
         let mut changes = Vec::new();
         for indexes in tables {
-            // Deferred checks find their rows by what the transaction has written to the indexes that it had.
+            // A deferred unique key is checked by what the transaction has written to its index, and may have equal entries until then.
             match self.check_nothing_due("REINDEX", &indexes.table) {
                 Ok(()) => changes.push(move |work: &mut Work<'_>| work.reindex(indexes)),
                 Err(due) => {

@@ -185,6 +185,7 @@ impl Core {
             }
             done = done.and(self.forget_sets().await);
             let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
+            // No error is an empty text: what an earlier turn had to say is over.
             self.undertakings.misplaced.replace(trouble.unwrap_or_default());
             // A table that is much used is held often: it must not wait for the next call each time.
             if !is_held {
