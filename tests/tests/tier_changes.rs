@@ -206,3 +206,31 @@ fn every_database_can_have_spread_tables() {
     assert_eq!([there(0), there(1)], ["1", "1"]);
     assert_eq!(connect("shop").ok("select id from item").value(), "7");
 }
+
+#[test]
+fn a_copy_that_has_missed_changes_is_made_anew() {
+    const JOINED: &str = "select v from far join small using (id)";
+    let mut tiers = Tiers::start(&[]);
+    let mut client = tiers.home.connect();
+    client.ok(
+        "create table small (id int primary key, v text) distributed globally; insert into small values (1, 'old')",
+    );
+    let has_copy = |tiers: &Tiers| tiers.inside(0).query("select v from small").is_ok();
+    eventually(60, "the cluster has a copy", || has_copy(&tiers));
+    // The copy counts when the catalog is free again.
+    client.ok("create table later (id int)");
+    tiers.home.set_parameter("cluster.tiers", "");
+    tiers.home.kill();
+    tiers.home.restart().expect("it starts without the cluster");
+    let mut client = tiers.home.connect();
+    eventually(60, "the table can be changed", || client.query("update small set v = 'new'").is_ok());
+    tiers.home.kill();
+    tiers.learn();
+    let mut client = tiers.home.connect();
+    client.ok("create table far (id int primary key) in tier cold");
+    client.ok("insert into far values (1)");
+    eventually(60, "the copy is new", || {
+        assert_eq!(client.ok(JOINED).value(), "new");
+        tiers.inside(0).query("select v from small").is_ok_and(|copy| copy.text() == "new")
+    });
+}

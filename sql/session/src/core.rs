@@ -209,8 +209,10 @@ impl Core {
     ) -> Self {
         let waits = Waits::default();
         waits.deliver([Event::Durable(shard.durable_point().index)]);
+        // Copies on clusters that nobody names any more have to be given up before their tables change.
+        let has_copies = |database: &Rc<Database>| database.catalog().tables().any(|table| !table.copies.is_empty());
         Self {
-            has_far_tiers: Cell::new(loaded.sets.reach_out()),
+            has_far_tiers: Cell::new(loaded.sets.reach_out() || loaded.databases.values().any(has_copies)),
             sets: RefCell::new(loaded.sets),
             config,
             settings,
