@@ -216,6 +216,9 @@ struct Run {
     /// Cores that serve clients (default all of the machine's).
     #[arg(long, value_name = "N")]
     cores: Option<String>,
+    /// Let each core keep a shard, for tables IN TIER cores.
+    #[arg(long)]
+    shard_per_core: bool,
     /// What an answered commit survives: sync, os or none.
     #[arg(long, value_name = "LEVEL")]
     durability: Option<String>,
@@ -228,7 +231,7 @@ impl Run {
     /// The options as assignments to keys.
     fn assignments(&self) -> Vec<Assignment> {
         let listed = |list: &[String]| (!list.is_empty()).then(|| list.join(","));
-        let options: [(&str, &str, Option<String>); 17] = [
+        let options: [(&str, &str, Option<String>); 18] = [
             ("--data-dir", "instance.instance_dir", self.data_dir.clone()),
             ("--memory", "instance.memory", self.memory.then(|| "true".to_owned())),
             ("--pg-listen", "instance.pg.listen", self.pg_listen.clone()),
@@ -244,6 +247,7 @@ impl Run {
             ("--instance-name", "instance.name", self.instance_name.clone()),
             ("--tier", "instance.tier", self.tier.clone()),
             ("--cores", "instance.cores", self.cores.clone()),
+            ("--shard-per-core", "instance.shard_per_core", self.shard_per_core.then(|| "on".to_owned())),
             ("--durability", "instance.durability", self.durability.clone()),
             ("--log-level", "instance.log.level", self.log_level.clone()),
         ];

@@ -92,11 +92,16 @@ pub(crate) fn keep_all(engines: &[Registered], last: Persisted) -> Result<(), St
     Ok(())
 }
 
-fn open_memtx(place: &EnginePlace<'_>) -> Result<Arc<dyn Engine>, EngineError> {
-    let limit = match place.config.memtx_memory {
+/// Most bytes for memtx tables, where that is known.
+pub(crate) fn memtx_limit(config: &Config) -> Option<u64> {
+    match config.memtx_memory {
         0 => machine::memory_bytes().map(|bytes| bytes / 2),
         bytes => Some(bytes),
-    };
+    }
+}
+
+fn open_memtx(place: &EnginePlace<'_>) -> Result<Arc<dyn Engine>, EngineError> {
+    let limit = memtx_limit(place.config);
     let home = place.persistent.then(|| (place.disk.clone(), place.directory.clone()));
     let progress = crate::node::progress_bar("loading memtx image");
     let memtx = Memtx::open(MemtxConfig { memory_bytes_max: limit }, home, &|done, total| {

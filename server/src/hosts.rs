@@ -8,14 +8,14 @@ use cairn_base::seam::{Clock, SystemClock};
 use cairn_config::Config;
 use cairn_engine_api::{EngineError, Persisted};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_analytics::start_detached;
 use cairn_sql_session::{ClusterNow, Core, CoreConfig, Line, LocalFuture, Outlook, Services};
 use cairn_sql_wire::{Guest, Hosts, host};
 use cairn_txn::{CommitLog, CommitLogError, Encoded, Engines, LogIndex, NoApplier, ReadTask, Shard, ShardConfig};
 use tokio::sync::mpsc;
 
-use crate::node::CORE_STACK_BYTES;
-use crate::{machine, relief};
+use crate::cores::Cores;
+use crate::relief;
+use crate::shards::Shards;
 
 /// Until when hosts may answer, by the system's monotonic clock in nanoseconds. The leader of a cluster passes its lease on in this way.
 #[derive(Debug, Default)]
@@ -45,43 +45,42 @@ struct Gear {
     permit: Arc<Permit>,
     analytics: Arc<Analytics>,
     config: CoreConfig,
+    shards: Shards,
 }
 
-/// Starts a thread for each further core that `config` gives the server, if there is any. They serve the guests of a core that was set up
-/// by `core_config`, and end when nobody holds the answer any more.
+/// Lets each further core, if there is any, serve the guests of a core that was set up by `core_config`, until nobody holds the answer any
+/// more.
 pub(crate) fn start(
     config: &Config,
     (core, core_config): (&Core, CoreConfig),
     analytics: &Arc<Analytics>,
     permit: Arc<Permit>,
-) -> Result<Option<Rc<Hosts>>, String> {
-    let count = machine::cores(config.cores) - 1;
+    (cores, shards): (&Cores, &Shards),
+) -> Option<Rc<Hosts>> {
+    let count = cores.count() - 1;
     if count == 0 {
-        return Ok(None);
+        return None;
     }
     let (outlook, engines) = (core.share(count), core.with_shard(|shard| shard.engines().clone()));
-    let gear = Gear { engines, outlook, permit, analytics: analytics.clone(), config: core_config };
+    let gear =
+        Gear { engines, outlook, permit, analytics: analytics.clone(), config: core_config, shards: shards.clone() };
     let mut ways = Vec::new();
     for number in 0..count {
         let (gear, (way, guests)) = (gear.clone(), mpsc::unbounded_channel());
-        let thread = std::thread::Builder::new().name(format!("core-{}", number + 2)).stack_size(CORE_STACK_BYTES);
-        let serve = move || {
-            if let Err(error) = run(number, gear, guests) {
+        cores.give(number + 1, move || async move {
+            if let Err(error) = run(number, gear, guests).await {
                 tracing::error!(%error, "a core cannot start; the others serve its clients");
             }
-        };
-        start_detached(thread, serve).map_err(|error| format!("cannot start core {}: {error}", number + 2))?;
+        });
         ways.push(way);
     }
     let hosts = Rc::new(Hosts::new(ways));
     tokio::task::spawn_local(relief::run(config.pg_carriers, Rc::downgrade(&hosts)));
-    Ok(Some(hosts))
+    Some(hosts)
 }
 
-fn run(number: usize, gear: Gear, guests: mpsc::UnboundedReceiver<Guest>) -> Result<(), String> {
-    let Gear { engines, outlook, permit, analytics, config } = gear;
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
+async fn run(number: usize, gear: Gear, guests: mpsc::UnboundedReceiver<Guest>) -> Result<(), String> {
+    let Gear { engines, outlook, permit, analytics, config, shards } = gear;
     let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
     let shard = Shard::new(
         ShardConfig::default(),
@@ -91,10 +90,11 @@ fn run(number: usize, gear: Gear, guests: mpsc::UnboundedReceiver<Guest>) -> Res
         clock.clone(),
         Persisted::default(),
     );
-    let core = Core::open_host(config, shard, &outlook, analytics, clock, Rc::new(NoServices), rand::random())
-        .map_err(|error| error.to_string())?;
+    let core =
+        Core::open_host(config, shard, &outlook, analytics, clock, Rc::new(HostServices(shards)), rand::random())
+            .map_err(|error| error.to_string())?;
     let may_answer = Box::new(move || permit.holds());
-    tokio::task::LocalSet::new().block_on(&runtime, host(core, outlook, may_answer, number, guests));
+    host(core, outlook, may_answer, number, guests).await;
     Ok(())
 }
 
@@ -107,14 +107,14 @@ impl CommitLog for NoLog {
     }
 }
 
-/// Whatever needs more than the rows in memory is done at home.
-struct NoServices;
+/// Whatever needs more than the rows in memory, or a shard, is done at home.
+struct HostServices(Shards);
 
 fn refused<T: 'static>() -> LocalFuture<Result<T, String>> {
     Box::pin(std::future::ready(Err("this core only reads".to_owned())))
 }
 
-impl Services for NoServices {
+impl Services for HostServices {
     fn kick(&self) {}
 
     fn fetch(&self, _: ReadTask) -> LocalFuture<Result<(), EngineError>> {
@@ -134,8 +134,15 @@ impl Services for NoServices {
         refused()
     }
 
-    fn reach(&self, _: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
-        refused()
+    fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
+        match self.0.reach(cluster) {
+            Some(line) => Box::pin(std::future::ready(line)),
+            None => refused(),
+        }
+    }
+
+    fn has_shard(&self, cluster: &str) -> bool {
+        self.0.has(cluster)
     }
 
     fn cluster(&self) -> ClusterNow {

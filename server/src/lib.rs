@@ -23,7 +23,9 @@
 //!
 //! **Clusters.** An instance of a cluster is put together in [`cluster`]; what it does beside is the same.
 //!
-//! **Missing.** Writing on more than one core, the web page.
+//! **Cores.** Other cores read what the first writes ([`hosts`]), and may keep [`shards`] of their own.
+//!
+//! **Missing.** Transaction blocks on more than one core, the web page.
 
 mod applier;
 mod beat;
@@ -31,6 +33,7 @@ mod busy_poll;
 mod checkpoint;
 mod cli;
 mod cluster;
+mod cores;
 mod engines;
 mod hosts;
 mod listener;
@@ -41,6 +44,8 @@ mod process;
 mod readers;
 mod relief;
 mod services;
+mod shard;
+mod shards;
 mod shutdown;
 mod temp_dir;
 mod tiers;

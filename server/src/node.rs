@@ -1,5 +1,6 @@
 //! A node from start to end: recovery, service, shutdown.
 
+use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,12 +18,15 @@ use cairn_wal::{DeviceKind, Durability, Options, Place, Wal};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
+use tokio::task::JoinSet;
 
 use crate::applier::{Appliers, Report};
 use crate::cluster::serve_there;
+use crate::cores::Cores;
 use crate::engines::{Home, LARGE_OBJECTS, Registration, open_all};
 use crate::readers::Readers;
 use crate::services::{NodeServices, Request};
+use crate::shards::{self, Call, Planned};
 use crate::temp_dir::TempDir;
 use crate::tiers::{self, Tiers};
 use crate::upkeep::{Seat, Single, Upkeep};
@@ -70,30 +74,39 @@ pub(crate) fn progress_bar(what: &'static str) -> ProgressBar {
     ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()).with_style(style).with_message(what)
 }
 
-/// The parts of a running node.
-struct Node {
-    config: Config,
-    core: Rc<Core>,
+/// The parts of a running node: the database, or one of its [shards].
+pub(crate) struct Node {
+    pub(crate) config: Config,
+    pub(crate) core: Rc<Core>,
+    pub(crate) services: Rc<NodeServices>,
+    core_config: CoreConfig,
     analytics: Arc<Analytics>,
-    log: Log,
     upkeep: Rc<Upkeep>,
     cancels: Cancels,
-    hosts: Option<Rc<Hosts>>,
-    tiers: Rc<Tiers>,
+}
+
+/// What its own tasks listen to.
+pub(crate) struct Works {
+    kicked: Rc<Notify>,
+    inbox: mpsc::UnboundedReceiver<Request>,
+    reports: mpsc::UnboundedReceiver<Report>,
 }
 
 /// Where everything is kept, for as long as the node lives.
 pub(crate) enum Ground {
     Disk(DataDir),
-    Memory { _dir: TempDir },
+    /// A shard's files are in the database's directory.
+    Memory {
+        _dir: Option<TempDir>,
+    },
 }
 
 impl Ground {
-    fn open(config: &Config) -> Result<(Self, Home), String> {
+    pub(crate) fn open(config: &Config) -> Result<(Self, Home), String> {
         if config.memory {
             let dir = TempDir::make(&std::env::temp_dir())?;
             let home = Home { disk: Arc::new(RealDisk), directory: dir.path.clone(), persistent: false };
-            return Ok((Ground::Memory { _dir: dir }, home));
+            return Ok((Ground::Memory { _dir: Some(dir) }, home));
         }
         let dir = DataDir::open(Arc::new(RealDisk), &config.data_dir).map_err(|error| error.to_string())?;
         let home = Home { disk: dir.disk.clone(), directory: dir.path.clone(), persistent: true };
@@ -110,34 +123,22 @@ impl Node {
         let (ground, home) = Ground::open(&config)?;
         let ground = match ground {
             Ground::Disk(dir) if config.wants_cluster() || dir.layout == Layout::Cluster => {
+                shards::refuse_in_cluster(&config, &dir.path)?;
                 return cluster::run(config, engines, dir, tcp).await;
             }
             ground => ground,
         };
-        let engines = Rc::new(open_all(&config, &home, engines)?);
-        let (appliers, reports) =
-            Appliers::start(&engines).map_err(|error| format!("cannot start an applier thread: {error}"))?;
-        let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
-        let (log, kicked) = log::new();
-        let applier = Box::new(appliers.hand());
-        let mut shard = open_shard(shard_config(&config), &engines, &log, applier, clock.clone());
-        let note = open_log(&config, &ground, &engines, &mut shard, &log)?;
-        let readers = Rc::new(Readers::start(READERS).map_err(|error| format!("cannot start the readers: {error}"))?);
-        let (requests, inbox) = mpsc::unbounded_channel();
-        let cluster = Box::new(alone(&config, &tcp, log.clone()));
-        let tiers = Tiers::of(&config)?;
-        let services = Rc::new(NodeServices { log: log.clone(), readers, requests, cluster, tiers: tiers.clone() });
-        let analytics = analytics(&config, &home)?;
-        let core_config = core_config(&config, &engines, clock.as_ref());
-        let core = Core::open(core_config.clone(), shard, analytics.clone(), clock, services, rand::random())
-            .map_err(|error| format!("cannot open the database: {error}"))?;
-        tiers::look_after(&core)?;
-        let cancels = Cancels::new(config.pg_connections_max);
-        let hosts = hosts::start(&config, (&core, core_config), &analytics, Arc::new(hosts::Permit::for_ever()))?;
-        let seat = Rc::new(Single { core: core.clone(), log: log.clone() });
-        let upkeep = Upkeep::new(&config, seat, log.clone(), note, engines, appliers)?;
-        let node = Rc::new(Node { config, core, analytics, log, upkeep, cancels, hosts, tiers });
-        let ended = node.clone().serve(tcp, kicked, inbox, reports).await;
+        let planned = Planned::of(&config, &home.directory)?;
+        let tiers = Tiers::of(&config, planned.shards.clone())?;
+        let address = tcp.local_addr().map_err(|error| error.to_string())?;
+        let (node, works) = Node::open(config, engines, (&ground, &home), address.to_string(), tiers.clone())?;
+        let Node { config, core, .. } = &*node;
+        let cores = Cores::start(machine::cores(config.cores))?;
+        let failures = planned.start(config, engines, (core, &cores)).await?;
+        tiers::look_after(core)?;
+        let (own, permit) = ((&**core, node.core_config.clone()), Arc::new(hosts::Permit::for_ever()));
+        let hosts = hosts::start(config, own, &node.analytics, permit, (&cores, &tiers.shards));
+        let ended = node.serve(tcp, works, hosts, failures, &home.directory).await;
         match ground {
             Ground::Memory { .. } => drop(ground),
             // Its lock goes with the process, after everything that still has the directory's files open.
@@ -146,24 +147,82 @@ impl Node {
         ended
     }
 
+    /// Recovers what is there. `clients`: where they reach it.
+    pub(crate) fn open(
+        config: Config,
+        engines: &[Registration],
+        (ground, home): (&Ground, &Home),
+        clients: String,
+        tiers: Rc<Tiers>,
+    ) -> Result<(Rc<Self>, Works), String> {
+        let engines = Rc::new(open_all(&config, home, engines)?);
+        let (appliers, reports) =
+            Appliers::start(&engines).map_err(|error| format!("cannot start an applier thread: {error}"))?;
+        let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
+        let (log, kicked) = log::new();
+        let applier = Box::new(appliers.hand());
+        let mut shard = open_shard(shard_config(&config), &engines, &log, applier, clock.clone());
+        let note = open_log(&config, ground, &engines, &mut shard, &log)?;
+        let readers = Rc::new(Readers::start(READERS).map_err(|error| format!("cannot start the readers: {error}"))?);
+        let (requests, inbox) = mpsc::unbounded_channel();
+        let cluster = Box::new(alone(&config, clients, log.clone()));
+        let mut core_config = core_config(&config, &engines, clock.as_ref());
+        core_config.far_tiers.extend(tiers.shards.tier(&config));
+        let services = Rc::new(NodeServices { log: log.clone(), readers, requests, cluster, tiers });
+        let analytics = analytics(&config, home)?;
+        let core = Core::open(core_config.clone(), shard, analytics.clone(), clock, services.clone(), rand::random())
+            .map_err(|error| format!("cannot open the database: {error}"))?;
+        let cancels = Cancels::new(config.pg_connections_max);
+        let seat = Rc::new(Single { core: core.clone(), log: log.clone() });
+        let upkeep = Upkeep::new(&config, seat, log, note, engines, appliers)?;
+        let node = Node { config, core, services, core_config, analytics, upkeep, cancels };
+        Ok((Rc::new(node), Works { kicked, inbox, reports }))
+    }
+
+    /// What takes its sessions in.
+    pub(crate) fn way_in(&self, hosts: Option<Rc<Hosts>>, tasks: &mut JoinSet<()>) -> Result<listener::Way, String> {
+        let mut reception = listener::reception(&self.config, self.core.clone(), self.cancels.clone(), None)?;
+        reception.hosts = hosts;
+        let patience = busy_poll::patience(self.config.pg_busy_poll);
+        if !patience.is_zero() {
+            tasks.spawn_local(busy_poll::run(reception.attention.clone(), self.analytics.clone(), patience));
+        }
+        let door = Rc::new(listener::Door::new(reception, self.config.pg_connections_max));
+        Ok(Rc::new(move |stream| listener::welcome(stream, &door)))
+    }
+
+    /// Begins to drive the log and to look after the engines. The answer ends when the node cannot go on, with the reason.
+    pub(crate) fn work(&self, works: Works, tasks: &mut JoinSet<()>) -> impl Future<Output = String> + use<> {
+        let (Works { kicked, inbox, reports }, log) = (works, &self.services.log);
+        // Looking again whether a group may leave would take the processor from those it waits for if there were no other.
+        let delay = CommitDelay::new(!busy_poll::patience(self.config.pg_busy_poll).is_zero());
+        let driver = tokio::task::spawn_local(log::drive(log.clone(), kicked, self.core.clone(), delay));
+        if self.config.durability == config::Durability::Os {
+            tasks.spawn_local(log::keep_synced(log.clone(), self.core.clone()));
+        }
+        tasks.spawn_local(self.upkeep.clone().run(inbox));
+        let receiver = tokio::task::spawn_local(take_reports(self.upkeep.seat(), reports));
+        async {
+            tokio::select! {
+                biased;
+                reason = driver => format!("the log has failed: {}", reason.unwrap_or_else(|error| error.to_string())),
+                reason = receiver => reason.unwrap_or_else(|error| error.to_string()),
+            }
+        }
+    }
+
     async fn serve(
-        self: Rc<Self>,
+        &self,
         tcp: TcpListener,
-        kicked: Rc<Notify>,
-        inbox: mpsc::UnboundedReceiver<Request>,
-        reports: mpsc::UnboundedReceiver<Report>,
+        works: Works,
+        hosts: Option<Rc<Hosts>>,
+        mut failures: mpsc::UnboundedReceiver<String>,
+        directory: &Path,
     ) -> Result<(), String> {
         let address = tcp.local_addr().map_err(|error| error.to_string())?;
-        let mut reception = listener::reception(&self.config, self.core.clone(), self.cancels.clone(), None)?;
-        reception.hosts.clone_from(&self.hosts);
-        let patience = busy_poll::patience(self.config.pg_busy_poll);
-        let watch = (!patience.is_zero()).then(|| {
-            tokio::task::spawn_local(busy_poll::run(reception.attention.clone(), self.analytics.clone(), patience))
-        });
-        let door = Rc::new(listener::Door::new(reception, self.config.pg_connections_max));
-        let way: listener::Way = Rc::new(move |stream| listener::welcome(stream, &door));
-        serve_there(&self.tiers, &self.core, &way);
-        let mut tasks = tokio::task::JoinSet::new();
+        let (mut own, mut tasks) = (JoinSet::new(), JoinSet::new());
+        let way = self.way_in(hosts, &mut own)?;
+        serve_there(&self.services.tiers, &self.core, &way);
         tasks.spawn_local(listener::tcp(tcp, way.clone()));
         let mut sockets = Vec::new();
         for dir in &self.config.pg_socket_dirs {
@@ -175,21 +234,15 @@ impl Node {
                 Err(error) => tracing::warn!(dir = %dir.display(), %error, "no Unix socket here"),
             }
         }
-        // Looking again whether a group may leave would take the processor from those it waits for if there were no other.
-        let delay = CommitDelay::new(!patience.is_zero());
-        let driver = tokio::task::spawn_local(log::drive(self.log.clone(), kicked, self.core.clone(), delay));
-        let syncer = (self.config.durability == config::Durability::Os)
-            .then(|| tokio::task::spawn_local(log::keep_synced(self.log.clone(), self.core.clone())));
-        let housekeeper = tokio::task::spawn_local(self.upkeep.clone().run(inbox));
-        let receiver = tokio::task::spawn_local(take_reports(self.upkeep.seat(), reports));
+        let failure = self.work(works, &mut own);
         let version = env!("CARGO_PKG_VERSION");
         process::announce(&format!("cairn {version} is ready: psql -h {} -p {}", address.ip(), address.port()));
         // A task of its own is polled only when one of them has ended.
-        let mut ended = tokio::task::spawn_local(async {
+        let mut ended = tokio::task::spawn_local(async move {
             tokio::select! {
                 biased;
-                reason = driver => Err(format!("the log has failed: {}", reason.unwrap_or_else(|error| error.to_string()))),
-                reason = receiver => Err(reason.unwrap_or_else(|error| error.to_string())),
+                reason = failure => Err(reason),
+                Some(reason) = failures.recv() => Err(reason),
                 signal = shutdown::requested() => signal.map_err(|error| format!("cannot wait for signals: {error}")),
             }
         });
@@ -205,21 +258,33 @@ impl Node {
         let ended = ended.await.unwrap_or_else(|error| Err(error.to_string()));
         tasks.abort_all();
         drop(sockets);
-        let ended = match ended {
-            Ok(signal) => self.stop(signal).await,
-            Err(reason) => {
-                tracing::error!(%reason, "stopping; the next start recovers");
-                Err(reason)
-            }
-        };
-        housekeeper.abort();
-        syncer.into_iter().chain(watch).for_each(|task| task.abort());
-        ended
+        let signal = ended.inspect_err(|reason| tracing::error!(%reason, "stopping; the next start recovers"))?;
+        tracing::info!(signal, "shutting down");
+        self.stop().await?;
+        self.stop_shards(directory).await?;
+        tracing::info!("stopped");
+        Ok(())
     }
 
-    /// Lets statements end, writes a checkpoint, leaves.
-    async fn stop(&self, signal: &str) -> Result<(), String> {
-        tracing::info!(signal, "shutting down");
+    /// After the database's own stop. Those that are spare go for good.
+    async fn stop_shards(&self, directory: &Path) -> Result<(), String> {
+        let shards = &self.services.tiers.shards;
+        let spare = if self.cancels.is_empty() && !self.config.memory { shards.spare(&self.core) } else { Vec::new() };
+        if !spare.is_empty() {
+            // Rows move by themselves: that the last have left must be in the log first.
+            self.upkeep.checkpoint().await?;
+        }
+        shards.ask_all(Call::Stop).await?;
+        for number in spare {
+            if let Err(error) = shards::remove(directory, number) {
+                tracing::warn!(number, %error, "cannot remove a shard that has no rows");
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets statements end, and writes a checkpoint.
+    pub(crate) async fn stop(&self) -> Result<(), String> {
         self.cancels.end_all();
         let deadline = tokio::time::Instant::now() + DRAIN;
         while !self.cancels.is_empty() && tokio::time::Instant::now() < deadline {
@@ -228,15 +293,12 @@ impl Node {
         if self.config.memory {
             return Ok(());
         }
-        self.upkeep.checkpoint().await?;
-        tracing::info!("stopped");
-        Ok(())
+        self.upkeep.checkpoint().await
     }
 }
 
 /// A node that nobody else helps, as views of clusters show it.
-fn alone(config: &Config, tcp: &TcpListener, log: Log) -> impl Fn() -> ClusterNow + use<> {
-    let clients = tcp.local_addr().map_or_else(|_| String::new(), |address| address.to_string());
+fn alone(config: &Config, clients: String, log: Log) -> impl Fn() -> ClusterNow + use<> {
     let place = config.failure_domain.iter().map(|(key, value)| format!("{key}={value}"));
     let instance = InstanceNow {
         number: 1,
@@ -337,12 +399,16 @@ pub(crate) fn analytics(config: &Config, home: &Home) -> Result<Arc<Analytics>, 
             config::Priority::Low => process::step_back,
         },
     };
-    let budget = match config.analytics_budget {
+    let analytics = Analytics::new(settings).map_err(|error| format!("cannot start analytics: {error}"))?;
+    Ok(Arc::new(analytics.with_budget(analytics_budget(config) as usize).with_share(config.analytics_share)))
+}
+
+/// Bytes for all large queries together.
+pub(crate) fn analytics_budget(config: &Config) -> u64 {
+    match config.analytics_budget {
         0 => (machine::memory_bytes().unwrap_or(0) / 4).max(config.analytics_memory.saturating_mul(2)),
         bytes => bytes,
-    };
-    let analytics = Analytics::new(settings).map_err(|error| format!("cannot start analytics: {error}"))?;
-    Ok(Arc::new(analytics.with_budget(budget as usize).with_share(config.analytics_share)))
+    }
 }
 
 pub(crate) fn core_config(config: &Config, engines: &[Registered], clock: &dyn Clock) -> CoreConfig {

@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::clusters_now;
 use crate::readers::Readers;
+use crate::shards::{Call, Reply};
 use crate::tiers::Tiers;
 
 /// From so many bytes on a record is written beside the log: others' commits would wait for longer than a write and its sync take
@@ -36,16 +37,16 @@ pub(crate) struct NodeServices {
 }
 
 impl NodeServices {
-    fn ask(
-        &self,
-        request: impl FnOnce(oneshot::Sender<Result<(), String>>) -> Request,
-    ) -> LocalFuture<Result<(), String>> {
+    /// Asks the node's own task, and then the shards of its cores.
+    fn ask(&self, request: fn(Reply<()>) -> Request, call: fn(Reply<()>) -> Call) -> LocalFuture<Result<(), String>> {
         let (sender, receiver) = oneshot::channel();
         let sent = self.requests.send(request(sender));
+        let shards = self.tiers.shards.clone();
         Box::pin(async move {
             let stopping = || "the server is shutting down".to_owned();
             sent.map_err(|_| stopping())?;
-            receiver.await.map_err(|_| stopping())?
+            receiver.await.map_err(|_| stopping())??;
+            shards.ask_all(call).await.map(drop)
         })
     }
 }
@@ -79,15 +80,19 @@ impl Services for NodeServices {
     }
 
     fn checkpoint(&self) -> LocalFuture<Result<(), String>> {
-        self.ask(Request::Checkpoint)
+        self.ask(Request::Checkpoint, Call::Checkpoint)
     }
 
     fn collect(&self) -> LocalFuture<Result<(), String>> {
-        self.ask(Request::Collect)
+        self.ask(Request::Collect, Call::Collect)
     }
 
     fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
         self.tiers.clone().reach(cluster, addresses)
+    }
+
+    fn has_shard(&self, cluster: &str) -> bool {
+        self.tiers.shards.has(cluster)
     }
 
     fn cluster(&self) -> ClusterNow {
@@ -95,6 +100,8 @@ impl Services for NodeServices {
     }
 
     fn other_clusters(&self, core: &Core) -> LocalFuture<Vec<ClusterNow>> {
-        Box::pin(clusters_now(&self.tiers, core))
+        let (others, shards) = (clusters_now(&self.tiers, core), self.tiers.shards.clone());
+        // A shard that does not answer ends the server.
+        Box::pin(async move { [others.await, shards.ask_all(Call::Describe).await.unwrap_or_default()].concat() })
     }
 }

@@ -11,6 +11,7 @@ use cairn_sql_types::SqlError;
 
 use crate::beat::Beat;
 use crate::cluster::Branches;
+use crate::shards::Shards;
 
 /// The tiers that a configuration names. `hot/1=...`, `hot/2=...`: several clusters keep tier `hot`. Those that join by themselves are not
 /// known yet.
@@ -41,15 +42,17 @@ pub(crate) struct Tiers {
     /// Names and addresses that the configuration has.
     known: Vec<(String, String)>,
     way: Option<Rc<Branches>>,
+    /// Those of the server's own cores.
+    pub(crate) shards: Shards,
 }
 
 impl Tiers {
     /// As the configuration says.
-    pub(crate) fn of(config: &Config) -> Result<Rc<Self>, String> {
+    pub(crate) fn of(config: &Config, shards: Shards) -> Result<Rc<Self>, String> {
         let known = config.tiers.clone();
         let nowhere = known.is_empty() && !config.wants_cluster();
         let way = if nowhere { None } else { Some(Rc::new(Branches::new(config)?)) };
-        Ok(Rc::new(Self { known, way }))
+        Ok(Rc::new(Self { known, way, shards }))
     }
 
     /// All clusters that keep tiers, and where their instances are.
@@ -75,6 +78,9 @@ impl Tiers {
         cluster: &str,
         formed: Vec<String>,
     ) -> LocalFuture<Result<Box<dyn Line>, String>> {
+        if let Some(line) = self.shards.reach(cluster) {
+            return Box::pin(std::future::ready(line));
+        }
         let known = self.known.iter().filter(|(name, _)| name == cluster).map(|(_, address)| address.clone());
         let addresses: Vec<String> = known.chain(formed).collect();
         Box::pin(async move {

@@ -28,6 +28,10 @@ fn prepare(name: &str) -> Server {
         server.set_parameter("instance.iproto.listen", "127.0.0.1:0");
         server.set_parameter("cluster.default_replication_factor", "2");
     }
+    if name.starts_with("cores") {
+        server.set_parameter("instance.cores", "2");
+        server.set_parameter("instance.shard_per_core", "on");
+    }
     server
 }
 
@@ -166,6 +170,11 @@ fn write_a_fixture() {
     run("between.sql");
     run_checkpoint(&server);
     run("after.sql");
+    if name.starts_with("cores") {
+        for table in ["memtx_types", "vinyl_types"] {
+            client.ok(&format!("alter table {table} set tier cores distributed by (id)"));
+        }
+    }
     server.kill();
     let archive = std::env::current_dir().expect("a directory").join(file(&format!("{name}.tar.gz")));
     // Neither the lock nor RocksDB's own diary belong to the data.

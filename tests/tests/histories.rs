@@ -52,6 +52,16 @@ fn serializable_histories_over_clusters_have_no_cycles() {
     check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
 }
 
+/// Or over the shards of two cores.
+#[test]
+fn serializable_histories_over_cores_have_no_cycles() {
+    let server = Server::start(&["instance.memory=true", "instance.cores=2", "instance.shard_per_core=on"]);
+    let place = Place { odd: "vinyl distributed by (id) in tier cores" };
+    let transactions = number("CAIRN_TRANSACTIONS", 500) / 2;
+    let history = run_in(place, &server, "serializable", transactions, number("CAIRN_CLIENTS", 8), seed());
+    check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
+}
+
 /// The net catches fish: snapshot isolation admits write skew, so the same load at that level must turn the checker red.
 #[test]
 fn repeatable_read_histories_have_cycles() {

@@ -38,8 +38,19 @@ fn answers_are_the_same_where_tables_are_spread() {
     compare(|| tiers.home.connect(), &[SPREAD]);
 }
 
-/// The way of that test.
-const SPREAD: &str = "spread";
+#[test]
+fn answers_are_the_same_where_each_core_has_a_shard() {
+    let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
+    compare(|| server.connect(), &[CORES]);
+}
+
+/// The ways of these tests, and their tiers.
+const SPREAD: &str = "hot";
+const CORES: &str = "cores";
+
+fn is_spread(way: &str) -> bool {
+    [SPREAD, CORES].contains(&way)
+}
 
 /// Runs all files on both engines in these ways.
 fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
@@ -50,7 +61,7 @@ fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
         let statements = statements(&file);
         assert_eq!(statements.len(), expected.len(), "{name}: run sql/record again");
         for engine in ENGINES {
-            for way in ways.iter().filter(|way| **way != SPREAD || engine == ENGINES[0]) {
+            for way in ways.iter().filter(|way| !is_spread(way) || engine == ENGINES[0]) {
                 let mut run = Run::new(connect(), engine, way);
                 for (statement, expected) in statements.iter().zip(&expected) {
                     let answer = run.answer(statement);
@@ -77,7 +88,7 @@ fn problem(statement: &Statement, answer: &str, expected: &str, way: &str) -> Op
     };
     let is_same_but_for_order =
         || !statement.text.to_ascii_lowercase().contains("order by") && sorted(answer) == sorted(expected);
-    if way == SPREAD && (statement.in_one_place || is_same_but_for_order()) {
+    if is_spread(way) && (statement.in_one_place || is_same_but_for_order()) {
         return None;
     }
     let refused = answer.starts_with("ERROR 0A000");
@@ -97,7 +108,7 @@ struct Run<'a> {
 
 impl<'a> Run<'a> {
     fn new(mut client: Client, engine: &str, way: &'a str) -> Self {
-        let place = if way == SPREAD { " DISTRIBUTED BY PRIMARY KEY IN TIER hot" } else { "" };
+        let place = if is_spread(way) { format!(" DISTRIBUTED BY PRIMARY KEY IN TIER {way}") } else { String::new() };
         client.ok(&format!("set default_table_access_method = '{engine}{place}'"));
         prepare(&mut client);
         Self { client, way }
@@ -109,7 +120,7 @@ impl<'a> Run<'a> {
         if self.way == "extended" {
             return answer(&mut self.client, statement, !has_parameter(statement));
         }
-        if ["auto", SPREAD].contains(&self.way) || self.client.status != b'I' || is_begin(statement) {
+        if ["auto", SPREAD, CORES].contains(&self.way) || self.client.status != b'I' || is_begin(statement) {
             return answer(&mut self.client, statement, false);
         }
         self.force(self.way);

@@ -37,6 +37,8 @@ pub struct Config {
     pub memory: bool,
     /// Instances in this process.
     pub cores: usize,
+    /// Does each core keep a shard? `None`: if the data directory has some.
+    pub shard_per_core: Option<bool>,
     /// Address for PostgreSQL clients.
     pub pg_listen: SocketAddr,
     /// Directories for Unix sockets.
@@ -262,6 +264,7 @@ impl Config {
             data_dir: PathBuf::new(),
             memory: false,
             cores: 1,
+            shard_per_core: None,
             pg_listen: SocketAddr::from(([127, 0, 0, 1], 0)),
             pg_socket_dirs: Vec::new(),
             pg_auth: AuthMethod::Trust,

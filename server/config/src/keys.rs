@@ -202,6 +202,13 @@ pub(crate) const KEYS: &[Key] = &[
         |config, text| number(text, 0, 1_024).map(|number| config.cores = number),
     ),
     key(
+        "instance.shard_per_core",
+        "CAIRN_SHARD_PER_CORE",
+        "auto",
+        "Does each core keep a shard of tier cores, and write it: on, off, auto (if the data directory has such shards).",
+        |config, text| on_or_off(text).map(|wanted| config.shard_per_core = wanted),
+    ),
+    key(
         "instance.failure_domain",
         "CAIRN_FAILURE_DOMAIN",
         "",

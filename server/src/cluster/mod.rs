@@ -77,6 +77,7 @@ use crate::applier::Appliers;
 use crate::engines::{Home, Registration};
 use crate::node::{DRAIN, READERS, analytics, log_options, take_reports};
 use crate::readers::Readers;
+use crate::shards::Shards;
 use crate::tiers::Tiers;
 use crate::upkeep::{Seat, Upkeep};
 use crate::{listener, log, process, shutdown};
@@ -443,7 +444,7 @@ impl Instance {
             kick: kick.clone(),
             config: config.clone(),
             note: LogNote::of_cluster(&dir),
-            tiers: Tiers::of(&config)?,
+            tiers: Tiers::of(&config, Shards::default())?,
         });
         replica.links.follow(replica.group().members().present());
         let wanted = replica.group().members().copies();

@@ -39,8 +39,10 @@ use super::reading::{Followed, Freshness, ReadingRoom};
 use super::serve_there;
 use super::status::Status;
 use crate::applier::Appliers;
+use crate::cores::Cores;
 use crate::hosts::{self, Permit};
 use crate::listener::{self, Door};
+use crate::machine;
 use crate::node::{core_config, shard_config};
 use crate::readers::Readers;
 use crate::services::{NodeServices, Request};
@@ -410,7 +412,14 @@ impl Replica {
         let lease = Rc::new(Lease { replica: self.clone(), core: core.clone() });
         let most = self.config.pg_connections_max;
         let permit = Arc::new(Permit::default());
-        let hosts = hosts::start(&self.config, (&core, core_config), &self.analytics, permit.clone())?;
+        let cores = Cores::start(machine::cores(self.config.cores))?;
+        let hosts = hosts::start(
+            &self.config,
+            (&core, core_config),
+            &self.analytics,
+            permit.clone(),
+            (&cores, &self.tiers.shards),
+        );
         self.permit.replace(hosts.is_some().then_some(permit));
         let reception = || {
             let reception = listener::reception(&self.config, core.clone(), self.cancels.clone(), Some(lease.clone()))?;

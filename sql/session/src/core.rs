@@ -26,7 +26,7 @@ use crate::database::Database;
 use crate::ddl::in_use::LockOrder;
 use crate::domains::Domains;
 use crate::failure::{catalog_error, txn_error};
-use crate::far::{Line, Sets, Undertakings};
+use crate::far::{Line, Post, Sets, Undertakings};
 use crate::following::Loaded;
 use crate::guest::Outlook;
 use crate::notify::Hub;
@@ -53,6 +53,10 @@ pub trait Services {
     fn collect(&self) -> LocalFuture<Result<(), String>>;
     /// A connection to whoever leads another cluster: the configuration knows where it is, or it has instances at these addresses.
     fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>>;
+    /// Is this cluster a shard of one of the server's own cores?
+    fn has_shard(&self, _: &str) -> bool {
+        false
+    }
     /// Says who keeps the data; a node that is alone names itself.
     fn cluster(&self) -> ClusterNow;
     /// Asks the clusters that keep tiers how they are.
@@ -143,6 +147,8 @@ pub struct Core {
     pub(crate) is_copy: bool,
     /// Does it only read what another core of this server writes?
     pub(crate) is_host: bool,
+    /// Of a host.
+    pub(crate) post: Option<Post>,
     /// What its hosts know; empty: it has none.
     pub(crate) outlook: OnceCell<Arc<Outlook>>,
     pub(crate) random: Cell<u64>,
@@ -238,6 +244,7 @@ impl Core {
             undertakings: Undertakings::default(),
             is_copy: false,
             is_host: false,
+            post: None,
             outlook: OnceCell::new(),
             random: Cell::new(seed | 1),
             stamps: Cell::new(0),

@@ -8,6 +8,7 @@
 //! ```
 //! A host needs no messages: [`Tide`] says up to which moment everything is in the engines, and [`Outlook`] has the tables' shape. While that
 //! changes nothing is read there. What a guest does has no effects, so at any difficulty it is given up and done again at home.
+//! Statements about the shards of the cores are its errands: see `far/errand.rs`.
 
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -26,6 +27,7 @@ use crate::block::State;
 use crate::cancel::CancelFlag;
 use crate::core::{Core, CoreConfig, Services, initial_settings};
 use crate::database::Database;
+use crate::far::{Clearance, Post};
 use crate::following::Loaded;
 use crate::prepared::Prepared;
 use crate::session::{ConnectInfo, Session};
@@ -40,6 +42,8 @@ const STATEMENTS_MAX: usize = 256;
 pub struct Outlook {
     /// Up to where the engines can be read.
     pub tide: Arc<Tide>,
+    /// Whether errands may set out.
+    pub(crate) clearance: Arc<Clearance>,
     tables: Mutex<Tables>,
 }
 
@@ -92,7 +96,11 @@ impl Core {
     /// Lets so many other cores read what this one has.
     pub fn share(&self, hosts: usize) -> Arc<Outlook> {
         let tide = Arc::new(Tide::new(hosts));
-        let outlook = Arc::new(Outlook { tide: tide.clone(), tables: Mutex::new(self.tables()) });
+        let outlook = Arc::new(Outlook {
+            tide: tide.clone(),
+            clearance: self.clearance().clone(),
+            tables: Mutex::new(self.tables()),
+        });
         // Once: the server does it at its start.
         let _ = self.outlook.set(outlook.clone());
         self.with_shard(|shard| shard.share(tide));
@@ -130,7 +138,7 @@ impl Core {
     pub fn open_host(
         config: CoreConfig,
         shard: Shard,
-        outlook: &Outlook,
+        outlook: &Arc<Outlook>,
         analytics: Arc<Analytics>,
         clock: Rc<dyn Clock>,
         services: Rc<dyn Services>,
@@ -139,7 +147,7 @@ impl Core {
         let settings = initial_settings(&config)?;
         let core = Self::assemble(config, settings, Loaded::default(), shard, analytics, clock, services, seed);
         core.catch_up(&outlook.tables().clone());
-        Ok(Rc::new(Self { is_copy: true, is_host: true, ..core }))
+        Ok(Rc::new(Self { is_copy: true, is_host: true, post: Some(Post::new(outlook.clone())), ..core }))
     }
 
     /// The host's next statement reads at this moment; `reshaped`: tables have changed since the last one.
@@ -147,6 +155,7 @@ impl Core {
         if reshaped {
             self.catch_up(&outlook.tables().clone());
         }
+        self.post.iter().for_each(|post| post.look.set(Some(look)));
         self.with_shard(|shard| shard.stand_at(look.at));
     }
 
@@ -186,7 +195,7 @@ impl Session {
             || self.own_objects().is_some()
             || decoded.idle_session_timeout_ms > 0
             || self.statements.with_names().count() > STATEMENTS_MAX;
-        if bound {
+        if bound || (self.far.is_errand && !self.core.give_clearance()) {
             return None;
         }
         let statements = self.statements.with_names().map(|(name, it)| {

@@ -102,7 +102,7 @@ pub use crate::cancel::CancelFlag;
 pub use crate::client::{Client, CopyInput, Format, Formats, Severity};
 pub use crate::core::{Core, CoreConfig, EngineEntry, LocalFuture, Services, from_postgres_micros, to_postgres_micros};
 pub use crate::failure::Failure;
-pub use crate::far::{Line, Mark, Marker};
+pub use crate::far::{Fared, Line, Mark, Marker};
 pub use crate::following::NoReaders;
 pub use crate::guest::{Luggage, Outlook};
 pub use crate::long::LONG_BYTES;

@@ -14,6 +14,7 @@ use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::{NotShort, ShortPlan};
 use cairn_sql_types::Type;
 
+use crate::far::Errand;
 use crate::lately::Lately;
 
 /// A statement that was bound, with the plans made for it so far. Shared by all sessions of the core that prepare the
@@ -54,6 +55,8 @@ pub(crate) struct Prepared {
     pub(crate) has_constants: OnceCell<bool>,
     /// Can a core that only reads answer it?
     pub(crate) suits_hosts: OnceCell<bool>,
+    /// Can such a core send it to a shard?
+    pub(crate) errand: OnceCell<Option<Errand>>,
     /// Does its text mean the same on other clusters that have its tables?
     pub(crate) stands_alone: OnceCell<bool>,
     /// The same for ON CONFLICT and RETURNING alone.
@@ -80,6 +83,7 @@ impl Prepared {
             followers: OnceCell::new(),
             has_constants: OnceCell::new(),
             suits_hosts: OnceCell::new(),
+            errand: OnceCell::new(),
             stands_alone: OnceCell::new(),
             has_plain_frame: OnceCell::new(),
         }

@@ -86,8 +86,13 @@ impl Session {
         wish: Wish<'_>,
         client: &mut impl Client,
     ) -> Result<Completed, Failure> {
-        if self.core.is_host && !(wish.alone && is_plain_read(&prepared)) {
-            return Err(not_here().into());
+        if self.core.is_host {
+            if wish.alone && self.is_far(&prepared) {
+                return Box::pin(self.run_errand(prepared, params, wish, client)).await;
+            }
+            if !(wish.alone && is_plain_read(&prepared)) {
+                return Err(not_here().into());
+            }
         }
         self.check_not_failed(&prepared)?;
         self.send_notices(&prepared, client);

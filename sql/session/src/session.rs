@@ -231,7 +231,7 @@ impl Session {
         self.settings.decoded().min_messages
     }
 
-    /// How many short reads it has run since anything else.
+    /// How many short reads and errands it has run since anything else.
     pub fn reads_in_a_row(&self) -> u32 {
         // Another core would not know that an answer has to wait.
         if !self.core.undertakings.doubts.are_none() {

@@ -267,12 +267,16 @@ impl Session {
             return Err(failure.into());
         }
         self.far.end_constraints();
+        let before = self.reads_in_a_row;
         let done = match self.far.take_part() {
             true => self.commit_over_tiers(client).await,
             false => self.commit_here(client).await,
         };
         self.far.end();
         done?;
+        if self.far.is_errand {
+            self.reads_in_a_row = before.saturating_add(1);
+        }
         if let Some(dropped) = self.far.dropped.take() {
             self.core.drop_there(dropped, client).await;
         }

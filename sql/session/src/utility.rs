@@ -435,6 +435,7 @@ impl Session {
             let active = self.state.active().expect("a transaction is running");
             let lock = core.with_shard(|shard| shard.lock(&mut active.txn, objects, &key, mode, wait));
             match lock.map_err(txn_error)? {
+                Lock::Granted if mode == LockMode::Update => return Ok(self.shut_out_errands(table, deadline).await?),
                 Lock::Granted | Lock::Skipped => return Ok(()),
                 Lock::Queued(ticket) => {
                     self.wait_for_lock(ticket, deadline).await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cairn_sql_protocol::backend::{self, TransactionStatus};
 use cairn_sql_protocol::frontend::{self, Bind, Fields, Frontend, ProtocolError};
-use cairn_sql_session::{Client, ConnectInfo, Core, Failure, Format, Formats, LONG_BYTES, Origin, Session};
+use cairn_sql_session::{Client, ConnectInfo, Core, Failure, Fared, Format, Formats, LONG_BYTES, Origin, Session};
 use cairn_sql_types::large::is_elsewhere;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use tokio_rustls::TlsAcceptor;
@@ -128,6 +128,8 @@ pub(crate) struct Connection {
     hosts: Option<Rc<Hosts>>,
     /// The session reads nowhere else.
     stays: bool,
+    /// The core that it goes to. It is chosen once: whoever chose anew would end on this one, which nobody leaves again.
+    place: Option<usize>,
 }
 
 /// What is left to do after a message was decoded: the part that may wait.
@@ -160,6 +162,7 @@ impl Connection {
             failed: false,
             hosts: None,
             stays: false,
+            place: None,
         }
     }
 
@@ -173,9 +176,18 @@ impl Connection {
         self.buffered
     }
 
-    /// Carries out so many bytes of messages, all of which are here. `false`: some are for another kind of session, or failed.
-    pub(crate) async fn carry_out(&mut self, length: usize) -> Result<bool, ConnectionError> {
-        let end = self.buffered.pending().len() - length;
+    pub(crate) fn fared(&self) -> Fared {
+        self.session.fared()
+    }
+
+    /// [`Self::carry_out`] after an error that stays told.
+    pub(crate) async fn go_on(&mut self, end: usize) -> Result<bool, ConnectionError> {
+        self.failed = false;
+        self.carry_out(end).await
+    }
+
+    /// Carries out messages, all of which are here, until so many bytes are left. `false`: some are for another kind of session, or failed.
+    pub(crate) async fn carry_out(&mut self, end: usize) -> Result<bool, ConnectionError> {
         while self.buffered.pending().len() > end && !self.failed {
             match self.step()? {
                 Some(Action::Simple(text)) => self.simple(&text).await?,
@@ -197,7 +209,8 @@ impl Connection {
         }
         // It may have said half of something.
         let Some(hosts) = self.hosts.clone().filter(|_| self.buffered.is_idle()) else { return Ok(false) };
-        let Some(way) = hosts.choose().filter(|_| self.buffered.stream().can_leave()) else {
+        let place = *self.place.get_or_insert_with(|| hosts.choose());
+        let Some(way) = hosts.way(place).filter(|_| self.buffered.stream().can_leave()) else {
             self.stays = true;
             return Ok(false);
         };

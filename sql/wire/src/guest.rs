@@ -6,7 +6,7 @@
 //!      ^ waits                      | whole and without waiting, or not at all
 //!      +------- Back --------------+  what was not answered is in its hands again
 //! ```
-//! The connection itself moves, so that a guest costs its home nothing.
+//! Only an errand, a statement that a shard answers, is waited for. The connection itself moves, so that a guest costs its home nothing.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -17,13 +17,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use cairn_sql_protocol::frontend::{self, Frontend};
-use cairn_sql_session::{Core, Look, Luggage, Outlook, Session};
+use cairn_sql_session::{Core, Fared, Look, Luggage, Outlook, Session};
 use cairn_sql_types::SqlError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::buffer::Buffered;
 use crate::carrier::{Load, carry};
-use crate::connection::Connection;
+use crate::connection::{Connection, ConnectionError};
 use crate::stream::{Road, Stream};
 
 /// A session that has run so many plain reads in a row may go on elsewhere.
@@ -91,10 +91,14 @@ impl Hosts {
         &self.ways[self.next.get() % self.ways.len()]
     }
 
-    /// Where the next reader goes. `None`: it stays. All cores take turns, this one included.
-    pub(crate) fn choose(&self) -> Option<&mpsc::UnboundedSender<Guest>> {
-        let turn = self.next.replace((self.next.get() + 1) % (self.ways.len() + 1));
-        turn.checked_sub(1).map(|way| &self.ways[way])
+    /// Which core the next reader goes to; 0: it stays. All cores take turns, this one included.
+    pub(crate) fn choose(&self) -> usize {
+        self.next.replace((self.next.get() + 1) % (self.ways.len() + 1))
+    }
+
+    /// The way to one that was chosen. `None`: it is this one.
+    pub(crate) fn way(&self, core: usize) -> Option<&mpsc::UnboundedSender<Guest>> {
+        core.checked_sub(1).map(|way| &self.ways[way])
     }
 }
 
@@ -148,7 +152,7 @@ impl Host {
             Some(Ok(session)) => {
                 let mut double = Connection::double(buffered, session);
                 while let Some(series) = next_series(&mut double).await {
-                    let answered = self.answer(&mut double, &series);
+                    let Ok(answered) = self.answer(&mut double, &series).await else { return };
                     if answered != Some(true) {
                         is_odd = answered.is_some();
                         break;
@@ -184,20 +188,39 @@ impl Host {
         Some(look)
     }
 
-    /// Answers a series from one moment, without waiting for anything. `Some(false)`: this core cannot; `None`: not now. Then nothing has
-    /// happened.
-    fn answer(&self, double: &mut Connection, series: &Series) -> Option<bool> {
-        let look = self.look()?;
+    /// Answers a series from one moment, without waiting for anything but an errand. `Some(false)`: this core cannot; `None`: not now. Then
+    /// nothing has happened. An error: something has, and the connection cannot go on.
+    async fn answer(&self, double: &mut Connection, series: &Series) -> Result<Option<bool>, ConnectionError> {
+        let Some(look) = self.look() else { return Ok(None) };
         let tide = &self.outlook.tide;
         let begun = double.buffered.mark();
-        let done = pin!(double.carry_out(series.length)).poll(&mut Context::from_waker(Waker::noop()));
-        let counts = tide.still(look) && (self.may_answer)();
-        let answered = counts.then_some(matches!(done, Poll::Ready(Ok(true))));
-        tide.done(self.number);
+        let end = double.buffered.pending().len() - series.length;
+        let (mut answered, errand) = {
+            let mut work = pin!(double.carry_out(end));
+            let done = work.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            let counts = tide.still(look) && (self.may_answer)();
+            tide.done(self.number);
+            match (self.core.began_errand(), done) {
+                (false, done) => (counts.then_some(matches!(done, Poll::Ready(Ok(true)))), None),
+                (true, Poll::Ready(done)) => (None, Some(done)),
+                (true, Poll::Pending) => (None, Some(work.await)),
+            }
+        };
+        match errand.map(|done| (double.fared(), done)) {
+            Some((Fared::Answered, done)) => {
+                if !done? {
+                    // Its error is the answer, and the Sync is still to come.
+                    Box::pin(double.go_on(end)).await?;
+                }
+                answered = Some(true);
+            }
+            Some((Fared::Refused, _)) => answered = Some(false),
+            Some((Fared::Hindered, _)) | None => {}
+        }
         if answered != Some(true) {
             double.buffered.take_up(begun);
         }
-        answered
+        Ok(answered)
     }
 }
 

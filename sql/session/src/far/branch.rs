@@ -54,10 +54,7 @@ impl Drop for Branch {
     /// Nobody listens any more: what it is doing has no use.
     fn drop(&mut self) {
         if let Some(aside) = self.aside.take().filter(|_| self.at_work) {
-            let mut packet = (8 + self.key.len() as u32).to_be_bytes().to_vec();
-            packet.extend_from_slice(&CANCEL.to_be_bytes());
-            packet.extend_from_slice(&self.key);
-            aside(packet);
+            aside(self.request_to_cancel());
         }
     }
 }
@@ -116,6 +113,35 @@ impl Branch {
         types: &[TypeId],
         values: impl Iterator<Item = Option<&'v [u8]>>,
     ) {
+        self.bind(statement, types, values);
+        self.ask_for_rows();
+    }
+
+    /// The same for one that is a transaction of its own, with its end. [`Self::until_done`] has the answer.
+    pub(crate) fn start_alone<'v>(
+        &mut self,
+        statement: &str,
+        types: &[TypeId],
+        values: impl Iterator<Item = Option<&'v [u8]>>,
+    ) {
+        self.bind(statement, types, values);
+        self.execute();
+        bare(&mut self.output, b'S');
+    }
+
+    /// Its rows. Without a tag there were more, which are given up.
+    pub(crate) async fn until_done(&mut self) -> Result<Portion, SqlError> {
+        self.tag.clear();
+        let rows = self.until_ready().await?;
+        Ok(Portion { rows, tag: Some(std::mem::take(&mut self.tag)).filter(|tag| !tag.is_empty()) })
+    }
+
+    /// What cancels its statement, on another connection.
+    pub(crate) fn request_to_cancel(&self) -> Vec<u8> {
+        [&(8 + self.key.len() as u32).to_be_bytes()[..], &CANCEL.to_be_bytes(), &self.key].concat()
+    }
+
+    fn bind<'v>(&mut self, statement: &str, types: &[TypeId], values: impl Iterator<Item = Option<&'v [u8]>>) {
         self.has_more = false;
         let out = &mut self.output;
         message(out, b'P', |out| {
@@ -139,7 +165,6 @@ impl Branch {
             }
             out.extend_from_slice(&[0, 1, 0, 1]);
         });
-        self.ask_for_rows();
     }
 
     /// Runs COPY. Answers whether rows come from there (`false`: they are wanted), how many columns they have, and whether they are binary.
@@ -192,11 +217,15 @@ impl Branch {
         Ok(std::mem::take(&mut self.tag))
     }
 
-    fn ask_for_rows(&mut self) {
+    fn execute(&mut self) {
         message(&mut self.output, b'E', |out| {
             out.push(0);
             out.extend_from_slice(&ROWS_AT_ONCE.to_be_bytes());
         });
+    }
+
+    fn ask_for_rows(&mut self) {
+        self.execute();
         // Outside of a block, Sync ends the statement, whatever it has left.
         bare(&mut self.output, if self.in_block { b'S' } else { b'H' });
     }

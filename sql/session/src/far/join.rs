@@ -11,12 +11,12 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Timestamp};
-use tokio::io::AsyncWriteExt;
 
-use super::branch::{Aside, Branch};
+use super::branch::Branch;
 use super::concerns::{Concerns, Heard};
 use super::databases::Dropped;
 use super::deadlock::Speaks;
+use super::errand::{Fared, Runner};
 use super::moment::{self, Names, Shares};
 use super::news::{Glance, Rows};
 use super::references::Due;
@@ -97,6 +97,12 @@ pub(crate) struct Branches {
     pub(super) reshapes: bool,
     /// ... or rows.
     pub(super) writes_rows: bool,
+    /// Another core could have sent the last statement to its shard.
+    pub(crate) is_errand: bool,
+    /// On another core: its sessions on shards...
+    pub(super) runners: Vec<Runner>,
+    /// ... and what has come of its last errand.
+    pub(super) fared: Fared,
 }
 
 /// What is known of a statement while those of a function that it calls run.
@@ -166,6 +172,7 @@ impl Branches {
     pub(crate) fn begin_statement(&mut self) {
         (self.settled, self.holds, self.ends_here, self.fills) = (false, false, false, false);
         (self.about, self.relocates, self.before, self.shapes_inside) = (None, None, None, false);
+        self.is_errand = false;
         self.forget();
     }
 
@@ -321,18 +328,7 @@ impl Session {
         let mut joined = match known {
             Some(at) => self.far.joined.swap_remove(at),
             None => {
-                let aside = || -> Aside {
-                    let (core, name) = (self.core.clone(), tier.clone());
-                    Box::new(move |packet| {
-                        let reached = core.reach(&name);
-                        tokio::task::spawn_local(async move {
-                            if let Ok(mut line) = reached.await {
-                                // Where it does not get there, the statement ends by itself.
-                                let _ = line.write_all(&packet).await;
-                            }
-                        });
-                    })
-                };
+                let aside = || self.core.aside(tier);
                 let opened = Box::pin(self.core.open_branch(tier, &self.presence.user, self.database.oid, aside));
                 let branch = self.interruptible(deadline, opened).await??;
                 let speaks = self.core.undertakings.speaks(tier, branch.process, self.process);
@@ -350,22 +346,25 @@ impl Session {
                 }
             }
         };
-        let followed = FOLLOWED.iter().map(|name| Ok(((*name).to_owned(), self.settings.get(name)?)));
-        let mut settings = followed.collect::<Result<Vec<_>, SqlError>>()?;
-        // Only superusers may say this, also where it changes nothing.
-        let is_said = |name: &String| joined.settings.iter().any(|(said, _)| said == name);
-        settings.retain(|(name, value)| name != "session_replication_role" || value != "origin" || is_said(name));
-        settings.extend(self.settings.custom().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let mut settings = self.followed_settings(&joined.settings)?;
         settings.push((NAME.to_owned(), if self.far.fills { FILLS.to_owned() } else { self.words_for(tier) }));
         if joined.settings != settings {
-            let set =
-                |(name, value): &(String, String)| format!("set_config({}, {}, false)", quoted(name), quoted(value));
-            let set: Vec<String> = settings.iter().map(set).collect();
-            self.interruptible(deadline, joined.branch.command(&format!("SELECT {}", set.join(", ")))).await??;
+            self.interruptible(deadline, joined.branch.command(&words_to_set(&settings))).await??;
             joined.settings = settings;
         }
         joined.glance = glance;
         Ok(joined)
+    }
+
+    /// The session's settings for a branch that has been told these.
+    pub(super) fn followed_settings(&self, told: &[(String, String)]) -> Result<Vec<(String, String)>, SqlError> {
+        let followed = FOLLOWED.iter().map(|name| Ok(((*name).to_owned(), self.settings.get(name)?)));
+        let mut settings = followed.collect::<Result<Vec<_>, SqlError>>()?;
+        // Only superusers may say this, also where it changes nothing.
+        let is_said = |name: &String| told.iter().any(|(said, _)| said == name);
+        settings.retain(|(name, value)| name != "session_replication_role" || value != "origin" || is_said(name));
+        settings.extend(self.settings.custom().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+        Ok(settings)
     }
 
     /// Will later statements of the transaction see a cluster as the running one does, because it is the first there?
@@ -526,6 +525,12 @@ impl Session {
         }
         told
     }
+}
+
+/// The command that gives a session these settings.
+pub(super) fn words_to_set(settings: &[(String, String)]) -> String {
+    let set = |(name, value): &(String, String)| format!("set_config({}, {}, false)", quoted(name), quoted(value));
+    format!("SELECT {}", settings.iter().map(set).collect::<Vec<_>>().join(", "))
 }
 
 /// A command about a savepoint.

@@ -16,13 +16,15 @@
 //! `route`, `answer`, `partial`. Those that run here: `gather`, `fetch` and `fetched` (reads); `found_here`, `insert`, `merge`, `locking` and
 //! `keyed` (writes and locks). Then `moment` and `mark` (what is read or copied of several clusters), `commit`, `news`, `settle` and `doubts` (all or
 //! nothing), `deadlock`, `change`, `respread` and `databases` (the schema), `moved` and `transport` (to another tier), `engine`, `balance` (to
-//! other clusters), `copies`. Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`.
+//! other clusters), `copies`. Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`. From other cores: `errand`,
+//! `clearance`.
 
 mod answer;
 mod balance;
 mod batches;
 mod branch;
 mod change;
+mod clearance;
 mod commit;
 mod concerns;
 mod conflicts;
@@ -32,6 +34,7 @@ mod databases;
 mod deadlock;
 mod doubts;
 mod engine;
+mod errand;
 mod explain;
 mod fetch;
 mod fetched;
@@ -71,6 +74,9 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use self::answer::Answer;
 pub use self::branch::Line;
+pub(crate) use self::clearance::Clearance;
+pub use self::errand::Fared;
+pub(crate) use self::errand::{Errand, Post};
 pub(crate) use self::join::Branches;
 pub use self::mark::{Mark, Marker};
 pub(crate) use self::moment::has_moved;
@@ -139,6 +145,7 @@ impl Session {
         self.far.relocates = moves_rows(&statement);
         let runs_others = prepared.calls_procedures() || self.calls_triggers(&prepared);
         self.far.ends_here = alone && !runs_others && !self.concerns_others(&prepared);
+        self.far.is_errand = alone && self.core.outlook.get().is_some() && self.errand_to(&prepared, params).is_some();
         if let (Place::Far(seat), true) = (self.place(&prepared), self.is_whole(&prepared, &mut statement)) {
             if let Some(sets) = self.sets_for(&seat, &prepared, &mut statement, params)? {
                 return Ok(Ok(self.run_on(&sets, &prepared, params, wish, deadline, client).await?));

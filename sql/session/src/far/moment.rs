@@ -5,8 +5,8 @@
 //!   ---- the newest rows here                   waits before it decides anything about other clusters,
 //!   ---- the newest of each cluster, together   or begins to change rows of one: for some messages
 //! ```
-//! So everything that was answered before is seen wherever it is, and nothing that comes later. All sessions are on this core: nobody else
-//! can change these rows. SERIALIZABLE transactions that write need none of this: their commit finds out whether what they have seen was one
+//! So everything that was answered before is seen wherever it is, and nothing that comes later. Other cores keep away meanwhile: see
+//! `clearance`. SERIALIZABLE transactions that write need none of this: their commit finds out whether what they have seen was one
 //! moment.
 //!
 //! REPEATABLE READ and READ ONLY transactions open all snapshots with their first statement. Under READ COMMITTED each statement has its own:
@@ -233,6 +233,7 @@ impl Session {
                 break others_wait;
             }
         };
+        core.clearance().withdraw();
         if let Some(active) = self.state.active() {
             let newest = core.with_shard(|shard| {
                 shard.see_newest(&mut active.txn);

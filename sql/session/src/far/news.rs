@@ -23,6 +23,7 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_types::SqlError;
 use tokio::sync::Notify;
 
+use super::clearance::Clearance;
 use super::join::Joined;
 use crate::core::Core;
 use crate::session::Session;
@@ -95,6 +96,8 @@ pub(super) struct News {
     /// Statements that are on their way to a snapshot.
     glances: RefCell<Vec<Rc<Sight>>>,
     pub(super) change: Notify,
+    /// Other cores speak to shards only while there are none.
+    pub(super) clearance: Arc<Clearance>,
 }
 
 /// What a statement is about to look at, and how many transactions had committed when it set out.
@@ -142,6 +145,7 @@ pub(super) enum Knows {
 impl News {
     /// A transaction is about to commit, and these clusters must hear of it. Answers how many there were before it.
     pub(super) fn owe(&self, parts: &[Joined], name: &str, changed: Rows) -> u64 {
+        self.clearance.withdraw();
         let before = self.count.replace(self.count.get() + 1);
         let mut owed = self.owed.borrow_mut();
         let changed = Rc::new(changed);
@@ -204,6 +208,7 @@ impl News {
 
     /// A cluster may have promised something that nobody here counts on.
     pub(super) fn distrust(&self, cluster: &str) {
+        self.clearance.withdraw();
         self.trusted.borrow_mut().remove(cluster);
     }
 

@@ -82,7 +82,7 @@ impl Session {
     }
 
     /// What some columns may be in the rows that count, as keys. `None`: nearly anything.
-    fn keys_named(&self, mention: &Mention, columns: &[usize], params: &[Datum]) -> Option<Vec<Vec<u8>>> {
+    pub(super) fn keys_named(&self, mention: &Mention, columns: &[usize], params: &[Datum]) -> Option<Vec<Vec<u8>>> {
         let mut keys = vec![Vec::new()];
         for column in columns {
             let values = self.values_named(mention.among(*column)?, &mention.table.columns[*column], params)?;

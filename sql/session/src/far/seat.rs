@@ -90,7 +90,12 @@ impl Session {
 
     /// Does another cluster keep any of a statement's tables?
     pub(crate) fn reaches_out(&self, prepared: &Prepared) -> bool {
-        self.core.has_far_tiers() && !matches!(self.place(prepared), Place::Here)
+        self.core.has_far_tiers() && self.is_far(prepared)
+    }
+
+    /// The same for a host, which knows nothing of other clusters but what the catalog says.
+    pub(crate) fn is_far(&self, prepared: &Prepared) -> bool {
+        !matches!(self.place(prepared), Place::Here)
     }
 
     /// Does a statement itself, whatever its stages do, change a table that another cluster keeps?

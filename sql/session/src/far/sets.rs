@@ -9,8 +9,9 @@ use cairn_sql_catalog::replica_sets::{self, Applicant, NamedTier, Place, Release
 use cairn_sql_catalog::{CatalogError, edit};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Lock, Shard, Txn, TxnError};
+use tokio::io::AsyncWriteExt;
 
-use super::Line;
+use super::branch::{Aside, Line};
 use crate::core::{Core, CoreConfig, LocalFuture};
 
 /// All of them, at one moment.
@@ -202,8 +203,27 @@ impl Core {
     }
 
     /// Has a cluster rows of any table?
-    pub(super) fn is_used(&self, cluster: &str) -> bool {
+    pub fn is_used(&self, cluster: &str) -> bool {
         self.databases.borrow().values().any(|database| database.catalog().has_rows_on(cluster))
+    }
+
+    /// Has it none, and is no transaction under way or undecided that it may be a part of?
+    pub fn can_do_without(&self, cluster: &str) -> bool {
+        !self.is_used(cluster) && self.prepared.table().is_empty() && self.undertakings.running.borrow().is_empty()
+    }
+
+    /// Sends packets to a cluster, each on a connection of its own.
+    pub(super) fn aside(self: &Rc<Self>, cluster: &Arc<str>) -> Aside {
+        let (core, cluster) = (self.clone(), cluster.clone());
+        Box::new(move |packet| {
+            let reached = core.reach(&cluster);
+            tokio::task::spawn_local(async move {
+                if let Ok(mut line) = reached.await {
+                    // Where it does not get there, the statement ends by itself.
+                    let _ = line.write_all(&packet).await;
+                }
+            });
+        })
     }
 
     /// Other clusters that have rows of any table.

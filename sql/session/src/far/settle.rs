@@ -45,7 +45,7 @@ pub(crate) struct Undertakings {
     /// What their names begin with.
     name: OnceCell<String>,
     /// Those that somebody is at work on.
-    running: Rc<RefCell<BTreeSet<String>>>,
+    pub(super) running: Rc<RefCell<BTreeSet<String>>>,
     pub(super) speakers: Speakers,
     pub(super) news: News,
     pub(crate) doubts: Doubts,

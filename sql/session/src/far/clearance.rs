@@ -1,0 +1,192 @@
+//! When other cores may send [errands](super::errand) to the shards of this server without asking the core that has the catalog.
+//!
+//! ```text
+//!   home                                                        host
+//!   finds that no statement would have to wait: given --------> takes a pass, and sends
+//!   owes news, opens a moment, locks a table: withdrawn ------> sends nothing; what it was reading does not count
+//!   with a table's lock it waits <----------------------------- until the changes that are out have ended
+//! ```
+//! A statement at home waits for [news](super::news) and [moments](super::moment) only before it sets out. So one that sets out at an
+//! instant when there are none is as good. What it holds to its end is its table's lock, and a pass stands for that.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Instant;
+
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::spaces::table_lock_key;
+use cairn_sql_types::SqlError;
+use cairn_txn::{Access, Isolation, Lock, LockMode, Shard, Txn, Wait};
+use tokio::sync::Notify;
+
+use super::news::{Knows, Rows};
+use crate::core::Core;
+use crate::session::Session;
+
+/// Shared between the cores. Only home gives and withdraws it.
+#[derive(Debug, Default)]
+pub(crate) struct Clearance {
+    /// Odd while it is given.
+    turn: AtomicU64,
+    /// Errands that are out and may change a row.
+    changes: AtomicUsize,
+    quiet: Notify,
+}
+
+/// The leave for one errand.
+pub(super) struct Pass<'a> {
+    clearance: &'a Clearance,
+    turn: u64,
+    changes: bool,
+}
+
+impl Clearance {
+    fn is_given(&self) -> bool {
+        self.turn.load(Ordering::SeqCst) % 2 == 1
+    }
+
+    fn give(&self) {
+        self.turn.fetch_or(1, Ordering::SeqCst);
+    }
+
+    /// No errand sets out from now on.
+    pub(super) fn withdraw(&self) {
+        if self.is_given() {
+            self.turn.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    /// `None`: it is not given now.
+    pub(super) fn pass(&self, changes: bool) -> Option<Pass<'_>> {
+        // First counted, then looked: an errand that does not see the withdrawal is seen by home.
+        if changes {
+            self.changes.fetch_add(1, Ordering::SeqCst);
+        }
+        Some(Pass { clearance: self, turn: self.turn.load(Ordering::SeqCst), changes })
+            .filter(|pass| pass.turn % 2 == 1)
+    }
+
+    /// After a withdrawal: waits until no errand can change anything any more.
+    async fn until_quiet(&self) {
+        loop {
+            let quiet = self.quiet.notified();
+            if self.changes.load(Ordering::SeqCst) == 0 {
+                return;
+            }
+            quiet.await;
+        }
+    }
+}
+
+impl Pass<'_> {
+    /// Has it been given all the time?
+    pub(super) fn still_holds(&self) -> bool {
+        self.clearance.turn.load(Ordering::SeqCst) == self.turn
+    }
+}
+
+impl Drop for Pass<'_> {
+    fn drop(&mut self) {
+        if self.changes && self.clearance.changes.fetch_sub(1, Ordering::SeqCst) == 1 && !self.clearance.is_given() {
+            self.clearance.quiet.notify_waiters();
+        }
+    }
+}
+
+/// May errands meet rows of this table?
+fn is_out(table: &Table) -> bool {
+    !table.clusters.is_empty() || !table.copies.is_empty()
+}
+
+impl Core {
+    /// What its hosts ask before an errand.
+    pub(crate) fn clearance(&self) -> &Arc<Clearance> {
+        &self.undertakings.news.clearance
+    }
+
+    /// Gives the clearance, unless a statement would have to wait for something now. Answers whether it is given.
+    pub(crate) fn give_clearance(&self) -> bool {
+        if !self.clearance().is_given() && self.shards_know_all() && self.tables_are_free() {
+            self.clearance().give();
+        }
+        self.clearance().is_given()
+    }
+
+    fn shards_know_all(&self) -> bool {
+        let (undertakings, tiers) = (&self.undertakings, self.far_tiers());
+        let (news, running) = (&undertakings.news, undertakings.running.borrow());
+        let mut shards = tiers.iter().flat_map(|tier| &tier.clusters).filter(|(name, _)| self.services.has_shard(name));
+        undertakings.doubts.are_none()
+            && undertakings.moments.try_write().is_ok()
+            && undertakings.seen.get() <= self.waits.durable_now()
+            && shards.all(|(name, _)| news.knows(name, news.count.get(), &Rows::any(), &running) == Knows::All)
+    }
+
+    /// Would a statement get the lock of each table that errands may meet?
+    fn tables_are_free(&self) -> bool {
+        let databases = self.databases.borrow();
+        let are_free = |shard: &mut Shard, txn: &mut Txn| {
+            databases.values().all(|database| {
+                database.catalog().tables().filter(|table| is_out(table)).all(|table| {
+                    let (space, key) = (database.home.objects, table_lock_key(table.oid));
+                    matches!(
+                        shard.lock_constraint(txn, space, &key, LockMode::KeyShare, Wait::NoWait),
+                        Ok(Lock::Granted)
+                    )
+                })
+            })
+        };
+        self.with_shard(|shard| {
+            let Ok(mut txn) = shard.begin(Isolation::ReadCommitted, Access::ReadWrite) else { return false };
+            let free = shard.begin_statement(&mut txn).is_ok() && are_free(shard, &mut txn);
+            shard.abort(txn);
+            free
+        })
+    }
+}
+
+impl Session {
+    /// The transaction has got a table for itself: errands, which take no locks here, keep away from now on.
+    pub(crate) async fn shut_out_errands(&self, table: Oid, deadline: Option<Instant>) -> Result<(), SqlError> {
+        if !self.database.catalog().table(table).is_some_and(|table| is_out(table)) {
+            return Ok(());
+        }
+        self.core.clearance().withdraw();
+        self.interruptible(deadline, self.core.clearance().until_quiet()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_pass_ends_with_the_clearance_that_it_was_taken_under() {
+        let clearance = Clearance::default();
+        assert!(clearance.pass(false).is_none());
+        clearance.give();
+        let pass = clearance.pass(false).expect("it is given");
+        clearance.give();
+        assert!(pass.still_holds());
+        clearance.withdraw();
+        clearance.withdraw();
+        assert!(clearance.pass(true).is_none());
+        clearance.give();
+        assert!(!pass.still_holds());
+    }
+
+    #[test]
+    fn home_waits_for_changes_and_not_for_reads() {
+        let clearance = Clearance::default();
+        clearance.give();
+        let (_read, change) = (clearance.pass(false), clearance.pass(true));
+        clearance.withdraw();
+        let mut quiet = Box::pin(clearance.until_quiet());
+        assert!(quiet.as_mut().now_or_never().is_none());
+        drop(change);
+        assert!(quiet.now_or_never().is_some());
+    }
+}

@@ -1,0 +1,255 @@
+//! A shard for each core: tables are spread over them as over clusters, and sessions on any core reach their rows.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use cairn_tests::client::cancel;
+use cairn_tests::{Client, Server, eventually, number};
+
+/// More statements in a row than a session runs before it goes to another core.
+const IN_A_ROW: usize = 300;
+const ACCOUNTS: u64 = 40;
+
+fn start(cores: usize) -> Server {
+    let cores = format!("instance.cores={cores}");
+    let server = Server::start(&[&cores, "instance.shard_per_core=on", "instance.wal.segment_bytes=1M"]);
+    let mut client = server.connect();
+    client.ok("create table account (id int primary key, n bigint not null) distributed by (id) in tier cores");
+    client.ok(&format!("insert into account select generate_series(1, {ACCOUNTS}), 0"));
+    server
+}
+
+fn value(client: &mut Client, text: &str) -> u64 {
+    client.ok(text).value().parse().expect("a number")
+}
+
+/// A session whose statements come to shards from another core than the first, which no session does that has its turn there.
+fn guest(server: &Server, watcher: &mut Client) -> Client {
+    let mut found = None;
+    eventually(60, "a session goes to another core", || {
+        let mut client = server.connect();
+        for _ in 0..IN_A_ROW {
+            client.ok("select n from account where id = 1");
+        }
+        found = is_away(&mut client, watcher).then_some(client);
+        found.is_some()
+    });
+    found.expect("it was waited for")
+}
+
+/// Home counts a session's commits when it is back.
+fn is_away(client: &mut Client, watcher: &mut Client) -> bool {
+    const COMMITS: &str = "select sum(xact_commit) from pg_stat_database";
+    let before = value(watcher, COMMITS);
+    for _ in 0..20 {
+        client.ok("select n from account where id = 1");
+    }
+    value(watcher, COMMITS) - before < 20
+}
+
+fn rows_by_shard(client: &mut Client) -> String {
+    client.ok("select name, rows from cairn_replicaset where name like 'cores/%' order by name").text()
+}
+
+fn shards_on_disk(server: &Server) -> usize {
+    std::fs::read_dir(server.data().join("cores")).expect("it was made").count()
+}
+
+fn restart_with(server: &mut Server, key: &str, value: &str) -> Client {
+    assert!(server.terminate().success(), "{}", server.stderr());
+    server.set_parameter(key, value);
+    server.restart().expect("it starts again");
+    server.connect()
+}
+
+#[test]
+fn a_directory_opens_with_another_number_of_cores() {
+    const CLUSTERS: &str = "select string_agg(cluster, ' ' order by cluster) from cairn_share where buckets > 0";
+    const MOVING: &str = "select count(*) from cairn_share where buckets <> buckets_wanted or buckets = 0";
+    let mut server = start(2);
+    server.connect().ok("update account set n = id");
+    server.set_parameter("instance.shard_per_core", "auto");
+    for (cores, shards) in [("3", "cores/1 cores/2 cores/3"), ("1", "cores/1"), ("2", "cores/1 cores/2")] {
+        let mut client = restart_with(&mut server, "instance.cores", cores);
+        eventually(120, "the rows have moved", || {
+            assert_eq!(value(&mut client, "select count(*) from account where n = id"), ACCOUNTS);
+            client.ok(CLUSTERS).value() == shards && value(&mut client, MOVING) == 0
+        });
+    }
+    assert_eq!(shards_on_disk(&server), 2, "the third has gone");
+    let mut client = restart_with(&mut server, "instance.shard_per_core", "off");
+    assert!(client.err("create table more (id int primary key) in tier cores").starts_with("55000"));
+    client.ok("alter table account set tier default");
+    let mut client = restart_with(&mut server, "instance.shard_per_core", "auto");
+    assert_eq!(shards_on_disk(&server), 0);
+    assert_eq!(rows_by_shard(&mut client), "");
+    assert_eq!(value(&mut client, "select count(*) from account where n = id"), ACCOUNTS);
+}
+
+#[test]
+fn a_start_that_could_lose_rows_is_refused() {
+    let mut server = start(2);
+    server.kill();
+    let refusal = |server: &mut Server, key: &str, [wrong, right]: [&str; 2]| {
+        server.set_parameter(key, wrong);
+        let said = server.refused();
+        server.set_parameter(key, right);
+        said
+    };
+    assert!(refusal(&mut server, "instance.durability", ["os", "sync"]).contains("instance.durability must be sync"));
+    let said = refusal(&mut server, "cluster.default_replication_factor", ["2", "1"]);
+    assert!(said.contains("which an instance of a cluster cannot have"), "{said}");
+    let (second, aside) = (server.data().join("cores/2"), server.data().join("aside"));
+    std::fs::rename(&second, &aside).expect("moved");
+    assert!(server.refused().contains("cores/2 is gone"));
+    std::fs::rename(&aside, &second).expect("moved back");
+    server.restart().expect("nothing was harmed");
+    assert_eq!(value(&mut server.connect(), "select count(*) from account"), ACCOUNTS);
+}
+
+#[test]
+fn errands_answer_as_home_does() {
+    let server = start(2);
+    let mut watcher = server.connect();
+    let mut client = guest(&server, &mut watcher);
+    for id in 101..=110 {
+        assert_eq!(client.ok(&format!("insert into account values ({id}, 1)")).tag, "INSERT 0 1");
+        assert!(client.err(&format!("insert into account values ({id}, 1)")).starts_with("23505"));
+        let failure = client.run_extended(&format!("update account set n = null where id = {id}"), None).1;
+        assert_eq!(failure.expect("it is refused").code, "23502");
+        let upsert = format!("insert into account values ({id}, 1) on conflict (id) do update set n = 5 returning n");
+        assert_eq!(value(&mut client, &upsert), 5);
+        assert_eq!(value(&mut client, &format!("update account set n = n + 1 where id = {id} returning n")), 6);
+    }
+    assert_eq!(client.ok("delete from account where id = 110").tag, "DELETE 1");
+    assert!(is_away(&mut client, &mut watcher), "none of this was for home");
+    for id in 101..110 {
+        assert_eq!(value(&mut watcher, &format!("select n from account where id = {id}")), 6, "it is in its place");
+    }
+    // This is, and so is a query with very many rows.
+    assert_eq!(value(&mut client, "select count(*) from account"), ACCOUNTS + 9);
+    let many = "select g from account, generate_series(1, 2500) g where id = 1";
+    assert_eq!(guest(&server, &mut watcher).ok(many).rows.len(), 2_500);
+}
+
+#[test]
+fn an_errand_waits_for_locks_as_any_statement() {
+    const CHANGE: &str = "update account set n = n + 1 where id = 1";
+    let server = start(2);
+    let (mut watcher, mut holder) = (server.connect(), server.connect());
+    for (round, lock) in (0..).zip(["lock table account", "select from account where id = 1 for update"]) {
+        let mut client = guest(&server, &mut watcher);
+        holder.ok(&format!("begin isolation level read committed; {lock}"));
+        client.ask(CHANGE);
+        client.set_patience(Duration::from_millis(300));
+        assert!(client.read().is_err(), "it has not waited for {lock}");
+        client.set_patience(Duration::from_secs(60));
+        assert_eq!(value(&mut holder, "select n from account where id = 1"), round);
+        holder.ok("commit");
+        client.read_to_ready().expect("an answer");
+        assert_eq!(value(&mut holder, "select n from account where id = 1"), round + 1);
+    }
+}
+
+#[test]
+fn an_errand_can_be_cancelled() {
+    let server = start(2);
+    let mut client = guest(&server, &mut server.connect());
+    client.ask("select count(*) from account, generate_series(1, 100000) a, generate_series(1, 10000000) b where id = 1 and a + b = n");
+    client.set_patience(Duration::from_millis(200));
+    let mut first = None;
+    eventually(60, "it ends", || {
+        cancel(server.port(), client.key).expect("sent");
+        first = client.read().ok().filter(|message| message.kind == b'E');
+        first.is_some()
+    });
+    assert_eq!(cairn_tests::client::failure(&first.expect("it has ended").body).code, "57014");
+}
+
+/// Writers on all cores count in rows of their own. Another session counts in all rows at once, changes the table, and moves it.
+#[test]
+fn nothing_is_missed_lost_or_doubled_while_the_table_changes() {
+    const CHANGES: [&str; 5] = [
+        "update account set n = n + 1000000",
+        "alter table account alter n type numeric",
+        "alter table account set tier default",
+        "alter table account set tier cores distributed by (id)",
+        "alter table account alter n type bigint",
+    ];
+    let mut server = start(3);
+    let (all, done) = (&AtomicU64::default(), &AtomicBool::default());
+    let counts: [AtomicU64; 6] = Default::default();
+    thread::scope(|scope| {
+        let server = &server;
+        let count = |(id, count): (u64, _)| scope.spawn(move || count_up(server.connect(), id, count, all, done));
+        let writers: Vec<_> = (1..).zip(&counts).map(count).collect();
+        let mut client = server.connect();
+        let least = || counts.iter().map(|count| count.load(Ordering::SeqCst)).min().expect("there are some");
+        for change in CHANGES.iter().cycle().take(number("CAIRN_CHANGES", 6) as usize) {
+            let wanted = least() + IN_A_ROW as u64;
+            while least() < wanted && writers.iter().all(|writer| !writer.is_finished()) {
+                thread::sleep(Duration::from_millis(10));
+            }
+            while let Err(failure) = client.query(change) {
+                done.fetch_or(!failure.is_retryable(), Ordering::SeqCst);
+                assert!(failure.is_retryable(), "{change}: {failure:?}");
+            }
+            all.fetch_add(u64::from(*change == CHANGES[0]), Ordering::SeqCst);
+        }
+        done.store(true, Ordering::SeqCst);
+    });
+    server.kill();
+    server.restart().expect("it starts again");
+    for (id, count) in (1..).zip(&counts) {
+        let expected = all.load(Ordering::SeqCst) * 1_000_000 + count.load(Ordering::SeqCst);
+        assert_eq!(value(&mut server.connect(), &format!("select n from account where id = {id}")), expected);
+    }
+}
+
+fn count_up(mut client: Client, id: u64, count: &AtomicU64, all: &AtomicU64, done: &AtomicBool) {
+    while !done.load(Ordering::SeqCst) {
+        let known = all.load(Ordering::SeqCst);
+        match client.query(&format!("update account set n = n + 1 where id = {id} returning n::bigint")) {
+            Ok(answer) => {
+                let seen: u64 = answer.value().parse().expect("a number");
+                assert_eq!(seen % 1_000_000, count.fetch_add(1, Ordering::SeqCst) + 1);
+                assert!(seen / 1_000_000 >= known, "a commit that was answered is not seen");
+            }
+            Err(failure) => assert!(failure.is_retryable(), "{failure:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_guest_sees_a_commit_over_shards_once_it_is_answered() {
+    let server = start(2);
+    let mut writer = server.connect();
+    for round in 1..=10 {
+        let mut reader = guest(&server, &mut writer);
+        // Its question is there as soon as the commit's answer.
+        writer.ok("update account set n = n + 1");
+        assert_eq!(value(&mut reader, "select n from account where id = 1"), round);
+    }
+}
+
+#[test]
+fn transfers_stay_whole_when_the_server_is_killed() {
+    let mut server = start(2);
+    let mut answered = 0;
+    for _ in 0..number("CAIRN_CRASHES", 3) {
+        let (mut client, mut last) = (server.connect(), server.connect());
+        for _ in 0..20 {
+            client.ok("update account set n = n + 1");
+            answered += 1;
+        }
+        last.ask("update account set n = n + 1");
+        server.kill();
+        server.restart().expect("it starts again");
+        let mut client = server.connect();
+        assert_eq!(value(&mut client, "select count(distinct n) from account"), 1);
+        let found = value(&mut client, "select max(n) from account");
+        assert!(found == answered || found == answered + 1, "{answered} were answered, {found} are there");
+        answered = found;
+    }
+}
