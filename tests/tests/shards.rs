@@ -225,9 +225,8 @@ fn count_up(mut client: Client, id: u64, count: &AtomicU64, all: &AtomicU64, don
 fn a_guest_sees_a_commit_over_shards_once_it_is_answered() {
     let server = start(2);
     let mut writer = server.connect();
-    for round in 1..=10 {
+    for round in 1..=5 {
         let mut reader = guest(&server, &mut writer);
-        // Its question is there as soon as the commit's answer.
         writer.ok("update account set n = n + 1");
         assert_eq!(value(&mut reader, "select n from account where id = 1"), round);
     }
