@@ -101,7 +101,7 @@ impl Services for NodeServices {
 
     fn other_clusters(&self, core: &Core) -> LocalFuture<Vec<ClusterNow>> {
         let (others, shards) = (clusters_now(&self.tiers, core), self.tiers.shards.clone());
-        // A shard that does not answer ends the server.
+        // Only a shard that has failed gives no answer, and the server is ending with its reason then.
         Box::pin(async move { [others.await, shards.ask_all(Call::Describe).await.unwrap_or_default()].concat() })
     }
 }

@@ -51,12 +51,7 @@ pub(crate) fn config(server: &Config, name: &str, directory: PathBuf, shards: us
 }
 
 /// Opens it and answers calls. Ends only when it cannot go on, with the reason.
-pub(crate) async fn run(config: Config, engines: &[Registration], calls: &mut mpsc::UnboundedReceiver<Call>) -> String {
-    let Err(reason) = live(config, engines, calls).await;
-    reason
-}
-
-async fn live(
+pub(crate) async fn run(
     config: Config,
     engines: &[Registration],
     calls: &mut mpsc::UnboundedReceiver<Call>,

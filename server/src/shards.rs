@@ -136,7 +136,7 @@ impl Planned {
             let (engines, name, fails) = (engines.to_vec(), way.name.clone(), fails.clone());
             cores.give(way.number - 1, move || async move {
                 let mut calls = calls;
-                let reason = shard::run(config, &engines, &mut calls).await;
+                let Err(reason) = shard::run(config, &engines, &mut calls).await;
                 // Before its calls are dropped, so that whoever misses an answer finds the reason.
                 let _ = fails.send(format!("shard {name}: {reason}"));
             });
@@ -164,8 +164,8 @@ fn check(config: &Config) -> Result<(), String> {
 impl Shards {
     /// Their tier, if there are any.
     pub(crate) fn tier(&self, config: &Config) -> Option<FarTier> {
-        let weight = |way: &Way| config.weights.iter().find(|(name, _)| **name == *way.name).map_or(1, |(_, it)| *it);
-        let clusters = self.0.iter().map(|way| (way.name.clone(), if way.stays { weight(way) } else { 0 })).collect();
+        let weight = |way: &Way| if way.stays { config.weight_of(&way.name) } else { 0 };
+        let clusters = self.0.iter().map(|way| (way.name.clone(), weight(way))).collect();
         let keeps_rows = self.0.iter().any(|way| way.stays);
         (!self.0.is_empty()).then(|| FarTier { clusters, keeps_rows, ..FarTier::named(TIER) })
     }

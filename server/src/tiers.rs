@@ -21,8 +21,7 @@ pub(crate) fn of(config: &Config) -> Vec<FarTier> {
     let mut tiers: Vec<FarTier> = config.other_tiers().map(own).collect();
     for (set, _) in &config.tiers {
         let name = set.split_once('/').map_or(set.as_str(), |(name, _)| name);
-        let weight = config.weights.iter().find(|(name, _)| name == set).map_or(1, |(_, weight)| *weight);
-        let set: (Arc<str>, u32) = (set.as_str().into(), weight);
+        let set: (Arc<str>, u32) = (set.as_str().into(), config.weight_of(set));
         let tier = FarTier::among(&mut tiers, name);
         if !tier.clusters.contains(&set) {
             tier.clusters.push(set);

@@ -188,6 +188,7 @@ fn nothing_is_missed_lost_or_doubled_while_the_table_changes() {
         let least = || counts.iter().map(|count| count.load(Ordering::SeqCst)).min().expect("there are some");
         for change in CHANGES.iter().cycle().take(number("CAIRN_CHANGES", 6) as usize) {
             let wanted = least() + IN_A_ROW as u64;
+            // Not `eventually`, whose panic would leave the writers at work for ever.
             while least() < wanted && writers.iter().all(|writer| !writer.is_finished()) {
                 thread::sleep(Duration::from_millis(10));
             }

@@ -388,6 +388,11 @@ impl Config {
         others.map(|tier| (tier.name.as_str(), tier.copies.unwrap_or(self.replication_factor)))
     }
 
+    /// How much of its tier's rows a cluster is to have.
+    pub fn weight_of(&self, cluster: &str) -> u32 {
+        self.weights.iter().find(|(name, _)| name == cluster).map_or(1, |(_, weight)| *weight)
+    }
+
     /// Where other instances reach this one.
     pub fn peer_address(&self) -> &str {
         self.iproto_advertise.as_deref().unwrap_or(&self.iproto_listen)

@@ -82,7 +82,7 @@ impl Session {
             && !self.has_doubts()
             && self.core.undertakings.decided.get() <= self.core.waits.durable_now()
             && self.settings.decoded().executor == Executor::Auto
-            && (!self.core.is_host || self.check_guest(prepared).is_ok());
+            && (!self.core.is_host() || self.check_guest(prepared).is_ok());
         match may_be_quick && has_nothing_to_say && is_here && prepared.catalog_version == self.catalog_version() {
             true => self.short_plan(prepared, false).ok().filter(|plan| !needs_core(prepared, plan)),
             false => None,

@@ -145,8 +145,6 @@ pub struct Core {
     pub(crate) undertakings: Undertakings,
     /// Does it follow what another instance commits? Then nobody writes here.
     pub(crate) is_copy: bool,
-    /// Does it only read what another core of this server writes?
-    pub(crate) is_host: bool,
     /// Of a host.
     pub(crate) post: Option<Post>,
     /// What its hosts know; empty: it has none.
@@ -243,7 +241,6 @@ impl Core {
             prepared: PreparedTransactions::new(Default::default()),
             undertakings: Undertakings::default(),
             is_copy: false,
-            is_host: false,
             post: None,
             outlook: OnceCell::new(),
             random: Cell::new(seed | 1),

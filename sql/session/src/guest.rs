@@ -147,7 +147,12 @@ impl Core {
         let settings = initial_settings(&config)?;
         let core = Self::assemble(config, settings, Loaded::default(), shard, analytics, clock, services, seed);
         core.catch_up(&outlook.tables().clone());
-        Ok(Rc::new(Self { is_copy: true, is_host: true, post: Some(Post::new(outlook.clone())), ..core }))
+        Ok(Rc::new(Self { is_copy: true, post: Some(Post::new(outlook.clone())), ..core }))
+    }
+
+    /// Does it only serve the guests of another core of this server?
+    pub(crate) fn is_host(&self) -> bool {
+        self.post.is_some()
     }
 
     /// The host's next statement reads at this moment; `reshaped`: tables have changed since the last one.

@@ -94,7 +94,7 @@ impl Session {
                 };
             }
         }
-        if self.core.is_host {
+        if self.core.is_host() {
             return Err(not_here().into());
         }
         self.reads_in_a_row = 0;

@@ -86,7 +86,7 @@ impl Session {
         wish: Wish<'_>,
         client: &mut impl Client,
     ) -> Result<Completed, Failure> {
-        if self.core.is_host {
+        if self.core.is_host() {
             if wish.alone && self.is_far(&prepared) {
                 return Box::pin(self.run_errand(prepared, params, wish, client)).await;
             }
@@ -172,7 +172,7 @@ impl Session {
         if lone_read && self.reaches_out(&prepared) {
             prepared = self.claim_wherever(prepared, deadline).await?;
         }
-        if self.core.is_host {
+        if self.core.is_host() {
             self.check_guest(&prepared)?;
         }
         if self.core.has_far_tiers() {
