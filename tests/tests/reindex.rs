@@ -1,6 +1,6 @@
 //! REINDEX mends an index that does not match its rows. Here the text of a float makes them differ, which depends on a setting.
 
-use cairn_tests::{Server, Tiers};
+use cairn_tests::{Client, Server, Tiers};
 
 #[test]
 fn an_index_gets_the_entries_of_its_rows() {
@@ -28,6 +28,16 @@ fn an_index_gets_the_entries_of_its_rows() {
         assert_eq!(client.err(&format!("reindex {reindex}")), "23505", "two digits are the same for many");
         client.ok("drop table t");
     }
+}
+
+#[test]
+fn only_the_open_database_can_be_named() {
+    let server = Server::start(&[]);
+    server.connect().ok("create database shop");
+    let mut client = Client::connect_to(server.port(), "shop").expect("it is there");
+    client.ok("reindex database shop");
+    assert_eq!(client.err("reindex database postgres"), "0A000");
+    assert_eq!(server.connect().err("reindex database shop"), "0A000");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A shard for each core: tables are spread over them as over clusters, and sessions on any core reach their rows.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -165,6 +166,68 @@ fn an_errand_can_be_cancelled() {
         first.is_some()
     });
     assert_eq!(cairn_tests::client::failure(&first.expect("it has ended").body).code, "57014");
+}
+
+/// Requests come all the time, so some meet a commit that is under way.
+#[test]
+fn a_change_that_is_cancelled_has_not_happened() {
+    const CHANGES: [&str; 3] = [
+        "update account set n = n + 1 where id = 1",
+        "update account set n = n + 1 where id = 1 returning n",
+        "begin; update account set n = n + 1 where id = 1; commit",
+    ];
+    let server = start(1);
+    let mut client = server.connect();
+    let (key, port, done) = (client.key, server.port(), &AtomicBool::default());
+    let mut outcomes: BTreeMap<String, u64> = BTreeMap::new();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            for pause in (0..40).cycle().take_while(|_| !done.load(Ordering::SeqCst)) {
+                cancel(port, key).expect("sent");
+                thread::sleep(Duration::from_micros(pause * pause * 20));
+            }
+        });
+        for change in CHANGES.iter().cycle().take(600) {
+            let outcome = client.query(change).map_or_else(|failure| failure.code, |_| "done".to_owned());
+            *outcomes.entry(outcome).or_default() += 1;
+            // A block that was cancelled is still open.
+            while client.query("rollback").is_err_and(|failure| failure.code == "57014") {}
+        }
+        done.store(true, Ordering::SeqCst);
+    });
+    let count = |outcome: &str| outcomes.get(outcome).copied().unwrap_or(0);
+    assert!(count("done") > 0 && count("57014") > 0, "{outcomes:?}");
+    let found = value(&mut server.connect(), "select n from account where id = 1");
+    // A disk may stall for longer than a cancelled commit is waited for.
+    assert!((count("done")..=count("done") + count("40003")).contains(&found), "{found} happened: {outcomes:?}");
+}
+
+#[test]
+fn any_number_of_rows_comes_and_is_counted() {
+    let server = start(2);
+    let mut client = server.connect();
+    client.ok("create table entry (id int, line int, primary key (id, line)) distributed by (id) in tier cores");
+    for (rows, [begin, end]) in [0, 999, 1_000, 1_001, 2_000, 5_500]
+        .into_iter()
+        .flat_map(|rows| [(rows, ["", ""]), (rows, ["begin", "commit"])])
+    {
+        client.ok(begin);
+        for (tag, statement) in [
+            ("INSERT 0", &*format!("insert into entry select 1, generate_series(1, {rows}) returning line")),
+            ("SELECT", "select line from entry where id = 1"),
+            ("SELECT", "select line from entry"),
+            ("SELECT", "select line from entry where id = 1 for update"),
+            ("UPDATE", "update entry set line = -line returning line"),
+            ("DELETE", "delete from entry where id = 1 returning line"),
+        ] {
+            let answer = client.ok(statement);
+            assert_eq!((answer.rows.len(), answer.tag), (rows, format!("{tag} {rows}")), "{begin} {statement}");
+        }
+        client.ok(end);
+    }
+    let fails = "select 1 / (30000 - g) from account, generate_series(1, 50000) g where id = 1";
+    assert!(client.err(fails).starts_with("22012"));
+    assert_eq!(value(&mut client, "select count(*) from account where id = 1"), 1);
 }
 
 /// Writers on all cores count in rows of their own. Another session counts in all rows at once, changes the table, and moves it.

@@ -1,4 +1,4 @@
-//! What a commit over several clusters costs, where a write of a log takes a fixed time and nothing else takes any.
+//! What statements about other clusters cost, where messages and writes of a log take fixed times and nothing else takes any.
 
 use std::rc::Rc;
 
@@ -52,18 +52,37 @@ async fn transfers(world: Rc<World>, mut client: Client, [from, to]: [u32; 2]) -
     times
 }
 
-#[test]
-fn a_transfer_waits_for_one_write_and_leaves_two_records_on_each_cluster() {
+fn two_clusters(message: u64) -> Swarm {
     let fixed = |time| Delay { least: time, most: time, late: 0 };
-    let swarm = Swarm {
+    Swarm {
         workloads: Vec::new(),
         clusters: 2,
-        messages: fixed(0),
+        messages: fixed(message),
         writes: fixed(WRITE),
         settles: SETTLES,
         ..Swarm::draw(&mut SimRng::new(0))
-    };
-    scripted(swarm, |run| {
+    }
+}
+
+#[test]
+fn a_query_of_one_cluster_goes_there_and_back_once() {
+    const MESSAGE: u64 = MILLI;
+    scripted(two_clusters(MESSAGE), |run| {
+        let (mut client, [id, _]) = run.wait_for(accounts(run.world.clone())).expect("it ends");
+        let world = run.world.clone();
+        let query = async move {
+            let began = world.time.now();
+            client.ask(&format!("select balance from account where id = {id}")).await.expect("a row");
+            world.time.now() - began
+        };
+        // Two of them are the client's.
+        assert_eq!(run.wait_for(query).expect("it ends"), 4 * MESSAGE);
+    });
+}
+
+#[test]
+fn a_transfer_waits_for_one_write_and_leaves_two_records_on_each_cluster() {
+    scripted(two_clusters(0), |run| {
         let records = |run: &Run| [HOME, "hot/1", "hot/2"].map(|cluster| run.records(cluster).expect("it is there"));
         let (client, ids) = run.wait_for(accounts(run.world.clone())).expect("it ends");
         let (before, began) = (records(run), run.world.time.now());

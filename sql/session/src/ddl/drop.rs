@@ -214,18 +214,23 @@ impl Work<'_> {
 
     pub(super) fn empty_table(&mut self, oid: Oid) -> Result<(), Stop> {
         let table = self.table(oid)?;
-        let engine = table.space.engine();
-        let options = engine_options(&table.engine, &table.options);
         let mut changed = (*table).clone();
         for space in table.spaces() {
             self.edit.drop_space(space).map_err(stop)?;
         }
-        changed.space = self.edit.new_space(engine, &options).map_err(stop)?;
-        for index in &mut changed.indexes {
+        self.give_new_spaces(&mut changed)?;
+        self.edit.put_table(changed).map_err(stop).map(drop)
+    }
+
+    /// Gives a table and its indexes empty spaces. The old ones are the caller's to drop.
+    pub(super) fn give_new_spaces(&mut self, table: &mut Table) -> Result<(), Stop> {
+        let (engine, options) = (table.space.engine(), engine_options(&table.engine, &table.options));
+        table.space = self.edit.new_space(engine, &options).map_err(stop)?;
+        for index in &mut table.indexes {
             Arc::make_mut(index).space = self.edit.new_space(engine, &options).map_err(stop)?;
         }
-        self.edit.mark_rewritten(&mut changed);
-        self.edit.put_table(changed).map_err(stop).map(drop)
+        self.edit.mark_rewritten(table);
+        Ok(())
     }
 }
 

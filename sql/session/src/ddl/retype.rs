@@ -10,7 +10,7 @@ use cairn_sql_short::ddl::{NewValues, Task};
 use cairn_sql_types::resolve::operator;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
-use super::{Work, engine_options, stop};
+use super::{Work, stop};
 
 impl Work<'_> {
     pub(super) fn set_types(
@@ -55,13 +55,7 @@ impl Work<'_> {
         // Every row is written with all its columns.
         changed.columns.iter_mut().for_each(|column| column.missing = None);
         changed.layout = Table::layout_of(&changed.columns);
-        let options = engine_options(&table.engine, &table.options);
-        let engine = table.space.engine();
-        changed.space = self.edit.new_space(engine, &options).map_err(stop)?;
-        for index in &mut changed.indexes {
-            Arc::make_mut(index).space = self.edit.new_space(engine, &options).map_err(stop)?;
-        }
-        self.edit.mark_rewritten(&mut changed);
+        self.give_new_spaces(&mut changed)?;
         let new = self.edit.put_table(changed).map_err(stop)?;
         let values = columns.iter().map(|new| (new.column, new.value.clone())).collect();
         let changes = NewValues { rel, values };

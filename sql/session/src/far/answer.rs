@@ -8,7 +8,7 @@ use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_types::io::{receive, send};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
-use super::branch::{Portion, RawRow};
+use super::branch::{Branch, Pace, Portion, RawRow};
 use super::gather::too_many;
 use super::join::{Joined, after_loss};
 use crate::client::{Client, Formats};
@@ -66,29 +66,42 @@ impl<'a> Answer<'a> {
 }
 
 impl Session {
+    /// Gives a branch a statement of its block.
+    pub(super) fn start(&self, joined: &mut Joined, question: (&str, &[Value])) -> Result<(), SqlError> {
+        self.start_at(Pace::Asked, &mut joined.branch, question)
+    }
+
     /// Gives a branch a statement with its parameters.
-    pub(super) fn start(&self, joined: &mut Joined, (text, values): (&str, &[Value])) -> Result<(), SqlError> {
+    pub(super) fn start_at(
+        &self,
+        pace: Pace,
+        branch: &mut Branch,
+        (text, values): (&str, &[Value]),
+    ) -> Result<(), SqlError> {
         let mut types: Vec<TypeId> = values.iter().map(|(ty, _)| *ty).collect();
         let text = with_named_types(text, &mut types, &self.catalog())?;
-        joined.branch.start(&text, &types, values.iter().map(|(_, value)| value.as_deref()));
+        branch.start(&text, &types, values.iter().map(|(_, value)| value.as_deref()), pace);
         Ok(())
     }
 
-    /// Lets a branch run a statement, and passes its rows on.
-    #[expect(clippy::too_many_arguments, reason = "two call sites")]
+    /// Lets a branch run a statement, and passes its rows on. `alone`: it is a transaction of its own there, at this pace.
     pub(super) async fn send(
         &mut self,
         set: &Arc<str>,
-        alone: bool,
-        text: &str,
-        values: &[Value],
+        alone: Option<Pace>,
+        question: (&str, &[Value]),
         answer: &mut Answer<'_>,
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
-        self.with_branch(set, alone, deadline, async |session, joined| {
-            session.start(joined, (text, values))?;
-            session.pass_on_rows(joined, alone, answer, deadline, client).await
+        self.with_branch(set, alone.is_some(), deadline, async |session, joined| {
+            session.start_at(alone.unwrap_or(Pace::Asked), &mut joined.branch, question)?;
+            session.pass_on_rows(joined, answer, deadline, client).await?;
+            // Last of all: whatever interrupts a change before this, it has not happened.
+            if alone == Some(Pace::Asked) {
+                session.commit_on(joined, deadline).await?;
+            }
+            Ok(())
         })
         .await
     }
@@ -104,7 +117,7 @@ impl Session {
     ) -> Result<(), Failure> {
         self.ask_all(sets, question, deadline, async |session, asked| {
             for joined in asked {
-                session.pass_on_rows(joined, false, answer, deadline, client).await?;
+                session.pass_on_rows(joined, answer, deadline, client).await?;
             }
             Ok(())
         })
@@ -114,14 +127,13 @@ impl Session {
     async fn pass_on_rows(
         &mut self,
         joined: &mut Joined,
-        alone: bool,
         answer: &mut Answer<'_>,
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
         loop {
             let heard = self.hear(joined, deadline).await;
-            let Portion { rows, tag } = heard.map_err(|error| after_loss(error, alone))?;
+            let Portion { rows, tag } = heard.map_err(|error| after_loss(error, false))?;
             // The client may take its time.
             joined.glance = None;
             let columns = answer.columns;

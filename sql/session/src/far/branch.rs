@@ -1,6 +1,7 @@
 //! A session on another cluster that speaks for one here: PostgreSQL's protocol from the client's side.
 
 use std::io;
+use std::rc::Rc;
 
 use cairn_sql_protocol::backend::{bare, message, text};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
@@ -29,14 +30,30 @@ pub(crate) type RawRow = Vec<Option<Vec<u8>>>;
 /// Sends a packet on another connection to the same cluster, and waits for nothing.
 pub(crate) type Aside = Box<dyn Fn(Vec<u8>)>;
 
+/// Asks that the running statement be cancelled. The request may come late, so the branch is of no use for another statement then.
+pub(crate) type Stopper = Rc<dyn Fn()>;
+
+/// How a statement goes on there.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Pace {
+    /// Rows come when they are asked for, and nothing counts before [`Branch::commit`]: not even a request that was long on its way.
+    Asked,
+    /// It is a transaction of its own, and runs to its end: one message each way.
+    Whole,
+}
+
 /// The session there.
 pub(crate) struct Branch {
     line: BufReader<Box<dyn Line>>,
     output: Vec<u8>,
     /// A transaction block is open there: between its statements, nothing ends.
     in_block: bool,
-    /// The statement that runs has more rows, for which nobody has asked.
+    /// That of the statement that runs.
+    pace: Pace,
+    /// It has more rows, for which nobody has asked.
     has_more: bool,
+    /// How many it has given to earlier requests.
+    given: usize,
     /// Its process id.
     pub(crate) process: i32,
     /// What a request to cancel its statement has to say.
@@ -47,14 +64,14 @@ pub(crate) struct Branch {
     pub(crate) at_work: bool,
     /// What it has told of the rows that it has changed.
     pub(crate) told: Vec<String>,
-    aside: Option<Aside>,
+    stopper: Stopper,
 }
 
 impl Drop for Branch {
     /// Nobody listens any more: what it is doing has no use.
     fn drop(&mut self) {
-        if let Some(aside) = self.aside.take().filter(|_| self.at_work) {
-            aside(self.request_to_cancel());
+        if self.at_work {
+            (self.stopper)();
         }
     }
 }
@@ -86,15 +103,22 @@ impl Branch {
             line: BufReader::new(line),
             output: packet,
             in_block: false,
+            pace: Pace::Asked,
             has_more: false,
+            given: 0,
             process: 0,
             key: Vec::new(),
             tag: String::new(),
             at_work: false,
             told: Vec::new(),
-            aside,
+            stopper: Rc::new(|| {}),
         };
         branch.until_ready().await?;
+        if let Some(aside) = aside {
+            let request =
+                [&(8 + branch.key.len() as u32).to_be_bytes()[..], &CANCEL.to_be_bytes(), &branch.key].concat();
+            branch.stopper = Rc::new(move || aside(request.clone()));
+        }
         Ok(branch)
     }
 
@@ -112,37 +136,9 @@ impl Branch {
         statement: &str,
         types: &[TypeId],
         values: impl Iterator<Item = Option<&'v [u8]>>,
+        pace: Pace,
     ) {
-        self.bind(statement, types, values);
-        self.ask_for_rows();
-    }
-
-    /// The same for one that is a transaction of its own, with its end. [`Self::until_done`] has the answer.
-    pub(crate) fn start_alone<'v>(
-        &mut self,
-        statement: &str,
-        types: &[TypeId],
-        values: impl Iterator<Item = Option<&'v [u8]>>,
-    ) {
-        self.bind(statement, types, values);
-        self.execute();
-        bare(&mut self.output, b'S');
-    }
-
-    /// Its rows. Without a tag there were more, which are given up.
-    pub(crate) async fn until_done(&mut self) -> Result<Portion, SqlError> {
-        self.tag.clear();
-        let rows = self.until_ready().await?;
-        Ok(Portion { rows, tag: Some(std::mem::take(&mut self.tag)).filter(|tag| !tag.is_empty()) })
-    }
-
-    /// What cancels its statement, on another connection.
-    pub(crate) fn request_to_cancel(&self) -> Vec<u8> {
-        [&(8 + self.key.len() as u32).to_be_bytes()[..], &CANCEL.to_be_bytes(), &self.key].concat()
-    }
-
-    fn bind<'v>(&mut self, statement: &str, types: &[TypeId], values: impl Iterator<Item = Option<&'v [u8]>>) {
-        self.has_more = false;
+        (self.pace, self.has_more, self.given) = (pace, false, 0);
         let out = &mut self.output;
         message(out, b'P', |out| {
             out.push(0);
@@ -165,6 +161,21 @@ impl Branch {
             }
             out.extend_from_slice(&[0, 1, 0, 1]);
         });
+        self.ask_for_rows();
+    }
+
+    /// Commits the block, or the statement that has given all its rows.
+    pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
+        match self.in_block {
+            true => message(&mut self.output, b'Q', |out| text(out, "COMMIT")),
+            false => bare(&mut self.output, b'S'),
+        }
+        self.until_ready().await.map(drop)
+    }
+
+    /// For whoever goes on listening while it is cancelled.
+    pub(crate) fn stopper(&self) -> Stopper {
+        self.stopper.clone()
     }
 
     /// Runs COPY. Answers whether rows come from there (`false`: they are wanted), how many columns they have, and whether they are binary.
@@ -217,17 +228,19 @@ impl Branch {
         Ok(std::mem::take(&mut self.tag))
     }
 
-    fn execute(&mut self) {
+    fn ask_for_rows(&mut self) {
+        let most = if self.pace == Pace::Whole { 0 } else { ROWS_AT_ONCE };
         message(&mut self.output, b'E', |out| {
             out.push(0);
-            out.extend_from_slice(&ROWS_AT_ONCE.to_be_bytes());
+            out.extend_from_slice(&most.to_be_bytes());
         });
+        let then = if self.syncs() { b'S' } else { b'H' };
+        bare(&mut self.output, then);
     }
 
-    fn ask_for_rows(&mut self) {
-        self.execute();
-        // Outside of a block, Sync ends the statement, whatever it has left.
-        bare(&mut self.output, if self.in_block { b'S' } else { b'H' });
+    /// Does Sync follow a request for rows? Outside of a block that commits the statement.
+    fn syncs(&self) -> bool {
+        self.in_block || self.pace == Pace::Whole
     }
 
     /// Lets the statement that was started go on, and does not wait.
@@ -240,33 +253,43 @@ impl Branch {
 
     /// The next rows of the statement that was started.
     pub(crate) async fn next(&mut self) -> Result<Portion, SqlError> {
-        let is_over = self.in_block;
         self.go_on().await?;
         let mut rows = Vec::new();
         loop {
             let (kind, body) = self.hear().await?;
             match kind {
-                b'D' => rows.push(row(&body)?),
-                b's' => {
-                    if is_over {
-                        self.until_ready().await?;
-                    }
-                    self.has_more = true;
+                b'D' if self.pace == Pace::Whole && rows.len() + 1 == ROWS_AT_ONCE as usize => {
+                    rows.push(row(&body)?);
                     return Ok(Portion { rows, tag: None });
                 }
-                b'C' | b'E' => {
-                    if !is_over {
+                b'D' => rows.push(row(&body)?),
+                b's' | b'C' => {
+                    if self.syncs() {
+                        self.until_ready().await?;
+                    }
+                    if kind == b'C' {
+                        return Ok(Portion { tag: Some(self.whole_tag(words(&body), rows.len())), rows });
+                    }
+                    (self.has_more, self.given) = (true, self.given + rows.len());
+                    return Ok(Portion { rows, tag: None });
+                }
+                b'E' => {
+                    if !self.syncs() {
                         bare(&mut self.output, b'S');
                     }
                     self.until_ready().await?;
-                    return if kind == b'C' {
-                        Ok(Portion { rows, tag: Some(words(&body)) })
-                    } else {
-                        Err(error(&body))
-                    };
+                    return Err(error(&body));
                 }
                 _ => {}
             }
+        }
+    }
+
+    /// A tag counts only the rows of the last request.
+    fn whole_tag(&self, tag: String, last: usize) -> String {
+        match tag.rsplit_once(' ') {
+            Some((words, _)) if self.given > 0 => format!("{words} {}", self.given + last),
+            _ => tag,
         }
     }
 

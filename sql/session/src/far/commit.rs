@@ -11,9 +11,10 @@
 //!
 //! What cannot be promised (notifications, temporary tables) commits here when the others have promised.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cairn_base::{Fate, LogIndex, fault};
 use cairn_sql_catalog::decided;
@@ -33,6 +34,8 @@ use crate::two_phase::Promise;
 
 /// Longest wait for the answer to a decision. Who has not heard it by then is told later.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// Longest wait for the end of a commit that was interrupted.
+const GRACE: Duration = Duration::from_secs(2);
 
 impl Session {
     /// COMMIT where branches take part.
@@ -74,12 +77,11 @@ impl Session {
             if let Some(part) = parts.first().filter(|_| !only_reads) {
                 self.before_commit_on(&part.tier, deadline).await?;
             }
-            for part in &mut parts {
-                let said = self.hear_of(&[part.whereabouts()], deadline, part.branch.command("COMMIT")).await;
-                said.map_err(|error| if only_reads { error } else { unknown(&error) })?.map_err(unknown_if_lost)?;
+            for mut part in parts {
+                self.commit_on(&mut part, deadline).await?;
                 part.takes_part = false;
+                self.far.put_back(part);
             }
-            self.far.joined.extend(parts);
             return self.commit_here(client).await;
         }
         let core = self.core.clone();
@@ -129,6 +131,26 @@ impl Session {
             Err(_) => {}
         }
         committed
+    }
+
+    /// Commits what a branch has done, all by itself. Only its cluster knows whether an interruption came in time.
+    pub(super) async fn commit_on(&self, part: &mut Joined, deadline: Option<Instant>) -> Result<(), SqlError> {
+        let (whereabouts, stop) = (part.whereabouts(), part.branch.stopper());
+        let (said, reason) = {
+            let mut answer = pin!(part.branch.commit());
+            let reason = match self.hear_of(&[whereabouts], deadline, &mut answer).await {
+                Ok(said) => return said.map_err(unknown_if_lost),
+                Err(reason) => reason,
+            };
+            stop();
+            (self.core.within(GRACE, answer).await, reason)
+        };
+        part.branch.at_work = true;
+        match said {
+            Ok(Err(error)) if error.state() == SqlState::QUERY_CANCELED => Err(reason),
+            Ok(said) => said.map_err(unknown_if_lost),
+            Err(_) => Err(unknown(&reason)),
+        }
     }
 
     /// All parts, the one here included, promise at the same time. That is the commit.

@@ -12,15 +12,15 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_binder::elsewhere::{Mention, with_named_types};
+use cairn_sql_binder::elsewhere::Mention;
 use cairn_sql_binder::tree::{Insert, InsertSource, Statement};
 use cairn_sql_catalog::schema::Column;
 use cairn_sql_short::{RowView, eval_constant};
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::Look;
 
 use super::answer::Answer;
-use super::branch::{Aside, Branch, Portion};
+use super::branch::{Branch, Pace, Portion};
 use super::join::{after_loss, words_to_set};
 use super::moves_rows;
 use super::seat::Place;
@@ -78,8 +78,6 @@ impl Post {
 pub(super) struct Runner {
     shard: Arc<str>,
     branch: Branch,
-    /// What cancels its statement, and who takes that there.
-    cancel: (Vec<u8>, Aside),
 }
 
 impl Core {
@@ -183,8 +181,6 @@ impl Session {
             return Err(not_here().into());
         };
         let values = self.params_of(&prepared, params)?;
-        let mut types: Vec<TypeId> = values.iter().map(|(ty, _)| *ty).collect();
-        let text = with_named_types(prepared.text_as_bound(), &mut types, &self.catalog())?;
         post.began.set(true);
         self.far.fared = Fared::Hindered;
         // In this order: tables may have changed, and the clearance been given again, since the host has looked.
@@ -193,7 +189,7 @@ impl Session {
         let pass = pass.ok_or_else(not_here)?;
         self.far.fared = Fared::Refused;
         let mut runner = self.runner(&shard).await?;
-        runner.branch.start_alone(&text, &types, values.iter().map(|(_, value)| value.as_deref()));
+        self.start_at(Pace::Whole, &mut runner.branch, (prepared.text_as_bound(), &values))?;
         let heard = self.hear_out(runner).await;
         let was_locked = heard.as_ref().is_err_and(|error| error.state() == SqlState::LOCK_NOT_AVAILABLE);
         // A query may have missed a transaction over several shards, and seen a later one.
@@ -230,24 +226,26 @@ impl Session {
         settings.retain(|(name, _)| name != "lock_timeout");
         settings.push(("lock_timeout".to_owned(), PATIENCE.to_owned()));
         branch.command(&words_to_set(&settings)).await?;
-        Ok(Runner { shard: shard.clone(), cancel: (branch.request_to_cancel(), aside()), branch })
+        Ok(Runner { shard: shard.clone(), branch })
     }
 
     /// Waits for the answer, also after a request to cancel: only the shard knows whether that came in time.
     async fn hear_out(&mut self, mut runner: Runner) -> Result<Portion, SqlError> {
         let heard = {
-            let (mut answer, (request, aside)) = (pin!(runner.branch.until_done()), &runner.cancel);
+            let (stop, mut answer) = (runner.branch.stopper(), pin!(runner.branch.next()));
             tokio::select! {
                 biased;
                 heard = &mut answer => heard,
                 () = self.cancel.raised() => {
-                    aside(request.clone());
-                    // The request may come late, so this session there takes no other statement.
+                    stop();
                     return answer.await;
                 }
             }
         };
-        self.far.runners.push(runner);
+        // More rows than an errand brings are given up, and the session there with them.
+        if !runner.branch.at_work {
+            self.far.runners.push(runner);
+        }
         heard
     }
 }

@@ -239,7 +239,7 @@ impl Session {
                 }
                 let set = &seat.sets[set];
                 let Some(returned) = &mut returned else {
-                    self.send(set, false, &text, &values, answer, deadline, client).await?;
+                    self.send(set, None, (&text, &values), answer, deadline, client).await?;
                     continue;
                 };
                 let found = self.answers_of(set, (&text, &values), &types, rows.len(), deadline).await?;

@@ -74,6 +74,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use self::answer::Answer;
 pub use self::branch::Line;
+use self::branch::Pace;
 pub(crate) use self::clearance::Clearance;
 pub use self::errand::Fared;
 pub(crate) use self::errand::{Errand, Post};
@@ -91,7 +92,7 @@ use crate::command::command_name;
 use crate::failure::Failure;
 use crate::prepared::Prepared;
 use crate::rest::Held;
-use crate::run::{Completed, Wish};
+use crate::run::{Completed, Wish, is_plain_read};
 use crate::session::Session;
 
 /// 0A000
@@ -184,9 +185,10 @@ impl Session {
             self.see_one_moment(sets, deadline).await?;
             self.send_to_all(sets, (text, &values), &mut answer, deadline, client).await?;
         } else {
+            let alone = alone.then(|| if is_plain_read(prepared) && !changes { Pace::Whole } else { Pace::Asked });
             // Whoever changes or locks rows goes from cluster to cluster in one order.
             for set in sets {
-                self.send(set, alone, text, &values, &mut answer, deadline, client).await?;
+                self.send(set, alone, (text, &values), &mut answer, deadline, client).await?;
             }
         }
         Ok(answer.end())

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{Method, Relation, Table, TableKey};
+use cairn_sql_catalog::shared::FIRST_DATABASE;
 use cairn_sql_types::{SqlError, SqlState};
 
 use crate::bind::Binder;
@@ -42,8 +43,11 @@ impl Binder<'_> {
                 lasting.filter(|table| table.schema == schema.oid).map(all).collect()
             }
             ReindexWhat::Database | ReindexWhat::System => {
-                let database = &self.settings.database;
-                if name.last() != database && !matches!(name.last(), "postgres" | "cairn") {
+                // The first database has several names.
+                let is_first = self.catalog.home.database == FIRST_DATABASE;
+                let names_first =
+                    matches!(name.last(), "postgres" | "cairn") && self.settings.shared.database(name.last()).is_none();
+                if name.last() != self.settings.database && !(is_first && names_first) {
                     return Err(SqlError::unsupported_message("can only reindex the currently open database"));
                 }
                 let is_system = matches!(syntax.what, ReindexWhat::System);
