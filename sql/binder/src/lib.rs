@@ -51,6 +51,7 @@ mod parse;
 mod planned;
 mod position;
 pub mod procedure;
+pub mod quantified;
 mod settings;
 mod stack;
 pub mod stages;

@@ -145,7 +145,12 @@ impl Session {
         let sent = self.send_held(&mut held, &columns, formats, most, self.deadline(), client).await?;
         Ok(match held.rows.is_empty() && held.more.is_none() {
             false => Completed::Suspended(held),
-            true => Completed::rows("SELECT", sent),
+            true => match &**statement.prepared.borrow() {
+                write if write.statement().is_some_and(|write| write.target().is_some()) => {
+                    Completed::Tag(crate::write::tag(write, sent)?)
+                }
+                _ => Completed::rows("SELECT", sent),
+            },
         })
     }
 

@@ -100,14 +100,14 @@ pub fn check_rows(
     let checks = planner.table_checks(table).map_err(unsupported)?;
     for mut row in rows {
         for (column, code) in &generated {
-            row[*column] = code.eval(&Frame::new(context, &[], &[]).with_sources(&[Source::Values(&row)]))?;
+            row[*column] = code.eval(&Frame::new(context, &[], None).with_sources(&[Source::Values(&row)]))?;
         }
         let sources = [Source::Values(&row)];
         if let Some((null, _)) = table.live_columns().find(|(at, column)| column.not_null && row[*at].is_null()) {
             return Err(messages::not_null(words, table, null, &sources[0]));
         }
         for check in &checks {
-            if matches!(check.code.eval(&Frame::new(context, &[], &[]).with_sources(&sources))?, Datum::Bool(false)) {
+            if matches!(check.code.eval(&Frame::new(context, &[], None).with_sources(&sources))?, Datum::Bool(false)) {
                 return Err(messages::check(words, table, &check.name, &sources[0]));
             }
         }

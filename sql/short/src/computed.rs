@@ -124,7 +124,7 @@ impl Stored {
     /// Its value for a row.
     pub(crate) fn value(&self, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
         let sources = [*row];
-        let frame = Frame::new(context, &[], &[]).with_sources(&sources);
+        let frame = Frame::new(context, &[], None).with_sources(&sources);
         self.code.as_ref().map_err(Clone::clone)?.eval(&frame)
     }
 

@@ -32,7 +32,7 @@ pub(crate) fn eval(
     }
     let planner = Planner::new(catalog, PlanOptions::default());
     let code = Compiler::new(&planner).expr(expr).map_err(|reason| SqlError::unsupported(reason.0))?;
-    code.eval(&Frame::new(context, params, &[]))
+    code.eval(&Frame::new(context, params, None))
 }
 
 fn assigned(value: Datum, from: Type, to: Type, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
@@ -80,6 +80,6 @@ impl Condition {
 
     /// Is it false for these parameters? Unknown is not false.
     pub fn is_false(&self, params: &[Datum], context: &EvalContext<'_>) -> Result<bool, SqlError> {
-        Ok(matches!(self.0.eval(&Frame::new(context, params, &[]))?, Datum::Bool(false)))
+        Ok(matches!(self.0.eval(&Frame::new(context, params, None))?, Datum::Bool(false)))
     }
 }

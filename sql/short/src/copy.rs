@@ -68,14 +68,14 @@ impl CopyPlan {
     pub fn wants(&self, context: &EvalContext<'_>, row: &mut Vec<Datum>) -> Result<bool, SqlError> {
         let Some((filter, width)) = &self.filter else { return Ok(true) };
         for default in &self.defaults {
-            row.push(default.eval(&Frame::new(context, &[], &[]))?);
+            row.push(default.eval(&Frame::new(context, &[], None))?);
         }
         let mut values = vec![Datum::Null; *width];
         for (column, value) in self.columns.iter().zip(&*row) {
             values[*column] = value.clone();
         }
         let sources = [Source::Values(&values)];
-        filter.test(&Frame::new(context, &[], &[]).with_sources(&sources))
+        filter.test(&Frame::new(context, &[], None).with_sources(&sources))
     }
 
     /// The columns that each row gives.

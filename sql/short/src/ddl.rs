@@ -325,7 +325,7 @@ fn fill_column(
     let column = &table.columns[position];
     let mut new = Vec::new();
     data.each_row(from, place, &mut |data, key, row| {
-        let value = code.eval(&Frame::new(data.eval, &[], &[]))?;
+        let value = code.eval(&Frame::new(data.eval, &[], None))?;
         if column.not_null && value.is_null() {
             return Err(contains_null(data.words(), table, column).into());
         }
@@ -378,7 +378,7 @@ fn check_condition(
     let code: Code = compiler.expr(condition).map_err(unsupported)?;
     data.check_each(table, place, &mut |row| {
         let sources = [*row];
-        let frame = Frame::new(data.eval, &[], &[]).with_sources(&sources);
+        let frame = Frame::new(data.eval, &[], None).with_sources(&sources);
         if !matches!(code.eval(&frame)?, Datum::Bool(false)) {
             return Ok(());
         }

@@ -71,6 +71,7 @@ pub mod io;
 pub mod kernel;
 pub mod key;
 pub mod large;
+pub mod members;
 pub mod numeric;
 pub mod operators;
 pub mod packed;

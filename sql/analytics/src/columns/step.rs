@@ -1,5 +1,7 @@
 //! The parts of an expression.
 
+use std::sync::OnceLock;
+
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::{Datum, SqlError, TypeId};
@@ -67,7 +69,7 @@ pub(super) enum Step {
 pub(super) struct ByRow {
     tree: Tree,
     /// Of the tree in its place.
-    lists: Lists,
+    lists: OnceLock<Lists>,
     columns: Vec<usize>,
     is_volatile: bool,
 }
@@ -136,10 +138,12 @@ impl Step {
         let mut columns: Vec<usize> = tree.columns().into_iter().map(|(_, column, _)| column).collect();
         columns.sort_unstable();
         columns.dedup();
-        let mut step =
-            Box::new(ByRow { tree: tree.clone(), lists: Lists::default(), columns, is_volatile: is_volatile(tree) });
-        step.lists = Lists::of(&step.tree);
-        Step::Rows(step)
+        Step::Rows(Box::new(ByRow {
+            tree: tree.clone(),
+            lists: OnceLock::new(),
+            columns,
+            is_volatile: is_volatile(tree),
+        }))
     }
 
     /// The values; those of rows that are not `live` mean nothing.
@@ -384,6 +388,7 @@ impl ByRow {
         let reader = |column: &usize| Ok((*column, Reader::new(&batch.columns[*column], batch.types[*column])?));
         let readers = self.columns.iter().map(reader).collect::<Result<Vec<_>, SqlError>>()?;
         let context = batch.run.eval();
+        let lists = self.lists.get_or_init(|| Lists::of(&self.tree, &context));
         let mut out = Writer::new(self.tree.ty().id, batch.rows);
         let mut values = vec![Datum::Null; batch.columns.len()];
         let mut repeated = match self.columns.as_slice() {
@@ -405,7 +410,7 @@ impl ByRow {
             for (column, reader) in &readers {
                 values[*column] = reader.get(row)?;
             }
-            let value = eval(&self.tree, &Frame::new(&context, &values).with_lists(&self.lists))?;
+            let value = eval(&self.tree, &Frame::new(&context, &values).with_lists(lists))?;
             out.push(&value)?;
             if let Some(place) = known {
                 *place = Some(value);

@@ -1,16 +1,17 @@
-//! Long lists of constants, hashed once for all rows: `IN`, `= ANY (array)`, `<> ALL (array)`, and the ORs that the binder
+//! Lists of constants, hashed once for all rows: long `IN`, `= ANY (array)`, `<> ALL (array)`, and the ORs that the binder
 //! writes for lists of rows.
 //!
 //! The tree stays as it is, for EXPLAIN and for the choice of an index; a list is found by the place of its node in memory.
 
+use cairn_sql_binder::quantified::{Compared, Question, is_fixed};
 use cairn_sql_binder::tree::Expr;
-use cairn_sql_types::compare::HashKey;
-use cairn_sql_types::comparison::{Comparison, comparable};
-use cairn_sql_types::kernel::Function;
-use cairn_sql_types::{Datum, SqlError, TypeId, operators};
-use rustc_hash::{FxHashMap, FxHashSet};
+use cairn_sql_types::comparison::Comparison;
+use cairn_sql_types::kernel::{EvalContext, Function};
+use cairn_sql_types::members::Members;
+use cairn_sql_types::{Datum, SqlError, TypeId};
+use rustc_hash::FxHashMap;
 
-use super::{Frame, eval};
+use super::{Frame, eval, eval_all, logic};
 
 /// Shorter lists are compared one by one.
 const LENGTH_MIN: usize = 8;
@@ -19,136 +20,80 @@ const LENGTH_MIN: usize = 8;
 #[derive(Debug, Default)]
 pub(crate) struct Lists(FxHashMap<usize, List>);
 
-/// One list: which values are looked for, and what it means to find them.
+/// One list, and what is looked for in it.
 #[derive(Debug)]
 struct List {
-    /// The type that each operand hashes as.
-    kinds: Vec<TypeId>,
-    members: FxHashSet<Vec<HashKey>>,
-    has_null: bool,
-    /// The answer when the value is in the list; the opposite when it is not.
-    found: bool,
+    operands: Vec<Expr>,
+    members: Members,
+    negated: bool,
 }
 
 impl Lists {
     /// Hashes the lists of an expression, which must stay where it is as long as this is used.
-    pub(crate) fn of(tree: &Expr) -> Self {
+    pub(crate) fn of(tree: &Expr, context: &EvalContext<'_>) -> Self {
         let mut lists = Self::default();
-        lists.collect(tree);
+        lists.collect(tree, &Frame::new(context, &[]));
         lists
     }
 
-    fn collect(&mut self, tree: &Expr) {
-        if let Some(list) = list_of(tree) {
+    fn collect(&mut self, tree: &Expr, frame: &Frame<'_>) {
+        if let Some(list) = list_of(tree, frame) {
             self.0.insert(std::ptr::from_ref(tree).addr(), list);
         } else {
-            tree.for_each_child(&mut |child| self.collect(child));
+            tree.for_each_child(&mut |child| self.collect(child, frame));
         }
     }
 
-    /// The value of a node that is a hashed list; `None`: it is none, or its operand is NULL.
+    /// The value of a node that is a hashed list; `None`: it is none.
     pub(super) fn value(&self, tree: &Expr, frame: &Frame<'_>) -> Result<Option<Datum>, SqlError> {
         if self.0.is_empty() {
             return Ok(None);
         }
         let Some(list) = self.0.get(&std::ptr::from_ref(tree).addr()) else { return Ok(None) };
-        let mut key = Vec::with_capacity(list.kinds.len());
-        for (operand, kind) in operands(tree).into_iter().zip(&list.kinds) {
-            match eval(operand, frame)? {
-                Datum::Null => return Ok(None),
-                value => key.push(hash_key(*kind, value)),
-            }
-        }
-        Ok(Some(match list.members.contains(&key) {
-            true => Datum::Bool(list.found),
-            false if list.has_null => Datum::Null,
-            false => Datum::Bool(!list.found),
-        }))
+        let found = list.members.has(eval_all(&list.operands, frame)?);
+        Ok(Some(logic(found.map(|found| found != list.negated))))
     }
 }
 
-/// A value under the type that both sides have in common.
-fn hash_key(kind: TypeId, value: Datum) -> HashKey {
-    let datum = match value {
-        Datum::Int2(value) => Datum::Int8(value.into()),
-        Datum::Int4(value) => Datum::Int8(value.into()),
-        value => value,
-    };
-    HashKey { ty: kind, datum }
-}
-
-/// The type that a comparison of these two hashes by, if equal values have equal representations.
-fn kind(left: TypeId, right: TypeId) -> Option<TypeId> {
-    match left {
-        TypeId::INT2 | TypeId::INT4 | TypeId::INT8 => comparable(left, right).then_some(TypeId::INT8),
-        TypeId::VARCHAR | TypeId::TEXT => comparable(left, right).then_some(TypeId::TEXT),
-        _ => (left == right && left.element().is_none() && left != TypeId::RECORD).then_some(left),
-    }
-}
-
-/// What a list's node looks for.
-fn operands(tree: &Expr) -> Vec<&Expr> {
+/// A list whose members fail is not hashed: the error is for a row that gets that far.
+fn list_of(tree: &Expr, frame: &Frame<'_>) -> Option<List> {
     match tree {
-        Expr::InList { arg, .. } => vec![arg],
-        Expr::Quantified { test, .. } => tested(test).map(|(operand, ..)| operand).into_iter().collect(),
-        Expr::Or(arms) => {
-            arms.first().and_then(equalities).into_iter().flatten().map(|(operand, ..)| operand).collect()
+        Expr::InList { arg, list, equal, negated }
+            if list.len() >= LENGTH_MIN && is_equality(equal) && list.iter().all(is_fixed) =>
+        {
+            let mut members = Members::new(vec![Members::kind(arg.ty().id, list.first()?.ty().id)?]);
+            eval_all(list, frame).ok()?.into_iter().for_each(|value| members.insert([value]));
+            Some(List { operands: vec![(**arg).clone()], members, negated: *negated })
         }
-        _ => Vec::new(),
-    }
-}
-
-fn list_of(tree: &Expr) -> Option<List> {
-    match tree {
-        Expr::InList { arg, list, equal, negated } if list.len() >= LENGTH_MIN && is_equality(equal) => {
-            let kind = kind(arg.ty().id, list.first()?.ty().id)?;
-            let constant = |value: &Expr| match value {
-                Expr::Const(value, _) => Some(value.clone()),
-                _ => None,
-            };
-            Some(List::new(kind, list.iter().map(constant).collect::<Option<Vec<_>>>()?, !negated))
-        }
-        Expr::Quantified { array, test, all } => {
-            let Expr::Const(Datum::Array(array), _) = &**array else { return None };
-            let (operand, element, function) = tested(test)?;
-            let fits = if *all { is_inequality(function) } else { is_equality(function) };
-            if !fits || array.elements.len() < LENGTH_MIN {
-                return None;
+        Expr::Quantified { array, test, all } if is_fixed(array) => {
+            let Question::Among(pairs) = Question::of(test, *all)? else { return None };
+            let Datum::Array(array) = eval(array, frame).ok()? else { return None };
+            let mut members = Members::new(pairs.iter().map(Compared::kind).collect::<Option<_>>()?);
+            let (operands, of_element): (Vec<Expr>, Vec<Expr>) =
+                pairs.iter().map(|pair| (pair.operand.clone(), pair.member.clone())).unzip();
+            for element in &array.elements {
+                members.insert(eval_all(&of_element, &Frame { element: Some(element), ..*frame }).ok()?);
             }
-            Some(List::new(kind(operand.ty().id, element)?, array.elements.clone(), !all))
+            Some(List { operands, members, negated: *all })
         }
         Expr::Or(arms) if arms.len() >= LENGTH_MIN => rows(arms),
         _ => None,
     }
 }
 
-impl List {
-    fn new(kind: TypeId, values: Vec<Datum>, found: bool) -> Self {
-        let has_null = values.iter().any(Datum::is_null);
-        let members = values.into_iter().filter(|value| !value.is_null());
-        let members = members.map(|value| vec![hash_key(kind, value)]).collect();
-        Self { kinds: vec![kind], members, has_null, found }
-    }
-}
-
 /// `(a = 1 AND b = 2) OR (a = 3 AND b = 4) OR ...`, with the same operands everywhere.
 fn rows(arms: &[Expr]) -> Option<List> {
     let first = equalities(arms.first()?)?;
-    let kinds = first.iter().map(|(operand, value, ty)| (!value.is_null()).then(|| kind(operand.ty().id, *ty))?);
-    let kinds = kinds.collect::<Option<Vec<_>>>()?;
-    let mut members = FxHashSet::default();
+    let kinds = first.iter().map(|(operand, _, ty)| Members::kind(operand.ty().id, *ty));
+    let mut members = Members::new(kinds.collect::<Option<_>>()?);
     for arm in arms {
         let pairs = equalities(arm)?;
-        let alike = pairs.len() == first.len()
-            && pairs.iter().zip(&first).all(|(a, b)| a.0.is_same(b.0) && a.2 == b.2 && !a.1.is_null());
-        if !alike {
+        if pairs.len() != first.len() || !pairs.iter().zip(&first).all(|(a, b)| a.0.is_same(b.0) && a.2 == b.2) {
             return None;
         }
-        members.insert(
-            pairs.into_iter().zip(&kinds).map(|((_, value, _), kind)| hash_key(*kind, value.clone())).collect(),
-        );
+        members.insert(pairs.into_iter().map(|(_, value, _)| value.clone()));
     }
-    Some(List { kinds, members, has_null: false, found: true })
+    Some(List { operands: first.into_iter().map(|(operand, ..)| operand.clone()).collect(), members, negated: false })
 }
 
 /// (operand, constant, the constant's type) of every part of an AND of equalities with constants.
@@ -171,22 +116,6 @@ fn equality(part: &Expr) -> Option<(&Expr, &Datum, TypeId)> {
     }
 }
 
-/// The operand that a test compares with each element, the elements' type, and the comparison.
-fn tested(test: &Expr) -> Option<(&Expr, TypeId, &'static Function)> {
-    let Expr::Call { function, args, .. } = test else { return None };
-    let has_element = |expr: &Expr| expr.any(|part| matches!(part, Expr::Element(_)));
-    match args.as_slice() {
-        [operand, Expr::Element(ty)] | [Expr::Element(ty), operand] if !has_element(operand) => {
-            Some((operand, ty.id, function))
-        }
-        _ => None,
-    }
-}
-
 fn is_equality(function: &'static Function) -> bool {
     Comparison::of(function) == Some(Comparison::Equal)
-}
-
-fn is_inequality(function: &'static Function) -> bool {
-    operators::all().any(|operator| operator.function.oid == function.oid && operator.name == "<>")
 }

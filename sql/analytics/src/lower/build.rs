@@ -50,6 +50,10 @@ pub(super) fn aggregate(plan: LogicalPlan, keys: Vec<Expr>, calls: Vec<Expr>) ->
     LogicalPlanBuilder::from(plan).aggregate(keys, calls).and_then(LogicalPlanBuilder::build).map_err(error::unwrap)
 }
 
+pub(super) fn first_row(plan: LogicalPlan) -> Result<LogicalPlan, SqlError> {
+    LogicalPlanBuilder::from(plan).limit(0, Some(1)).and_then(LogicalPlanBuilder::build).map_err(error::unwrap)
+}
+
 /// The rows of all plans, one after the other; their columns have the same names.
 pub(super) fn append_all(plans: Vec<LogicalPlan>) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(Append::new(plans)) })
@@ -322,10 +326,7 @@ impl Lowerer {
         }
         if keys.is_empty() {
             // No columns at all: one row if there is any.
-            plan.plan = LogicalPlanBuilder::from(plan.plan.clone())
-                .limit(0, Some(1))
-                .and_then(LogicalPlanBuilder::build)
-                .map_err(error::unwrap)?;
+            plan.plan = first_row(plan.plan.clone())?;
             return Ok(shown);
         }
         // The same column twice is one key.

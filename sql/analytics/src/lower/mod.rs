@@ -9,6 +9,7 @@
 //!  group.rs      GROUP BY, grouping sets, aggregates
 //!  late_sets.rs  sets of the select list that come after sorting
 //!  subquery.rs   subqueries in expressions
+//!  quantified.rs ANY and ALL over subqueries
 //!  per_row.rs    subqueries with volatile functions
 //!  taken.rs      subqueries in CASE and COALESCE
 //!  outer.rs      outer joins that are inner ones, or can wait for others
@@ -37,6 +38,7 @@ mod order;
 mod outer;
 mod outer_on;
 mod per_row;
+mod quantified;
 mod query;
 mod scope;
 mod select;

@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use cairn_sql_binder::quantified::{Question, negator};
 use cairn_sql_binder::tree::{Body, Distinct, Expr as Tree, RelId, Select, Subquery};
-use cairn_sql_types::{Array, Datum, SqlError, Type, TypeId, aggregates, operators};
+use cairn_sql_types::{Array, Datum, SqlError, Type, TypeId, aggregates};
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use rustc_hash::FxHashSet;
 
-use super::build::{aggregate, has_subquery, join_plans, needs_keeping, rels};
+use super::build::{aggregate, first_row, has_subquery, join_plans, needs_keeping, rels};
 use super::condition::conjuncts;
 use super::from::{defined, relation, used};
 use super::per_row::is_per_row;
@@ -34,7 +35,7 @@ fn reads_subquery(expr: &Tree) -> bool {
     }
 }
 
-const BOOL: Type = Type::plain(TypeId::BOOL);
+pub(super) const BOOL: Type = Type::plain(TypeId::BOOL);
 const INT8: Type = Type::plain(TypeId::INT8);
 
 impl Lowerer {
@@ -85,6 +86,11 @@ impl Lowerer {
         };
         match set_of_array(inner)? {
             Tree::Exists { subquery, negated: not } => self.semijoin(plan, &subquery, None, not != negated),
+            Tree::QuantifiedSubquery { subquery, test, all }
+                if subquery.outer.is_empty() && Question::of(&test, all).is_some() =>
+            {
+                self.filter_quantified(plan, &subquery, (*test, all), !negated)
+            }
             Tree::QuantifiedSubquery { subquery, test, all } if all == negated => {
                 // ANY, or NOT ALL: some row's test is true (or false).
                 let test = if negated { Tree::Not(test) } else { *test };
@@ -113,12 +119,15 @@ impl Lowerer {
     ) -> Result<(), SqlError> {
         let kind = if anti { JoinType::LeftAnti } else { JoinType::LeftSemi };
         let test = test.map(|test| self.own_operands(plan, test)).transpose()?;
+        // Where all rows ask the same, one row answers.
+        let is_same_for_all = test.is_none() && subquery.outer.is_empty();
         if let Body::Select(select) = &subquery.query.body
+            && !is_same_for_all
             && is_plain(subquery, select, &self.run)
         {
             let (inner, mut on) = self.plain_subquery(subquery, select)?;
             if let Some(test) = test {
-                on.push(simplified(with_targets(test, select)?, plan, &inner));
+                conjuncts(&simplified(with_targets(test, select)?, plan, &inner), &self.run, &mut on);
             }
             *plan = self.join(plan.clone(), inner, kind, &on)?;
             return Ok(());
@@ -127,7 +136,8 @@ impl Lowerer {
         match subquery.outer.is_empty() {
             true => {
                 let lowered = self.query(&subquery.query, None)?;
-                let inner = relation(lowered.plan, rel, &lowered.columns, lowered.volatile);
+                let rows = if is_same_for_all { first_row(lowered.plan)? } else { lowered.plan };
+                let inner = relation(rows, rel, &lowered.columns, lowered.volatile);
                 let on: Vec<Tree> =
                     test.map(|test| simplified(with_columns(test, rel), plan, &inner)).into_iter().collect();
                 *plan = self.join(plan.clone(), inner, kind, &on)?;
@@ -174,11 +184,13 @@ impl Lowerer {
         if !has_subquery(&expr) {
             return Ok(expr);
         }
-        match expr {
+        match set_of_array(expr)? {
             Tree::Scalar(subquery, ty) => self.scalar_subquery(plan, &subquery, ty),
             Tree::ArraySubquery(subquery, ty) => self.array_subquery(plan, &subquery, ty),
             Tree::Exists { subquery, negated } => {
-                let found = self.found(plan, &subquery, None, vec![None])?.remove(0);
+                let domain = self.domain(plan, &subquery, None)?;
+                let lowered = self.query(&subquery.query, Some(&domain))?;
+                let found = self.found(plan, lowered, &domain, vec![None])?.remove(0);
                 Ok(Tree::IsNull { arg: Box::new(found), negated: !negated })
             }
             Tree::QuantifiedSubquery { subquery, test, all } => self.quantified(plan, &subquery, *test, all),
@@ -226,47 +238,16 @@ impl Lowerer {
         Ok(Tree::Coalesce(vec![Tree::Column(rel, 0, ty), Tree::Const(empty, ty)], ty))
     }
 
-    /// `op ANY` and `op ALL` as a value: whether a row's test decides, else whether one's is unknown.
-    fn quantified(&mut self, plan: &mut Plan, subquery: &Subquery, test: Tree, all: bool) -> Result<Tree, SqlError> {
-        let test = self.own_operands(plan, test)?;
-        let decides = Tree::IsBool { arg: Box::new(test.clone()), value: Some(!all), negated: false };
-        let unknown = Tree::IsNull { arg: Box::new(test.clone()), negated: false };
-        let mut found = self.found(plan, subquery, Some(&test), vec![Some(decides), Some(unknown)])?.into_iter();
-        let (Some(decided), Some(unknown)) = (found.next(), found.next()) else {
-            return Err(SqlError::internal("two answers were asked for"));
-        };
-        let is_found = |column: Tree| Tree::IsNull { arg: Box::new(column), negated: true };
-        Ok(Tree::Case {
-            branches: vec![
-                (is_found(decided), Tree::Const(Datum::Bool(!all), BOOL)),
-                (is_found(unknown), Tree::Const(Datum::Null, BOOL)),
-            ],
-            otherwise: Box::new(Tree::Const(Datum::Bool(all), BOOL)),
-            ty: BOOL,
-        })
-    }
-
     /// For every test (`None`: any row) a column that is NULL where no row of the subquery fulfils it.
-    fn found(
+    pub(super) fn found(
         &mut self,
         plan: &mut Plan,
-        subquery: &Subquery,
-        operands: Option<&Tree>,
+        mut lowered: Lowered,
+        domain: &Domain,
         tests: Vec<Option<Tree>>,
     ) -> Result<Vec<Tree>, SqlError> {
-        let domain = self.domain(plan, subquery, operands)?;
         let inner_rel = self.fresh_rel();
-        let mut lowered = match subquery.outer.is_empty() && operands.is_some() {
-            // The subquery itself knows nothing of the domain: every tuple meets every row.
-            true => {
-                let plain = self.query(&subquery.query, None)?;
-                let (all, slots) = self.domain_plan(&domain)?;
-                let joined = join_plans(all.plan, plain.plan, JoinType::Inner, Default::default(), None, false)?;
-                Lowered { plan: joined, domain: slots, order: Vec::new(), ..plain }
-            }
-            false => self.query(&subquery.query, Some(&domain))?,
-        };
-        let mut inner = self.beside_domain(&lowered, &domain, inner_rel);
+        let mut inner = self.beside_domain(&lowered, domain, inner_rel);
         let mut calls = Vec::new();
         let mut slots = Vec::new();
         for test in tests {
@@ -282,7 +263,7 @@ impl Lowerer {
             slots.push(Slot { column, ty: BOOL, nullable: true });
         }
         lowered.plan = aggregate(inner.plan, lowered.domain.iter().map(Slot::expr).collect(), calls)?;
-        let rel = self.attach(plan, lowered, &domain, &slots)?;
+        let rel = self.attach(plan, lowered, domain, &slots)?;
         Ok((0..slots.len()).map(|column| Tree::Column(rel, column, BOOL)).collect())
     }
 
@@ -315,7 +296,7 @@ impl Lowerer {
     }
 
     /// A test whose operands from outside are columns of the plan.
-    fn own_operands(&mut self, plan: &mut Plan, test: Tree) -> Result<Tree, SqlError> {
+    pub(super) fn own_operands(&mut self, plan: &mut Plan, test: Tree) -> Result<Tree, SqlError> {
         if reads_subquery(&test) {
             return match test {
                 leaf @ Tree::SubColumn(..) => Ok(leaf),
@@ -383,7 +364,7 @@ fn with_targets(test: Tree, select: &Select) -> Result<Tree, SqlError> {
 }
 
 /// A test over a subquery's columns as a test over columns of `rel`.
-fn with_columns(test: Tree, rel: RelId) -> Tree {
+pub(super) fn with_columns(test: Tree, rel: RelId) -> Tree {
     let rebuilt = match test {
         Tree::SubColumn(column, ty) => return Tree::Column(rel, column, ty),
         other => other.map_children(&mut |child| Ok(with_columns(child, rel))),
@@ -403,10 +384,8 @@ fn simplified(test: Tree, left: &Plan, right: &Plan) -> Tree {
     if !value {
         return (**arg).clone();
     }
-    let operator = operators::all().find(|operator| operator.function.oid == function.oid);
-    let negator = operator.and_then(|operator| operators::exact(operator.negator?, operator.left, operator.right));
-    match negator {
-        Some(negator) => Tree::Call { function: negator.function, args: args.clone(), ty: *ty },
+    match negator(function) {
+        Some(function) => Tree::Call { function, args: args.clone(), ty: *ty },
         None => test,
     }
 }

@@ -206,7 +206,8 @@ impl Binder<'_> {
             return self.operator(&op.symbol, arg, item, pos);
         }
         let types: Vec<TypeId> = std::iter::once(arg.ty()).chain(items.iter().map(Placed::ty)).collect();
-        let Ok(common) = common_type("IN", &types) else {
+        // A list is written as an array, and there is no array of arrays.
+        let Some(common) = common_type("IN", &types).ok().filter(|common| !common.nests()) else {
             let tests = items.into_iter().map(|item| self.operator(&op.symbol, arg.clone(), item, pos));
             let tests = tests.collect::<Result<Vec<_>, _>>()?;
             return Ok(if negated { all_of(tests) } else { any_of(tests) });

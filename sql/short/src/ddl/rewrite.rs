@@ -51,7 +51,7 @@ pub(super) fn retype_rows(
         old.layout.decode_all(old_row, &mut values).map_err(SqlError::from)?;
         {
             let sources = [source];
-            let frame = Frame::new(data.eval, &[], &[]).with_sources(&sources);
+            let frame = Frame::new(data.eval, &[], None).with_sources(&sources);
             for (column, code) in &changes {
                 values[*column] = code.eval(&frame)?;
                 if new.columns[*column].not_null && values[*column].is_null() {
@@ -99,7 +99,7 @@ pub(super) fn fill_generated(
     let mut new = Vec::new();
     data.each_row(from, place, &mut |data, key, row| {
         let sources = [Source::Row { layout: &table.layout, key, row }];
-        let frame = Frame::new(data.eval, &[], &[]).with_sources(&sources);
+        let frame = Frame::new(data.eval, &[], None).with_sources(&sources);
         let mut changes = Vec::with_capacity(values.len());
         for (column, code) in &values {
             let value = code.eval(&frame)?;

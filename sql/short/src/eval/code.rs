@@ -6,6 +6,8 @@ use cairn_sql_types::functions::array;
 use cairn_sql_types::kernel::{Function, ScalarFn, TypedFn};
 use cairn_sql_types::{Datum, Type, TypeId};
 
+use super::lookup::Lookup;
+
 /// A compiled expression: the shape of [`cairn_sql_binder::tree::Expr`] with everything looked up.
 pub(crate) enum Code {
     Const(Datum),
@@ -68,14 +70,14 @@ pub(crate) enum Code {
         negated: bool,
     },
     Distinct {
-        equal: ScalarFn,
+        equal: Callee,
         args: Box<[Code; 2]>,
         negated: bool,
     },
     InList {
         arg: Box<Code>,
         list: Box<[Code]>,
-        equal: ScalarFn,
+        equal: Callee,
         negated: bool,
     },
     Quantified {
@@ -124,6 +126,7 @@ pub(crate) enum Code {
     },
     /// A column of the row under test in [`Code::SubTest`].
     SubColumn(usize),
+    Lookup(Box<Lookup>),
 }
 
 /// Whom a call calls.
@@ -189,6 +192,7 @@ impl Code {
             | Code::Not(arg)
             | Code::IsNull { arg, .. }
             | Code::IsBool { arg, .. } => f(arg),
+            Code::Lookup(lookup) => f(&lookup.plain),
             Code::SubTest { operands, test, .. } => operands.iter().chain([&**test]).for_each(f),
             Code::ArrayCast { arg: a, element: b, .. }
             | Code::Once { value: a, body: b }

@@ -1,10 +1,14 @@
 //! From typed expressions to [`Code`].
 
+use cairn_sql_binder::quantified::{Compared, Question, is_fixed};
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery, Subscript as TreeSubscript};
 use cairn_sql_types::TypeId;
-use cairn_sql_types::kernel::{Body, Function, ScalarFn, Volatility};
+use cairn_sql_types::comparison::Comparison;
+use cairn_sql_types::kernel::{Body, Function, Volatility};
+use cairn_sql_types::members::Members;
 
 use super::code::{Callee, Code, Subscript};
+use super::lookup::{Lookup, MEMBERS_MIN};
 use crate::plan::{NotShort, Planner, QueryPlan, is_volatile};
 
 /// Compiles the expressions of one query level. Collects the uncorrelated subqueries that it meets.
@@ -113,15 +117,28 @@ impl<'a> Compiler<'a> {
                 Code::IsBool { arg: self.boxed(arg)?, value: *value, negated: *negated }
             }
             Expr::Distinct { equal, left, right, negated } => Code::Distinct {
-                equal: scalar(equal)?,
+                equal: callee(equal, [&**left, right])?,
                 args: Box::new([self.expr(left)?, self.expr(right)?]),
                 negated: *negated,
             },
             Expr::InList { arg, list, equal, negated } => {
-                Code::InList { arg: self.boxed(arg)?, list: self.all(list)?, equal: scalar(equal)?, negated: *negated }
+                let plain = Code::InList {
+                    arg: self.boxed(arg)?,
+                    list: self.all(list)?,
+                    equal: callee(equal, std::iter::once(&**arg).chain(list.first()))?,
+                    negated: *negated,
+                };
+                let is_hashed = list.len() >= MEMBERS_MIN
+                    && Comparison::of(equal) == Some(Comparison::Equal)
+                    && list.iter().all(is_fixed);
+                match list.first().and_then(|first| Members::kind(arg.ty().id, first.ty().id)).filter(|_| is_hashed) {
+                    Some(kind) => self.lookup(plain, &[arg], &[], vec![kind], *negated)?,
+                    None => plain,
+                }
             }
             Expr::Quantified { array, test, all } => {
-                Code::Quantified { array: self.boxed(array)?, test: self.boxed(test)?, all: *all }
+                let plain = Code::Quantified { array: self.boxed(array)?, test: self.boxed(test)?, all: *all };
+                if is_fixed(array) { self.among(plain, test, *all)? } else { plain }
             }
             Expr::Case { branches, otherwise, .. } => {
                 let branch = |(condition, result): &(Expr, Expr)| Ok((self.expr(condition)?, self.expr(result)?));
@@ -158,14 +175,39 @@ impl<'a> Compiler<'a> {
                 let sub = self.sub(subquery, SubWants::Rows)?;
                 let (width, mut operands) = (subquery.query.columns.len(), Vec::new());
                 let apart = is_volatile(test).then(|| volatile_apart((**test).clone(), width, &mut operands));
-                let test = self.boxed(apart.as_ref().unwrap_or(test))?;
-                Code::SubTest { sub, width, operands: self.all(&operands)?, test, all: *all }
+                let each = self.boxed(apart.as_ref().unwrap_or(test))?;
+                let plain = Code::SubTest { sub, width, operands: self.all(&operands)?, test: each, all: *all };
+                self.among(plain, test, *all)?
             }
             Expr::SubColumn(column, _) => Code::SubColumn(*column),
             Expr::Group(..) | Expr::GroupingId(_) => return Err(NotShort("GROUP BY")),
             Expr::Window(..) => return Err(NotShort("window functions")),
             Expr::SetCall { .. } => return Err(NotShort("a set-returning function")),
         })
+    }
+
+    /// An ANY or ALL over fixed members as a lookup, if its test asks for equal ones.
+    fn among(&mut self, plain: Code, test: &Expr, all: bool) -> Compiled {
+        let Some(Question::Among(pairs)) = Question::of(test, all) else { return Ok(plain) };
+        let Some(kinds) = pairs.iter().map(Compared::kind).collect() else { return Ok(plain) };
+        let (operands, members): (Vec<_>, Vec<_>) = pairs.iter().map(|pair| (pair.operand, pair.member)).unzip();
+        self.lookup(plain, &operands, &members, kinds, all)
+    }
+
+    fn lookup(
+        &mut self,
+        plain: Code,
+        operands: &[&Expr],
+        members: &[&Expr],
+        kinds: Vec<TypeId>,
+        negated: bool,
+    ) -> Compiled {
+        // They are compiled a second time, and a subquery would run twice.
+        if operands.iter().any(|operand| operand.any(Expr::is_subquery)) {
+            return Ok(plain);
+        }
+        let (operands, members) = (self.all(operands.iter().copied())?, self.all(members.iter().copied())?);
+        Ok(Code::Lookup(Box::new(Lookup { plain, operands, members, kinds, negated })))
     }
 
     fn boxed(&mut self, expr: &Expr) -> Result<Box<Code>, NotShort> {
@@ -199,22 +241,11 @@ impl<'a> Compiler<'a> {
     fn call(&mut self, function: &'static Function, args: &[Expr]) -> Compiled {
         let codes = self.all(args)?;
         let strict = function.strict;
-        let callee = match function.body {
-            Body::Scalar(kernel) if function.volatility == Volatility::Volatile => {
-                Callee::Volatile(function.name, kernel)
-            }
-            Body::Scalar(kernel) => {
-                return Ok(match <[Code; 2]>::try_from(codes.into_vec()) {
-                    Ok(pair) => Code::Binary { kernel, strict, args: Box::new(pair) },
-                    Err(args) => Code::Call { callee: Callee::Scalar(kernel), strict, args: args.into() },
-                });
-            }
-            Body::Typed(kernel) => Callee::Typed(kernel, args.iter().map(|arg| arg.ty().id).collect()),
-            Body::Host => Callee::Host(function),
-            Body::Set(..) => return Err(NotShort("a set-returning function")),
-            Body::Window => return Err(NotShort("window functions")),
-        };
-        Ok(Code::Call { callee, strict, args: codes })
+        Ok(match (callee(function, args)?, <Box<[Code; 2]>>::try_from(codes)) {
+            (Callee::Scalar(kernel), Ok(args)) => Code::Binary { kernel, strict, args },
+            (callee, Ok(args)) => Code::Call { callee, strict, args },
+            (callee, Err(args)) => Code::Call { callee, strict, args },
+        })
     }
 
     fn subscript(&mut self, subscript: &TreeSubscript) -> Result<Subscript, NotShort> {
@@ -238,10 +269,14 @@ impl<'a> Compiler<'a> {
     }
 }
 
-/// A kernel that is a plain function of two values.
-fn scalar(function: &'static Function) -> Result<ScalarFn, NotShort> {
+/// How a function is called with such arguments.
+fn callee<'e>(function: &'static Function, args: impl IntoIterator<Item = &'e Expr>) -> Result<Callee, NotShort> {
     match function.body {
-        Body::Scalar(kernel) => Ok(kernel),
-        _ => Err(NotShort("a comparison that is no plain kernel")),
+        Body::Scalar(kernel) if function.volatility == Volatility::Volatile => Ok(Callee::Volatile(function.name, kernel)),
+        Body::Scalar(kernel) => Ok(Callee::Scalar(kernel)),
+        Body::Typed(kernel) => Ok(Callee::Typed(kernel, args.into_iter().map(|arg| arg.ty().id).collect())),
+        Body::Host => Ok(Callee::Host(function)),
+        Body::Set(..) => Err(NotShort("a set-returning function")),
+        Body::Window => Err(NotShort("window functions")),
     }
 }

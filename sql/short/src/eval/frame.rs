@@ -5,6 +5,8 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::row::RowLayout;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
+use super::lookup::Hashed;
+
 /// One row in sight.
 #[derive(Clone, Copy)]
 pub(crate) enum Source<'a> {
@@ -26,6 +28,19 @@ pub(crate) enum SubResult {
     Rows(Vec<Vec<Datum>>),
 }
 
+/// What is computed once for all rows of a query.
+#[derive(Default)]
+pub(crate) struct Subs {
+    results: Vec<SubResult>,
+    pub(super) hashed: Hashed,
+}
+
+impl FromIterator<SubResult> for Subs {
+    fn from_iter<T: IntoIterator<Item = SubResult>>(results: T) -> Self {
+        Self { results: results.into_iter().collect(), hashed: Hashed::default() }
+    }
+}
+
 /// Everything that an expression may refer to. Copied freely: it only lends.
 #[derive(Clone, Copy)]
 pub(crate) struct Frame<'a> {
@@ -34,7 +49,7 @@ pub(crate) struct Frame<'a> {
     pub(crate) sources: &'a [Source<'a>],
     /// Keys and aggregates of the group.
     pub(crate) group: &'a [Datum],
-    pub(crate) subs: &'a [SubResult],
+    pub(crate) subs: Option<&'a Subs>,
     /// The element of the innermost ANY, ALL or array cast.
     pub(crate) element: Option<&'a Datum>,
     /// The subquery's row under test.
@@ -43,8 +58,21 @@ pub(crate) struct Frame<'a> {
 
 impl<'a> Frame<'a> {
     /// A frame without rows.
-    pub(crate) fn new(context: &'a EvalContext<'a>, params: &'a [Datum], subs: &'a [SubResult]) -> Self {
+    pub(crate) fn new(context: &'a EvalContext<'a>, params: &'a [Datum], subs: Option<&'a Subs>) -> Self {
         Self { context, params, sources: &[], group: &[], subs, element: None, sub_row: &[] }
+    }
+
+    /// What a subquery gave.
+    pub(super) fn sub(&self, sub: usize) -> Option<&'a SubResult> {
+        self.subs?.results.get(sub)
+    }
+
+    /// All its rows.
+    pub(super) fn sub_rows(&self, sub: usize) -> Result<&'a [Vec<Datum>], SqlError> {
+        match self.sub(sub) {
+            Some(SubResult::Rows(rows)) => Ok(rows),
+            _ => Err(SqlError::internal("a subquery's result is no set of rows")),
+        }
     }
 
     /// The same with these rows in sight.

@@ -12,8 +12,9 @@
 mod code;
 mod compile;
 mod frame;
+mod lookup;
 mod run;
 
 pub(crate) use code::Code;
 pub(crate) use compile::{Compiler, SubPlan, SubWants};
-pub(crate) use frame::{Frame, Source, SubResult};
+pub(crate) use frame::{Frame, Source, SubResult, Subs};

@@ -37,7 +37,7 @@ impl Code {
             Code::IsNull { arg, negated } => Ok(Datum::Bool(is_null(&arg.eval(frame)?, *negated))),
             Code::IsBool { arg, value, negated } => Ok(Datum::Bool((truth(&arg.eval(frame)?) == *value) != *negated)),
             Code::Distinct { equal, args, negated } => {
-                Ok(Datum::Bool(same(*equal, &args[0].eval(frame)?, &args[1].eval(frame)?, frame)? == *negated))
+                Ok(Datum::Bool(same(equal, &args[0].eval(frame)?, &args[1].eval(frame)?, frame)? == *negated))
             }
             Code::Case { branches, otherwise } => {
                 for (condition, result) in branches {
@@ -51,7 +51,7 @@ impl Code {
             Code::Length { arg, ty, explicit } => {
                 cairn_sql_types::casts::coerce_length(arg.eval(frame)?, *ty, *explicit)
             }
-            Code::InList { arg, list, equal, negated } => in_list(arg, list, *equal, *negated, frame),
+            Code::InList { arg, list, equal, negated } => in_list(arg, list, equal, *negated, frame),
             other => other.eval_rare(frame),
         }
     }
@@ -124,26 +124,24 @@ impl Code {
                 array::subscript(&array.eval(frame)?, parts, |code: &Code| code.eval(frame))
             }
             Code::Row(args, types) => Ok(Datum::record(types.clone(), eval_all(args, frame)?.into_vec())),
-            Code::SubValue(sub) => match &frame.subs[*sub] {
-                SubResult::Value(value) => Ok(value.clone()),
+            Code::SubValue(sub) => match frame.sub(*sub) {
+                Some(SubResult::Value(value)) => Ok(value.clone()),
                 _ => Err(SqlError::internal("a subquery's result is no value")),
             },
-            Code::SubExists { sub, negated } => match &frame.subs[*sub] {
-                SubResult::Exists(exists) => Ok(Datum::Bool(exists != negated)),
+            Code::SubExists { sub, negated } => match frame.sub(*sub) {
+                Some(SubResult::Exists(exists)) => Ok(Datum::Bool(exists != negated)),
                 _ => Err(SqlError::internal("a subquery's result does not say whether rows exist")),
             },
-            Code::SubTest { sub, width, operands, test, all } => match &frame.subs[*sub] {
-                SubResult::Rows(rows) => {
-                    let operands = operands.iter().map(|operand| operand.eval(frame)).collect::<Result<Args, _>>()?;
-                    let of = |row: &[Datum]| test.eval(&Frame { sub_row: row, ..*frame }).map(|value| truth(&value));
-                    let tests = rows.iter().map(|row| match operands.is_empty() {
-                        true => of(row),
-                        false => of(&[&row[..*width], &operands[..]].concat()),
-                    });
-                    quantified(tests, *all)
-                }
-                _ => Err(SqlError::internal("a subquery's result is no set of rows")),
-            },
+            Code::SubTest { sub, width, operands, test, all } => {
+                let operands = eval_all(operands, frame)?;
+                let of = |row: &[Datum]| test.eval(&Frame { sub_row: row, ..*frame }).map(|value| truth(&value));
+                let tests = frame.sub_rows(*sub)?.iter().map(|row| match operands.is_empty() {
+                    true => of(row),
+                    false => of(&[&row[..*width], &operands[..]].concat()),
+                });
+                quantified(tests, *all)
+            }
+            Code::Lookup(lookup) => lookup.eval(frame),
             Code::Once { value, body } => body.eval(&Frame { sub_row: &[value.eval(frame)?], ..*frame }),
             Code::SubColumn(column) => Ok(frame.sub_row[*column].clone()),
             _ => Err(SqlError::internal("an expression without evaluation")),
@@ -184,20 +182,24 @@ fn call(callee: &Callee, strict: bool, args: &[Code], frame: &Frame<'_>) -> Eval
     if strict && values.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
     }
+    invoke(callee, &values, frame)
+}
+
+fn invoke(callee: &Callee, values: &[Datum], frame: &Frame<'_>) -> Evaluated {
     let takes_long = values.iter().any(Datum::is_large);
     let done = match callee {
-        Callee::Host(function) => return frame.context.host.call(function, frame.context, &values),
-        Callee::Volatile(name, kernel) => return frame.context.host.draw(name, *kernel, frame.context, &values),
+        Callee::Host(function) => return frame.context.host.call(function, frame.context, values),
+        Callee::Volatile(name, kernel) => return frame.context.host.draw(name, *kernel, frame.context, values),
         _ if takes_long => Err(large::elsewhere()),
-        Callee::Scalar(kernel) => kernel(frame.context, &values),
-        Callee::Typed(kernel, types) => kernel(frame.context, types, &values),
+        Callee::Scalar(kernel) => kernel(frame.context, values),
+        Callee::Typed(kernel, types) => kernel(frame.context, types, values),
     };
     match (done, callee) {
         (Err(error), Callee::Scalar(kernel)) if large::is_elsewhere(&error) => {
-            aside(large::Callee::Scalar(*kernel), &values, frame)
+            aside(large::Callee::Scalar(*kernel), values, frame)
         }
         (Err(error), Callee::Typed(kernel, types)) if large::is_elsewhere(&error) => {
-            aside(large::Callee::Typed(*kernel, Arc::from(&types[..])), &values, frame)
+            aside(large::Callee::Typed(*kernel, Arc::from(&types[..])), values, frame)
         }
         (done, _) => done,
     }
@@ -251,10 +253,10 @@ fn is_null(value: &Datum, negated: bool) -> bool {
     }
 }
 
-fn same(equal: ScalarFn, left: &Datum, right: &Datum, frame: &Frame<'_>) -> Result<bool, SqlError> {
+fn same(equal: &Callee, left: &Datum, right: &Datum, frame: &Frame<'_>) -> Result<bool, SqlError> {
     match (left.is_null(), right.is_null()) {
         (true, true) => Ok(true),
-        (false, false) => Ok(matches!(equal(frame.context, &[left.clone(), right.clone()])?, Datum::Bool(true))),
+        (false, false) => Ok(matches!(invoke(equal, &[left.clone(), right.clone()], frame)?, Datum::Bool(true))),
         _ => Ok(false),
     }
 }
@@ -269,7 +271,7 @@ fn coalesce(args: &[Code], frame: &Frame<'_>) -> Evaluated {
     Ok(Datum::Null)
 }
 
-fn in_list(arg: &Code, list: &[Code], equal: ScalarFn, negated: bool, frame: &Frame<'_>) -> Evaluated {
+fn in_list(arg: &Code, list: &[Code], equal: &Callee, negated: bool, frame: &Frame<'_>) -> Evaluated {
     let mut pair = [arg.eval(frame)?, Datum::Null];
     if pair[0].is_null() {
         return Ok(Datum::Null);
@@ -279,7 +281,7 @@ fn in_list(arg: &Code, list: &[Code], equal: ScalarFn, negated: bool, frame: &Fr
         pair[1] = candidate.eval(frame)?;
         match pair[1].is_null() {
             true => unknown = true,
-            false if matches!(equal(frame.context, &pair)?, Datum::Bool(true)) => return Ok(Datum::Bool(!negated)),
+            false if matches!(invoke(equal, &pair, frame)?, Datum::Bool(true)) => return Ok(Datum::Bool(!negated)),
             false => {}
         }
     }

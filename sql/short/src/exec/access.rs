@@ -268,7 +268,7 @@ fn extend(prefixes: &mut Vec<Vec<u8>>, equal: &Equal, part: &KeyPart, frame: &Fr
     }
     ends.sort_unstable();
     ends.dedup();
-    if prefixes.len().saturating_mul(ends.len()) > COMBINATIONS_MAX {
+    if prefixes.len().saturating_mul(ends.len()) > COMBINATIONS_MAX.max(prefixes.len()).max(ends.len()) {
         return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "too many combinations of IN lists"));
     }
     *prefixes = prefixes.iter().flat_map(|prefix| ends.iter().map(|end| [&prefix[..], end].concat())).collect();

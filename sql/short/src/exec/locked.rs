@@ -14,7 +14,7 @@ use super::query::{from_rows, holds};
 use super::run::{Run, bytes_of};
 use super::sort::Sorter;
 use crate::api::{Cells, Done, ExecContext, Flow, RowSink, RowView, Stop, sql_error};
-use crate::eval::{Frame, Source, SubPlan, SubResult};
+use crate::eval::{Frame, Source, SubPlan, Subs};
 use crate::plan::{LockPlan, Locks, Ordering, QueryPlan, StepKind};
 use crate::shape::{TableShape, Which};
 use crate::write::encode_given;
@@ -26,7 +26,7 @@ const ROUND_ROWS_MIN: usize = 16;
 pub(super) fn run(plan: &QueryPlan, context: &mut ExecContext<'_>, sink: &mut dyn RowSink) -> Result<Done, Stop> {
     let locks = plan.locks.as_ref().ok_or_else(|| SqlError::internal("no locks"))?;
     let subs = subs(&plan.subs, context)?;
-    let window = Window::of(plan, &Frame::new(context.eval, context.params, &subs))?;
+    let window = Window::of(plan, &Frame::new(context.eval, context.params, Some(&subs)))?;
     if window.is_empty() {
         return Ok(Done::default());
     }
@@ -60,15 +60,15 @@ pub fn lock_named(locks: &[NamedLock], rows: &[Vec<Datum>], context: &mut ExecCo
 }
 
 /// Runs subqueries, those with row locks among them: `WHERE id = (SELECT ... FOR UPDATE SKIP LOCKED LIMIT 1)`.
-pub(crate) fn subs(subs: &[SubPlan], context: &mut ExecContext<'_>) -> Result<Vec<SubResult>, Stop> {
+pub(crate) fn subs(subs: &[SubPlan], context: &mut ExecContext<'_>) -> Result<Subs, Stop> {
     if subs.iter().all(|sub| sub.plan.locks.is_none()) {
         return match subs.is_empty() {
-            true => Ok(Vec::new()),
+            true => Ok(Subs::default()),
             false => Run::new(context, context.limits.parts_escalate).subs(subs),
         };
     }
     let one = |sub: &SubPlan| match sub.plan.locks {
-        None => Run::new(context, false).subs(std::slice::from_ref(sub)).map(|mut results| results.remove(0)),
+        None => Run::new(context, false).sub(sub),
         Some(_) => {
             let mut rows = Collected { rows: Vec::new(), rows_max: sub.rows_max() };
             run(&sub.plan, context, &mut rows)?;
@@ -95,7 +95,7 @@ impl RowSink for Collected {
 fn one(
     plan: &QueryPlan,
     lock: &LockPlan,
-    subs: &[SubResult],
+    subs: &Subs,
     mut window: Window,
     context: &mut ExecContext<'_>,
     sink: &mut dyn RowSink,
@@ -103,7 +103,7 @@ fn one(
     let step = &plan.steps[0];
     let space = step.shape.table.space;
     let buffers = &mut context.scratch.steps[0];
-    let frame = Frame::new(context.eval, context.params, subs);
+    let frame = Frame::new(context.eval, context.params, Some(subs));
     buffers.key.clear();
     buffers.row.clear();
     if !holds(&plan.gates, &frame)? || !encode_single(&step.access, &step.shape, &frame, &mut buffers.key)? {
@@ -134,7 +134,7 @@ struct Candidate {
 fn many(
     plan: &QueryPlan,
     locks: &Locks,
-    subs: &[SubResult],
+    subs: &Subs,
     mut window: Window,
     context: &mut ExecContext<'_>,
     sink: &mut dyn RowSink,
@@ -174,7 +174,7 @@ fn many(
 /// The first `most` rows in result order.
 fn candidates(
     plan: &QueryPlan,
-    subs: &[SubResult],
+    subs: &Subs,
     most: Option<usize>,
     context: &mut ExecContext<'_>,
 ) -> Result<Vec<Candidate>, Stop> {
@@ -228,7 +228,7 @@ fn lock(plan: &QueryPlan, locks: &Locks, candidate: &Candidate, context: &mut Ex
 
 fn emit(
     plan: &QueryPlan,
-    subs: &[SubResult],
+    subs: &Subs,
     candidate: &Candidate,
     context: &ExecContext<'_>,
     sink: &mut dyn RowSink,
@@ -242,7 +242,7 @@ fn emit(
             None => Source::Empty,
         })
         .collect();
-    let frame = Frame::new(context.eval, context.params, subs).with_sources(&sources);
+    let frame = Frame::new(context.eval, context.params, Some(subs)).with_sources(&sources);
     sink.row(&RowView { cells: Cells::Computed { targets: &plan.targets[..plan.visible], frame } })
 }
 

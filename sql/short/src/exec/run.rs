@@ -9,7 +9,7 @@ use cairn_txn::{Shard, Txn};
 
 use super::misses::Misses;
 use crate::api::{ExecContext, Flow, Limits, Stop};
-use crate::eval::{Frame, Source, SubPlan, SubResult, SubWants};
+use crate::eval::{Frame, Source, SubPlan, SubResult, SubWants, Subs};
 use crate::plan::TABLES_MAX;
 
 /// Rows between two looks at the clock.
@@ -93,16 +93,16 @@ impl<'a> Run<'a> {
     }
 
     /// Runs the subqueries of one query level; those that lock rows were run before.
-    pub(crate) fn subs(&self, subs: &[SubPlan]) -> Result<Vec<SubResult>, Stop> {
+    pub(crate) fn subs(&self, subs: &[SubPlan]) -> Result<Subs, Stop> {
         subs.iter().map(|sub| self.sub(sub)).collect()
     }
 
     /// A frame for expressions without rows.
-    pub(crate) fn frame<'b>(&'b self, subs: &'b [SubResult]) -> Frame<'b> {
-        Frame::new(self.context, self.params, subs)
+    pub(crate) fn frame<'b>(&'b self, subs: &'b Subs) -> Frame<'b> {
+        Frame::new(self.context, self.params, Some(subs))
     }
 
-    fn sub(&self, sub: &SubPlan) -> Result<SubResult, Stop> {
+    pub(super) fn sub(&self, sub: &SubPlan) -> Result<SubResult, Stop> {
         let mut rows: Vec<Vec<Datum>> = Vec::new();
         let most = sub.rows_max();
         super::query::rows(&sub.plan, self, &mut Default::default(), &mut |row| {

@@ -149,9 +149,11 @@ impl<'e> Candidate<'e> {
         };
         let mut terms = terms::terms(request.conjuncts, request.rel, request.placed, request.shape);
         let parts = request.shape.parts(which);
-        let mut equal = Vec::new();
+        let mut equal: Vec<Term<'_>> = Vec::new();
         for part in parts {
-            match take(&mut terms, part.column, |test| rank_equal(test, part.encoding.nullable)) {
+            let fits = |test: &Test<'_>| equal.iter().all(|term| term.test.combines_with(test));
+            match take(&mut terms, part.column, |test| rank_equal(test, part.encoding.nullable).filter(|_| fits(test)))
+            {
                 Some(term) => equal.push(term),
                 None => break,
             }
@@ -274,6 +276,9 @@ fn compile_equal(term: &Term<'_>, compiler: &mut Compiler<'_>) -> Result<Equal, 
         Test::Equal(value) => Equal::One(compiler.expr(value)?),
         Test::OneOf(values) => Equal::OneOf(values.iter().map(|value| compiler.expr(value)).collect::<Result<_, _>>()?),
         Test::InArray(array) => Equal::Array(compiler.expr(array)?),
+        Test::InRows(subquery, ty) => {
+            Equal::Array(compiler.expr(&Expr::ArraySubquery(Box::new((*subquery).clone()), *ty))?)
+        }
         Test::IsNull => Equal::Null,
         Test::Lower { .. } | Test::Upper { .. } => return Err(NotShort("a range where an equality was expected")),
     })
@@ -286,6 +291,7 @@ fn rank_equal(test: &Test<'_>, nullable: bool) -> Option<u8> {
         Test::IsNull if nullable => Some(1),
         Test::OneOf(_) => Some(2),
         Test::InArray(_) => Some(3),
+        Test::InRows(..) => Some(4),
         Test::IsNull | Test::Lower { .. } | Test::Upper { .. } => None,
     }
 }

@@ -1,6 +1,8 @@
 //! What a condition says about one column of one table, as far as an index can use it.
 
-use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId};
+use cairn_sql_binder::quantified::{Compared, Question};
+use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery};
+use cairn_sql_types::Type;
 use cairn_sql_types::comparison::{Comparison, comparable};
 
 use super::walk;
@@ -22,6 +24,8 @@ pub(crate) enum Test<'e> {
     OneOf(Vec<&'e Expr>),
     /// Equal to an element of this array.
     InArray(&'e Expr),
+    /// Among the values of a subquery of one column, which make an array of this type.
+    InRows(&'e Subquery, Type),
     IsNull,
     Lower {
         value: &'e Expr,
@@ -31,6 +35,14 @@ pub(crate) enum Test<'e> {
         value: &'e Expr,
         inclusive: bool,
     },
+}
+
+impl Test<'_> {
+    /// May every value of this one be tried with every value of another? Nobody knows how many a subquery has.
+    pub(crate) fn combines_with(&self, other: &Test<'_>) -> bool {
+        let is_one = |test: &Test<'_>| matches!(test, Test::Equal(_) | Test::IsNull);
+        is_one(self) || is_one(other) || ![self, other].iter().any(|test| matches!(test, Test::InRows(..)))
+    }
 }
 
 /// Finds the terms on `rel`, given which relations' columns have values already.
@@ -70,6 +82,7 @@ impl Finder<'_> {
                 usable.then(|| (column.0, Test::OneOf(list.iter().collect())))
             }
             Expr::Quantified { array, test, all: false } => self.any_of(array, test),
+            Expr::QuantifiedSubquery { subquery, test, all: false } => self.among_rows(subquery, test),
             Expr::IsNull { arg, negated: false } => Some((self.column(arg)?.0, Test::IsNull)),
             Expr::Or(args) => self.alternatives(args),
             _ => None,
@@ -84,6 +97,19 @@ impl Finder<'_> {
         let plain = matches!(right, Expr::Element(ty) if comparable(column.1, ty.id));
         let usable = plain && Comparison::of(function) == Some(Comparison::Equal) && self.has_value(array);
         usable.then_some((column.0, Test::InArray(array)))
+    }
+
+    /// `column IN (subquery)`
+    fn among_rows<'e>(&self, subquery: &'e Subquery, test: &'e Expr) -> Option<(usize, Test<'e>)> {
+        let Some(Question::Among(pairs)) = Question::of(test, false) else { return None };
+        let [Compared { operand, member, .. }] = pairs[..] else { return None };
+        let column = self.column(operand)?;
+        let (Expr::SubColumn(_, ty) | Expr::Relabel(_, ty)) = member else { return None };
+        let own = subquery.query.columns[0].ty.id;
+        let is_as_it_is = !member.any(|part| !matches!(part, Expr::SubColumn(..) | Expr::Relabel(..)));
+        let usable =
+            is_as_it_is && subquery.outer.is_empty() && [ty.id, own].iter().all(|ty| comparable(column.1, *ty));
+        Some((column.0, Test::InRows(subquery, Type::plain(own.array().filter(|_| usable && !own.nests())?))))
     }
 
     /// `column = a OR column = b OR ...`

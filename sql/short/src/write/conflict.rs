@@ -9,7 +9,7 @@ use cairn_txn::LockMode;
 use super::rows::Writer;
 use super::turns::KeySet;
 use crate::api::Stop;
-use crate::eval::{Code, Frame, Source, SubResult};
+use crate::eval::{Code, Frame, Source, Subs};
 use crate::exclusion::EXCLUSION_VIOLATION;
 use crate::plan::{Check, ConflictAction, ConflictPlan};
 use crate::scratch::WriteBuffers;
@@ -45,7 +45,7 @@ impl Conflicts {
         checks: &[Check],
         writer: &mut Writer<'_>,
         values: &[Datum],
-        subs: &[SubResult],
+        subs: &Subs,
         buffers: &mut WriteBuffers,
     ) -> Result<Outcome, Stop> {
         for which in &plan.arbiters {
@@ -87,7 +87,7 @@ impl Conflicts {
         checks: &[Check],
         writer: &mut Writer<'_>,
         values: &[Datum],
-        subs: &[SubResult],
+        subs: &Subs,
         buffers: &mut WriteBuffers,
     ) -> Result<Outcome, Stop> {
         if self.touched.contains(&buffers.key) {
@@ -101,7 +101,7 @@ impl Conflicts {
         {
             let existing = Source::Row { layout: &shape.layout, key: &buffers.key, row: &buffers.old };
             let sources = [existing, Source::Values(values)];
-            let frame = Frame::new(writer.context, writer.params, subs).with_sources(&sources);
+            let frame = Frame::new(writer.context, writer.params, Some(subs)).with_sources(&sources);
             if filter.map_or(Ok(true), |filter| filter.test(&frame)).map(|holds| !holds)? {
                 return Ok(Outcome::Skipped);
             }

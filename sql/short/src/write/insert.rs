@@ -7,7 +7,7 @@ use super::rows::Writer;
 use super::turns::{Clock, Input, Turns};
 use super::update::Output;
 use crate::api::{Done, ExecContext, Flow, RowSink, Stop};
-use crate::eval::{Code, Frame, Source, SubResult};
+use crate::eval::{Code, Frame, Source, Subs};
 use crate::exec::{Run, bytes_of, rows as query_rows, subs as run_subs};
 use crate::plan::{InsertPlan, InsertRows};
 use crate::scratch::WriteBuffers;
@@ -159,7 +159,7 @@ impl Rows<'_> {
 
 struct Insert<'a, 's> {
     plan: &'a InsertPlan,
-    subs: &'a [SubResult],
+    subs: &'a Subs,
     writer: Writer<'a>,
     conflicts: Conflicts,
     out: Output<'s>,
@@ -179,7 +179,7 @@ impl Insert<'_, '_> {
 
     fn computed(&mut self, row: &[Code], buffers: &mut WriteBuffers) -> Result<(), Stop> {
         self.begin(buffers)?;
-        let frame = Frame::new(self.writer.context, self.writer.params, self.subs);
+        let frame = Frame::new(self.writer.context, self.writer.params, Some(self.subs));
         for (column, value) in self.plan.columns.iter().zip(row) {
             buffers.values[*column] = value.eval(&frame)?;
         }
@@ -190,7 +190,7 @@ impl Insert<'_, '_> {
     fn begin(&self, buffers: &mut WriteBuffers) -> Result<(), SqlError> {
         buffers.values.clear();
         buffers.values.resize(self.writer.shape(0).table.columns.len(), Datum::Null);
-        let frame = Frame::new(self.writer.context, self.writer.params, self.subs);
+        let frame = Frame::new(self.writer.context, self.writer.params, Some(self.subs));
         for (column, default) in &self.plan.defaults {
             buffers.values[*column] = default.eval(&frame)?;
         }
@@ -229,7 +229,7 @@ impl Insert<'_, '_> {
         let xmax = [Datum::Oid(u32::from(outcome == Outcome::Updated))];
         let written = Source::Row { layout: &shape.layout, key: &buffers.key, row: &buffers.new };
         let sources = [written, Source::Values(&xmax)];
-        let frame = Frame::new(writer.context, writer.params, subs).with_sources(&sources);
+        let frame = Frame::new(writer.context, writer.params, Some(subs)).with_sources(&sources);
         out.row(&plan.returning, frame)
     }
 }

@@ -7,7 +7,7 @@ use super::find::encode_given;
 use super::rows::Writer;
 use super::turns::{Clock, Input, Turns};
 use crate::api::{Done, ExecContext, Stop};
-use crate::eval::{Frame, Source};
+use crate::eval::{Frame, Source, Subs};
 use crate::plan::{MergeAction, MergePlan};
 use crate::scratch::WriteBuffers;
 
@@ -16,7 +16,7 @@ pub(crate) fn merge(plan: &MergePlan, context: &mut ExecContext<'_>, rows: &[Vec
     let mut buffers = std::mem::take(&mut context.scratch.write);
     let rows_per_turn = context.limits.rows_per_turn;
     let mut turns =
-        Turns::take(context).unwrap_or_else(|| Turns::new(Vec::new(), Input::Given, rows_per_turn.is_some()));
+        Turns::take(context).unwrap_or_else(|| Turns::new(Subs::default(), Input::Given, rows_per_turn.is_some()));
     let done = turn(plan, context, rows, &mut buffers, (&mut turns, rows_per_turn));
     turns.put_aside(&done, context);
     context.scratch.write = buffers;
@@ -68,7 +68,7 @@ fn one(
     };
     let action = usize::try_from(*clause).ok().and_then(|clause| plan.actions.get(clause));
     let given = [Source::Values(values)];
-    let frame = Frame::new(writer.context, writer.params, &[]).with_sources(&given);
+    let frame = Frame::new(writer.context, writer.params, None).with_sources(&given);
     match action.ok_or_else(|| SqlError::internal("MERGE has no such clause"))? {
         MergeAction::Nothing => return Ok(()),
         MergeAction::Insert { columns, defaults } => {

@@ -316,7 +316,7 @@ impl Writer<'_> {
     }
 
     fn child_defaults(&self, reference: &ChildKey, columns: &[usize]) -> Result<Vec<(usize, Datum)>, SqlError> {
-        let frame = crate::eval::Frame::new(self.context, self.params, &[]);
+        let frame = crate::eval::Frame::new(self.context, self.params, None);
         let default = |column: &usize| {
             let code = reference.defaults.iter().find(|(of, _)| of == column).map(|(_, code)| code);
             Ok((*column, code.map_or(Ok(Datum::Null), |code| code.eval(&frame))?))

@@ -89,7 +89,7 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         let sources = [row];
-        let frame = Frame::new(self.context, self.params, &[]).with_sources(&sources);
+        let frame = Frame::new(self.context, self.params, None).with_sources(&sources);
         for check in checks {
             if matches!(check.code.eval(&frame)?, Datum::Bool(false)) {
                 return Err(match check.view {
@@ -106,7 +106,7 @@ impl<'a> Writer<'a> {
         // Generated columns do not use each other.
         for (column, code) in &self.schema.tables[table].generated {
             let sources = [Source::Values(values)];
-            let value = code.eval(&Frame::new(self.context, self.params, &[]).with_sources(&sources))?;
+            let value = code.eval(&Frame::new(self.context, self.params, None).with_sources(&sources))?;
             values[*column] = value;
         }
         Ok(())
@@ -125,7 +125,7 @@ impl<'a> Writer<'a> {
         let mut row = Vec::new();
         shape.layout.patch(old, &all, &mut row).map_err(SqlError::from)?;
         let sources = [Source::Row { layout: &shape.layout, key: &[], row: &row }];
-        let frame = Frame::new(self.context, self.params, &[]).with_sources(&sources);
+        let frame = Frame::new(self.context, self.params, None).with_sources(&sources);
         for (column, code) in generated {
             all.push((*column, code.eval(&frame)?));
         }

@@ -8,7 +8,7 @@ use super::references::Settled;
 use super::rows::Writer;
 use super::turns::{Clock, Input, Turns};
 use crate::api::{Cells, Done, ExecContext, Flow, RowSink, RowView, Stop};
-use crate::eval::{Code, Frame, Source, SubPlan, SubResult};
+use crate::eval::{Code, Frame, Source, SubPlan, Subs};
 use crate::exec::{holds, subs as run_subs};
 use crate::plan::{DeletePlan, Find, UpdatePlan, WriteSchema};
 use crate::scratch::WriteBuffers;
@@ -115,7 +115,7 @@ impl Change<'_> {
         &self,
         context: &mut ExecContext<'_>,
         matches: &[Code],
-        subs: &[SubResult],
+        subs: &Subs,
         key: Vec<u8>,
         sink: &mut dyn RowSink,
         buffers: &mut WriteBuffers,
@@ -200,7 +200,7 @@ impl Change<'_> {
         &self,
         writer: &mut Writer<'_>,
         matches: &[Code],
-        subs: &[SubResult],
+        subs: &Subs,
         given: &[Datum],
         buffers: &mut WriteBuffers,
         out: &mut Output<'_>,
@@ -217,7 +217,7 @@ impl Change<'_> {
         {
             let row = Source::Row { layout: &shape.layout, key: &buffers.key, row: &buffers.old };
             let sources = [row, Source::Values(given)];
-            let frame = Frame::new(writer.context, writer.params, subs).with_sources(&sources);
+            let frame = Frame::new(writer.context, writer.params, Some(subs)).with_sources(&sources);
             if !holds(matches, &frame)? {
                 return Ok(());
             }
@@ -233,7 +233,7 @@ impl Change<'_> {
         out.done.rows += 1;
         let row = if self.update.is_some() { &buffers.new } else { &buffers.old };
         let sources = [Source::Row { layout: &shape.layout, key: &buffers.key, row }, Source::Values(given)];
-        let frame = Frame::new(writer.context, writer.params, subs).with_sources(&sources);
+        let frame = Frame::new(writer.context, writer.params, Some(subs)).with_sources(&sources);
         out.row(self.returning, frame)
     }
 }

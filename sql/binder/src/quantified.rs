@@ -1,0 +1,103 @@
+//! What the test of an ANY or ALL asks, where that can be answered without trying every element or row.
+
+use cairn_sql_types::comparison::Comparison;
+use cairn_sql_types::kernel::{Function, Volatility};
+use cairn_sql_types::members::Members;
+use cairn_sql_types::{TypeId, operators};
+
+use crate::tree::Expr;
+
+/// One comparison of a test.
+#[derive(Clone, Copy, Debug)]
+pub struct Compared<'e> {
+    /// The side that is the same for all elements or rows.
+    pub operand: &'e Expr,
+    /// The side that depends on nothing but the element or row.
+    pub member: &'e Expr,
+    function: &'static Function,
+}
+
+/// What a test asks.
+#[derive(Clone, Debug)]
+pub enum Question<'e> {
+    /// `= ANY`, or its opposite `<> ALL`: is there a member that equals the operands?
+    Among(Vec<Compared<'e>>),
+    /// Any other comparison of one value: the least member, the greatest and a NULL answer for all.
+    Beyond(Compared<'e>),
+}
+
+impl<'e> Question<'e> {
+    /// `None`: it is neither.
+    pub fn of(test: &'e Expr, all: bool) -> Option<Self> {
+        let tests = match (test, all) {
+            (Expr::And(tests), false) | (Expr::Or(tests), true) => tests,
+            _ => std::slice::from_ref(test),
+        };
+        let pairs = tests.iter().map(Compared::of).collect::<Option<Vec<_>>>()?;
+        let equal = |pair: &Compared<'e>| {
+            let function = if all { negator(pair.function)? } else { pair.function };
+            (Comparison::of(function) == Some(Comparison::Equal)).then_some(Compared { function, ..*pair })
+        };
+        if let Some(equalities) = pairs.iter().map(equal).collect() {
+            return Some(Self::Among(equalities));
+        }
+        let [pair] = pairs[..] else { return None };
+        let compares = [Some(pair.function), negator(pair.function)]
+            .into_iter()
+            .flatten()
+            .any(|own| Comparison::of(own).is_some());
+        (compares && pair.kind().is_some()).then_some(Self::Beyond(pair))
+    }
+}
+
+impl<'e> Compared<'e> {
+    fn of(test: &'e Expr) -> Option<Self> {
+        let Expr::Call { function, args, .. } = test else { return None };
+        let [operand, member] = args.as_slice() else { return None };
+        let is_in_sight = |part: &Expr| matches!(part, Expr::Element(_) | Expr::SubColumn(..));
+        let is_member = member.any(is_in_sight) && !member.any(|part| !is_in_sight(part) && !is_steady(part));
+        (function.strict && is_member && !operand.any(is_in_sight)).then_some(Self { operand, member, function })
+    }
+
+    /// The type by which both sides are hashed and ordered, if they have one.
+    pub fn kind(&self) -> Option<TypeId> {
+        Members::kind(self.operand.ty().id, self.member.ty().id)
+    }
+
+    /// The comparison as an expression: in [`Question::Among`] an equality.
+    pub fn test(&self) -> Expr {
+        let args = vec![self.operand.clone(), self.member.clone()];
+        Expr::Call { function: self.function, args, ty: cairn_sql_types::Type::plain(TypeId::BOOL) }
+    }
+}
+
+/// Has it one value all through its statement?
+pub fn is_fixed(expr: &Expr) -> bool {
+    match expr {
+        Expr::Param(..) => true,
+        Expr::Scalar(subquery, _) | Expr::ArraySubquery(subquery, _) => subquery.outer.is_empty(),
+        Expr::ArrayCast { arg, element, .. } => {
+            is_fixed(arg) && !element.any(|part| !matches!(part, Expr::Element(_)) && !is_steady(part))
+        }
+        other => {
+            let mut fixed = is_steady(other);
+            other.for_each_child(&mut |child| fixed = fixed && is_fixed(child));
+            fixed
+        }
+    }
+}
+
+/// Does a node give the same for the same children?
+fn is_steady(node: &Expr) -> bool {
+    match node {
+        Expr::Call { function, .. } => function.volatility != Volatility::Volatile,
+        Expr::Const(..) | Expr::Relabel(..) | Expr::ViaText(..) | Expr::Length { .. } | Expr::Array { .. } => true,
+        _ => false,
+    }
+}
+
+/// The comparison that is true where this one is false.
+pub fn negator(function: &'static Function) -> Option<&'static Function> {
+    let operator = operators::all().find(|operator| operator.function.oid == function.oid)?;
+    Some(operators::exact(operator.negator?, operator.left, operator.right)?.function)
+}
