@@ -164,6 +164,10 @@ pub trait AggregateState: Send + Any {
     fn merge(&mut self, context: &EvalContext<'_>, other: Box<dyn AggregateState>) -> Result<(), SqlError>;
     /// The result so far.
     fn finish(&self, context: &EvalContext<'_>) -> Result<Datum, SqlError>;
+    /// A copy, if the state is small and merging gives exactly what taking in the rows would: not for sums of floats.
+    fn copy(&self) -> Option<Box<dyn AggregateState>> {
+        None
+    }
     /// Bytes held, for memory accounting.
     fn bytes(&self) -> usize;
     /// For `merge`'s downcast.

@@ -3,14 +3,15 @@
 //! ```text
 //!  all rows --sort by partition, order--> partitions --> per row: peers, frame [start, end) --> value
 //! ```
-//! Aggregates over frames that begin at the partition's beginning keep one state that only grows; other frames are
-//! computed anew for every row, which costs the frame's length each time.
+//! Aggregates over frames that begin at the partition's beginning keep one state that only grows, and long frames that move on keep
+//! [several](sliding). Sums of floats, aggregates that collect, and frames with EXCLUDE are computed anew for every row.
 //!
 //! Where all rows do not fit into the query's memory they come sorted, and are worked on [in pieces](pieces).
 
 mod frame;
 mod pieces;
 mod range;
+mod sliding;
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -23,8 +24,12 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use self::frame::Partition;
 use self::pieces::InPieces;
 pub(crate) use self::range::Distance;
+use self::sliding::Sliding;
 use crate::context::Run;
 use crate::transform::{RowTransform, Work};
+
+/// Shorter frames are computed anew sooner than their states are merged.
+const SLIDING_MIN: usize = 8;
 
 /// What a call computes.
 #[derive(Clone, Copy, Debug)]
@@ -242,37 +247,36 @@ impl Call {
         run: &Run,
     ) -> Result<Vec<Datum>, SqlError> {
         let context = run.eval();
-        let growing = self.grows();
-        let mut state = before.state.take().unwrap_or_else(|| (aggregate.state)(&self.types));
+        let take = |state: &mut dyn kernel::AggregateState, row: usize| {
+            self.update(aggregate, state, partition.rows[row], &context)
+        };
+        let fresh = || (aggregate.state)(&self.types);
+        let is_whole = self.exclude == Exclude::Nothing;
+        let mut sliding = is_whole.then(fresh).and_then(Sliding::new);
+        let mut state = before.state.take().unwrap_or_else(fresh);
         let (mut taken, mut last) = (0, None);
-        let mut results = Vec::with_capacity(partition.rows.len());
+        let mut results: Vec<Datum> = Vec::with_capacity(partition.rows.len());
         for row in 0..partition.rows.len() {
             let (start, end) = partition.frame(row, &context)?;
-            if let (true, Some((upto, value))) = (growing, &last)
-                && *upto == end
-            {
-                results.push(Datum::clone(value));
-                continue;
-            }
-            if !growing {
+            let value = if is_whole && last == Some((start, end)) {
+                results[row - 1].clone()
+            } else if self.grows() {
+                // Ends of a growing frame never go back.
+                (taken..end).try_for_each(|member| take(&mut *state, member))?;
+                taken = taken.max(end);
+                state.finish(&context)?
+            } else if let Some(sliding) = sliding.as_mut().filter(|_| end - start >= SLIDING_MIN) {
                 run.check_cancel()?;
-                let mut state = (aggregate.state)(&self.types);
-                for (from, to) in partition.parts(row, (start, end)) {
-                    for member in partition.rows.get(from..to).unwrap_or_default() {
-                        self.update(aggregate, &mut *state, member, &context)?;
-                    }
-                }
-                results.push(state.finish(&context)?);
-                continue;
-            }
-            // Ends of a growing frame never go back.
-            for member in partition.rows.get(taken..end).unwrap_or_default() {
-                self.update(aggregate, &mut *state, member, &context)?;
-            }
-            taken = taken.max(end);
-            let value = state.finish(&context)?;
-            results.push(value.clone());
-            last = Some((end, value));
+                sliding.value(start..end, take, &context)?
+            } else {
+                run.check_cancel()?;
+                let mut state = fresh();
+                let mut members = partition.parts(row, (start, end)).into_iter().flat_map(|(from, to)| from..to);
+                members.try_for_each(|member| take(&mut *state, member))?;
+                state.finish(&context)?
+            };
+            results.push(value);
+            last = Some((start, end));
         }
         before.state = Some(state);
         Ok(results)

@@ -21,6 +21,10 @@ impl Accumulator for Count {
         Ok(())
     }
 
+    fn copy(&self) -> Option<Self> {
+        Some(Self(self.0))
+    }
+
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
         Ok(Datum::Int8(self.0))
     }

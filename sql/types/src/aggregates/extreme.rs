@@ -43,6 +43,10 @@ impl Accumulator for Extreme {
         Ok(())
     }
 
+    fn copy(&self) -> Option<Self> {
+        Some(Self { best: self.best.clone(), ..*self })
+    }
+
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
         Ok(self.best.clone())
     }

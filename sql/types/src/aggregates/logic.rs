@@ -35,6 +35,10 @@ impl<T: Copy + Send + for<'a> Arg<'a> + Answer + 'static> Accumulator for Fold<T
         Ok(())
     }
 
+    fn copy(&self) -> Option<Self> {
+        Some(Self { ..*self })
+    }
+
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
         self.value.answer()
     }

@@ -14,6 +14,10 @@ pub(super) trait Accumulator: Send + Sized + 'static {
     fn merge(&mut self, other: Self) -> Result<(), SqlError>;
     /// The result so far.
     fn finish(&self, context: &EvalContext<'_>) -> Result<Datum, SqlError>;
+    /// See [`AggregateState::copy`].
+    fn copy(&self) -> Option<Self> {
+        None
+    }
     /// Bytes held outside of the accumulator itself.
     fn heap_bytes(&self) -> usize {
         0
@@ -41,6 +45,10 @@ impl<A: Accumulator> AggregateState for State<A> {
 
     fn finish(&self, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
         self.0.finish(context)
+    }
+
+    fn copy(&self) -> Option<Box<dyn AggregateState>> {
+        self.0.copy().map(boxed)
     }
 
     fn bytes(&self) -> usize {

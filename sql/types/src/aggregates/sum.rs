@@ -38,6 +38,10 @@ impl<T: for<'a> Arg<'a> + Into<i64> + 'static> Accumulator for Integers<T> {
         Ok(())
     }
 
+    fn copy(&self) -> Option<Self> {
+        Some(Self { ..*self })
+    }
+
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
         if self.count == 0 { Ok(Datum::Null) } else { (self.answer)(self.total, self.count) }
     }
@@ -84,6 +88,10 @@ impl Accumulator for Numerics {
         self.total = take(&mut self.total).checked_add(other.total)?;
         self.count += other.count;
         Ok(())
+    }
+
+    fn copy(&self) -> Option<Self> {
+        Some(Self { total: self.total.clone(), ..*self })
     }
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
@@ -206,6 +214,10 @@ impl Accumulator for Intervals {
 
     fn merge(&mut self, other: Self) -> Result<(), SqlError> {
         self.add(other.total, other.count)
+    }
+
+    fn copy(&self) -> Option<Self> {
+        Some(Self { ..*self })
     }
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {

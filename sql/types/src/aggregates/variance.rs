@@ -60,6 +60,7 @@ impl Accumulator for Floats {
     }
 }
 
+#[derive(Clone)]
 struct Exact {
     measure: Measure,
     input: fn(&[Datum]) -> Result<Numeric, SqlError>,
@@ -111,6 +112,10 @@ impl Accumulator for Exact {
         self.sum_of_squares = take(&mut self.sum_of_squares).checked_add(other.sum_of_squares)?;
         self.count += other.count;
         Ok(())
+    }
+
+    fn copy(&self) -> Option<Self> {
+        Some(self.clone())
     }
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {

@@ -11,6 +11,7 @@ use crate::error::SqlError;
 const PLAIN_DIGITS: u16 = 8_000;
 
 /// `sum / 10^scale` and `squares / 10^(2 * scale)`
+#[derive(Clone)]
 pub(crate) struct PowerSums {
     sum: BigInt,
     squares: BigInt,

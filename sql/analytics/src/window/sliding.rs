@@ -1,0 +1,64 @@
+//! An aggregate over a frame that moves on, at the same cost for each row however long the frame is.
+//!
+//! ```text
+//!   start          middle          end
+//!     [ ------------ )                     `heads`: a state for the rows from each one up to the middle
+//!                    [ ------------ )      `tail`: one state, which grows
+//! ```
+//! A frame's value is that of its first head and the tail. When the start passes the middle, the end becomes the middle.
+
+use std::ops::Range;
+
+use cairn_sql_types::kernel::{AggregateState, EvalContext};
+use cairn_sql_types::{Datum, SqlError};
+
+type State = Box<dyn AggregateState>;
+
+/// The states for the last frame.
+pub(super) struct Sliding {
+    /// Of no rows.
+    empty: State,
+    /// The one of the last row before the middle is the first.
+    heads: Vec<State>,
+    middle: usize,
+    tail: State,
+    end: usize,
+}
+
+impl Sliding {
+    /// `None`: the aggregate has to see all rows one after the other.
+    pub(super) fn new(empty: State) -> Option<Self> {
+        Some(Self { tail: empty.copy()?, empty, heads: Vec::new(), middle: 0, end: 0 })
+    }
+
+    /// The aggregate over these rows. `take` gives a state one of them.
+    pub(super) fn value(
+        &mut self,
+        frame: Range<usize>,
+        take: impl Fn(&mut dyn AggregateState, usize) -> Result<(), SqlError>,
+        context: &EvalContext<'_>,
+    ) -> Result<Datum, SqlError> {
+        if !(self.middle - self.heads.len()..self.middle).contains(&frame.start) || frame.end < self.end {
+            (self.heads, self.tail) = (Vec::with_capacity(frame.len()), copy(&*self.empty)?);
+            (self.middle, self.end) = (frame.end, frame.end);
+            for row in frame.clone().rev() {
+                let mut head = copy(&*self.empty)?;
+                take(&mut *head, row)?;
+                if let Some(rest) = self.heads.last() {
+                    head.merge(context, copy(&**rest)?)?;
+                }
+                self.heads.push(head);
+            }
+        }
+        (self.end..frame.end).try_for_each(|row| take(&mut *self.tail, row))?;
+        self.end = frame.end;
+        self.heads.truncate(self.middle - frame.start);
+        let mut whole = copy(&**self.heads.last().unwrap_or(&self.empty))?;
+        whole.merge(context, copy(&*self.tail)?)?;
+        whole.finish(context)
+    }
+}
+
+fn copy(state: &dyn AggregateState) -> Result<State, SqlError> {
+    state.copy().ok_or_else(|| SqlError::internal("an aggregate's state has no copy any more"))
+}
