@@ -5,15 +5,16 @@
 //! batch, or needs those rows at once that belong together ([`Pieces`]); rows that wait are counted against the query's memory.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use cairn_sql_types::{Datum, SqlError, TypeId};
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{Field, SchemaRef};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{DFSchemaRef, Result};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
@@ -26,13 +27,14 @@ use datafusion::physical_plan::{
 };
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use futures::{Stream, StreamExt, TryStreamExt};
+use rustc_hash::FxHashMap;
 
 use crate::aggregate::size_of_datum;
 use crate::append::{Append, AppendExec};
 use crate::context::Run;
 use crate::error::wrap;
-use crate::leaf::{BATCH, batch_of, properties};
-use crate::value;
+use crate::leaf::{BATCH, properties};
+use crate::value::{self, Reader, Writer};
 
 /// What a transform does.
 pub(crate) trait RowTransform: fmt::Debug + Send + Sync {
@@ -63,16 +65,65 @@ pub(crate) trait Pieces: Send {
 /// Rows, some at a time, made when they are asked for.
 pub(crate) type Chunks = Box<dyn Iterator<Item = Result<Vec<Vec<Datum>>, SqlError>> + Send>;
 
-/// A transform over an input, all of whose columns it sees.
+/// A transform over an input.
 #[derive(Clone, Debug)]
 pub(crate) struct Transform {
-    pub(crate) input: LogicalPlan,
+    input: LogicalPlan,
     pub(crate) transform: Arc<dyn RowTransform>,
-    /// Types of the input's columns.
-    pub(crate) inputs: Arc<[TypeId]>,
-    /// Types of its own columns.
-    pub(crate) outputs: Arc<[TypeId]>,
-    pub(crate) schema: DFSchemaRef,
+    /// The columns of its rows: those that the input had at first, then its own. Those that nobody reads are NULL.
+    places: Arc<[Place]>,
+    schema: DFSchemaRef,
+}
+
+/// A column of a transform's rows.
+#[derive(Clone, Debug)]
+pub(crate) struct Place {
+    pub(crate) column: Column,
+    pub(crate) ty: TypeId,
+    pub(crate) role: Role,
+}
+
+/// What a transform has to do with a column.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Role {
+    /// It hands it on, if somebody wants it.
+    Passed,
+    /// It reads it, too.
+    Read,
+    /// It alone reads it.
+    Taken,
+    /// It computes it.
+    Made,
+}
+
+impl Transform {
+    pub(crate) fn new(input: LogicalPlan, transform: Arc<dyn RowTransform>, places: Arc<[Place]>) -> Result<Self> {
+        let mut fields = Vec::with_capacity(places.len());
+        for Place { column, ty, role } in places.iter() {
+            match (role, input.schema().maybe_index_of_column(column)) {
+                (Role::Made, _) => {
+                    fields.push((None, Arc::new(Field::new(&column.name, value::arrow_type(*ty), true))))
+                }
+                (Role::Passed | Role::Read, Some(at)) => {
+                    fields.push((column.relation.clone(), input.schema().field(at).clone()))
+                }
+                (Role::Taken, Some(_)) | (Role::Passed, None) => {}
+                (_, None) => {
+                    return Err(wrap(SqlError::internal("columns of an operator's input were lost in planning")));
+                }
+            }
+        }
+        let schema = Arc::new(DFSchema::new_with_metadata(fields, Default::default())?);
+        Ok(Self { input, transform, places, schema })
+    }
+
+    /// Where the columns of its input, or its own, are in its rows.
+    fn places_of(&self, schema: &DFSchema) -> Result<Arc<[(usize, TypeId)]>> {
+        let known: FxHashMap<&Column, usize> = self.places.iter().map(|place| &place.column).zip(0..).collect();
+        let place = |column: &Column| known.get(column).map(|at| (*at, self.places[*at].ty));
+        let places = schema.columns().iter().map(place).collect::<Option<_>>();
+        places.ok_or_else(|| wrap(SqlError::internal("an operator has got a column that it does not know")))
+    }
 }
 
 impl PartialEq for Transform {
@@ -119,7 +170,16 @@ impl UserDefinedLogicalNodeCore for Transform {
 
     fn with_exprs_and_inputs(&self, _: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
         let input = inputs.into_iter().next().ok_or_else(|| wrap(SqlError::internal("a transform without input")))?;
-        Ok(Self { input, ..self.clone() })
+        Self::new(input, self.transform.clone(), self.places.clone())
+    }
+
+    /// A set's rows would each bring a copy of the document that they were taken from.
+    fn necessary_children_exprs(&self, wanted: &[usize]) -> Option<Vec<Vec<usize>>> {
+        let (own, input) = (self.schema.columns(), self.input.schema());
+        let read = self.places.iter().filter(|place| matches!(place.role, Role::Read | Role::Taken));
+        let columns = wanted.iter().map(|at| &own[*at]).chain(read.map(|place| &place.column));
+        let needed: BTreeSet<usize> = columns.filter_map(|column| input.maybe_index_of_column(column)).collect();
+        Some(vec![needed.into_iter().collect()])
     }
 }
 
@@ -143,17 +203,14 @@ impl ExtensionPlanner for TransformPlanner {
             return Ok(Some(Arc::new(AppendExec::new(inputs.to_vec(), schema))));
         }
         let (Some(node), [input]) = (node.as_any().downcast_ref::<Transform>(), inputs) else { return Ok(None) };
-        if input.schema().fields().len() != node.inputs.len() {
-            return Err(wrap(SqlError::internal("columns of an operator's input were lost in planning")));
-        }
-        let schema = node.schema.inner().clone();
-        Ok(Some(Arc::new(TransformExec {
-            input: input.clone(),
-            transform: node.transform.clone(),
-            inputs: node.inputs.clone(),
-            outputs: node.outputs.clone(),
-            properties: properties(schema, EmissionType::Incremental),
-        })))
+        let step = Step {
+            inputs: node.places_of(node.input.schema())?,
+            width: node.places.iter().filter(|place| place.role != Role::Made).count(),
+            outputs: node.places_of(&node.schema)?,
+            schema: node.schema.inner().clone(),
+        };
+        let properties = properties(step.schema.clone(), EmissionType::Incremental);
+        Ok(Some(Arc::new(TransformExec { input: input.clone(), transform: node.transform.clone(), step, properties })))
     }
 }
 
@@ -162,8 +219,7 @@ impl ExtensionPlanner for TransformPlanner {
 struct TransformExec {
     input: Arc<dyn ExecutionPlan>,
     transform: Arc<dyn RowTransform>,
-    inputs: Arc<[TypeId]>,
-    outputs: Arc<[TypeId]>,
+    step: Step,
     properties: Arc<PlanProperties>,
 }
 
@@ -199,8 +255,7 @@ impl ExecutionPlan for TransformExec {
         Ok(Arc::new(Self {
             input,
             transform: self.transform.clone(),
-            inputs: self.inputs.clone(),
-            outputs: self.outputs.clone(),
+            step: self.step.clone(),
             properties: self.properties.clone(),
         }))
     }
@@ -215,7 +270,7 @@ impl ExecutionPlan for TransformExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let reservation = MemoryConsumer::new(self.transform.name()).register(context.memory_pool());
         let input = self.input.execute(partition, context)?;
-        let step = Step { inputs: self.inputs.clone(), outputs: self.outputs.clone(), schema: self.schema() };
+        let step = self.step.clone();
         let stream = match self.transform.clone().begin() {
             Work::Pieces(pieces) => step.in_pieces(input, reservation, pieces).boxed(),
             Work::Batches(mut work) => input
@@ -231,9 +286,13 @@ impl ExecutionPlan for TransformExec {
 }
 
 /// What leads from batches to rows and back.
+#[derive(Clone, Debug)]
 struct Step {
-    inputs: Arc<[TypeId]>,
-    outputs: Arc<[TypeId]>,
+    /// Place in a row and type of each column that comes...
+    inputs: Arc<[(usize, TypeId)]>,
+    width: usize,
+    /// ... and that goes.
+    outputs: Arc<[(usize, TypeId)]>,
     schema: SchemaRef,
 }
 
@@ -244,16 +303,32 @@ impl Step {
         work: &mut dyn FnMut(Vec<Vec<Datum>>) -> Chunks,
     ) -> Result<impl Stream<Item = Result<RecordBatch>> + Send + use<>> {
         let chunks = work(self.rows(batch)?);
-        let (outputs, schema) = (self.outputs.clone(), self.schema.clone());
-        Ok(futures::stream::iter(chunks.map(move |rows| batch_of(&rows.map_err(wrap)?, &outputs, &schema))))
+        let step = self.clone();
+        Ok(futures::stream::iter(chunks.map(move |rows| step.batch_of(&rows.map_err(wrap)?))))
     }
 
     fn rows(&self, batch: &RecordBatch) -> Result<Vec<Vec<Datum>>> {
-        value::rows(batch.columns(), &self.inputs, batch.num_rows()).map_err(wrap)
+        let mut rows = vec![vec![Datum::Null; self.width]; batch.num_rows()];
+        for (column, (place, ty)) in batch.columns().iter().zip(self.inputs.iter()) {
+            let reader = Reader::new(column, *ty).map_err(wrap)?;
+            for (number, row) in rows.iter_mut().enumerate() {
+                row[*place] = reader.get(number).map_err(wrap)?;
+            }
+        }
+        Ok(rows)
+    }
+
+    fn batch_of(&self, rows: &[Vec<Datum>]) -> Result<RecordBatch> {
+        let column = |(place, ty): &(usize, TypeId)| {
+            let mut writer = Writer::new(*ty, rows.len());
+            rows.iter().try_for_each(|row| writer.push(&row[*place])).map_err(wrap)?;
+            Ok(writer.finish())
+        };
+        Ok(RecordBatch::try_new(self.schema.clone(), self.outputs.iter().map(column).collect::<Result<_>>()?)?)
     }
 
     fn emit(&self, rows: Vec<Vec<Datum>>) -> Result<Vec<RecordBatch>> {
-        rows.chunks(BATCH).map(|rows| batch_of(rows, &self.outputs, &self.schema)).collect()
+        rows.chunks(BATCH).map(|rows| self.batch_of(rows)).collect()
     }
 
     /// Rows are forgotten when their piece is done.

@@ -52,7 +52,8 @@ impl Fitter<'_> {
             }
             LogicalPlan::Extension(own) if !own.node.as_any().is::<Append>() => {
                 let Some(node) = own.node.as_any().downcast_ref::<Transform>() else { return unknown() };
-                let node = Transform { transform: node.transform.in_run(self.run), ..node.clone() };
+                let mut node = node.clone();
+                node.transform = node.transform.in_run(self.run);
                 Ok(LogicalPlan::Extension(Extension { node: Arc::new(node) }))
             }
             other => Ok(other),

@@ -23,7 +23,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use cairn_sql_catalog::schema::TableKey;
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{SqlError, TypeId};
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -56,7 +56,7 @@ use crate::error::wrap;
 use crate::explain::scanned;
 use crate::lower::is_volatile;
 use crate::threads::Threads;
-use crate::value::{Writer, arrow_type};
+use crate::value::arrow_type;
 
 /// Rows of one batch.
 pub(crate) const BATCH: usize = 8192;
@@ -314,13 +314,4 @@ impl ExecutionPlan for LeafExec {
 pub(crate) fn assembled(arrays: Vec<ArrayRef>, rows: usize, schema: &SchemaRef) -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(schema.clone(), arrays, &options)?)
-}
-
-/// Rows as a batch.
-pub(crate) fn batch_of(rows: &[Vec<Datum>], types: &[TypeId], schema: &SchemaRef) -> Result<RecordBatch> {
-    let mut writers: Vec<Writer> = types.iter().map(|ty| Writer::new(*ty, rows.len())).collect();
-    for row in rows {
-        writers.iter_mut().zip(row).try_for_each(|(writer, value)| writer.push(value)).map_err(wrap)?;
-    }
-    assembled(writers.into_iter().map(Writer::finish).collect(), rows.len(), schema)
 }

@@ -1,12 +1,13 @@
 //! Set-returning functions, in FROM and in select lists.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr as Tree, RelId};
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
-use datafusion::arrow::datatypes::Field;
-use datafusion::common::{DFSchema, JoinType};
+use datafusion::arrow::datatypes::FieldRef;
+use datafusion::common::{Column, JoinType};
 use datafusion::logical_expr::{Extension, LogicalPlan, lit};
 
 use super::build::join_plans;
@@ -14,50 +15,38 @@ use super::scope::{Name, Plan, Slot};
 use super::{Lowerer, window};
 use crate::error;
 use crate::project_set::{Member, ProjectSet, SetCall};
-use crate::transform::{RowTransform, Transform};
-use crate::value::arrow_type;
+use crate::transform::{Place, Role, RowTransform, Transform};
 
 impl Lowerer {
-    /// Appends the columns of a transform to a plan; returns their slots.
+    /// Appends the columns of a transform to a plan; returns their slots. Those that it asks for have this role.
     pub(super) fn transformed(
         &mut self,
         plan: &mut Plan,
-        types: &[Type],
+        (types, role): (&[Type], Role),
         transform: impl FnOnce(&dyn Fn(&Slot) -> Result<usize, SqlError>) -> Result<Arc<dyn RowTransform>, SqlError>,
     ) -> Result<Vec<Slot>, SqlError> {
-        // The transform sees the columns that have a meaning, and those that it asks for.
         let schema = plan.plan.schema().clone();
-        let place = |slot: &Slot| {
-            let index = schema.index_of_column(&slot.column);
-            index.map_err(error::unwrap)
+        let index = |slot: &Slot| schema.index_of_column(&slot.column).map_err(error::unwrap);
+        let passed = |(column, field): (Column, &FieldRef)| Place {
+            column,
+            ty: window::raw_type(field.data_type()),
+            role: Role::Passed,
         };
-        let transform = transform(&place)?;
-        let mut inputs = Vec::with_capacity(schema.fields().len());
-        for field in schema.fields() {
-            inputs.push(window::raw_type(field.data_type()));
-        }
-        let mut outputs = inputs.clone();
-        let mut fields: Vec<_> = schema.iter().map(|(table, field)| (table.cloned(), field.clone())).collect();
-        let mut slots = Vec::with_capacity(types.len());
-        for ty in types {
-            let column = self.fresh_column();
-            fields.push((None, Arc::new(Field::new(&column.name, arrow_type(ty.id), true))));
-            outputs.push(ty.id);
-            slots.push(Slot { column, ty: *ty, nullable: true });
-        }
+        let mut places: Vec<Place> = schema.columns().into_iter().zip(schema.fields()).map(passed).collect();
         for slot in plan.scope.values() {
-            let index = place(slot)?;
-            inputs[index] = slot.ty.id;
-            outputs[index] = slot.ty.id;
+            places[index(slot)?].ty = slot.ty.id;
         }
-        let schema = DFSchema::new_with_metadata(fields, Default::default()).map_err(error::unwrap)?;
-        let node = Transform {
-            input: plan.plan.clone(),
-            transform,
-            inputs: inputs.into(),
-            outputs: outputs.into(),
-            schema: Arc::new(schema),
-        };
+        let places = RefCell::new(places);
+        let transform = transform(&|slot| {
+            let at = index(slot)?;
+            places.borrow_mut()[at] = Place { column: slot.column.clone(), ty: slot.ty.id, role };
+            Ok(at)
+        })?;
+        let slots: Vec<Slot> =
+            types.iter().map(|ty| Slot { column: self.fresh_column(), ty: *ty, nullable: true }).collect();
+        let made = slots.iter().map(|slot| Place { column: slot.column.clone(), ty: slot.ty.id, role: Role::Made });
+        let places = places.into_inner().into_iter().chain(made).collect();
+        let node = Transform::new(plan.plan.clone(), transform, places).map_err(error::unwrap)?;
         plan.plan = LogicalPlan::Extension(Extension { node: Arc::new(node) });
         Ok(slots)
     }
@@ -128,13 +117,13 @@ impl Lowerer {
                     args.push(match call {
                         Tree::SetCall { args, .. } => {
                             plan.volatile |= super::scope::is_volatile(call);
-                            args.iter().map(|arg| self.set_argument(&mut plan, arg)).collect::<Result<Vec<_>, _>>()?
+                            args.iter().map(|arg| self.taken_argument(&mut plan, arg)).collect::<Result<Vec<_>, _>>()?
                         }
-                        plain => vec![self.set_argument(&mut plan, plain)?],
+                        plain => vec![self.taken_argument(&mut plan, plain)?],
                     });
                 }
                 let run = self.run.clone();
-                self.transformed(&mut plan, columns, |place| {
+                self.transformed(&mut plan, (columns, Role::Taken), |place| {
                     let member = |(call, args): (&Tree, &Vec<Slot>)| {
                         let places = args.iter().map(place).collect::<Result<Vec<_>, _>>()?;
                         Ok(match call {
@@ -171,6 +160,13 @@ impl Lowerer {
         Ok(slot)
     }
 
+    /// The same as a column of its own, which ends at the call.
+    fn taken_argument(&mut self, plan: &mut Plan, arg: &Tree) -> Result<Slot, SqlError> {
+        let (slot, own) = (self.set_argument(plan, arg)?, self.fresh());
+        let column = self.with_column(plan, slot.expr().alias(own))?;
+        Ok(Slot { column, ..slot })
+    }
+
     /// Set-returning calls in a select list: the targets over their rows. Calls inside others' arguments come first, all in step, then
     /// those around them: `generate_series(generate_series(1, 2), generate_series(2, 3))` is 1, 2, then 2, 3.
     pub(super) fn set_calls(&mut self, plan: &mut Plan, mut targets: Vec<Tree>) -> Result<Vec<Tree>, SqlError> {
@@ -189,7 +185,7 @@ impl Lowerer {
         }
         let types: Vec<Type> = calls.iter().map(|(.., ty)| *ty).collect();
         let run = self.run.clone();
-        let slots = self.transformed(plan, &types, |place| {
+        let slots = self.transformed(plan, (&types, Role::Taken), |place| {
             let call = |(function, args, _): &(&'static Function, Vec<Slot>, Type)| {
                 let Body::Set(_, columns) = function.body else {
                     return Err(SqlError::internal("a function that returns no set"));
@@ -215,7 +211,7 @@ impl Lowerer {
     ) -> Result<Tree, SqlError> {
         match expr {
             Tree::SetCall { function, args, ty } if !args.iter().any(Tree::returns_set) => {
-                let args = args.iter().map(|arg| self.set_argument(plan, arg)).collect::<Result<Vec<_>, _>>()?;
+                let args = args.iter().map(|arg| self.taken_argument(plan, arg)).collect::<Result<Vec<_>, _>>()?;
                 calls.push((function, args, ty));
                 Ok(Tree::Column(rel, calls.len() - 1, ty))
             }

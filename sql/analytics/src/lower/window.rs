@@ -14,6 +14,7 @@ use super::query::NUMBER;
 use super::scope::{Name, Plan, Slot};
 use super::{Domain, Lowerer};
 use crate::run::Tables;
+use crate::transform::Role;
 use crate::value::{arrow_type, is_canonical};
 use crate::window::{Bound, Call, Distance, Exclude, Function, Offset, Order, Units, Windows};
 
@@ -125,7 +126,7 @@ impl Lowerer {
             let order: Vec<_> = partition.chain(first.order.iter().cloned()).collect();
             plan.plan = sort(plan.plan.clone(), &order)?;
         }
-        self.transformed(plan, &types, |place| {
+        self.transformed(plan, (&types, Role::Read), |place| {
             let call = |call: Prepared| {
                 let order = call.order.iter().map(|(slot, descending, nulls_first)| {
                     let (place, ty) = (place(slot)?, slot.ty.id);
