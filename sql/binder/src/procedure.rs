@@ -98,6 +98,8 @@ pub enum Step {
     Execute(Dynamic, Option<Into>),
     /// `target := expression`
     Assign(Target, String),
+    /// `array[1] := value`, which is refused when its turn comes.
+    AssignPart,
     /// IF, ELSIF, CASE: conditions with what they lead to; then ELSE.
     If(Vec<(String, Vec<Step>)>, Vec<Step>),
     /// LOOP and its kin.

@@ -214,6 +214,7 @@ impl Session {
                 let (ty, value) = one_value(inside)?;
                 self.assign(target, ty, value, inside).await
             }
+            Step::AssignPart => Err(SqlError::unsupported("an assignment to a part of a variable").into()),
             Step::Raise(raise) => self.raise(raise, inside).await,
             Step::Assert(condition, message) => {
                 if self.holds(condition, inside).await? {

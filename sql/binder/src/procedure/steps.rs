@@ -155,6 +155,10 @@ impl Reader<'_> {
         }
         if self.assigns() {
             let target = self.target()?;
+            if *self.kind() == TokenKind::Punct('[') {
+                self.text_until(&[])?;
+                return self.expect_end().map(|()| Some(Step::AssignPart));
+            }
             self.at += 1;
             let value = self.text_until(&[])?;
             self.expect_end()?;
@@ -202,7 +206,7 @@ impl Reader<'_> {
         Ok(step)
     }
 
-    /// `target :=`, `target =`
+    /// `target :=`, `target =`, `target[`
     fn assigns(&self) -> bool {
         let mut ahead = 0;
         loop {
@@ -211,7 +215,7 @@ impl Reader<'_> {
             }
             match self.kind_ahead(ahead + 1) {
                 TokenKind::Punct('.') => ahead += 2,
-                TokenKind::ColonEquals => return true,
+                TokenKind::ColonEquals | TokenKind::Punct('[') => return true,
                 kind => return *kind == TokenKind::Operator("=".into()),
             }
         }
