@@ -272,7 +272,9 @@ impl<'a> Compiler<'a> {
 /// How a function is called with such arguments.
 fn callee<'e>(function: &'static Function, args: impl IntoIterator<Item = &'e Expr>) -> Result<Callee, NotShort> {
     match function.body {
-        Body::Scalar(kernel) if function.volatility == Volatility::Volatile => Ok(Callee::Volatile(function.name, kernel)),
+        Body::Scalar(kernel) if function.volatility == Volatility::Volatile => {
+            Ok(Callee::Volatile(function.name, kernel))
+        }
         Body::Scalar(kernel) => Ok(Callee::Scalar(kernel)),
         Body::Typed(kernel) => Ok(Callee::Typed(kernel, args.into_iter().map(|arg| arg.ty().id).collect())),
         Body::Host => Ok(Callee::Host(function)),
