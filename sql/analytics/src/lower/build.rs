@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr as Tree, RelId};
 use cairn_sql_types::comparison::Comparison;
-use cairn_sql_types::{Datum, SqlError, Type, TypeId};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId, casts};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Column, JoinType, NullEquality};
 use datafusion::logical_expr::{Cast, EmptyRelation, Expr, Extension, LogicalPlan, LogicalPlanBuilder, SortExpr, lit};
@@ -207,6 +207,13 @@ impl Lowerer {
                 None => rest.push(condition),
             }
         }
+        for at in (0..rest.len()).take_while(|_| keys.0.is_empty()) {
+            if let Some(equality) = self.as_equality(&mut left, &mut right, kind, rest[at])? {
+                let mut on = on.to_vec();
+                on[at] = equality;
+                return self.join(left, right, kind, &on);
+            }
+        }
         let mut both = left.clone();
         both.scope.extend(right.scope.iter().map(|(name, slot)| (name.clone(), slot.clone())));
         let rest =
@@ -253,24 +260,25 @@ impl Lowerer {
         if is_volatile(condition) {
             return Ok(None);
         }
-        let within = |expr: &Tree, plan: &Plan| {
-            let rels = rels(expr);
-            !rels.is_empty() && expr_names(expr).iter().all(|name| plan.scope.contains_key(name))
-        };
         let (a, b) = match () {
-            () if within(a, left) && within(b, right) => (a, b),
-            () if within(b, left) && within(a, right) => (b, a),
+            () if left.has(a) && right.has(b) => (a, b),
+            () if left.has(b) && right.has(a) => (b, a),
             () => return Ok(None),
         };
         Ok(Some((self.common(left, a, common)?, self.common(right, b, common)?)))
     }
 
     fn common(&mut self, plan: &mut Plan, expr: &Tree, common: Common) -> Result<Column, SqlError> {
-        let value = plan.scalar(expr, &self.run)?;
         let value = match common {
-            Common::Same => key(value, expr.ty().id)?,
-            Common::Int8 if expr.ty().id == TypeId::INT8 => value,
-            Common::Int8 => Expr::Cast(Cast::new(Box::new(value), DataType::Int64)),
+            Common::Same => key(plan.scalar(expr, &self.run)?, expr.ty().id)?,
+            Common::Int8 if expr.ty().id == TypeId::INT8 => plan.scalar(expr, &self.run)?,
+            Common::Int8 => Expr::Cast(Cast::new(Box::new(plan.scalar(expr, &self.run)?), DataType::Int64)),
+            Common::Wider(ty) => {
+                let function = casts::find(expr.ty().id, ty).and_then(|cast| cast.function);
+                let cast =
+                    function.map(|function| Tree::Call { function, args: vec![expr.clone()], ty: Type::plain(ty) });
+                key(plan.scalar(cast.as_ref().unwrap_or(expr), &self.run)?, ty)?
+            }
         };
         self.with_column(plan, value)
     }
@@ -366,6 +374,13 @@ impl Lowerer {
     }
 }
 
+impl Plan {
+    /// Is an expression about columns of this plan, and no others?
+    pub(super) fn has(&self, expr: &Tree) -> bool {
+        !rels(expr).is_empty() && expr_names(expr).iter().all(|name| self.scope.contains_key(name))
+    }
+}
+
 /// Names that an expression without subqueries uses.
 fn expr_names(expr: &Tree) -> Vec<super::scope::Name> {
     let mut names = Vec::new();
@@ -380,7 +395,13 @@ enum Common {
     Same,
     /// Integers of different width.
     Int8,
+    /// One side is cast to the other's type, which has all its values.
+    Wider(TypeId),
 }
+
+/// Types that are compared with each other as they are, the widest last.
+const WIDENING: [&[TypeId]; 2] =
+    [&[TypeId::FLOAT4, TypeId::FLOAT8], &[TypeId::DATE, TypeId::TIMESTAMP, TypeId::TIMESTAMPTZ]];
 
 fn common_key(a: Type, b: Type) -> Option<Common> {
     let is_integer = |ty: Type| matches!(ty.id, TypeId::INT2 | TypeId::INT4 | TypeId::INT8);
@@ -389,7 +410,10 @@ fn common_key(a: Type, b: Type) -> Option<Common> {
         () if sortable::check(a.id).is_err() || sortable::check(b.id).is_err() => None,
         () if a.id == b.id || is_text(a) && is_text(b) => Some(Common::Same),
         () if is_integer(a) && is_integer(b) => Some(Common::Int8),
-        () => None,
+        () => {
+            let family = WIDENING.iter().find(|family| family.contains(&a.id) && family.contains(&b.id))?;
+            family.iter().rfind(|ty| [a.id, b.id].contains(ty)).copied().map(Common::Wider)
+        }
     }
 }
 

@@ -68,8 +68,8 @@ impl Lowerer {
         for unit in &mut units {
             self.apply(unit, &mut open)?;
         }
-        let late = self.early_semijoins(&mut units, late)?;
-        let mut unit = self.in_order(units, waiting, &mut open)?;
+        let mut late = self.early_semijoins(&mut units, late)?;
+        let mut unit = self.in_order(units, waiting, &mut open, &mut late)?;
         for Late { right, on } in outer {
             unit.plan = self.outer_join_to(unit.plan, JoinKind::Left, right, Some(on))?;
             defined(right, &mut unit.rels);
@@ -222,7 +222,7 @@ impl Lowerer {
         let mut conditions = Vec::new();
         let mut flat = Vec::new();
         flatten(item, &self.run, &mut flat, &mut conditions);
-        let (late, mut conditions): (Vec<Tree>, Vec<Tree>) =
+        let (mut late, mut conditions): (Vec<Tree>, Vec<Tree>) =
             conditions.into_iter().partition(|condition| has_subquery(condition) || is_volatile(condition));
         let mut rels = FxHashSet::default();
         rels.extend(base.scope.keys().filter_map(|name| match name {
@@ -243,7 +243,7 @@ impl Lowerer {
         for unit in &mut units {
             self.apply(unit, &mut conditions)?;
         }
-        let mut unit = self.in_order(units, waiting, &mut conditions)?;
+        let mut unit = self.in_order(units, waiting, &mut conditions, &mut late)?;
         self.filters(&mut unit.plan, &conditions)?;
         late.into_iter().try_for_each(|condition| self.condition(&mut unit.plan, condition))?;
         Ok(unit.plan)

@@ -6,6 +6,7 @@
 //!  select.rs     WHERE with subqueries, targets, DISTINCT
 //!  from.rs       FROM: leaves, outer joins, LATERAL
 //!  order.rs      the order of inner joins
+//!  one_of.rs     joins on elements of arrays
 //!  group.rs      GROUP BY, grouping sets, aggregates
 //!  late_sets.rs  sets of the select list that come after sorting
 //!  subquery.rs   subqueries in expressions
@@ -34,6 +35,7 @@ mod from;
 mod group;
 mod late_sets;
 mod limit;
+mod one_of;
 mod order;
 mod outer;
 mod outer_on;

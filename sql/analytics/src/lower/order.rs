@@ -1,7 +1,7 @@
 //! The order of inner joins.
 //!
-//! Greedy: of all pairs of units that an equality connects, the pair with the fewest rows is joined, again and again; units
-//! that nothing connects are multiplied last, the smallest first. How many rows a join gives:
+//! Greedy: of all pairs of units that an equality connects, the pair with the fewest rows is joined, again and again; then those
+//! that [an array](super::one_of) connects. Others are multiplied last, the smallest first. How many rows a join gives:
 //!
 //! ```text
 //! equalities cover a unique key of one side     left * right / rows of the key's table
@@ -18,6 +18,7 @@ use rustc_hash::FxHashSet;
 
 use super::Lowerer;
 use super::build::{has_subquery, one_row, rels};
+use super::one_of::OneOf;
 use super::scope::{Plan, is_volatile};
 
 /// Different values of a column about which nothing is known.
@@ -70,12 +71,13 @@ impl Unit {
 }
 
 impl Lowerer {
-    /// All units and items joined; conditions are applied as soon as their columns are there.
+    /// All units and items joined; conditions are applied as soon as their columns are there. Those that are `late` stay, as a rule.
     pub(super) fn in_order(
         &mut self,
         mut units: Vec<Unit>,
         mut waiting: Vec<Waiting<'_>>,
         open: &mut Vec<Tree>,
+        late: &mut Vec<Tree>,
     ) -> Result<Unit, SqlError> {
         if units.is_empty() {
             units.push(Unit::new(one_row(), FxHashSet::default(), 1));
@@ -90,9 +92,11 @@ impl Lowerer {
                     unit.rows = unit.rows.saturating_mul(ROWS_PER_ROW);
                     unit
                 }
+                (None, None) if self.connect_by_subquery(&mut units, late, open)? => continue,
                 (None, None) if units.len() > 1 => {
                     units.sort_by_key(|unit| unit.rows);
-                    self.join_pair(&mut units, (0, 1), open)?
+                    let pair = pair_by_elements(&units, open).unwrap_or((0, 1));
+                    self.join_pair(&mut units, pair, open)?
                 }
                 (None, None) if waiting.is_empty() => return Ok(units.remove(0)),
                 _ => return Err(SqlError::unsupported("this nesting of outer joins and outer references in FROM")),
@@ -100,6 +104,29 @@ impl Lowerer {
             self.apply(&mut next, open)?;
             units.push(next);
         }
+    }
+
+    /// Where only `b.id = (SELECT ... a.k)` connects two units, computes the subquery for its unit, which leaves a plain equality.
+    fn connect_by_subquery(
+        &mut self,
+        units: &mut [Unit],
+        late: &mut Vec<Tree>,
+        open: &mut Vec<Tree>,
+    ) -> Result<bool, SqlError> {
+        let connects = |(at, condition): (usize, &Tree)| {
+            let pair = pairs(units)
+                .find(|(a, b)| !is_volatile(condition) && equal_sides(condition, &units[*a], &units[*b]).is_some());
+            Some((at, pair?))
+        };
+        let Some((at, (a, b))) = late.iter().enumerate().find_map(connects) else { return Ok(false) };
+        let equality = late.remove(at).map_children(&mut |side| {
+            let own = if rels(&side).is_subset(&units[a].rels) { a } else { b };
+            let side = self.without_subqueries(&mut units[own].plan, side)?;
+            units[own].rels.extend(rels(&side));
+            Ok(side)
+        })?;
+        open.push(equality);
+        Ok(true)
     }
 
     /// Applies the conditions that a unit can answer alone.
@@ -158,9 +185,20 @@ impl Lowerer {
 
 /// The connected pair with the fewest rows after its join, in order of place.
 fn best_pair(units: &[Unit], open: &[Tree]) -> Option<(usize, usize)> {
-    let pairs = (0..units.len()).flat_map(|a| (a + 1..units.len()).map(move |b| (a, b)));
-    let connected = pairs.filter_map(|(a, b)| Some((joined_rows(&units[a], &units[b], open)?, (a, b))));
+    let connected = pairs(units).filter_map(|(a, b)| Some((joined_rows(&units[a], &units[b], open)?, (a, b))));
     connected.min_by_key(|(rows, _)| *rows).map(|(_, pair)| pair)
+}
+
+/// The first pair of which one has an array, and the other what is looked for in it.
+fn pair_by_elements(units: &[Unit], open: &[Tree]) -> Option<(usize, usize)> {
+    let conditions: Vec<OneOf<'_>> = open.iter().filter_map(OneOf::of).collect();
+    let looks =
+        |a: usize, b: usize| conditions.iter().any(|one| is_split(one.operand, &one.array, &units[a], &units[b]));
+    pairs(units).find(|(a, b)| looks(*a, *b) || looks(*b, *a))
+}
+
+fn pairs(units: &[Unit]) -> impl Iterator<Item = (usize, usize)> {
+    (0..units.len()).flat_map(|a| (a + 1..units.len()).map(move |b| (a, b)))
 }
 
 /// An item whose needs one of the units has.
@@ -173,8 +211,7 @@ fn ready(units: &[Unit], waiting: &[Waiting<'_>]) -> Option<(usize, usize)> {
 
 /// Rows of the join of two units that an equality connects.
 fn joined_rows(left: &Unit, right: &Unit, open: &[Tree]) -> Option<usize> {
-    let sides: Vec<(&Tree, &Tree)> =
-        open.iter().filter_map(|condition| equal_sides(condition, &left.rels, &right.rels)).collect();
+    let sides: Vec<(&Tree, &Tree)> = open.iter().filter_map(|condition| equal_sides(condition, left, right)).collect();
     if sides.is_empty() {
         return None;
     }
@@ -192,21 +229,18 @@ fn joined_rows(left: &Unit, right: &Unit, open: &[Tree]) -> Option<usize> {
 }
 
 /// The two sides of an equality between the two units.
-fn equal_sides<'a>(
-    condition: &'a Tree,
-    left: &FxHashSet<RelId>,
-    right: &FxHashSet<RelId>,
-) -> Option<(&'a Tree, &'a Tree)> {
+fn equal_sides<'a>(condition: &'a Tree, left: &Unit, right: &Unit) -> Option<(&'a Tree, &'a Tree)> {
     let Tree::Call { function, args, .. } = condition else { return None };
     let (Some(Comparison::Equal), [a, b]) = (Comparison::of(function), args.as_slice()) else { return None };
-    let (used_a, used_b) = (rels(a), rels(b));
-    let split = |a: &FxHashSet<RelId>, b: &FxHashSet<RelId>| a.is_subset(left) && b.is_subset(right);
-    match () {
-        () if used_a.is_empty() || used_b.is_empty() => None,
-        () if split(&used_a, &used_b) => Some((a, b)),
-        () if split(&used_b, &used_a) => Some((b, a)),
-        () => None,
-    }
+    [(a, b), (b, a)].into_iter().find(|(a, b)| is_split(a, b, left, right))
+}
+
+/// Is the first expression about the left unit alone, and the second about the right one?
+fn is_split(a: &Tree, b: &Tree, left: &Unit, right: &Unit) -> bool {
+    [(a, left), (b, right)].iter().all(|(side, unit)| {
+        let used = rels(side);
+        !used.is_empty() && used.is_subset(&unit.rels)
+    })
 }
 
 fn column(side: &Tree) -> Option<(RelId, usize)> {

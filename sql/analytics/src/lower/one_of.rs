@@ -1,0 +1,149 @@
+//! Joins on `x = ANY (array)`, `x IN (a, b)` or `x = a OR x = b`, by hash: the array's side gets a row for each different element.
+//!
+//! Where that side's rows must not double, as the left ones of an outer join, only their numbers do; and these join the other side first.
+
+use cairn_sql_binder::quantified::Question;
+use cairn_sql_binder::tree::Expr as Tree;
+use cairn_sql_types::compare::HashKey;
+use cairn_sql_types::comparison::Comparison;
+use cairn_sql_types::kernel::{Body, EvalContext, Function, Volatility};
+use cairn_sql_types::members::Members;
+use cairn_sql_types::{Datum, SqlError, Type, TypeId, functions};
+use datafusion::common::JoinType;
+use rustc_hash::FxHashSet;
+
+use super::Lowerer;
+use super::build::rels;
+use super::from::relation;
+use super::scope::{Name, Plan, is_volatile};
+use super::subquery::BOOL;
+
+/// A condition that holds where a value is one of an array's.
+pub(super) struct OneOf<'t> {
+    pub(super) operand: &'t Tree,
+    pub(super) array: Tree,
+    equal: &'static Function,
+    element: Type,
+}
+
+impl<'t> OneOf<'t> {
+    /// `None`: it is another one, or the array has nothing to do with any table.
+    pub(super) fn of(condition: &'t Tree) -> Option<Self> {
+        let found = match condition {
+            Tree::Quantified { array, test, all: false } if !rels(array).is_empty() => {
+                let (Question::Among(pairs), Tree::Call { function, .. }) = (Question::of(test, false)?, &**test)
+                else {
+                    return None;
+                };
+                let Tree::Element(element) = pairs[0].member else { return None };
+                Self { operand: pairs[0].operand, array: (**array).clone(), equal: function, element: *element }
+            }
+            Tree::InList { arg, list, equal, negated: false } => {
+                Self::listed(arg, equal, &list.iter().collect::<Vec<_>>())?
+            }
+            Tree::Or(arms) => Self::either(arms)?,
+            _ => return None,
+        };
+        let is_equality = Comparison::of(found.equal) == Some(Comparison::Equal);
+        let is_hashed = Members::kind(found.operand.ty().id, found.element.id).is_some();
+        (is_equality && is_hashed && !is_volatile(condition)).then_some(found)
+    }
+
+    fn listed(operand: &'t Tree, equal: &'static Function, list: &[&Tree]) -> Option<Self> {
+        let element = Type::plain(list.first()?.ty().id);
+        if element.id.nests()
+            || list.iter().any(|item| item.ty().id != element.id)
+            || list.iter().all(|item| rels(item).is_empty())
+        {
+            return None;
+        }
+        let (elements, ty) = (list.iter().copied().cloned().collect(), Type::plain(element.id.array()?));
+        Some(Self { operand, array: Tree::Array { elements, ty, nested: false }, equal, element })
+    }
+
+    /// Equalities of one type that have a side in common.
+    fn either(arms: &'t [Tree]) -> Option<Self> {
+        let Tree::Call { function: equal, args: first, .. } = arms.first()? else { return None };
+        first.iter().find_map(|operand| {
+            let other = |arm: &'t Tree| match arm {
+                Tree::Call { function, args, .. } if function.oid == equal.oid => match args.as_slice() {
+                    [same, other] | [other, same] if same.is_same(operand) && other.ty().id == operand.ty().id => {
+                        Some(other)
+                    }
+                    _ => None,
+                },
+                _ => None,
+            };
+            Self::listed(operand, equal, &arms.iter().map(other).collect::<Option<Vec<_>>>()?)
+        })
+    }
+
+    fn equals(&self, element: Tree) -> Tree {
+        Tree::Call { function: self.equal, args: vec![self.operand.clone(), element], ty: BOOL }
+    }
+}
+
+impl Lowerer {
+    /// Changes the sides of a join so that an equality does for this condition. `None`: it cannot, and they are as they were.
+    pub(super) fn as_equality(
+        &mut self,
+        left: &mut Plan,
+        right: &mut Plan,
+        kind: JoinType,
+        condition: &Tree,
+    ) -> Result<Option<Tree>, SqlError> {
+        use JoinType::{Inner, Left, LeftAnti, LeftSemi, Right};
+        let Some(one_of) = OneOf::of(condition) else { return Ok(None) };
+        let is_left = left.has(&one_of.array) && right.has(one_of.operand);
+        let is_right = right.has(&one_of.array) && left.has(one_of.operand);
+        Ok(Some(match kind {
+            Inner | Left | LeftSemi | LeftAnti if is_right => one_of.equals(self.elements(right, &one_of)?),
+            Inner | Right if is_left => one_of.equals(self.elements(left, &one_of)?),
+            Left | LeftSemi | LeftAnti if is_left => self.through_numbers(left, right, &one_of)?,
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Gives a plan a row for each element. Answers their column.
+    fn elements(&mut self, plan: &mut Plan, one_of: &OneOf<'_>) -> Result<Tree, SqlError> {
+        let (rel, ty) = (self.fresh_rel(), one_of.element);
+        let call = Tree::SetCall { function: &DIFFERENT_ELEMENTS, args: vec![one_of.array.clone()], ty };
+        *plan = self.function(plan.clone(), rel, &[call], &[ty], false)?;
+        Ok(Tree::Column(rel, 0, ty))
+    }
+
+    /// Gives each right row the numbers of the left ones that it matches. Answers the condition on these.
+    fn through_numbers(&mut self, left: &mut Plan, right: &mut Plan, one_of: &OneOf<'_>) -> Result<Tree, SqlError> {
+        let (number, own, rel) = (self.counted(left)?, self.fresh_rel(), self.fresh_rel());
+        left.scope.insert(Name::Column(own, 0), number.clone());
+        let mut expanded = left.clone();
+        let element = self.elements(&mut expanded, one_of)?;
+        let element = self.column_of(&mut expanded, &element)?;
+        let (numbers, slots) = self.renamed(expanded.plan, &[number.clone(), element])?;
+        let on = one_of.equals(Tree::Column(rel, 1, one_of.element));
+        *right = self.join(relation(numbers, rel, &slots, false), right.clone(), JoinType::Inner, &[on])?;
+        let function =
+            functions::by_name("int8eq").first().ok_or_else(|| SqlError::internal("numbers have an equality"))?;
+        Ok(Tree::Call { function, args: [own, rel].map(|rel| Tree::Column(rel, 0, number.ty)).into(), ty: BOOL })
+    }
+}
+
+/// Those of an array's elements that equal none before them.
+static DIFFERENT_ELEMENTS: Function = Function {
+    oid: 0,
+    name: "different_elements",
+    args: &[TypeId::ANYARRAY],
+    optional: 0,
+    variadic: false,
+    result: TypeId::ANYELEMENT,
+    strict: true,
+    volatility: Volatility::Immutable,
+    body: Body::Set(different_elements, &[("element", TypeId::ANYELEMENT)]),
+};
+
+fn different_elements(_: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
+    let [Datum::Array(array)] = args else { return Err(SqlError::internal("elements are those of an array")) };
+    let mut seen = FxHashSet::default();
+    let is_new = |element: &&Datum| seen.insert(HashKey { ty: array.element, datum: (*element).clone() });
+    Ok(array.elements.iter().filter(is_new).map(|element| vec![element.clone()]).collect())
+}

@@ -1,0 +1,109 @@
+//! Statements in which every row could meet every other. There are so many that no client would wait for that.
+
+use cairn_tests::{Client, Server};
+
+const ROWS: u64 = 100_000;
+
+/// `v` and `s` are the id once more, `tags` has it and the next one; one more row has NULLs.
+fn table(server: &Server, tail: &str) -> Client {
+    let mut client = server.connect();
+    client.ok(&format!("create table t (id int, v int, s varchar, tags int[], d date{tail}"));
+    client.ok(&format!(
+        "insert into t select i, i, i, array[i, i + 1], date '2000-01-01' + i from generate_series(1, {ROWS}) i"
+    ));
+    client.ok("insert into t values (0)");
+    client
+}
+
+fn assert_counts(client: &mut Client, cases: &[(&str, u64)]) {
+    for (statement, count) in cases {
+        let answer = client.ok(statement);
+        let found = if answer.rows.is_empty() { answer.tag.rsplit(' ').next().expect("a tag") } else { answer.value() };
+        assert_eq!(found, count.to_string(), "{statement:.200}");
+    }
+}
+
+#[test]
+fn members_are_looked_up() {
+    let server = Server::start(&[]);
+    let even: Vec<String> = (1..=ROWS / 2).map(|half| (2 * half).to_string()).collect();
+    let (list, half) = (even.join(","), ROWS / 2);
+    assert_counts(
+        &mut table(&server, ", primary key (id))"),
+        &[
+            ("select count(*) from t where v not in (select 2 * v from t where id > 0)", half),
+            ("select count(*) from t where v not in (select nullif(v, 2 * (v / 2)) from t)", 0),
+            ("select count(*) from t where v in (select 2 * v from t) or id = 0", half + 1),
+            ("select count(*) from t where (v, s) in (select v, s from t)", ROWS),
+            ("select count(*) from t where (v, s) not in (select v, s from t where v % 2 = 0)", half),
+            ("select count(*) from t where v >= all (select v from t where id > 0)", 1),
+            ("select count(*) from t where exists (select from t)", ROWS + 1),
+            (&format!("select count(*) from t where s = any ('{{{list}}}'::varchar[])"), half),
+            (&format!("update t set d = d where v in ({list})"), half),
+            (&format!("update t set d = d where v <> all ('{{{list}}}')"), half),
+            (&format!("delete from t where v in (select -id from t order by id limit {half})"), 0),
+            ("delete from t where ctid not in (select min(ctid) from t group by id / 2)", half),
+        ],
+    );
+}
+
+#[test]
+fn joins_go_by_hash() {
+    let server = Server::start(&[]);
+    assert_counts(
+        &mut table(&server, ", primary key (id))"),
+        &[
+            ("select count(*) from t a join t b on b.id = any (a.tags)", 2 * ROWS - 1),
+            ("select count(*) from t a left join t b on b.id = any (a.tags)", 2 * ROWS),
+            ("select count(*) from t a where not exists (select from t b where a.id = any (b.tags))", 1),
+            ("select count(*) from t a join t b on b.id = a.v or b.id = a.id", ROWS + 1),
+            ("select count(*) from t a join t b on b.id = (select max(id) from t c where c.v = a.v)", ROWS),
+            ("select count(*) from t a join t b on a.d = b.d::timestamp", ROWS),
+            ("select count(*) from t a join t b on a.v::real = b.v", ROWS),
+        ],
+    );
+}
+
+#[test]
+fn frames_and_sets_cost_each_row_once() {
+    let server = Server::start(&[]);
+    assert_counts(
+        &mut table(&server, ", primary key (id))"),
+        &[
+            (
+                "select max(n) from (select count(v) over (order by id rows between 50000 preceding and 50000 following) n from t) q",
+                ROWS,
+            ),
+            (
+                "select min(n) from (select sum(v::numeric) over (order by id rows between 1 following and unbounded following) n from t) q",
+                ROWS,
+            ),
+            ("select count(v) from unnest(array(select v from t)) v", ROWS),
+            ("select count(e) from (select jsonb_agg(v) doc from t) q, jsonb_array_elements(doc) e", ROWS + 1),
+        ],
+    );
+}
+
+/// Such rows are found on the first core, and changed on their shards by `ctid`.
+#[test]
+fn rows_without_a_key_are_changed_on_other_shards() {
+    let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
+    let mut client = table(&server, ") distributed by (id) in tier cores");
+    client.ok("create table gone as select generate_series(1, 30000) id");
+    assert_counts(&mut client, &[("delete from t using gone where gone.id = t.v", 30_000)]);
+}
+
+/// Workers that take jobs from a queue read no rows but theirs, so none of them fails.
+#[test]
+fn a_write_finds_the_rows_of_a_subquery_by_its_index() {
+    const TAKE: &str =
+        "update t set v = null where id in (select id from t where id >= $ order by id limit 3 for update skip locked)";
+    let server = Server::start(&[]);
+    let (mut one, mut other) = (table(&server, ", primary key (id))"), server.connect());
+    for (worker, first) in [(&mut one, "10"), (&mut other, "90000")] {
+        worker.ok("begin isolation level serializable");
+        assert_eq!(worker.ok(&TAKE.replace('$', first)).tag, "UPDATE 3");
+    }
+    one.ok("commit");
+    other.ok("commit");
+}
