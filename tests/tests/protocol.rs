@@ -110,6 +110,17 @@ fn portals_stop_at_their_row_limit() {
 }
 
 #[test]
+fn a_write_whose_rows_come_in_portions_keeps_its_tag() {
+    let (_server, mut client) = server_with_table();
+    let insert = parse("insert into t select generate_series(101, 103) returning *");
+    client.write(&[insert, bind(), execute(2), execute(2), sync()].concat()).expect("sent");
+    let answers = client.read_to_ready().expect("answers");
+    assert_eq!(kinds(&answers), "12DDsDCZ");
+    // As in PostgreSQL, it counts the last portion.
+    assert_eq!(answers[6].body, b"INSERT 0 1\0");
+}
+
+#[test]
 fn cancel_ends_a_waiting_statement() {
     let (server, mut holder) = server_with_table();
     holder.ok("begin");
