@@ -184,6 +184,7 @@ fn a_change_that_is_cancelled_has_not_happened() {
         scope.spawn(move || {
             for pause in (0..40).cycle().take_while(|_| !done.load(Ordering::SeqCst)) {
                 cancel(port, key).expect("sent");
+                // Nothing is waited for: pauses of all lengths let requests meet every step of a statement.
                 thread::sleep(Duration::from_micros(pause * pause * 20));
             }
         });

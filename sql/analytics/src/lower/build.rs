@@ -395,7 +395,7 @@ enum Common {
     Same,
     /// Integers of different width.
     Int8,
-    /// One side is cast to the other's type, which has all its values.
+    /// One side is cast to the other's type. That fails for a date beyond all timestamps.
     Wider(TypeId),
 }
 
