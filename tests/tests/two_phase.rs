@@ -112,3 +112,28 @@ fn there_are_no_more_than_the_server_allows() {
     client.ok("rollback prepared 'one'");
     assert_eq!(client.err("set max_prepared_transactions = 5"), "55P02");
 }
+
+/// What a database has promised as its part of a transaction over several clusters may have been answered to a client.
+#[test]
+fn a_schema_in_doubt_is_waited_for() {
+    const PART: &str = "cairn:0123456789abcdef0123456789abcdef:1";
+    let cases = [
+        ("create table new (id int)", "drop table if exists new", "select to_regclass('new') is null"),
+        ("create table new (id int)", "alter table if exists new rename to newer", "select to_regclass('new') is null"),
+        ("drop table newer", "create table newer (n int)", "select count(n) = 0 from newer"),
+        ("create type mood as enum ('ok')", "create table moods (m mood)", "select count(m) = 0 from moods"),
+    ];
+    let mut server = Server::start(&[]);
+    for (promised, next, holds) in cases {
+        prepare(&server, PART, promised);
+        server.kill();
+        server.restart().expect("it starts again");
+        let (mut early, mut other) = (server.connect(), server.connect());
+        thread::scope(|scope| {
+            scope.spawn(|| early.ok(next));
+            thread::sleep(A_MOMENT);
+            other.ok(&format!("commit prepared '{PART}'"));
+        });
+        assert_eq!(other.ok(holds).value(), "t", "{next}");
+    }
+}

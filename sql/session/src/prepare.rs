@@ -142,7 +142,7 @@ impl Session {
         let catalog = self.catalog();
         let settings = self.bind_settings();
         let bound = self.with_fold(|context| Binder::new(&catalog, &settings, context, params).bind(statement));
-        let bound = bound.map_err(|error| self.missing_for_now(error))?;
+        let bound = bound.map_err(|error| self.unfit_for_now(error))?;
         Ok(Prepared::new(text.into(), Some(bound), self.version_of(&catalog)))
     }
 
@@ -152,7 +152,7 @@ impl Session {
         let settings = self.bind_settings();
         let bound =
             self.with_fold(|context| Binder::new(&catalog, &settings, context, Vec::new()).closed().bind(statement));
-        let bound = bound.map_err(|error| self.missing_for_now(error))?;
+        let bound = bound.map_err(|error| self.unfit_for_now(error))?;
         Ok(Rc::new(Prepared::new(statement.text().into(), Some(bound), self.version_of(&catalog))))
     }
 

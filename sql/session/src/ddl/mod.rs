@@ -91,7 +91,7 @@ impl Session {
             self.check_writable(command_name(statement))?;
         }
         // What belongs to this session alone disturbs nobody: it needs no lock.
-        let mut temporary = self.is_own(&prepared);
+        let mut temporary = self.is_own(&prepared) && !self.skips_in_doubt(&prepared);
         if !temporary {
             self.lock_catalog(deadline).await?;
         }

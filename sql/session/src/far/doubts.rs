@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use cairn_base::{SpaceId, Timestamp};
+use cairn_sql_binder::ddl::Ddl;
+use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::prepared;
 use cairn_sql_types::large::elsewhere;
 use cairn_sql_types::{SqlError, SqlState};
@@ -54,20 +56,23 @@ impl Session {
         !self.core.undertakings.doubts.are_none()
     }
 
-    /// May a promise of which nobody knows whether it holds have made what a statement names?
+    /// May a promise of which nobody knows whether it holds have changed the schema?
     fn is_shape_open(&self) -> bool {
-        let prepared = self.core.prepared.table();
         let promises = self.core.undertakings.doubts.promises.borrow();
-        promises.iter().any(|one| prepared.get(one).is_some_and(|one| one.reshapes))
+        promises.iter().any(|one| self.core.prepared.table().get(one).is_some_and(|one| one.reshapes))
     }
 
-    /// What a statement names does not exist. Where it may yet, the statement is bound again, by [`Self::until_shaped`]'s callers.
-    pub(crate) fn missing_for_now(&self, error: SqlError) -> SqlError {
-        let is_missing = matches!(
-            error.state(),
-            SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN | SqlState::INVALID_SCHEMA_NAME
-        );
-        if is_missing && self.has_doubts() && self.is_shape_open() { elsewhere() } else { error }
+    /// A statement does not fit the schema. Where it may yet, the statement is bound again, by [`Self::until_shaped`]'s callers.
+    pub(crate) fn unfit_for_now(&self, error: SqlError) -> SqlError {
+        if self.is_shape_open() { elsewhere() } else { error }
+    }
+
+    /// Does a statement skip something, as IF EXISTS lets it, that may turn out to be otherwise?
+    pub(crate) fn skips_in_doubt(&self, prepared: &Prepared) -> bool {
+        let Some(Statement::Ddl(ddl)) = prepared.statement() else { return false };
+        let skips =
+            matches!(&**ddl, Ddl::Nothing { .. }) || matches!(&**ddl, Ddl::Drop { missing, .. } if !missing.is_empty());
+        skips && self.is_shape_open()
     }
 
     /// Waits until it is known what tables there are.
@@ -75,7 +80,7 @@ impl Session {
         let doubts = &self.core.undertakings.doubts;
         loop {
             let change = doubts.change.notified();
-            if doubts.are_none() || !self.is_shape_open() {
+            if !self.is_shape_open() {
                 return Ok(());
             }
             self.interruptible(deadline, change).await?;
