@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr as Tree, RelId};
-use cairn_sql_types::comparison::Comparison;
-use cairn_sql_types::{Datum, SqlError, Type, TypeId, casts};
-use datafusion::arrow::datatypes::DataType;
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use datafusion::common::{Column, JoinType, NullEquality};
-use datafusion::logical_expr::{Cast, EmptyRelation, Expr, Extension, LogicalPlan, LogicalPlanBuilder, SortExpr, lit};
+use datafusion::logical_expr::{EmptyRelation, Expr, Extension, LogicalPlan, LogicalPlanBuilder, SortExpr, lit};
 use rustc_hash::FxHashSet;
 
 use super::scope::{Plan, Slot, is_volatile};
@@ -247,42 +245,6 @@ impl Lowerer {
         Ok(Plan { plan, scope, volatile, base: None })
     }
 
-    /// Key columns for a condition `a = b` with `a` from the one side and `b` from the other.
-    fn equal_sides(
-        &mut self,
-        left: &mut Plan,
-        right: &mut Plan,
-        condition: &Tree,
-    ) -> Result<Option<(Column, Column)>, SqlError> {
-        let Tree::Call { function, args, .. } = condition else { return Ok(None) };
-        let (Some(Comparison::Equal), [a, b]) = (Comparison::of(function), args.as_slice()) else { return Ok(None) };
-        let Some(common) = common_key(a.ty(), b.ty()) else { return Ok(None) };
-        if is_volatile(condition) {
-            return Ok(None);
-        }
-        let (a, b) = match () {
-            () if left.has(a) && right.has(b) => (a, b),
-            () if left.has(b) && right.has(a) => (b, a),
-            () => return Ok(None),
-        };
-        Ok(Some((self.common(left, a, common)?, self.common(right, b, common)?)))
-    }
-
-    fn common(&mut self, plan: &mut Plan, expr: &Tree, common: Common) -> Result<Column, SqlError> {
-        let value = match common {
-            Common::Same => key(plan.scalar(expr, &self.run)?, expr.ty().id)?,
-            Common::Int8 if expr.ty().id == TypeId::INT8 => plan.scalar(expr, &self.run)?,
-            Common::Int8 => Expr::Cast(Cast::new(Box::new(plan.scalar(expr, &self.run)?), DataType::Int64)),
-            Common::Wider(ty) => {
-                let function = casts::find(expr.ty().id, ty).and_then(|cast| cast.function);
-                let cast =
-                    function.map(|function| Tree::Call { function, args: vec![expr.clone()], ty: Type::plain(ty) });
-                key(plan.scalar(cast.as_ref().unwrap_or(expr), &self.run)?, ty)?
-            }
-        };
-        self.with_column(plan, value)
-    }
-
     /// A copy of the domain with names of its own.
     pub(super) fn domain_plan(&mut self, domain: &Domain) -> Result<(Plan, Vec<Slot>), SqlError> {
         let mut plan = Plan { plan: domain.plan.clone(), scope: Default::default(), volatile: false, base: None };
@@ -386,35 +348,6 @@ fn expr_names(expr: &Tree) -> Vec<super::scope::Name> {
     let mut names = Vec::new();
     expr.walk(&mut |part| names.extend(super::scope::name_of(part)));
     names
-}
-
-/// How two types are joined by hash.
-#[derive(Clone, Copy)]
-enum Common {
-    /// Both sides as they are.
-    Same,
-    /// Integers of different width.
-    Int8,
-    /// One side is cast to the other's type. That fails for a date beyond all timestamps.
-    Wider(TypeId),
-}
-
-/// Types that are compared with each other as they are, the widest last.
-const WIDENING: [&[TypeId]; 2] =
-    [&[TypeId::FLOAT4, TypeId::FLOAT8], &[TypeId::DATE, TypeId::TIMESTAMP, TypeId::TIMESTAMPTZ]];
-
-fn common_key(a: Type, b: Type) -> Option<Common> {
-    let is_integer = |ty: Type| matches!(ty.id, TypeId::INT2 | TypeId::INT4 | TypeId::INT8);
-    let is_text = |ty: Type| matches!(ty.id, TypeId::TEXT | TypeId::VARCHAR | TypeId::NAME);
-    match () {
-        () if sortable::check(a.id).is_err() || sortable::check(b.id).is_err() => None,
-        () if a.id == b.id || is_text(a) && is_text(b) => Some(Common::Same),
-        () if is_integer(a) && is_integer(b) => Some(Common::Int8),
-        () => {
-            let family = WIDENING.iter().find(|family| family.contains(&a.id) && family.contains(&b.id))?;
-            family.iter().rfind(|ty| [a.id, b.id].contains(ty)).copied().map(Common::Wider)
-        }
-    }
 }
 
 /// A join on key columns and a condition.

@@ -33,6 +33,7 @@ mod condition;
 mod cte;
 mod from;
 mod group;
+mod join_keys;
 mod late_sets;
 mod limit;
 mod one_of;
