@@ -40,6 +40,19 @@ SELECT x.id, y.id FROM me x, me y WHERE (SELECT min(id) FROM me z WHERE z.a = x.
 SELECT id, (SELECT count(*) FROM me y WHERE y.b = (SELECT max(b) FROM me z WHERE z.a = x.a)) FROM me x ORDER BY id;
 -- Keys of two types
 SELECT x.id, y.id FROM me x, me y, me z, me w WHERE x.d = y.t AND y.t = z.t::timestamptz AND z.r = w.id ORDER BY 1, 2;
+CREATE TABLE me_far (id int, d date, t timestamp, z timestamptz);
+INSERT INTO me_far VALUES (1, '2024-03-01', '2024-03-01', '2024-03-01 00:00-05'), (2, '300000-01-01', '294276-12-31 23:00', '294276-12-31 23:00+00'), (3, 'infinity', 'infinity', 'infinity'), (4, '-infinity', '-infinity', '-infinity'), (5, NULL, NULL, '2024-03-01 00:00+00');
+SET TimeZone = 'America/New_York';
+SELECT x.id, y.id FROM me_far x LEFT JOIN me_far y ON x.d = y.t ORDER BY 1, 2;
+SELECT x.id, y.id FROM me_far x FULL JOIN me_far y ON y.z = x.d ORDER BY 1, 2;
+SELECT x.id, y.id FROM me_far x JOIN me_far y ON x.t = y.z ORDER BY 1, 2;
+SELECT id, d IN (SELECT t FROM me_far WHERE id < 5), d NOT IN (SELECT z FROM me_far y WHERE y.id <= x.id) FROM me_far x ORDER BY id;
+SELECT id FROM me_far WHERE d NOT IN (SELECT t FROM me_far WHERE id < 5) ORDER BY id;
+RESET TimeZone;
+DROP TABLE me_far;
+-- Lists of types that have no order
+SELECT n, n::text::xid IN ('1', '3', '5', '7', '9', '11', '13', NULL), n::text::xid <> ALL ('{2,3}'::xid[]) FROM generate_series(1, 6) n ORDER BY n;
+SELECT n, n::text::xid <> ANY (SELECT m::text::xid FROM generate_series(2, 2) m), n::text::xid IN (SELECT m::text::xid FROM generate_series(2, 3) m) FROM generate_series(1, 3) n ORDER BY n;
 -- Arrays are compared wherever values are.
 CREATE TABLE me_arrays (id int PRIMARY KEY, v int[] CHECK (v IN ('{1}', '{2}')), r int4range);
 SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'me_arrays_v_check';

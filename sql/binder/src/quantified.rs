@@ -1,11 +1,17 @@
 //! What the test of an ANY or ALL asks, where that can be answered without trying every element or row.
 
+use std::collections::HashMap;
+use std::sync::OnceLock;
+
 use cairn_sql_types::comparison::Comparison;
-use cairn_sql_types::kernel::{Function, Volatility};
+use cairn_sql_types::kernel::{Function, Operator, Volatility};
 use cairn_sql_types::members::Members;
 use cairn_sql_types::{TypeId, operators};
 
 use crate::tree::Expr;
+
+/// Fewer members are compared one by one.
+pub const MEMBERS_MIN: usize = 8;
 
 /// One comparison of a test.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +77,13 @@ impl<'e> Compared<'e> {
     }
 }
 
+/// The type by which the members of `operand IN (list)` are hashed, if they can be and it pays.
+pub fn list_kind(operand: &Expr, list: &[Expr], equal: &'static Function) -> Option<TypeId> {
+    let is_hashed =
+        list.len() >= MEMBERS_MIN && Comparison::of(equal) == Some(Comparison::Equal) && list.iter().all(is_fixed);
+    Members::kind(operand.ty().id, list.first()?.ty().id).filter(|_| is_hashed)
+}
+
 /// Has it one value all through its statement?
 pub fn is_fixed(expr: &Expr) -> bool {
     match expr {
@@ -98,6 +111,9 @@ fn is_steady(node: &Expr) -> bool {
 
 /// The comparison that is true where this one is false.
 pub fn negator(function: &'static Function) -> Option<&'static Function> {
-    let operator = operators::all().find(|operator| operator.function.oid == function.oid)?;
-    Some(operators::exact(operator.negator?, operator.left, operator.right)?.function)
+    static BY_FUNCTION: OnceLock<HashMap<u32, &'static Function>> = OnceLock::new();
+    let pair = |operator: &'static Operator| {
+        Some((operator.function.oid, operators::exact(operator.negator?, operator.left, operator.right)?.function))
+    };
+    BY_FUNCTION.get_or_init(|| operators::all().filter_map(pair).collect()).get(&function.oid).copied()
 }

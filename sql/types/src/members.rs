@@ -23,7 +23,7 @@ impl Members {
         match left {
             TypeId::INT2 | TypeId::INT4 | TypeId::INT8 => comparable(left, right).then_some(TypeId::INT8),
             TypeId::VARCHAR | TypeId::TEXT => comparable(left, right).then_some(TypeId::TEXT),
-            _ => (left == right && is_indexable(left)).then_some(left),
+            _ => (left == right && (is_indexable(left) || matches!(left, TypeId::XID | TypeId::CID))).then_some(left),
         }
     }
 

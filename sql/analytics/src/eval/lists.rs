@@ -3,7 +3,7 @@
 //!
 //! The tree stays as it is, for EXPLAIN and for the choice of an index; a list is found by the place of its node in memory.
 
-use cairn_sql_binder::quantified::{Compared, Question, is_fixed};
+use cairn_sql_binder::quantified::{Compared, MEMBERS_MIN, Question, is_fixed, list_kind};
 use cairn_sql_binder::tree::Expr;
 use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::{EvalContext, Function};
@@ -12,9 +12,6 @@ use cairn_sql_types::{Datum, SqlError, TypeId};
 use rustc_hash::FxHashMap;
 
 use super::{Frame, eval, eval_all, logic};
-
-/// Shorter lists are compared one by one.
-const LENGTH_MIN: usize = 8;
 
 /// The lists of one expression.
 #[derive(Debug, Default)]
@@ -58,10 +55,8 @@ impl Lists {
 /// A list whose members fail is not hashed: the error is for a row that gets that far.
 fn list_of(tree: &Expr, frame: &Frame<'_>) -> Option<List> {
     match tree {
-        Expr::InList { arg, list, equal, negated }
-            if list.len() >= LENGTH_MIN && is_equality(equal) && list.iter().all(is_fixed) =>
-        {
-            let mut members = Members::new(vec![Members::kind(arg.ty().id, list.first()?.ty().id)?]);
+        Expr::InList { arg, list, equal, negated } => {
+            let mut members = Members::new(vec![list_kind(arg, list, equal)?]);
             eval_all(list, frame).ok()?.into_iter().for_each(|value| members.insert([value]));
             Some(List { operands: vec![(**arg).clone()], members, negated: *negated })
         }
@@ -76,7 +71,7 @@ fn list_of(tree: &Expr, frame: &Frame<'_>) -> Option<List> {
             }
             Some(List { operands, members, negated: *all })
         }
-        Expr::Or(arms) if arms.len() >= LENGTH_MIN => rows(arms),
+        Expr::Or(arms) if arms.len() >= MEMBERS_MIN => rows(arms),
         _ => None,
     }
 }

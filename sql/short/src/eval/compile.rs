@@ -1,14 +1,12 @@
 //! From typed expressions to [`Code`].
 
-use cairn_sql_binder::quantified::{Compared, Question, is_fixed};
+use cairn_sql_binder::quantified::{Compared, Question, is_fixed, list_kind};
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery, Subscript as TreeSubscript};
 use cairn_sql_types::TypeId;
-use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::{Body, Function, Volatility};
-use cairn_sql_types::members::Members;
 
 use super::code::{Callee, Code, Subscript};
-use super::lookup::{Lookup, MEMBERS_MIN};
+use super::lookup::Lookup;
 use crate::plan::{NotShort, Planner, QueryPlan, is_volatile};
 
 /// Compiles the expressions of one query level. Collects the uncorrelated subqueries that it meets.
@@ -128,10 +126,7 @@ impl<'a> Compiler<'a> {
                     equal: callee(equal, std::iter::once(&**arg).chain(list.first()))?,
                     negated: *negated,
                 };
-                let is_hashed = list.len() >= MEMBERS_MIN
-                    && Comparison::of(equal) == Some(Comparison::Equal)
-                    && list.iter().all(is_fixed);
-                match list.first().and_then(|first| Members::kind(arg.ty().id, first.ty().id)).filter(|_| is_hashed) {
+                match list_kind(arg, list, equal) {
                     Some(kind) => self.lookup(plain, &[arg], &[], vec![kind], *negated)?,
                     None => plain,
                 }

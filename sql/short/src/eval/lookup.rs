@@ -9,9 +9,7 @@ use cairn_sql_types::{Datum, SqlError, TypeId};
 use super::code::Code;
 use super::frame::Frame;
 
-/// Fewer members are compared one by one.
-pub(super) const MEMBERS_MIN: usize = 8;
-/// So are all for the first rows: most statements have no more.
+/// Members are compared one by one for the first rows: most statements have no more.
 const PLAIN_ROWS: u8 = 4;
 
 /// A search that may be hashed.
