@@ -153,11 +153,7 @@ impl Lowerer {
             // The inner set's rows come first, then this one's for each of them.
             arg = self.set_calls(plan, vec![arg])?.remove(0);
         }
-        let slot = self.column_of(plan, &arg)?;
-        // Named, so that the transform knows its type.
-        let rel = self.fresh_rel();
-        plan.scope.insert(Name::Column(rel, 0), slot.clone());
-        Ok(slot)
+        self.column_of(plan, &arg)
     }
 
     /// The same as a column of its own, which ends at the call.

@@ -96,11 +96,6 @@ impl Lowerer {
         rank: bool,
     ) -> Result<Slot, SqlError> {
         partition.extend(self.told_apart(plan, domain)?);
-        // Named, so that the operator knows their types.
-        let rel = self.fresh_rel();
-        for (number, slot) in partition.iter().chain(order.iter().map(|(slot, ..)| slot)).enumerate() {
-            plan.scope.insert(Name::Column(rel, number), slot.clone());
-        }
         let call = Prepared {
             function: if rank { Function::Rank } else { Function::RowNumber },
             args: Vec::new(),
