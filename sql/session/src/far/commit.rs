@@ -78,7 +78,14 @@ impl Session {
                 self.before_commit_on(&part.tier, deadline).await?;
             }
             for mut part in parts {
-                self.commit_on(&mut part, deadline).await?;
+                match only_reads {
+                    // Whatever becomes of it, nothing has happened.
+                    true => {
+                        let said = self.hear_of(&[part.whereabouts()], deadline, part.branch.commit()).await?;
+                        said.map_err(|error| after_loss(error, false))?;
+                    }
+                    false => self.commit_on(&mut part, deadline).await?,
+                }
                 part.takes_part = false;
                 self.far.put_back(part);
             }
