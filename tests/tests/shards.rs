@@ -290,10 +290,12 @@ fn count_up(mut client: Client, id: u64, count: &AtomicU64, all: &AtomicU64, don
 fn a_guest_sees_a_commit_over_shards_once_it_is_answered() {
     let server = start(2);
     let mut writer = server.connect();
-    for round in 1..=5 {
+    // By keys: a statement about all shards would keep guests away by itself.
+    let changes: String = (1..=ACCOUNTS).map(|id| format!("update account set n = n + 1 where id = {id};")).collect();
+    for round in 1..=10 {
         let mut reader = guest(&server, &mut writer);
-        writer.ok("update account set n = n + 1");
-        assert_eq!(value(&mut reader, "select n from account where id = 1"), round);
+        writer.ok(&format!("begin isolation level read committed; {changes} commit"));
+        assert_eq!(value(&mut reader, &format!("select n from account where id = {round}")), round);
     }
 }
 

@@ -162,6 +162,7 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+    use crate::far::news::News;
 
     #[test]
     fn a_pass_ends_with_the_clearance_that_it_was_taken_under() {
@@ -176,6 +177,17 @@ mod tests {
         assert!(clearance.pass(true).is_none());
         clearance.give();
         assert!(!pass.still_holds());
+    }
+
+    #[test]
+    fn a_shard_that_lacks_news_is_sent_no_errand() {
+        let news = News::default();
+        news.clearance.give();
+        news.owe(&[], "committed", Rows::any());
+        assert!(news.clearance.pass(false).is_none());
+        news.clearance.give();
+        news.distrust("cores/1");
+        assert!(news.clearance.pass(false).is_none());
     }
 
     #[test]
