@@ -122,6 +122,11 @@ fn a_schema_in_doubt_is_waited_for() {
         ("create table new (id int)", "alter table if exists new rename to newer", "select to_regclass('new') is null"),
         ("drop table newer", "create table newer (n int)", "select count(n) = 0 from newer"),
         ("create type mood as enum ('ok')", "create table moods (m mood)", "select count(m) = 0 from moods"),
+        (
+            "create table t (i int)",
+            "do $$ declare n int := 7; begin insert into t values (n); end $$",
+            "select i = 7 from t",
+        ),
     ];
     let mut server = Server::start(&[]);
     for (promised, next, holds) in cases {

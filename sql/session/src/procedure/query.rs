@@ -32,6 +32,7 @@ impl Session {
         let found = match known {
             Some(found) => found.clone(),
             None => {
+                self.until_shaped(self.deadline()).await?;
                 let found = Rc::new(self.with_variables_found(text, variables, version)?);
                 inside.texts.insert(text.to_owned(), found.clone());
                 found
