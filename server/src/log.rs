@@ -38,14 +38,16 @@ pub(crate) fn new() -> (Log, Rc<Notify>) {
 }
 
 /// Drives the log for ever: what has gathered is written, what is written is reported. Ends when the log has failed, with
-/// the reason; the shard is poisoned then.
-pub(crate) async fn drive(log: Log, kicked: Rc<Notify>, core: Rc<Core>, mut delay: CommitDelay) -> String {
+/// the reason; the shard is poisoned then. `may_look`: may the core stay awake for others' commits, and for the end of a write?
+pub(crate) async fn drive(log: Log, kicked: Rc<Notify>, core: Rc<Core>, may_look: impl Fn() -> bool) -> String {
+    let mut delay = CommitDelay::default();
     let wake = match log.with(|wal| wal.wake_fd()).map(watch).transpose() {
         Ok(wake) => wake,
         Err(error) => return fail(&core, format!("cannot wait for the log device: {error}")),
     };
     loop {
         let now = core.monotonic_nanos();
+        delay.set_patient(may_look());
         match core.with_shard(|shard| log.turn(shard, &mut delay, now)) {
             // Sessions go on while commits wait for others, or for the disk.
             Ok(held) if held || delay.ends_soon(now) => {

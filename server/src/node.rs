@@ -12,7 +12,7 @@ use cairn_config::{self as config, Config};
 use cairn_sql_analytics::{Analytics, AnalyticsConfig, CopyLimits, Threads};
 use cairn_sql_session::{ClusterNow, Core, CoreConfig, EngineEntry, InstanceNow};
 use cairn_sql_wire::{Cancels, Hosts};
-use cairn_storage::{CommitDelay, DataDir, Layout, Log, LogHome, LogNote, Noted, Registered, open_shard, recover};
+use cairn_storage::{DataDir, Layout, Log, LogHome, LogNote, Noted, Registered, open_shard, recover};
 use cairn_txn::{LogIndex, Shard, ShardConfig};
 use cairn_wal::{DeviceKind, Durability, Options, Place, Wal};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -195,8 +195,9 @@ impl Node {
     pub(crate) fn work(&self, works: Works, tasks: &mut JoinSet<()>) -> impl Future<Output = String> + use<> {
         let (Works { kicked, inbox, reports }, log) = (works, &self.services.log);
         // Looking again whether a group may leave would take the processor from those it waits for if there were no other.
-        let delay = CommitDelay::new(!busy_poll::patience(self.config.pg_busy_poll).is_zero());
-        let driver = tokio::task::spawn_local(log::drive(log.clone(), kicked, self.core.clone(), delay));
+        let (looks, analytics) = (!busy_poll::patience(self.config.pg_busy_poll).is_zero(), self.analytics.clone());
+        let may_look = move || looks && !analytics.wants_time();
+        let driver = tokio::task::spawn_local(log::drive(log.clone(), kicked, self.core.clone(), may_look));
         if self.config.durability == config::Durability::Os {
             tasks.spawn_local(log::keep_synced(log.clone(), self.core.clone()));
         }

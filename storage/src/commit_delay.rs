@@ -56,6 +56,11 @@ impl CommitDelay {
         Self { patient, ..Self::default() }
     }
 
+    /// Patience takes a processor's time, for which others may have a better use now and then.
+    pub fn set_patient(&mut self, patient: bool) {
+        self.patient = patient;
+    }
+
     /// This many `commits` have gathered by now, whether a write is under way or not.
     pub fn gathered(&mut self, commits: usize, now: u64) {
         if commits > self.commits {

@@ -217,6 +217,11 @@ impl Analytics {
         self.pace.answers()
     }
 
+    /// Would large queries use the time of a processor that a core does not take? Never waits.
+    pub fn wants_time(&self) -> bool {
+        self.pace.is_tireless(Instant::now)
+    }
+
     /// Plans a query, on the pool. Errors: 0A000 for what this back end does not do.
     pub async fn prepare(&self, query: Arc<Query>, params: Vec<Type>) -> Result<Arc<PreparedQuery>, SqlError> {
         let resources = self.resources.clone();

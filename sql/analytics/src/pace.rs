@@ -46,6 +46,9 @@ pub(crate) struct Pace {
     /// The greatest part of the processors' time that queries leave.
     rest_max: f64,
     period: Mutex<Period>,
+    made: Instant,
+    /// Until when queries count as working without rest, in microseconds since `made`. Cores read it, who must not wait for `period`.
+    tireless_until: AtomicU64,
 }
 
 /// The running period.
@@ -70,8 +73,15 @@ impl Pace {
     pub(crate) fn new(processors: usize, percent: u8) -> Self {
         let room = processors.saturating_sub(PROCESSORS_OF_A_CORE) as f64 / PROCESSORS_OF_A_CORE as f64;
         let rest_max = f64::from(100 - percent.clamp(1, 100)) / 100.0;
-        let period = Period { begun: Instant::now(), cores: Vec::new(), given: None, taken: Duration::ZERO };
-        Self { processors: processors as f64, room, rest_max, period: Mutex::new(period) }
+        let made = Instant::now();
+        let period = Mutex::new(Period { begun: made, cores: Vec::new(), given: None, taken: Duration::ZERO });
+        Self { processors: processors as f64, room, rest_max, period, made, tireless_until: AtomicU64::new(0) }
+    }
+
+    /// Do large queries work without rest, so that they would use whatever time a core leaves?
+    pub(crate) fn is_tireless(&self, now: impl FnOnce() -> Instant) -> bool {
+        let until = self.tireless_until.load(Ordering::Relaxed);
+        until > 0 && now() < self.made + Duration::from_micros(until)
     }
 
     /// Where a core counts its answers, as long as it has this.
@@ -107,6 +117,8 @@ impl Pace {
             let owed = period.given.map_or(Duration::ZERO, |_| period.taken.saturating_sub(given(since)));
             (period.begun, period.taken) = (now, owed.min(given(PERIOD) * PERIODS_OWED_MAX));
             period.given = (rest > 0.0).then(|| given(PERIOD));
+            let until = if rest > 0.0 { Duration::ZERO } else { now - self.made + MEMORY };
+            self.tireless_until.store(until.as_micros() as u64, Ordering::Relaxed);
         }
         // Who has rested reads its clock again.
         (period.taken >= period.given?).then(|| (period.begun + PERIOD - now).max(GLANCE))
@@ -185,6 +197,19 @@ mod tests {
         assert_eq!(Scene { query: 9, ..BUSY_CORE }.work(), 100, "small queries");
         assert_eq!(Scene { processors: 4, ..BUSY_CORE }.work(), 100, "processors are left");
         assert_eq!(Scene { percent: 100, batch: 500, ..BUSY_CORE }.work(), 100, "all the time is theirs");
+    }
+
+    #[test]
+    fn queries_are_tireless_while_they_work_and_no_core_is_busy() {
+        let pace = Pace::new(2, 10);
+        let (answers, begun) = (pace.answers(), Instant::now());
+        assert!(!pace.is_tireless(|| begun));
+        pace.rest_after(GLANCE, begun, begun + PERIOD);
+        assert!(pace.is_tireless(|| begun + 2 * PERIOD));
+        assert!(!pace.is_tireless(|| begun + 2 * MEMORY), "they have ended");
+        answers.fetch_add(10_000, Ordering::Relaxed);
+        pace.rest_after(GLANCE, begun, begun + 2 * PERIOD);
+        assert!(!pace.is_tireless(|| begun + 2 * PERIOD), "they rest");
     }
 
     #[test]
