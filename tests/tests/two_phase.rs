@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use cairn_tests::{Client, ENGINES, Server};
+use cairn_tests::{Client, ENGINES, Server, eventually};
 
 /// Long enough for a statement to reach the row that it waits for.
 const A_MOMENT: Duration = Duration::from_millis(300);
@@ -113,10 +113,33 @@ fn there_are_no_more_than_the_server_allows() {
     assert_eq!(client.err("set max_prepared_transactions = 5"), "55P02");
 }
 
-/// What a database has promised as its part of a transaction over several clusters may have been answered to a client.
+/// The name of a part of a transaction over several clusters, whose client may have been answered before the decision arrives.
+const PART: &str = "cairn:0123456789abcdef0123456789abcdef:1";
+
+#[test]
+fn who_has_read_what_a_part_replaces_does_not_commit_ahead_of_it() {
+    let server = Server::start(&[]);
+    let (mut client, mut other) = (server.connect(), server.connect());
+    client.ok("create table t (id int primary key, v int); insert into t values (1, 0), (2, 0)");
+    for (gid, decision, outcome) in [("own", "commit", None), (PART, "rollback", None), (PART, "commit", Some("40001"))]
+    {
+        prepare(&server, gid, "update t set v = v + 1 where id = 1");
+        client.ok("begin isolation level serializable; select v from t where id = 1; update t set v = 1 where id = 2");
+        thread::scope(|scope| {
+            let commit = scope.spawn(|| client.query("commit").err().map(|failure| failure.code));
+            match gid {
+                PART => thread::sleep(A_MOMENT),
+                _ => eventually(60, "others are overtaken", || commit.is_finished()),
+            }
+            assert_eq!(commit.is_finished(), gid != PART);
+            other.ok(&format!("{decision} prepared '{gid}'"));
+            assert_eq!(commit.join().expect("it ends").as_deref(), outcome);
+        });
+    }
+}
+
 #[test]
 fn a_schema_in_doubt_is_waited_for() {
-    const PART: &str = "cairn:0123456789abcdef0123456789abcdef:1";
     let cases = [
         ("create table new (id int)", "drop table if exists new", "select to_regclass('new') is null"),
         ("create table new (id int)", "alter table if exists new rename to newer", "select to_regclass('new') is null"),

@@ -243,6 +243,7 @@ impl Session {
 
     /// Prepares the running transaction, with its parts on these other clusters. It holds once the log has it.
     pub(crate) async fn promise(&mut self, gid: &str, clusters: Vec<String>) -> Result<Promise, SqlError> {
+        let is_decided_elsewhere = is_undertaking(gid) && clusters.is_empty();
         let mut reserved = self.reserve(gid, clusters)?;
         let note = self.core.prepared.table()[&reserved.number].to_bytes().map_err(catalog_error)?;
         let Some(Active { mut txn, read_later, wait, catalog, sequences, .. }) = self.state.take() else {
@@ -254,6 +255,7 @@ impl Session {
             core.with_shard(|shard| shard.absorb(&mut txn, reads));
         }
         let draft = core.with_shard(|shard| shard.draft_prepare(&mut txn, prepared::place(reserved.number), note));
+        let draft = if is_decided_elsewhere { draft.into_part() } else { draft };
         let proposal = match draft.is_large() {
             false => draft.encode(),
             true => tokio::task::spawn_blocking(move || draft.encode())

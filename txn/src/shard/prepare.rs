@@ -16,7 +16,8 @@
 //!
 //! Transactions over several shards go the same way: each shard prepares its part, and decides when all have. So one that is prepared
 //! here may have committed, and others after it. Whoever begins a transaction knows that and chooses the moment; a snapshot that moves on
-//! by itself does not, so its transaction is validated even if it has written nothing.
+//! by itself does not, so its transaction is validated even if it has written nothing. And nobody commits ahead of such a
+//! [part](PrepareDraft::into_part) who has read what it replaces: whoever begins after the part's client was answered would have to see that commit, too.
 
 use std::ops::Bound;
 use std::rc::Rc;
@@ -75,6 +76,7 @@ pub struct PrepareDraft {
     bytes_max: usize,
     locks: Vec<Claim>,
     reads: Watched,
+    is_part: bool,
 }
 
 /// A transaction that is ready to be prepared.
@@ -87,6 +89,7 @@ pub struct Proposal {
     reads: Watched,
     /// The rows that store it.
     rows: Encoded,
+    is_part: bool,
 }
 
 /// A commit that met a prepared transaction. [`Shard::go_on`] ends it after the wait; dropped, it is aborted.
@@ -110,11 +113,19 @@ pub(super) struct Undecided {
     txn: TxnId,
     writes: Run,
     reads: Watched,
+    is_part: bool,
     /// Only its locks are left.
     state: Box<State>,
 }
 
 impl PrepareDraft {
+    /// Of a transaction over several shards, whose client may be answered before this one hears of the decision. That is not stored:
+    /// after a start the caller keeps readers away until it knows.
+    #[must_use]
+    pub fn into_part(self) -> Self {
+        Self { is_part: true, ..self }
+    }
+
     /// Is it worth another thread?
     pub fn is_large(&self) -> bool {
         self.writes.len() + self.locks.len() >= KEYS_MIN
@@ -138,8 +149,8 @@ impl PrepareDraft {
             debug_assert!(part < parts, "every part is removed again");
             rows.write(self.at.space, &self.at.part(part), Some(bytes));
         }
-        let reads = body.reads;
-        Proposal { at: self.at, parts, record, reads, rows: Draft::new(rows, self.bytes_max).encode() }
+        let (reads, rows) = (body.reads, Draft::new(rows, self.bytes_max).encode());
+        Proposal { at: self.at, parts, record, reads, rows, is_part: self.is_part }
     }
 }
 
@@ -162,7 +173,7 @@ impl Shard {
         let reads = state.reads.get_mut();
         let reads = Watched::of(reads.iter().map(|read| (read.space, read.read)).chain(guarded));
         let (locks, writes) = (locks.collect(), ahead::take(&mut state.writes));
-        PrepareDraft { at, note, writes, bytes_max: self.config.batch_bytes_max, locks, reads }
+        PrepareDraft { at, note, writes, bytes_max: self.config.batch_bytes_max, locks, reads, is_part: false }
     }
 
     /// The first phase: from now on the transaction can commit, whatever happens to others or to this process, once
@@ -204,12 +215,12 @@ impl Shard {
         if let Some(other) = self.undecided.iter().find(|other| meets(other)).map(|other| (other.at.space, other.txn)) {
             return Err(self.wait_for_decision(state, Rest::Prepare(Box::new(proposal)), other));
         }
-        let Proposal { at, parts, record, reads, rows } = proposal;
+        let Proposal { at, parts, record, reads, rows, is_part } = proposal;
         let mut storing = self.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
         self.begin_statement(&mut storing)?;
         let commit = self.commit_encoded(storing, rows)?;
         let (bytes, contents) = record.into_parts();
-        Ok((commit, Stored { at, parts, bytes, contents, reads }))
+        Ok((commit, Stored { at, parts, bytes, contents, reads, is_part }))
     }
 
     /// The second phase. [`TxnError::LogFull`] and [`TxnError::LogRefused`] have decided nothing: ask again.
@@ -227,7 +238,7 @@ impl Shard {
     }
 
     fn commit_prepared(&mut self, undecided: Undecided) -> Result<Commit, TxnError> {
-        let Undecided { at: home, parts, txn, writes, reads, state } = undecided;
+        let Undecided { at: home, parts, txn, writes, reads, is_part, state } = undecided;
         let (record, contents) = writes.into_parts();
         let mut bytes = Rc::into_inner(record).expect("nobody else has a prepared record").bytes;
         let at = self.next_timestamp();
@@ -241,7 +252,7 @@ impl Shard {
             }
             Err(error) => {
                 let writes = undecided_run(bytes, contents);
-                self.undecided.push(Undecided { at: home, parts, txn, writes, reads, state });
+                self.undecided.push(Undecided { at: home, parts, txn, writes, reads, is_part, state });
                 Err(error)
             }
         }
@@ -292,12 +303,12 @@ impl Shard {
             |op: &Op<'_>| matches!(op, Op::Delete { space, key } if *space == at.space && key.starts_with(&at.key));
         let parts = crate::record::ops(record).filter(|(_, op)| own(op)).count() as u32;
         let contents = Contents::of(record);
-        self.add_undecided(Stored { at, parts, bytes: record.into(), contents, reads }, state);
+        self.add_undecided(Stored { at, parts, bytes: record.into(), contents, reads, is_part: false }, state);
         Ok(())
     }
 
     fn add_undecided(&mut self, stored: Stored, mut state: Box<State>) {
-        let Stored { at, parts, bytes, contents, reads } = stored;
+        let Stored { at, parts, bytes, contents, reads, is_part } = stored;
         let txn = state.locks.txn;
         let request = Request {
             space: at.space,
@@ -308,7 +319,15 @@ impl Shard {
         };
         let held = self.locks.acquire(&mut state.locks, request, &mut self.events);
         debug_assert!(matches!(held, Acquired::Now), "nobody waits for a decision before there is something to decide");
-        self.undecided.push(Undecided { at, parts, txn, writes: undecided_run(bytes, contents), reads, state });
+        self.undecided.push(Undecided {
+            at,
+            parts,
+            txn,
+            writes: undecided_run(bytes, contents),
+            reads,
+            is_part,
+            state,
+        });
         self.note_obstacles();
     }
 
@@ -369,10 +388,14 @@ impl Shard {
             Some(encoded) => self.check_promised_spaces(encoded.dropped())?,
         }
         self.validate(state).map_err(|conflict| self.refuse(conflict))?;
-        let meets = |other: &&Undecided| match encoded {
+        let disturbs = |other: &Undecided| match &*encoded {
             None => state.writes.iter().any(|(space, key, _)| other.reads.contains(space, key)),
             Some(encoded) => writes_into(encoded.record(), &other.reads),
         };
+        let reads = state.reads.get_mut();
+        let overtakes =
+            |other: &Undecided| other.is_part && reads.iter().any(|read| other.writes.touches(read.space, read.read));
+        let meets = |other: &&Undecided| disturbs(other) || overtakes(other);
         let other = self.undecided.iter().find(meets).map(|other| (other.at.space, other.txn));
         match other {
             None => Ok(()),
@@ -426,6 +449,7 @@ struct Stored {
     bytes: Arc<[u8]>,
     contents: Contents,
     reads: Watched,
+    is_part: bool,
 }
 
 /// Whoever waits for a decision waits for this lock. Its key is none of a row.
