@@ -51,3 +51,12 @@ with x as (select id from customers) update customers set city = 'All' where id 
 with x as (select 1 as n union all select 2) select n, (select count(*) from x) from x order by n;
 with orders as (select 'shadow' as t) select * from orders;
 with t as (select id, vip from customers) select vip, array_agg(id order by id) from t group by vip order by vip;
+-- An item that is named once is read twice where an expression repeats its subquery.
+CREATE TABLE cte_once (i int);
+INSERT INTO cte_once VALUES (1), (2), (2), (3);
+SET force_parallel_mode = on;
+WITH w AS MATERIALIZED (SELECT DISTINCT i FROM cte_once ORDER BY 1) SELECT nullif((SELECT max(i) FROM w), 0);
+WITH w AS MATERIALIZED (SELECT DISTINCT i FROM cte_once ORDER BY 1) SELECT i, (SELECT max(i) FROM w) BETWEEN i AND i + 1 FROM cte_once ORDER BY 1;
+WITH w AS MATERIALIZED (SELECT b.i FROM cte_once a FULL JOIN cte_once b ON a.i = b.i + 1) SELECT CASE (SELECT count(*) FROM w) WHEN 0 THEN 'none' WHEN 6 THEN 'six' END;
+RESET force_parallel_mode;
+DROP TABLE cte_once;

@@ -16,6 +16,7 @@ mod store;
 use std::any::Any;
 use std::fmt;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -52,7 +53,7 @@ pub(crate) struct Kept {
     pub(crate) plan: LogicalPlan,
     schema: SchemaRef,
     /// Only one reader, which reads once.
-    single: bool,
+    single: AtomicBool,
     /// What nobody reads need not be computed.
     may_lose_columns: bool,
     /// The recursions whose last step it reads: its rows are those of one [`step`].
@@ -84,7 +85,7 @@ impl Kept {
             work_tables: work_tables(&plan),
             plan,
             schema,
-            single,
+            single: AtomicBool::new(single),
             may_lose_columns: false,
             read: OnceLock::new(),
             physical: Default::default(),
@@ -94,6 +95,15 @@ impl Kept {
         }
     }
 
+    fn is_single(&self) -> bool {
+        self.single.load(Ordering::Relaxed)
+    }
+
+    /// Another reader has turned up while the query is planned.
+    pub(crate) fn share(&self) {
+        self.single.store(false, Ordering::Relaxed);
+    }
+
     /// The same where it does not matter whether columns are computed that nobody reads.
     pub(crate) fn of_columns_read(self) -> Self {
         Self { may_lose_columns: true, ..self }
@@ -101,7 +111,7 @@ impl Kept {
 
     /// The same for an equal plan, of which nothing has been computed.
     pub(crate) fn with_plan(&self, plan: LogicalPlan) -> Self {
-        Self { may_lose_columns: self.may_lose_columns, ..Self::new(plan, self.name.clone(), self.single) }
+        Self { may_lose_columns: self.may_lose_columns, ..Self::new(plan, self.name.clone(), self.is_single()) }
     }
 
     /// The plan with some of its columns.
@@ -213,7 +223,7 @@ pub(crate) fn scanned<T: TableProvider>(scan: &TableScan) -> Option<Arc<T>> {
 
 /// Are its rows gone when one reader has had them?
 pub(crate) fn is_read_once(scan: &TableScan) -> bool {
-    scanned::<CteWorkTable>(scan).is_some() || scanned::<KeptTable>(scan).is_some_and(|table| table.0.single)
+    scanned::<CteWorkTable>(scan).is_some() || scanned::<KeptTable>(scan).is_some_and(|table| table.0.is_single())
 }
 
 /// The rows as a relation.
@@ -309,7 +319,7 @@ impl ExecutionPlan for KeptExec {
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (columns, schema) = (self.columns.clone(), self.schema());
-        let rows = match (self.kept.single, self.kept.physical.get()) {
+        let rows = match (self.kept.is_single(), self.kept.physical.get()) {
             (true, Some(plan)) => Rows::Through(plan.execute(partition, task)?),
             _ => Rows::Kept { kept: self.kept.clone(), task, next: 0 },
         };

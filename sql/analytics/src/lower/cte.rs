@@ -109,6 +109,8 @@ impl Lowerer {
         let place = self.ctes.iter().rposition(|item| item.cte.id == id);
         let place = place.ok_or_else(|| SqlError::internal("a WITH item that is not in sight"))?;
         if let Some(kept) = self.ctes[place].kept.clone() {
+            // Also one that is named once: NULLIF, BETWEEN and the like repeat a subquery.
+            kept.rows.share();
             return self.read_kept(&kept);
         }
         let cte = self.ctes[place].cte.clone();
