@@ -127,6 +127,7 @@ fn who_has_read_what_a_part_replaces_does_not_commit_ahead_of_it() {
         client.ok("begin isolation level serializable; select v from t where id = 1; update t set v = 1 where id = 2");
         thread::scope(|scope| {
             let commit = scope.spawn(|| client.query("commit").err().map(|failure| failure.code));
+            // That a commit does not end shows only by time. A slow machine makes the test miss a fault, never fail.
             match gid {
                 PART => thread::sleep(A_MOMENT),
                 _ => eventually(60, "others are overtaken", || commit.is_finished()),
@@ -159,6 +160,7 @@ fn a_schema_in_doubt_is_waited_for() {
         let (mut early, mut other) = (server.connect(), server.connect());
         thread::scope(|scope| {
             scope.spawn(|| early.ok(next));
+            // Time for a statement that does not wait to go wrong. One that comes after the decision passes, too.
             thread::sleep(A_MOMENT);
             other.ok(&format!("commit prepared '{PART}'"));
         });
