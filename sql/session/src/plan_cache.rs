@@ -73,7 +73,7 @@ impl PlanCache {
         self.entries.retain(|_, entry| entry.used > median);
     }
 
-    /// DISCARD PLANS
+    /// Forgets all of them.
     pub(crate) fn clear(&mut self) {
         self.entries.clear();
     }

@@ -342,10 +342,12 @@ impl Session {
 
     /// The statement as the newest catalog has it.
     pub(crate) async fn current(&mut self, prepared: Rc<Prepared>) -> Result<Rc<Prepared>, SqlError> {
-        if self.is_current(&prepared) {
-            return Ok(prepared);
-        }
-        let again = match self.prepare_again(&prepared) {
+        if self.is_current(&prepared) { Ok(prepared) } else { self.bind_again(&prepared).await }
+    }
+
+    /// Its text as it is understood now. 0A000 if that gives other columns.
+    pub(crate) async fn bind_again(&mut self, prepared: &Prepared) -> Result<Rc<Prepared>, SqlError> {
+        let again = match self.prepare_again(prepared) {
             Err(error) if large::is_elsewhere(&error) => {
                 let types: Vec<TypeId> = prepared.params().iter().map(|ty| ty.id).collect();
                 Box::pin(self.prepare_away(&prepared.text, &types)).await?

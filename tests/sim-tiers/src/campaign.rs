@@ -61,9 +61,10 @@ pub fn alone(plan: Plan) -> Result<Outcome, Box<Failure>> {
     on_large_stack(move || run(plan, &analytics()))
 }
 
-/// Starts the first clusters of a swarm, and lets a script do the rest: for counting what something costs.
-pub fn scripted(swarm: Swarm, script: fn(&mut Run)) {
-    on_large_stack(move || run_script(swarm, script));
+/// Starts the first clusters of a swarm, and lets a script do the rest: for counting what something costs, and for
+/// races that chance seldom finds.
+pub fn scripted<T: Send + 'static>(swarm: Swarm, script: impl FnOnce(&mut Run) -> T + Send + 'static) -> T {
+    on_large_stack(move || run_script(swarm, script))
 }
 
 fn on_large_stack<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {

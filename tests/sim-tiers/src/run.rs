@@ -127,12 +127,12 @@ pub fn run(plan: Plan, analytics: &Arc<Analytics>) -> Result<Outcome, Box<Failur
 }
 
 /// A run without troubles, and without clients but those of the script.
-pub(crate) fn run_script(swarm: Swarm, script: fn(&mut Run)) {
+pub(crate) fn run_script<T>(swarm: Swarm, script: impl FnOnce(&mut Run) -> T) -> T {
     let runtime = idle_runtime();
     let _entered = runtime.enter();
     let mut run = Run::new(swarm, SimRng::new(0), false, analytics());
     run.prepare();
-    script(&mut run);
+    script(&mut run)
 }
 
 /// For timers of connections. Nobody turns it: they never fire.
@@ -362,6 +362,12 @@ impl Run {
             return;
         }
         let name = self.rng.choose(&names).to_owned();
+        self.release(name);
+    }
+
+    /// The instance of this name is told to go.
+    pub fn release(&mut self, name: String) {
+        let Some(core) = self.nodes[0].core().cloned() else { return };
         let world = self.world.clone();
         self.nodes[0].spawn(async move {
             let released = core.release_instance(&name).await;

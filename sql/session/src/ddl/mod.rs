@@ -101,10 +101,14 @@ impl Session {
             prepared = self.claim(prepared, deadline).await?;
             temporary = false;
         }
+        if matches!(prepared.statement(), Some(Statement::Ddl(ddl)) if self.core.misses_cluster(ddl)) {
+            // The catalog is the same, so the cache would give it back as it is.
+            self.core.plans.borrow_mut().clear();
+            prepared = Box::pin(self.bind_again(&prepared)).await?;
+        }
         let Some(Statement::Ddl(ddl)) = prepared.statement() else {
             return Err(SqlError::internal("not a data definition statement").into());
         };
-        self.core.check_clusters(ddl)?;
         for object in large_objects_of(ddl) {
             Box::pin(self.check_object(object.0, deadline)).await?;
         }

@@ -8,11 +8,12 @@ use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_catalog::replica_sets::{self, Applicant, NamedTier, Place, Release, ReplicaSet};
 use cairn_sql_catalog::{CatalogError, edit};
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Lock, Shard, Txn, TxnError};
+use cairn_txn::{Access, Isolation, Lock, Shard, Txn, TxnError};
 use tokio::io::AsyncWriteExt;
 
 use super::branch::{Aside, Line};
 use crate::core::{Core, CoreConfig, LocalFuture};
+use crate::failure::catalog_error;
 
 /// All of them, at one moment.
 #[derive(Clone, Default)]
@@ -172,34 +173,27 @@ impl Core {
         Ok(())
     }
 
-    /// 55P03 while somebody changes tables, who may be about to bring some there.
+    /// 55P03 while somebody changes tables, who may be about to bring some there. Nobody begins to until the log has the change: only then do
+    /// statements see that the set has gone.
     async fn forget_set(&self, name: &str) -> Result<(), SqlError> {
-        let forget = |shard: &mut Shard, txn: &mut Txn| {
-            if matches!(edit::lock(shard, txn)?, Lock::Queued(_)) {
-                return Err(TxnError::LockNotAvailable.into());
-            }
-            if self.is_used(name) {
-                return Ok(());
-            }
-            let mut sets = replica_sets::read(shard, txn)?;
+        let locked = self.with_shard(lock_catalog_at_once).map_err(catalog_error)?;
+        let forget = |sets: &mut Vec<ReplicaSet>| {
             sets.retain(|other| !(other.leaves && other.name() == name));
-            replica_sets::write(shard, txn, &sets)
+            Ok(())
         };
-        self.in_transaction(forget).await?;
-        self.read_sets().await
+        let done = if self.is_used(name) { Ok(()) } else { self.change_sets(forget).await };
+        self.with_shard(|shard| shard.abort(locked));
+        done
     }
 
-    /// 40001 if a table is to be made on a cluster that has gone since the statement was understood.
-    pub(crate) fn check_clusters(&self, ddl: &Ddl) -> Result<(), SqlError> {
+    /// Is a table to be made on a cluster that has gone since the statement was understood?
+    pub(crate) fn misses_cluster(&self, ddl: &Ddl) -> bool {
         let clusters = match ddl {
             Ddl::SetTier(new) => &new.clusters,
-            Ddl::CreateTable(new) => &new.clusters,
-            _ => return Ok(()),
+            Ddl::CreateTable(new) | Ddl::CreateTableAs { table: new, .. } => &new.clusters,
+            _ => return false,
         };
-        let sets = self.sets.borrow();
-        let Some(gone) = clusters.iter().find(|cluster| !sets.has(cluster)) else { return Ok(()) };
-        let message = format!("cluster \"{gone}\" has just left");
-        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message).hint("The statement might succeed if retried."))
+        clusters.iter().any(|cluster| !self.sets.borrow().has(cluster))
     }
 
     /// Has a cluster rows of any table?
@@ -263,4 +257,15 @@ impl Core {
         self.take_sets(self.in_transaction(|shard, txn| Sets::read(&self.config, shard, txn, is_used)).await?);
         Ok(())
     }
+}
+
+/// A transaction that keeps all others from changing tables.
+fn lock_catalog_at_once(shard: &mut Shard) -> Result<Txn, CatalogError> {
+    let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
+    shard.begin_statement(&mut txn)?;
+    if let Lock::Queued(_) = edit::lock(shard, &mut txn)? {
+        shard.abort(txn);
+        return Err(TxnError::LockNotAvailable.into());
+    }
+    Ok(txn)
 }
