@@ -34,7 +34,7 @@ use crate::claims::{Body, Claim, RestoreError, Watched};
 use crate::error::{Conflict, TxnError};
 use crate::locks::{Acquired, LockMode, Request, TxnId, Wait};
 use crate::mode::{Access, Isolation};
-use crate::readset::Read;
+use crate::readset::{Read, ReadSet};
 use crate::record::{Record, RecordView, stamp};
 use crate::run::{Contents, Run};
 use crate::txn::{State, Txn};
@@ -116,6 +116,13 @@ pub(super) struct Undecided {
     is_part: bool,
     /// Only its locks are left.
     state: Box<State>,
+}
+
+impl Undecided {
+    /// Does it write anything that another transaction has read?
+    fn replaces(&self, reads: &ReadSet) -> bool {
+        reads.iter().any(|read| self.writes.touches(read.space, read.read))
+    }
 }
 
 impl PrepareDraft {
@@ -393,8 +400,7 @@ impl Shard {
             Some(encoded) => writes_into(encoded.record(), &other.reads),
         };
         let reads = state.reads.get_mut();
-        let overtakes =
-            |other: &Undecided| other.is_part && reads.iter().any(|read| other.writes.touches(read.space, read.read));
+        let overtakes = |other: &Undecided| other.is_part && other.replaces(reads);
         let meets = |other: &&Undecided| disturbs(other) || overtakes(other);
         let other = self.undecided.iter().find(meets).map(|other| (other.at.space, other.txn));
         match other {
@@ -414,8 +420,8 @@ impl Shard {
     #[cold]
     pub(super) fn check_nothing_missed(&mut self, state: &mut State) -> Result<(), TxnError> {
         self.validate(state).map_err(|conflict| self.refuse(conflict))?;
-        let is_written = |space, read| self.undecided.iter().any(|other| other.writes.touches(space, read));
-        let is_missed = state.reads.get_mut().iter().any(|read| is_written(read.space, read.read));
+        let reads = state.reads.get_mut();
+        let is_missed = self.undecided.iter().any(|other| other.replaces(reads));
         if is_missed { Err(self.refuse(Conflict::ReadWriteDependency)) } else { Ok(()) }
     }
 
