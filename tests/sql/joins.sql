@@ -74,3 +74,14 @@ select count(*) from customers c full join orders o on o.id = c.id where o.id is
 select count(*) from customers c left join orders o on o.id = c.id where not (o.id is not null);
 select count(*) from customers c left join orders o on o.id = c.id where (o.id = 1) is not true;
 select count(*) from customers c left join orders o on o.id = c.id where case when o.id is null then 1 else 2 end = 1;
+-- Many more rows than the other side's keys span: the scan tests them against a bit for each number.
+create table visits (id int primary key, page int, wide bigint, day date);
+insert into visits select i, nullif(i * 7 % 101 - 50, 3), i * 13 % 97 + 5000000000, date '2000-01-01' + i * 3 % 89 - 40 from generate_series(1, 20000) i;
+create table pages (page int, wide bigint, day date);
+insert into pages values (-20, 5000000010, '1999-12-25'), (0, 5000000011, '2000-01-01'), (3, null, null), (null, 5000000060, '2000-01-09'), (31, 5000000060, null);
+select page, count(*), sum(id) from visits join pages using (page) group by page order by page;
+select wide, count(*), sum(id) from visits join pages using (wide) group by wide order by wide;
+select day, count(id), sum(id) from pages left join visits using (day) group by day order by day;
+select count(*), sum(id) from visits v join pages p on v.page is not distinct from p.page;
+select count(*), sum(id) from visits v where not exists (select from pages p where p.page = v.page);
+select count(*), sum(id) from visits v join pages p on (v.page, 60 / (v.page - 3)) = (p.page, 60 / nullif(p.page - 3, 0));

@@ -16,6 +16,7 @@ pub(crate) mod estimate;
 mod file;
 pub(crate) mod key;
 mod offered;
+mod sieve;
 pub(crate) mod source;
 mod stored;
 

@@ -160,7 +160,7 @@ impl Wanted {
             *rows = passed.set_indices().map(|row| rows[row]).collect();
         }
         let column = |place: usize, rows: &[u32]| source.column(self.columns[place], self.types[place], rows);
-        self.offered.iter().try_for_each(|offered| offered.retain(&self.schema, rows, column))
+        self.offered.iter().try_for_each(|offered| offered.retain(&self.schema, rows, column, run))
     }
 
     /// The wanted columns of these rows.

@@ -1,0 +1,148 @@
+//! A join's filter over whole numbers, as one bit for each number from its least key to its greatest.
+//!
+//! The join's own table has four bytes for each number, or more for each key. Where keys come in no order and the table has outgrown the processor's
+//! cache, each look into it waits for memory. The bits still fit.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use cairn_sql_types::SqlError;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanBufferBuilder, Int32Array, Int64Array};
+use datafusion::arrow::buffer::BooleanBuffer;
+use datafusion::arrow::datatypes::{DataType, Int32Type, Int64Type};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
+use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
+
+use super::BATCH;
+
+/// Most numbers: their bits take 4 MB.
+const NUMBERS_MAX: u64 = 1 << 25;
+
+/// The numbers that a filter can let pass.
+#[derive(Debug)]
+pub(super) struct Span {
+    numbers: RangeInclusive<i64>,
+    ty: DataType,
+}
+
+impl Span {
+    /// Of a filter over one column. `None` unless it names both ends, these are near enough, and it computes nothing of the column: that might
+    /// fail for a number which no row has.
+    pub(super) fn of(filter: &Arc<dyn PhysicalExpr>) -> Option<Self> {
+        let parts = split_conjunction(filter);
+        let is_plain = |value: &&Arc<dyn PhysicalExpr>| value.is::<Column>() || value.is::<Literal>();
+        if !parts.iter().all(|part| part.children().iter().all(is_plain)) {
+            return None;
+        }
+        let end = |operator| parts.iter().find_map(|part| bound(part, operator));
+        let ((least, ty), (greatest, _)) = (end(Operator::GtEq)?, end(Operator::LtEq)?);
+        (greatest.abs_diff(least) < NUMBERS_MAX).then_some(Self { numbers: least..=greatest, ty })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.numbers.size_hint().0
+    }
+
+    /// Asks the filter about each of the numbers.
+    pub(super) fn sieve(&self, test: impl Fn(ArrayRef) -> Result<BooleanBuffer, SqlError>) -> Result<Sieve, SqlError> {
+        let mut passes = BooleanBufferBuilder::new(self.len() + 1);
+        for first in self.numbers.clone().step_by(BATCH) {
+            let numbers = first..=first.saturating_add(BATCH as i64 - 1).min(*self.numbers.end());
+            passes.append_buffer(&test(match self.ty {
+                // They fit: both ends do.
+                DataType::Int32 => Arc::new(Int32Array::from_iter_values(numbers.map(|number| number as i32))),
+                _ => Arc::new(Int64Array::from_iter_values(numbers)),
+            })?);
+        }
+        passes.append(false);
+        Ok(Sieve { least: *self.numbers.start(), passes: passes.finish() })
+    }
+}
+
+/// The number in `column OPERATOR number`, and its type.
+fn bound(part: &Arc<dyn PhysicalExpr>, operator: Operator) -> Option<(i64, DataType)> {
+    let comparison = part.downcast_ref::<BinaryExpr>().filter(|comparison| *comparison.op() == operator)?;
+    match comparison.right().downcast_ref::<Literal>()?.value() {
+        ScalarValue::Int32(Some(number)) => Some(((*number).into(), DataType::Int32)),
+        ScalarValue::Int64(Some(number)) => Some((*number, DataType::Int64)),
+        _ => None,
+    }
+}
+
+/// The filter's answers.
+#[derive(Debug)]
+pub(super) struct Sieve {
+    least: i64,
+    /// The last bit stands for all numbers outside the span.
+    passes: BooleanBuffer,
+}
+
+impl Sieve {
+    /// Which of these keys pass. NULL does not.
+    pub(super) fn test(&self, keys: &ArrayRef) -> BooleanBuffer {
+        let passed = match keys.as_primitive_opt::<Int32Type>() {
+            Some(keys) => self.test_numbers(keys.values()),
+            None => self.test_numbers(keys.as_primitive::<Int64Type>().values()),
+        };
+        match keys.nulls() {
+            Some(nulls) => &passed & nulls.inner(),
+            None => passed,
+        }
+    }
+
+    fn test_numbers<N: Copy + Into<i64>>(&self, keys: &[N]) -> BooleanBuffer {
+        let (bits, outside) = (self.passes.values(), self.passes.len() as u64 - 1);
+        let word = |keys: &[N]| {
+            keys.iter().enumerate().fold(0, |word, (row, key)| {
+                let at = (*key).into().wrapping_sub(self.least).cast_unsigned().min(outside) as usize;
+                word | u64::from(bits[at / 8] >> (at % 8) & 1) << row
+            })
+        };
+        BooleanBuffer::new(keys.chunks(64).map(word).collect::<Vec<u64>>().into(), 0, keys.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::physical_expr::conjunction;
+    use datafusion::physical_expr::expressions::lit;
+
+    use super::*;
+
+    fn binary(left: Arc<dyn PhysicalExpr>, operator: Operator, number: i64) -> Arc<dyn PhysicalExpr> {
+        Arc::new(BinaryExpr::new(left, operator, lit(number)))
+    }
+
+    fn key() -> Arc<dyn PhysicalExpr> {
+        Arc::new(Column::new("key", 0))
+    }
+
+    fn between(least: i64, greatest: i64) -> Arc<dyn PhysicalExpr> {
+        conjunction([binary(key(), Operator::GtEq, least), binary(key(), Operator::LtEq, greatest)])
+    }
+
+    #[test]
+    fn it_answers_as_the_filter_does_at_both_ends_of_all_numbers() {
+        let is_even =
+            |keys: ArrayRef| Ok(keys.as_primitive::<Int64Type>().values().iter().map(|key| key % 2 == 0).collect());
+        for (least, greatest) in [(0, 0), (-10_000, 10_000), (i64::MIN, i64::MIN + 70), (i64::MAX - 71, i64::MAX - 1)] {
+            let sieve = Span::of(&between(least, greatest)).unwrap().sieve(is_even).unwrap();
+            let near = (-100..100).flat_map(|step| [least.wrapping_add(step), greatest.wrapping_add(step)]);
+            let keys: Vec<Option<i64>> = near.map(Some).chain([None]).collect();
+            let passes = |key: i64| (least..=greatest).contains(&key) && key % 2 == 0;
+            let expected: BooleanBuffer = keys.iter().map(|key| key.is_some_and(passes)).collect();
+            assert_eq!(sieve.test(&(Arc::new(Int64Array::from(keys)) as ArrayRef)), expected, "{least} to {greatest}");
+        }
+    }
+
+    #[test]
+    fn only_a_narrow_filter_over_the_column_itself_has_a_span() {
+        assert_eq!(Span::of(&between(-3, 3)).map(|span| span.len()), Some(7));
+        assert!(Span::of(&between(i64::MIN, i64::MAX)).is_none());
+        assert!(Span::of(&binary(key(), Operator::GtEq, 0)).is_none());
+        let computed = binary(binary(key(), Operator::Divide, 2), Operator::GtEq, 0);
+        assert!(Span::of(&conjunction([between(-3, 3), computed])).is_none());
+    }
+}
