@@ -113,7 +113,8 @@ fn one(
     let rate = format!("{:.0}", (alone.0 / 10.0).max(1.0));
     let load =
         Load::start(subject, &["-M", "prepared", "-c", &options.clients.to_string(), "-R", &rate].map(str::to_owned))?;
-    let beside = report(texts, subject);
+    // During the first one pgbench starts, which takes a processor and sends nothing.
+    let beside = report(texts, subject).and_then(|_| report(texts, subject));
     drop(load);
     for (beside, millis) in [("nothing", quiet), ("a tenth of pgbench", beside?)] {
         run.add(&case("report", beside), &subject.name, &Metric::lower("report ms"), millis);
