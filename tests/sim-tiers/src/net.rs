@@ -8,8 +8,9 @@ use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 use tokio::sync::mpsc;
 
-use crate::pipe::{Delay, Link, Pipe, pipe};
+use crate::pipe::{Delay, HoldUp, Link, NextHoldUp, Pipe, pipe};
 use crate::time::Time;
+use crate::world::HOME;
 
 /// Connections that come to a process.
 pub type Arrivals = mpsc::UnboundedReceiver<Pipe>;
@@ -22,13 +23,14 @@ pub struct Net {
     /// Processes that listen, by the names of their clusters.
     doors: RefCell<BTreeMap<String, mpsc::UnboundedSender<Pipe>>>,
     links: RefCell<Vec<Weak<Link>>>,
+    hold_up: NextHoldUp,
 }
 
 impl Net {
     /// A network with nobody on it.
     pub fn new(time: Time, delay: Delay, rng: SimRng) -> Rc<Self> {
-        let (doors, links) = Default::default();
-        Rc::new(Self { time, delay, rng: RefCell::new(rng), doors, links })
+        let (doors, links, hold_up) = Default::default();
+        Rc::new(Self { time, delay, rng: RefCell::new(rng), doors, links, hold_up })
     }
 
     /// A process listens.
@@ -43,7 +45,8 @@ impl Net {
         let delay = self.delay.draw(&mut self.rng.borrow_mut());
         self.time.sleep(delay).await;
         let rng = self.rng.borrow_mut().split();
-        let (own, other) = pipe(&self.time, self.delay, rng);
+        let hold_up = if name == HOME { NextHoldUp::default() } else { self.hold_up.clone() };
+        let (own, other) = pipe(&self.time, self.delay, rng, hold_up);
         let link = Rc::downgrade(own.link());
         let door = self.doors.borrow().get(name).cloned();
         match door.map(|door| door.send(other)) {
@@ -53,6 +56,11 @@ impl Net {
             }
             _ => Err(format!("nobody listens at {name}")),
         }
+    }
+
+    /// A request of the database to another cluster is held up; `None`: no further one.
+    pub fn hold_up(&self, next: Option<HoldUp>) {
+        self.hold_up.set(next);
     }
 
     /// Cuts one connection.

@@ -37,6 +37,18 @@ impl Delay {
     }
 }
 
+/// The next request with these words is held up on its way. Its sender finds the connection lost at once; the other end hears it much later.
+#[derive(Clone, Copy, Debug)]
+pub struct HoldUp {
+    /// A part of it.
+    pub words: &'static str,
+    /// For how long, in nanoseconds.
+    pub time: u64,
+}
+
+/// What is about to happen to one of the connections that share this.
+pub type NextHoldUp = Rc<Cell<Option<HoldUp>>>;
+
 /// One direction.
 #[derive(Default)]
 struct Way {
@@ -83,6 +95,9 @@ pub struct Pipe {
     /// Where it writes; it reads the other.
     own: usize,
     sleep: Option<Sleep>,
+    hold_up: NextHoldUp,
+    /// For this end the connection is lost.
+    has_given_up: bool,
 }
 
 impl fmt::Debug for Pipe {
@@ -91,11 +106,12 @@ impl fmt::Debug for Pipe {
     }
 }
 
-/// A new connection.
-pub fn pipe(time: &Time, delay: Delay, rng: SimRng) -> (Pipe, Pipe) {
+/// A new connection. `hold_up` is about what the first end says.
+pub fn pipe(time: &Time, delay: Delay, rng: SimRng, hold_up: NextHoldUp) -> (Pipe, Pipe) {
     let ways = [RefCell::default(), RefCell::default()];
     let link = Rc::new(Link { time: time.clone(), delay, rng: RefCell::new(rng), ways, broken: Cell::new(false) });
-    (Pipe { link: link.clone(), own: 0, sleep: None }, Pipe { link, own: 1, sleep: None })
+    let end = |own, hold_up| Pipe { link: link.clone(), own, sleep: None, hold_up, has_given_up: false };
+    (end(0, hold_up), end(1, NextHoldUp::default()))
 }
 
 impl Pipe {
@@ -111,8 +127,8 @@ fn reset() -> io::Error {
 
 impl AsyncRead for Pipe {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self { link, own, sleep } = self.get_mut();
-        if link.broken.get() {
+        let Self { link, own, sleep, has_given_up, .. } = self.get_mut();
+        if link.broken.get() || *has_given_up {
             return Poll::Ready(Err(reset()));
         }
         let mut way = link.ways[1 - *own].borrow_mut();
@@ -147,14 +163,21 @@ impl AsyncRead for Pipe {
 
 impl AsyncWrite for Pipe {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let link = &self.link;
+        let Self { link, own, hold_up, has_given_up, .. } = self.get_mut();
         // Whoever writes to one that has gone is told at once.
-        let gone = link.ways[1 - self.own].borrow().closed.is_some_and(|closed| closed <= link.time.now());
-        if link.broken.get() || gone {
+        let gone = link.ways[1 - *own].borrow().closed.is_some_and(|closed| closed <= link.time.now());
+        if link.broken.get() || gone || *has_given_up {
             return Poll::Ready(Err(reset()));
         }
-        let mut way = link.ways[self.own].borrow_mut();
-        let arrives = link.arrival(&way);
+        let mut way = link.ways[*own].borrow_mut();
+        let mut arrives = link.arrival(&way);
+        if let Some(HoldUp { time, .. }) =
+            hold_up.get().filter(|next| String::from_utf8_lossy(bytes).contains(next.words))
+        {
+            hold_up.set(None);
+            *has_given_up = true;
+            arrives += time;
+        }
         way.last = arrives;
         way.sent.push_back((arrives, bytes.to_vec()));
         way.wake();

@@ -18,6 +18,7 @@ use crate::check;
 use crate::client::Client;
 use crate::net::Net;
 use crate::node::{Awake, Ground, Node, Setting};
+use crate::pipe::HoldUp;
 use crate::swarm::{Swarm, Trouble};
 use crate::talk::Talk;
 use crate::time::{MILLI, SECOND, Time};
@@ -32,6 +33,10 @@ const TROUBLES: u64 = 30;
 const TIME: u64 = 20 * SECOND;
 /// Time in which everything must come to rest when trouble has ended. Two clusters that leave, a row at a time over a slow network, take 150 s.
 const REST: u64 = 600 * SECOND;
+/// Longest time for which a request is held up.
+const HELD: u64 = 2 * SECOND;
+/// Any request may be; those that change something for good are too few to be met by chance.
+const HELD_WORDS: [&str; 5] = ["", "TABLE", "TABLE", "PREPARE", "COMMIT"];
 
 /// What to run.
 #[derive(Clone, Copy, Debug)]
@@ -201,11 +206,17 @@ impl Run {
         }
         self.world.say(format_args!("trouble is over"));
         self.world.is_over.set(true);
+        self.world.net.hold_up(None);
+        let all_arrived = self.world.time.now() + HELD;
         for place in 0..self.nodes.len() {
             self.start(place);
         }
         if !self.run_until(|| clients.get() == 0) {
             return self.world.accuse("live", "clients do not come to an end");
+        }
+        if self.world.swarm.troubles.iter().any(|(trouble, weight)| *trouble == Trouble::HoldUp && *weight > 0) {
+            let world = self.world.clone();
+            self.run_until(|| world.time.now() >= all_arrived);
         }
         if self.world.violation().is_none() {
             self.rest();
@@ -332,6 +343,11 @@ impl Run {
                 self.die(place);
             }
             Trouble::Cut => self.world.net.cut_one(),
+            Trouble::HoldUp => {
+                let next = HoldUp { words: self.rng.choose(&HELD_WORDS), time: self.rng.between(MILLI, HELD) };
+                self.world.say(format_args!("{next:?}"));
+                self.world.net.hold_up(Some(next));
+            }
             Trouble::Join => self.join(),
             Trouble::Leave => self.leave(),
         }

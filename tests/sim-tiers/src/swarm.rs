@@ -51,6 +51,8 @@ pub enum Trouble {
     OtherDies,
     /// A connection breaks.
     Cut,
+    /// A request to another cluster arrives long after its sender has given up.
+    HoldUp,
     /// A cluster comes.
     Join,
     /// One is told to go.
@@ -96,6 +98,7 @@ impl Swarm {
                 (Trouble::HomeDies, rng.choose(&[0, 1, 3])),
                 (Trouble::OtherDies, rng.choose(&[0, 1, 5])),
                 (Trouble::Cut, rng.choose(&[0, 1, 5])),
+                (Trouble::HoldUp, rng.choose(&[0, 1, 3])),
                 (Trouble::Join, rng.choose(&[1, 3])),
                 (Trouble::Leave, rng.choose(&[1, 3])),
             ],

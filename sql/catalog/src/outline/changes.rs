@@ -216,7 +216,7 @@ impl Changed<'_> {
             let name = quote_ident(&new.name);
             let Some(old) = self.old_parts.iter().find(|old| old.oid == new.oid) else {
                 if new.kind == PartKind::Index {
-                    // An earlier try may have left it.
+                    // A try of an older release may have left it.
                     commands.push(format!("DROP INDEX IF EXISTS {}", after.name_in(self.is.schema, &new.name)));
                 }
                 commands.push(new.add(&table));

@@ -27,6 +27,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::copies::wants_copies;
 use super::gather::ROWS_MAX;
+use super::join::Joined;
 use super::moved::Load;
 use super::seat::Seat;
 use super::spread::{columns, names, parameters, set_of};
@@ -318,15 +319,13 @@ impl Session {
         }
     }
 
-    /// Lets a cluster drop tables, but for those that have come back since. As a part of the transaction: a command that arrives late must
-    /// not meet a newer table of that name.
+    /// Lets a cluster drop tables, but for those that have come back since.
     async fn drop_left(&mut self, cluster: &Arc<str>, names: &[String]) -> Result<(), Failure> {
         let catalog = self.catalog();
         let there = catalog.tables().filter(|table| table.is_on(cluster));
         let there: BTreeSet<String> = there.map(|table| self.full_name(table)).collect();
         let left = names.iter().filter(|name| !there.contains(*name));
         let commands: Vec<String> = left.map(|name| format!("DROP TABLE IF EXISTS {name} CASCADE")).collect();
-        self.far.shapes_inside = true;
         self.command_on(cluster, &commands, Some(self.core.moment() + DROPS)).await
     }
 
@@ -336,8 +335,10 @@ impl Session {
         let names = step.tables().iter().map(|table| self.full_name(table)).collect();
         match step {
             Step::Move(tables) => {
+                let answer =
+                    async |session: &mut Self, joined: &mut Joined| Ok(session.order(joined, "SELECT", None).await?);
                 for cluster in &tables[0].clusters {
-                    self.command_on(cluster, &["SELECT".to_owned()], None).await?;
+                    self.with_branch(cluster, true, None, answer).await?;
                 }
                 self.shut_out_users(&tables).await?;
                 self.move_some(&tables).await?;
@@ -376,8 +377,7 @@ impl Session {
             }
             Step::Copy(table, cluster) => {
                 let (tables, seat) = (std::slice::from_ref(&table), Seat::beside(&table, vec![cluster.clone()]));
-                // As a part of the transaction: what a server began that is not there any more must not replace a copy that is.
-                self.make_inside(tables, &seat, None).await?;
+                self.make_there(tables, &seat, None).await?;
                 self.settings.set("lock_timeout", Some(TRIES), true)?;
                 let there = Table { clusters: seat.sets, ..(*table).clone() };
                 self.transport((&table, &there), tables, None).await?;

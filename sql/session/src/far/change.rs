@@ -3,9 +3,8 @@
 //! A statement changes the catalog here, which has the whole definitions. Then each cluster is told what differs in those that it has
 //! ([`Outline`]), as a part of the same transaction.
 //!
-//! A single CREATE TABLE, or CREATE INDEX that rows cannot refuse, needs less: it is done there before the transaction here commits, in a way
-//! that can be repeated. So whatever fails or is cut off in between leaves at most something there that the catalog here does not know:
-//! nobody reaches it, and the next thing of that name takes its place.
+//! No command is a transaction of its own there, however easily it could be repeated. One that is held up on its way would arrive after
+//! its sender has given up and tried again, and replace a table that has rows by then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -32,27 +31,21 @@ use crate::stages::part;
 /// By table and column.
 pub(super) type FirstValues = BTreeMap<(Oid, usize), FirstValue>;
 
-/// Can other clusters do it beside the transaction, as often as they like?
-fn is_repeatable(ddl: &Ddl) -> bool {
-    matches!(ddl, Ddl::CreateTable(_)) || matches!(ddl, Ddl::CreateIndex { index, .. } if !index.unique)
-}
-
 /// The clusters that have rows or copies of any table.
 fn clusters_of(catalog: &Catalog) -> BTreeSet<Arc<str>> {
     catalog.tables().flat_map(|table| table.clusters.iter().chain(&table.copies)).cloned().collect()
 }
 
 impl Session {
-    /// A change of the schema is about to run here; its query gets the rows of other clusters. `alone`: no transaction has to end with it.
+    /// A change of the schema is about to run here; its query gets the rows of other clusters.
     pub(super) async fn before_change(
         &mut self,
         prepared: Rc<Prepared>,
         params: &[Datum],
-        alone: bool,
         deadline: Option<Instant>,
     ) -> Result<Rc<Prepared>, Failure> {
         let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
-        (self.far.settled, self.far.shapes_inside) = (true, !(alone && is_repeatable(ddl)));
+        self.far.settled = true;
         let (Ddl::CreateTableAs { query: Some(query), .. } | Ddl::Refresh { query: Some(query), .. }) = &**ddl else {
             return Ok(prepared);
         };
@@ -121,7 +114,7 @@ impl Session {
             if fills.is_empty() {
                 changes.columns.append(&mut changes.rules);
             }
-            self.far.reshapes |= self.far.shapes_inside && !changes.columns.is_empty();
+            self.far.reshapes |= !changes.columns.is_empty();
             self.command_on(&cluster, &changes.columns, deadline).await?;
             last.push((cluster, changes.rules));
         }
@@ -239,19 +232,6 @@ impl Session {
         }
     }
 
-    /// [`Self::make_there`] as a part of the running transaction.
-    pub(super) async fn make_inside(
-        &mut self,
-        tables: &[Arc<Table>],
-        seat: &Seat,
-        deadline: Option<Instant>,
-    ) -> Result<(), Failure> {
-        let was_inside = std::mem::replace(&mut self.far.shapes_inside, true);
-        let made = self.make_there(tables, seat, deadline).await;
-        self.far.shapes_inside = was_inside;
-        made
-    }
-
     /// Makes tables at a new place, empty. What this database has left behind under their names gives way.
     pub(super) async fn make_there(
         &mut self,
@@ -338,7 +318,7 @@ impl Session {
             .into())
     }
 
-    /// Has a cluster carry out all of these commands or none, outside of the running transaction if that is nothing else.
+    /// Has a cluster carry out these commands as a part of the running transaction.
     pub(super) async fn command_on(
         &mut self,
         cluster: &Arc<str>,
@@ -348,12 +328,11 @@ impl Session {
         if commands.is_empty() {
             return Ok(());
         }
-        let inside = self.far.shapes_inside;
         let work = async |session: &mut Self, joined: &mut Joined| {
-            joined.shaped |= inside;
+            joined.shaped = true;
             Ok(session.order(joined, &commands.join(";\n"), deadline).await?)
         };
-        self.with_branch(cluster, !inside, deadline, work).await
+        self.with_branch(cluster, false, deadline, work).await
     }
 }
 

@@ -91,8 +91,6 @@ pub(crate) struct Branches {
     pub(super) changed: Rows,
     /// What is bound now is the database's own.
     pub(crate) as_owner: bool,
-    /// It changes definitions as a part of the running transaction.
-    pub(super) shapes_inside: bool,
     /// The transaction has changed the definition of a table that others know...
     pub(super) reshapes: bool,
     /// ... or rows.
@@ -171,7 +169,7 @@ impl Branches {
     /// Nothing is known of the next statement yet.
     pub(crate) fn begin_statement(&mut self) {
         (self.settled, self.holds, self.ends_here, self.fills) = (false, false, false, false);
-        (self.about, self.relocates, self.before, self.shapes_inside) = (None, None, None, false);
+        (self.about, self.relocates, self.before) = (None, None, None);
         self.is_errand = false;
         self.forget();
     }

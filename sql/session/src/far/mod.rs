@@ -127,7 +127,7 @@ impl Session {
     ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
         let alone = wish.alone && !self.in_block();
         if matches!(prepared.statement(), Some(Statement::Ddl(_))) {
-            return Ok(Err(self.before_change(prepared, params, alone, deadline).await?));
+            return Ok(Err(self.before_change(prepared, params, deadline).await?));
         }
         if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sizes) {
             Box::pin(self.ask_sizes(deadline)).await?;

@@ -70,7 +70,6 @@ impl Session {
         } else {
             self.put_apart(&moved, deadline).await?;
         }
-        self.far.shapes_inside = true;
         self.follow(&before, &FirstValues::new(), moves.then_some(old.oid), deadline).await?;
         if is_spread_anew && !moves {
             self.spread_anew(old.oid, deadline).await?;
@@ -127,7 +126,7 @@ impl Session {
             self.settings.set("session_replication_role", Some("replica"), true)?;
         }
         let new = Arc::new(moved.clone());
-        self.make_inside(std::slice::from_ref(&new), &seat, deadline).await?;
+        self.make_there(std::slice::from_ref(&new), &seat, deadline).await?;
         Ok(new)
     }
 
