@@ -36,7 +36,9 @@ const REST: u64 = 600 * SECOND;
 /// Longest time for which a request is held up.
 const HELD: u64 = 2 * SECOND;
 /// Any request may be; those that change something for good are too few to be met by chance.
-const HELD_WORDS: [&str; 5] = ["", "TABLE", "TABLE", "PREPARE", "COMMIT"];
+const HELD_WORDS: [&str; 6] = ["", "TABLE", "PREPARE", "COMMIT", "COMMIT\0", SYNC];
+/// The message that commits a statement.
+const SYNC: &str = "S\0\0\0\x04";
 
 /// What to run.
 #[derive(Clone, Copy, Debug)]

@@ -1,4 +1,4 @@
-//! A change of the schema reaches another cluster long after the database has given it up, and has made it again.
+//! A request reaches another cluster long after the database has given it up, and has gone on to other things.
 
 use cairn_base::seam::sim::SimRng;
 use cairn_sim_tiers::campaign::scripted;
@@ -15,31 +15,32 @@ const HELD: u64 = SECOND;
 enum Step {
     /// A statement that succeeds.
     Say(&'static str),
-    /// One that fails, because its request with these words is held up.
-    Lose(&'static str, &'static str),
+    /// The next request with these words is held up.
+    Hold(&'static str),
     /// That request has arrived.
     Wait,
     /// A statement that fails with this SQLSTATE.
     Fail(&'static str, &'static str),
 }
 
-use Step::{Fail, Lose, Say, Wait};
+use Step::{Fail, Hold, Say, Wait};
 
-fn tell(story: &'static [Step]) {
+fn tell(story: &[Step]) {
+    let story = story.to_vec();
     let fixed = |time| Delay { least: time, most: time, late: 0 };
     let (messages, writes) = (fixed(0), fixed(MILLI));
-    let swarm = Swarm { workloads: Vec::new(), clusters: 1, messages, writes, ..Swarm::draw(&mut SimRng::new(0)) };
+    let swarm = Swarm { workloads: Vec::new(), clusters: 2, messages, writes, ..Swarm::draw(&mut SimRng::new(0)) };
     let wrong = scripted(swarm, move |run| {
         let world = run.world.clone();
         let told = async move {
             let mut client = Client::connect(&world.net, HOME).await.expect("it is there");
             for step in story {
-                let (statement, expected) = match *step {
+                let (statement, expected) = match step {
                     Say(statement) => (statement, None),
                     Fail(statement, state) => (statement, Some(state)),
-                    Lose(statement, words) => {
+                    Hold(words) => {
                         world.net.hold_up(Some(HoldUp { words, time: HELD }));
-                        (statement, Some("08000"))
+                        continue;
                     }
                     Wait => {
                         world.time.sleep(2 * HELD).await;
@@ -62,17 +63,79 @@ fn tell(story: &'static [Step]) {
 fn a_new_table_keeps_its_rows() {
     const CREATE: &str = "create table t (id int primary key) in tier hot";
     const INSERT: &str = "insert into t values (1)";
-    tell(&[Lose(CREATE, "CREATE TABLE"), Say(CREATE), Say(INSERT), Wait, Fail(INSERT, "23505")]);
+    tell(&[Hold("CREATE TABLE"), Fail(CREATE, "08000"), Say(CREATE), Say(INSERT), Wait, Fail(INSERT, "23505")]);
 }
 
 #[test]
 fn a_unique_index_stays_unique() {
     tell(&[
         Say("create table t (id int primary key, n int) in tier hot"),
-        Lose("create index i on t (n)", "CREATE INDEX"),
+        Hold("CREATE INDEX"),
+        Fail("create index i on t (n)", "08000"),
         Say("create unique index i on t (n)"),
         Wait,
         Fail("insert into t values (1, 0), (2, 0)", "23505"),
+    ]);
+}
+
+#[test]
+fn rows_of_a_late_commit_move_with_their_table() {
+    for to in ["alter table t set tier default", "alter table t set tier hot distributed by (id)"] {
+        tell(&[
+            Say("create table t (id int primary key) distributed by (id) in tier cold"),
+            Say("create table stays (id int primary key) in tier cold"),
+            Hold("COMMIT\0"),
+            Fail("begin; insert into t values (1); insert into stays values (1); commit", "40003"),
+            Say(to),
+            Wait,
+            Fail("insert into stays values (1)", "23505"),
+            Fail("insert into t values (1)", "23505"),
+        ]);
+    }
+}
+
+#[test]
+fn rows_of_a_late_commit_are_spread_anew() {
+    tell(&[
+        Say("create table t (id int, n int) distributed by (id) in tier hot"),
+        Hold("COMMIT\0"),
+        Fail("begin; insert into t values (1, 1), (1, 2), (1, 3), (1, 4), (1, 5), (1, 6); commit", "40003"),
+        Say("alter table t set tier hot distributed by (n)"),
+        Wait,
+        Say("do $$ begin for i in 1..6 loop assert exists (select from t where n = i); end loop; end $$"),
+    ]);
+}
+
+#[test]
+fn rows_of_a_late_commit_stay_unique_when_their_table_is_spread() {
+    tell(&[
+        Say("create table t (id int, n int unique) in tier cold"),
+        Hold("COMMIT\0"),
+        Fail("begin; insert into t values (1, 7); commit", "40003"),
+        Say("alter table t set tier hot distributed by (id)"),
+        Wait,
+        Fail("insert into t values (2, 7)", "23505"),
+        Fail("insert into t values (3, 7)", "23505"),
+        Fail("insert into t values (4, 7)", "23505"),
+    ]);
+}
+
+#[test]
+fn a_new_foreign_key_looks_at_rows_of_a_late_commit() {
+    const ADD: &str = "alter table child add foreign key (parent) references parent";
+    tell(&[
+        Say("create table parent (id int primary key)"),
+        Say("create table child (parent int) in tier cold"),
+        Hold("COMMIT\0"),
+        Fail("begin; insert into child values (1); commit", "40003"),
+        Fail(ADD, "23503"),
+    ]);
+    tell(&[
+        Say("create table parent (id int primary key) in tier cold; insert into parent values (1)"),
+        Say("create table child as select 1 as parent"),
+        Hold("COMMIT\0"),
+        Fail("begin; delete from parent; commit", "40003"),
+        Fail(ADD, "23503"),
     ]);
 }
 

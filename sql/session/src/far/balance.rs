@@ -341,6 +341,7 @@ impl Session {
                     self.with_branch(cluster, true, None, answer).await?;
                 }
                 self.shut_out_users(&tables).await?;
+                self.outlast_commits(&tables, None).await?;
                 self.move_some(&tables).await?;
             }
             Step::Begin(tables, clusters, shares) => {

@@ -11,6 +11,7 @@
 //!
 //! What cannot be promised (notifications, temporary tables) commits here when the others have promised.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use cairn_base::{Fate, LogIndex, fault};
 use cairn_sql_catalog::decided;
+use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::Decision;
 use futures::future::join_all;
@@ -28,7 +30,7 @@ use super::refused;
 use super::settle::Undertaking;
 use crate::client::Client;
 use crate::core::Core;
-use crate::failure::catalog_error;
+use crate::failure::{Failure, catalog_error};
 use crate::session::Session;
 use crate::two_phase::Promise;
 
@@ -158,6 +160,22 @@ impl Session {
             Ok(said) => said.map_err(unknown_if_lost),
             Err(_) => Err(unknown(&reason)),
         }
+    }
+
+    /// Takes tables on their clusters, too, which are this transaction's alone here: for whoever must see all rows that they will ever have had.
+    /// A [commit](Self::commit_on) whose session has given up holds no lock here any more, and may still be on its way there.
+    pub(super) async fn outlast_commits(
+        &mut self,
+        tables: &[Arc<Table>],
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let clusters: BTreeSet<&Arc<str>> = tables.iter().flat_map(|table| &table.clusters).collect();
+        for cluster in clusters {
+            let there = tables.iter().filter(|table| table.clusters.contains(cluster));
+            let names: Vec<String> = there.map(|table| self.full_name(table)).collect();
+            self.command_in(cluster, &format!("LOCK TABLE {}", names.join(", ")), deadline).await?;
+        }
+        Ok(())
     }
 
     /// All parts, the one here included, promise at the same time. That is the commit.

@@ -133,6 +133,7 @@ impl Session {
         if keys.is_empty() {
             return Ok(());
         }
+        self.outlast_commits(std::slice::from_ref(table), deadline).await?;
         let matters =
             |column: &usize| columns(table).contains(column) || keys.iter().any(|key| key.depends_on(*column));
         let read: Vec<usize> = table.live_columns().map(|(at, _)| at).filter(matters).collect();

@@ -426,6 +426,7 @@ impl Session {
             key.apart && !key.not_valid && actions.iter().any(|action| is_asked(table, key, action))
         });
         for (table, key) in keys {
+            self.outlast_commits(std::slice::from_ref(table), deadline).await?;
             let types: Vec<TypeId> = key.columns.iter().map(|column| table.columns[*column].ty.id).collect();
             let given =
                 key.columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&table.columns[*column].name)));

@@ -75,6 +75,7 @@ impl Session {
     pub(super) async fn spread_anew(&mut self, table: Oid, deadline: Option<Instant>) -> Result<(), Failure> {
         let before = self.catalog();
         let Some(mut table) = before.table(table).cloned() else { return Ok(()) };
+        self.outlast_commits(std::slice::from_ref(&table), deadline).await?;
         let all = Load::columns_of(&table);
         // Rows without columns are counted, too.
         let (returned, types) = match all.is_empty() {

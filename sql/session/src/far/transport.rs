@@ -82,6 +82,10 @@ impl Session {
             }
         };
         self.take_over(users, deadline, catch_up).await?;
+        if !old.clusters.is_empty() {
+            self.outlast_commits(std::slice::from_ref(old), deadline).await?;
+            self.copy_changed(&mut transport, deadline).await?;
+        }
         (self.far.fills, self.far.holds) = (false, false);
         for cluster in &old.clusters {
             self.command_in(cluster, &format!("CLOSE {CHANGES}"), deadline).await?;
