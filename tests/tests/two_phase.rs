@@ -167,3 +167,17 @@ fn a_schema_in_doubt_is_waited_for() {
         assert_eq!(other.ok(holds).value(), "t", "{next}");
     }
 }
+
+/// That is where it has to be decided.
+#[test]
+fn the_view_names_the_database_of_each() {
+    let server = Server::start(&[]);
+    server.connect().ok("create database other");
+    prepare(&server, "first", "select 1");
+    let mut other = Client::connect_to(server.port(), "other").expect("it is there");
+    other.ok("begin; prepare transaction 'other'");
+    let view = "select gid from pg_prepared_xacts where database = current_database()";
+    assert_eq!(server.connect().ok(view).text(), "first");
+    assert_eq!(other.ok(view).text(), "other");
+    assert_eq!(server.connect().ok("select database from pg_prepared_xacts where gid = 'other'").text(), "other");
+}

@@ -327,7 +327,7 @@ impl Host for SessionHost<'_> {
     fn session_rows(&self, relation: &str) -> Vec<Vec<Datum>> {
         match relation {
             SETTINGS | TIME_ZONES | PREPARED => {
-                rows_at_hand(relation, self.facts.get(), &self.core.prepared, self.core.now())
+                rows_at_hand(relation, self.catalog, self.facts.get(), &self.core.prepared, self.core.now())
             }
             "pg_listening_channels" => channel_rows(&self.core.hub.borrow().channels(self.asked.process)),
             CURSOR_PLACES => self.asked.scene.as_ref().map(|scene| scene.rows(relation)).unwrap_or_default(),
@@ -422,7 +422,9 @@ impl Host for PoolHost {
 
     fn session_rows(&self, relation: &str) -> Vec<Vec<Datum>> {
         match relation {
-            SETTINGS | TIME_ZONES | PREPARED => rows_at_hand(relation, &self.facts, &self.prepared, self.clock),
+            SETTINGS | TIME_ZONES | PREPARED => {
+                rows_at_hand(relation, &self.catalog, &self.facts, &self.prepared, self.clock)
+            }
             "pg_listening_channels" => channel_rows(&self.channels),
             other => match other.strip_prefix("sequence ").and_then(|place| place.parse().ok()) {
                 Some(place) => vec![self.sequence_row(Oid(place))],
@@ -459,11 +461,17 @@ fn channel_rows(channels: &[String]) -> Vec<Vec<Datum>> {
 const PREPARED: &str = "pg_prepared_xacts";
 
 /// Rows of relations that the short executor reads, too.
-fn rows_at_hand(relation: &str, facts: &Facts, prepared: &PreparedTransactions, clock: i64) -> Vec<Vec<Datum>> {
+fn rows_at_hand(
+    relation: &str,
+    catalog: &Catalog,
+    facts: &Facts,
+    prepared: &PreparedTransactions,
+    clock: i64,
+) -> Vec<Vec<Datum>> {
     match relation {
         SETTINGS => setting_rows(&facts.settings),
         TIME_ZONES => time_zones(clock),
-        _ => prepared.rows(&facts.database),
+        _ => prepared.rows(catalog, facts),
     }
 }
 

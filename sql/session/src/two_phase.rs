@@ -12,8 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cairn_base::{LogIndex, SpaceId};
+use cairn_sql_catalog::functions::Facts;
 use cairn_sql_catalog::prepared::{self, AdvisoryLock, PreparedTransaction};
 use cairn_sql_catalog::spaces::table_lock_key;
+use cairn_sql_catalog::system::database_names;
 use cairn_sql_catalog::{Catalog, Oid, load};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Access, Commit, Decision, Isolation, Shard, Ticket, TxnError};
@@ -52,14 +54,15 @@ impl PreparedTransactions {
     }
 
     /// Rows of `pg_prepared_xacts`.
-    pub(crate) fn rows(&self, database: &str) -> Vec<Vec<Datum>> {
+    pub(crate) fn rows(&self, catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
         let row = |(number, transaction): (&u32, &PreparedTransaction)| {
+            let database = database_names(catalog, facts).find(|(oid, _)| oid.0 == transaction.database);
             vec![
                 Datum::Oid(*number),
                 Datum::text(transaction.gid.as_str()),
                 Datum::Timestamptz(transaction.at),
                 Datum::text(transaction.owner.as_str()),
-                Datum::text(database),
+                database.map_or(Datum::Null, |(_, name)| Datum::text(name)),
             ]
         };
         self.table().iter().filter(|(_, transaction)| transaction.promised).map(row).collect()

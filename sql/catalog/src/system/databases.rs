@@ -39,7 +39,7 @@ pub(crate) fn name_of_first<'a>(catalog: &Catalog, facts: &'a Facts) -> &'a str 
 }
 
 /// Numbers and names of all databases.
-pub(crate) fn names<'a>(catalog: &Catalog, facts: &'a Facts) -> impl Iterator<Item = (Oid, &'a str)> {
+pub fn names<'a>(catalog: &Catalog, facts: &'a Facts) -> impl Iterator<Item = (Oid, &'a str)> {
     let made = facts.shared.databases.iter().map(|database| (database.oid(), database.name.as_str()));
     std::iter::once((FIRST_DATABASE, name_of_first(catalog, facts))).chain(made)
 }

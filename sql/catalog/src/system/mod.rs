@@ -31,7 +31,7 @@ mod types;
 mod usage;
 mod user_types;
 
-pub use databases::DatabaseNow;
+pub use databases::{DatabaseNow, names as database_names};
 
 use cairn_sql_types::Datum;
 
