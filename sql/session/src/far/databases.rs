@@ -12,6 +12,7 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use super::branch::{Aside, Branch};
 use super::join::unreachable;
+use super::news::Rows;
 use crate::client::{Client, Severity};
 use crate::core::Core;
 use crate::session::Session;
@@ -96,7 +97,12 @@ impl Session {
         let (mark, tiers) = (self.core.name_for_others().await?, self.core.far_tiers());
         let mut clusters: Vec<Arc<str>> = Vec::new();
         for (cluster, _) in tiers.iter().flat_map(|tier| &tier.clusters) {
-            match self.core.check_marks(cluster, &name, &mark).await {
+            let is_ours = async {
+                // Until a cluster has heard how the last transaction ended, that one uses the database.
+                self.core.until_heard(cluster, &Rows::any()).await?;
+                self.core.check_marks(cluster, &name, &mark).await
+            };
+            match is_ours.await {
                 Ok(()) => clusters.push(cluster.clone()),
                 Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME => {}
                 Err(reason) => warn_that_it_stays(&name, cluster, &reason, client),
