@@ -60,6 +60,13 @@ pub enum Trouble {
 }
 
 impl Swarm {
+    /// For a script: so many clusters and no workload, with a fixed time for each message and each write of a log.
+    pub fn fixed(clusters: u64, message: u64, write: u64) -> Self {
+        let fixed = |time| Delay { least: time, most: time, late: 0 };
+        let (messages, writes) = (fixed(message), fixed(write));
+        Self { workloads: Vec::new(), clusters, messages, writes, ..Self::draw(&mut SimRng::new(0)) }
+    }
+
     /// The corner of this seed.
     pub fn draw(rng: &mut SimRng) -> Self {
         let delay = |least, most| Delay { least, most, late: 0 };

@@ -2,10 +2,8 @@
 
 use std::rc::Rc;
 
-use cairn_base::seam::sim::SimRng;
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::Client;
-use cairn_sim_tiers::pipe::Delay;
 use cairn_sim_tiers::run::Run;
 use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::{MILLI, SECOND};
@@ -53,15 +51,7 @@ async fn transfers(world: Rc<World>, mut client: Client, [from, to]: [u32; 2]) -
 }
 
 fn two_clusters(message: u64) -> Swarm {
-    let fixed = |time| Delay { least: time, most: time, late: 0 };
-    Swarm {
-        workloads: Vec::new(),
-        clusters: 2,
-        messages: fixed(message),
-        writes: fixed(WRITE),
-        settles: SETTLES,
-        ..Swarm::draw(&mut SimRng::new(0))
-    }
+    Swarm { settles: SETTLES, ..Swarm::fixed(2, message, WRITE) }
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! A request reaches another cluster long after the database has given it up, and has gone on to other things.
 
-use cairn_base::seam::sim::SimRng;
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::Client;
-use cairn_sim_tiers::pipe::{Delay, HoldUp};
+use cairn_sim_tiers::pipe::HoldUp;
 use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::{MILLI, SECOND};
 use cairn_sim_tiers::world::HOME;
@@ -27,9 +26,7 @@ use Step::{Fail, Hold, Say, Wait};
 
 fn tell(story: &[Step]) {
     let story = story.to_vec();
-    let fixed = |time| Delay { least: time, most: time, late: 0 };
-    let (messages, writes) = (fixed(0), fixed(MILLI));
-    let swarm = Swarm { workloads: Vec::new(), clusters: 2, messages, writes, ..Swarm::draw(&mut SimRng::new(0)) };
+    let swarm = Swarm::fixed(2, 0, MILLI);
     let wrong = scripted(swarm, move |run| {
         let world = run.world.clone();
         let told = async move {

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use cairn_base::seam::sim::SimRng;
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::Client;
-use cairn_sim_tiers::pipe::Delay;
 use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::MILLI;
 use cairn_sim_tiers::world::HOME;
@@ -14,16 +12,7 @@ const WRITE: u64 = 10 * MILLI;
 
 /// A statement brings a table to a tier so long after its only cluster was told to go. The statement's SQLSTATE, or that of a later write.
 fn error_after(delay: u64, table: &'static str, statement: &'static str) -> Option<String> {
-    let fixed = |time| Delay { least: time, most: time, late: 0 };
-    let (messages, writes) = (fixed(0), fixed(WRITE));
-    let swarm = Swarm {
-        workloads: Vec::new(),
-        clusters: 1,
-        messages,
-        writes,
-        moves: MILLI,
-        ..Swarm::draw(&mut SimRng::new(0))
-    };
+    let swarm = Swarm { moves: MILLI, ..Swarm::fixed(1, 0, WRITE) };
     scripted(swarm, move |run| {
         let world = run.world.clone();
         let prepare = async move {
