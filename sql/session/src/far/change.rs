@@ -3,7 +3,7 @@
 //! A statement changes the catalog here, which has the whole definitions. Then each cluster is told what differs in those that it has
 //! ([`Outline`]), as a part of the same transaction.
 //!
-//! No command is a transaction of its own there, however easily it could be repeated. One that is held up on its way would arrive after
+//! None of these is a transaction of its own there, however easily it could be repeated. One that is held up on its way would arrive after
 //! its sender has given up and tried again, and replace a table that has rows by then.
 
 use std::collections::{BTreeMap, BTreeSet};
