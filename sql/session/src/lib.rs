@@ -59,6 +59,7 @@ mod lately;
 mod long;
 mod named;
 mod notify;
+mod overtaken;
 mod own_statement;
 mod pause;
 mod plan_cache;

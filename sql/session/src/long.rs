@@ -41,7 +41,7 @@ impl Session {
             };
             done = match prepared {
                 Ok(prepared) => {
-                    let done = self.run_simple(prepared.clone(), &[], alone, client).await;
+                    let done = self.run_simple(statement.text(), prepared.clone(), &[], alone, client).await;
                     if long {
                         self.throw_away(prepared);
                     }
@@ -58,7 +58,7 @@ impl Session {
         Ok(self.end_message(client).await?)
     }
 
-    /// Parse, for a long message.
+    /// Parse, for a long message, or one that has to wait.
     pub async fn parse_long(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
         self.cancel.lower();
         self.check_new_statement(name)?;
@@ -73,9 +73,8 @@ impl Session {
             }
             Some(statement) => self.bind_away(&statement, crate::prepare::parameters(types), false).await?,
         };
-        let statement = self.statement_of(prepared)?;
-        self.statements.insert(name, Rc::new(statement));
-        Ok(())
+        let prepared = if self.would_wait(&prepared) { self.after_waiting(prepared, types).await? } else { prepared };
+        self.name_statement(name, prepared)
     }
 
     /// Bind, for a long message: `values` says where in it the parameters stand.

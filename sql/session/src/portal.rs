@@ -7,7 +7,7 @@ use cairn_sql_binder::tree::{OutputColumn, Statement as BoundStatement};
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io, large};
 
 use crate::client::{Format, Formats};
 use crate::prepared::Prepared;
@@ -63,9 +63,23 @@ pub(crate) enum Progress {
 impl Session {
     /// Parse: prepares a statement.
     pub fn parse(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
+        let prepared = self.parsed(name, text, types)?;
+        self.name_statement(name, prepared)
+    }
+
+    /// The same, but a statement whose tables somebody may be changing is left to [`Self::parse_long`].
+    pub fn parse_at_once(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
+        let prepared = self.parsed(name, text, types)?;
+        if self.would_wait(&prepared) { Err(large::elsewhere()) } else { self.name_statement(name, prepared) }
+    }
+
+    fn parsed(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
         self.check_new_statement(name)?;
         self.note_time();
-        let prepared = self.prepare_one(&self.meant(text)?, types)?;
+        self.prepare_one(&self.meant(text)?, types)
+    }
+
+    pub(crate) fn name_statement(&mut self, name: &str, prepared: Rc<Prepared>) -> Result<(), SqlError> {
         let statement = self.statement_of(prepared)?;
         self.statements.insert(name, Rc::new(statement));
         Ok(())

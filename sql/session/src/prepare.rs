@@ -15,6 +15,7 @@ use cairn_sql_short::{NotShort, PlanOptions, ShortPlan};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
+use crate::overtaken::params_of;
 use crate::plan_cache::PlanKey;
 use crate::prepared::Prepared;
 use crate::role::{Who, current_user};
@@ -57,10 +58,9 @@ impl Session {
     /// The same text again, against a newer catalog.
     pub(crate) fn prepare_again(&mut self, prepared: &Prepared) -> Result<Rc<Prepared>, SqlError> {
         let text = prepared.text.clone();
-        let types: Vec<TypeId> = prepared.params().iter().map(|ty| ty.id).collect();
         match prepared.lifted.clone() {
             Some(lifted) => self.prepare_lifted(&lifted),
-            None => self.prepare_one(&text, &types),
+            None => self.prepare_one(&text, &params_of(prepared)),
         }
     }
 

@@ -30,7 +30,7 @@ impl Session {
             return self.long_query(text, client).await;
         }
         if let Some(Ready { prepared, params }) = self.ready_from_cache(text) {
-            self.run_simple(prepared, &params, true, client).await?;
+            self.run_simple(text, prepared, &params, true, client).await?;
             return Ok(self.end_message(client).await?);
         }
         let statements = parse(text)?;
@@ -44,13 +44,14 @@ impl Session {
             if alone {
                 self.keep_simple(text, &prepared);
             }
-            self.run_simple(prepared, &[], alone, client).await?;
+            self.run_simple(statement.text(), prepared, &[], alone, client).await?;
         }
         Ok(self.end_message(client).await?)
     }
 
     pub(crate) async fn run_simple(
         &mut self,
+        text: &str,
         prepared: Rc<crate::prepared::Prepared>,
         params: &[Datum],
         alone: bool,
@@ -61,7 +62,12 @@ impl Session {
         let mark = client.mark();
         let completed = match self.read_at_once(&prepared, params, wish, client) {
             Some(completed) => completed,
-            None => self.run(prepared, params, wish, client).await?,
+            None => match self.run(prepared.clone(), params, wish, client).await {
+                Ok(completed) => completed,
+                Err(failure) => {
+                    Box::pin(self.run_if_overtaken((prepared, failure), (text, mark), wish, client)).await?
+                }
+            },
         };
         // A lone statement is answered when it is durable; its answer is still in the buffer when the commit fails.
         if alone && let Err(error) = self.end_message(client).await {

@@ -1,7 +1,6 @@
 //! Running one statement: its transaction, its locks, its back end, its restarts, its end.
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_sql_binder::ddl::Ddl;
@@ -12,7 +11,7 @@ use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_short::Stop;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::large;
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Access, Lock, LockMode, LogIndex, SpaceId, Ticket, Wait};
 
 use crate::aside::Patience;
@@ -320,7 +319,7 @@ impl Session {
         }
     }
 
-    fn try_claim(&mut self, prepared: &Prepared) -> Result<Option<Ticket>, SqlError> {
+    pub(crate) fn try_claim(&mut self, prepared: &Prepared) -> Result<Option<Ticket>, SqlError> {
         let (core, objects) = (self.core.clone(), self.database.home.objects);
         let followers = prepared.followers(|| self.catalog()).iter().copied();
         let active = self.state.active().expect("a transaction was begun");
@@ -336,31 +335,13 @@ impl Session {
         })
     }
 
-    fn is_current(&self, prepared: &Prepared) -> bool {
+    pub(crate) fn is_current(&self, prepared: &Prepared) -> bool {
         prepared.catalog_version == self.catalog_version() || prepared.is_part || prepared.bound.is_none()
     }
 
     /// The statement as the newest catalog has it.
     pub(crate) async fn current(&mut self, prepared: Rc<Prepared>) -> Result<Rc<Prepared>, SqlError> {
         if self.is_current(&prepared) { Ok(prepared) } else { self.bind_again(&prepared).await }
-    }
-
-    /// Its text as it is understood now. 0A000 if that gives other columns.
-    pub(crate) async fn bind_again(&mut self, prepared: &Prepared) -> Result<Rc<Prepared>, SqlError> {
-        let again = match self.prepare_again(prepared) {
-            Err(error) if large::is_elsewhere(&error) => {
-                let types: Vec<TypeId> = prepared.params().iter().map(|ty| ty.id).collect();
-                Box::pin(self.prepare_away(&prepared.text, &types)).await?
-            }
-            again => again?,
-        };
-        if again.columns().map(types_of) != prepared.columns().map(types_of) {
-            let mut error = SqlError::unsupported_message("cached plan must not change result type");
-            // pgjdbc prepares the statement again when it reads this name.
-            error.fields_mut().routine = Some("RevalidateCachedQuery");
-            return Err(error);
-        }
-        Ok(again)
     }
 
     /// For a write that has failed, or found no row. A constant part that fails ends a write before it begins, as in PostgreSQL: the numbers
@@ -664,10 +645,6 @@ impl Session {
 pub(crate) fn is_plain_read(prepared: &Prepared) -> bool {
     prepared.query().is_some()
         && prepared.bound.as_ref().is_some_and(|bound| !bound.flags.volatile && !bound.flags.locking)
-}
-
-fn types_of(columns: &[cairn_sql_binder::tree::OutputColumn]) -> Vec<(Arc<str>, TypeId)> {
-    columns.iter().map(|column| (column.name.clone(), column.ty.id)).collect()
 }
 
 fn timed_out() -> SqlError {

@@ -1,7 +1,6 @@
 //! Statements about the session itself.
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::tree::{Expr, OutputColumn, Statement as Bound};
@@ -131,8 +130,8 @@ impl Session {
                 done.map_err(|reason| SqlError::new(SqlState::IO_ERROR, reason))?;
                 "CHECKPOINT"
             }
-            Utility::LockTable { tables, mode, nowait } => {
-                self.lock_tables(tables, *mode, *nowait, deadline).await?;
+            Utility::LockTable { mode, nowait, .. } => {
+                self.lock_tables(prepared.clone(), *mode, *nowait, deadline).await?;
                 "LOCK TABLE"
             }
             Utility::Declare { .. } => {
@@ -388,7 +387,7 @@ impl Session {
 
     async fn lock_tables(
         &mut self,
-        tables: &[Arc<Table>],
+        mut prepared: Rc<Prepared>,
         mode: TableLock,
         nowait: bool,
         deadline: Option<Instant>,
@@ -404,10 +403,18 @@ impl Session {
             TableLock::OneAtATime => LockMode::NoKeyUpdate,
             TableLock::Exclusive => LockMode::Update,
         };
-        for table in tables {
-            self.lock_table_as(table.oid, mode, wait, deadline, Self::restart_statement).await?;
+        // Whoever is waited for may give a name to another table.
+        loop {
+            prepared = self.current(prepared).await?;
+            let Some(Bound::Utility(utility)) = prepared.statement() else { unreachable!("called for LOCK TABLE") };
+            let Utility::LockTable { tables, .. } = &**utility else { unreachable!("called for LOCK TABLE") };
+            for table in tables {
+                self.lock_table_as(table.oid, mode, wait, deadline, Self::restart_statement).await?;
+            }
+            if self.is_current(&prepared) {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     /// Takes a table for this transaction alone.

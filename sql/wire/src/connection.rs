@@ -226,9 +226,9 @@ impl Connection {
         for (name, message) in statements {
             self.session.close_statement(&name);
             let parse = message.as_deref().and_then(|message| frontend::next(message).ok()?);
-            if let Some(Ok(parse)) = parse.map(|frame| frame.decode()) {
+            if let Some(Ok(Frontend::Parse { query, types, .. })) = parse.map(|frame| frame.decode()) {
                 // It was prepared there. If tables have changed so that it fails here, its next use says so.
-                let done = extended(&mut self.session, parse, &mut Vec::new());
+                let done = self.session.parse(&name, query, &types.iter().map(TypeId).collect::<Vec<_>>());
                 if let (Err(error), Some(message)) = (done, message)
                     && is_elsewhere(&error)
                 {
@@ -521,7 +521,7 @@ fn extended(session: &mut Session, message: Frontend<'_>, out: &mut Vec<u8>) -> 
     match message {
         Frontend::Parse { name, query, types } => {
             let types: Vec<TypeId> = types.iter().map(TypeId).collect();
-            session.parse(name, query, &types)?;
+            session.parse_at_once(name, query, &types)?;
             backend::bare(out, backend::PARSE_COMPLETE);
         }
         Frontend::Bind(message) => {

@@ -161,6 +161,15 @@ impl LockManager {
         self.entries.get(slot as usize).as_ref()?.holders.mode_of(txn)
     }
 
+    /// Does a holder other than `own` keep everybody out?
+    pub(crate) fn is_taken(&self, own: Option<TxnId>, space: SpaceId, key: &[u8]) -> bool {
+        let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key));
+        let entry = slot.and_then(|slot| self.entries.get(slot as usize).as_ref());
+        entry.is_some_and(|entry| {
+            entry.holders.block(LockMode::KeyShare, own.and_then(|own| entry.holders.mode_of(own)))
+        })
+    }
+
     /// Stops a wait. `false` when nobody waits with this ticket (it was granted, timed out or ended).
     pub(crate) fn cancel(&mut self, ticket: Ticket, events: &mut Vec<Event>) -> bool {
         let Some(txn) = self.tickets.remove(&ticket) else { return false };

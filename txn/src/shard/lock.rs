@@ -4,7 +4,7 @@ use cairn_base::{SpaceId, fault};
 
 use super::Shard;
 use crate::error::{Conflict, TxnError};
-use crate::locks::{Acquired, Lock, LockMode, Request, Ticket, Wait};
+use crate::locks::{Acquired, Lock, LockMode, Request, Ticket, TxnId, Wait};
 use crate::mode::Isolation;
 use crate::readset::Read;
 use crate::txn::{State, Txn};
@@ -76,6 +76,11 @@ impl Shard {
     /// What this transaction holds on a key.
     pub fn lock_held(&self, txn: &Txn, space: SpaceId, key: &[u8]) -> Option<LockMode> {
         self.locks.mode_of(txn.id(), space, key)
+    }
+
+    /// Has another transaction than this one a key all to itself?
+    pub fn is_taken(&self, own: Option<TxnId>, space: SpaceId, key: &[u8]) -> bool {
+        self.locks.is_taken(own, space, key)
     }
 
     /// Makes sure that the newest version of a key is visible.

@@ -14,6 +14,7 @@ use super::inside::{Inside, Text};
 use super::scope::{Value, Variable};
 use crate::client::Formats;
 use crate::failure::Failure;
+use crate::overtaken::params_of;
 use crate::prepare::parameters;
 use crate::prepared::Prepared;
 use crate::run::{Completed, Wish};
@@ -84,7 +85,7 @@ impl Session {
 
     async fn run_prepared(
         &mut self,
-        prepared: Rc<Prepared>,
+        mut prepared: Rc<Prepared>,
         values: &[Datum],
         most: usize,
         inside: &mut Inside,
@@ -92,13 +93,20 @@ impl Session {
         if let Some(Statement::Utility(utility)) = prepared.statement() {
             check_utility(utility)?;
         }
-        inside.begin(prepared.columns().unwrap_or_default(), most);
         let formats = Formats::default();
         let wish = Wish { formats: &formats, rows_max: None, describe: false, alone: false };
-        let done = Box::pin(self.run(prepared, values, wish, inside)).await.map_err(|failure| match failure {
-            Failure::Sql(error) => Failure::Sql(without_place(error)),
-            failure => failure,
-        })?;
+        let done = loop {
+            inside.begin(prepared.columns().unwrap_or_default(), most);
+            match Box::pin(self.run(prepared.clone(), values, wish, inside)).await {
+                Ok(done) => break done,
+                Err(failure) if self.is_overtaken(&prepared, &failure).await => {
+                    prepared =
+                        self.prepare_wherever(&prepared.text, &params_of(&prepared)).await.map_err(without_place)?;
+                }
+                Err(Failure::Sql(error)) => return Err(without_place(error).into()),
+                Err(failure) => return Err(failure),
+            }
+        };
         if let Completed::Tag(tag) = done
             && let (_, Some(rows)) = tag.parts()
         {

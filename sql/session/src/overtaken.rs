@@ -1,0 +1,121 @@
+//! Statements whose tables change while they wait for them.
+//!
+//! PostgreSQL locks a table before it looks at its definition. Here a statement is bound first, mostly long before, and bound again when it has
+//! its locks. If it then takes or gives other types, one that a client has prepared fails, as it does there. Any other begins anew from its text.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_sql_binder::parse;
+use cairn_sql_binder::tree::OutputColumn;
+use cairn_sql_catalog::spaces::table_lock_key;
+use cairn_sql_types::large::is_elsewhere;
+use cairn_sql_types::{SqlError, TypeId};
+
+use crate::block::State;
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::own_statement::Nobody;
+use crate::prepared::Prepared;
+use crate::run::{Completed, Wish, is_plain_read};
+use crate::session::Session;
+
+/// pgjdbc prepares a statement again when an error names this routine.
+const REVALIDATE: &str = "RevalidateCachedQuery";
+
+impl Session {
+    /// A statement's text as it is understood now. 0A000 if that gives other columns, or its literals have other types.
+    pub(crate) async fn bind_again(&mut self, prepared: &Prepared) -> Result<Rc<Prepared>, SqlError> {
+        let again = match self.prepare_again(prepared) {
+            Err(error) if is_elsewhere(&error) => {
+                Box::pin(self.prepare_away(&prepared.text, &params_of(prepared))).await?
+            }
+            // The error would speak of a text that nobody has written.
+            Err(_) if prepared.lifted.is_some() => return Err(outdated()),
+            again => again?,
+        };
+        let has_other_literals = prepared.lifted.is_some() && again.params() != prepared.params();
+        if has_other_literals || again.columns().map(types_of) != prepared.columns().map(types_of) {
+            return Err(outdated());
+        }
+        Ok(again)
+    }
+
+    /// Has a statement failed, before it did anything, only because its text means something else now?
+    pub(crate) async fn is_overtaken(&mut self, prepared: &Prepared, failure: &Failure) -> bool {
+        matches!(failure, Failure::Sql(error) if is_outdated(error))
+            && !self.is_current(prepared)
+            // Or it was one that this one has called.
+            && self.bind_again(prepared).await.is_err_and(|error| is_outdated(&error))
+    }
+
+    /// Goes on with a statement of a simple query that has failed, if it was overtaken. `mark`: where its answer has begun.
+    pub(crate) async fn run_if_overtaken(
+        &mut self,
+        (mut prepared, mut failure): (Rc<Prepared>, Failure),
+        (text, mark): (&str, usize),
+        wish: Wish<'_>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        while self.is_overtaken(&prepared, &failure).await {
+            let Some(statement) = parse(text)?.pop() else { break };
+            client.rewind(mark);
+            prepared = self.bind_simple_wherever(&statement).await?;
+            match self.run(prepared.clone(), &[], wish, client).await {
+                Err(again) => failure = again,
+                done => return done,
+            }
+        }
+        Err(failure)
+    }
+
+    /// Would a statement wait for somebody who may change one of its tables? Then Parse cannot say yet what it takes and gives.
+    pub(crate) fn would_wait(&self, prepared: &Prepared) -> bool {
+        let is_lone_read = matches!(self.state, State::Idle) && is_plain_read(prepared) && !self.reaches_out(prepared);
+        if is_lone_read || self.core.is_host() || self.is_failed() {
+            return false;
+        }
+        let (own, objects) = (self.state.active_ref().map(|active| active.txn.id()), self.database.home.objects);
+        let mut keys = prepared.tables().iter().map(|used| table_lock_key(used.table));
+        self.core.with_shard(|shard| keys.any(|key| shard.is_taken(own, objects, &key)))
+    }
+
+    /// Waits as the statement would. Answers it as it is understood then.
+    pub(crate) async fn after_waiting(
+        &mut self,
+        prepared: Rc<Prepared>,
+        types: &[TypeId],
+    ) -> Result<Rc<Prepared>, SqlError> {
+        let was_idle = matches!(self.state, State::Idle);
+        self.ensure_transaction(None)?;
+        self.begin_statement()?;
+        self.work(&prepared.text);
+        let deadline = self.deadline();
+        while let Some(ticket) = self.try_claim(&prepared)? {
+            self.wait_for_lock(ticket, deadline).await?;
+            self.restart_statement()?;
+        }
+        if was_idle {
+            self.end_message(&mut Nobody).await?;
+        }
+        self.prepare_away(&prepared.text, types).await
+    }
+}
+
+pub(crate) fn params_of(prepared: &Prepared) -> Vec<TypeId> {
+    prepared.params().iter().map(|ty| ty.id).collect()
+}
+
+fn types_of(columns: &[OutputColumn]) -> Vec<(Arc<str>, TypeId)> {
+    columns.iter().map(|column| (column.name.clone(), column.ty.id)).collect()
+}
+
+fn outdated() -> SqlError {
+    let mut error = SqlError::unsupported_message("cached plan must not change result type");
+    error.fields_mut().routine = Some(REVALIDATE);
+    error
+}
+
+fn is_outdated(error: &SqlError) -> bool {
+    error.fields().routine == Some(REVALIDATE)
+}

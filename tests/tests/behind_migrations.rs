@@ -1,0 +1,104 @@
+//! Statements that wait for a table while its definition changes mean what they would mean afterwards.
+//!
+//! `CAIRN_DRIVER_PORT` names a running server instead (PostgreSQL itself), to see that it answers the same.
+
+use cairn_tests::{Client, Server, eventually};
+
+/// Runs a check with two sessions, in a schema of its own.
+fn with_two(schema: &str, check: impl FnOnce(&mut Client, &mut Client)) {
+    let other: Option<u16> = std::env::var("CAIRN_DRIVER_PORT").ok().map(|port| port.parse().expect("a port"));
+    let server = other.is_none().then(|| Server::start(&[]));
+    let connect = || match other {
+        Some(port) => Client::connect(port).expect("a connection"),
+        None => server.as_ref().expect("it was started").connect(),
+    };
+    let (mut one, mut two) = (connect(), connect());
+    one.ok(&format!("drop schema if exists {schema} cascade; create schema {schema}; set search_path = {schema}"));
+    two.ok(&format!("set search_path = {schema}"));
+    check(&mut one, &mut two);
+}
+
+/// What `work` answers, which has to wait for a migration.
+fn behind<T: Send>(migrator: &mut Client, migration: &str, work: impl FnOnce() -> T + Send) -> T {
+    migrator.ok(&format!("begin; {migration}"));
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(work);
+        // A transaction of PostgreSQL's goes on seeing the activity that it has seen first.
+        let waits =
+            "select pg_stat_clear_snapshot(); select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
+        eventually(30, "it waits", || migrator.ok(waits).value() == "1");
+        migrator.ok("commit");
+        waiting.join().expect("it is answered")
+    })
+}
+
+#[test]
+fn lock_table_takes_the_table_that_has_the_name_in_the_end() {
+    with_two("locks", |one, two| {
+        let replace = "drop table t; create table t (n int)";
+        one.ok("create table t (n int)");
+        two.ok("begin");
+        behind(one, replace, || two.ok("lock table t"));
+        assert_eq!(one.err("begin; lock table t in row exclusive mode nowait"), "55P03");
+        one.ok("rollback");
+        two.ok("commit; begin");
+        assert_eq!(behind(one, "drop table t", || two.err("lock table t")), "42P01");
+    });
+}
+
+#[test]
+fn a_statement_gives_the_columns_that_its_table_has_in_the_end() {
+    with_two("columns", |one, two| {
+        let into = "do $$ declare r record; begin select * into r from t; assert r.more = 7; end $$";
+        for text in ["select * from t", "select 1; table t", "update t set id = 1 returning *", into] {
+            one.ok("drop table if exists t; create table t (id int); insert into t values (1)");
+            two.ok("begin isolation level read committed");
+            let answer = behind(one, "alter table t add more int default 7", || two.ok(text));
+            assert_eq!(answer.text(), if text == into { "" } else { "1,7" }, "{text}");
+            two.ok("commit");
+        }
+    });
+}
+
+#[test]
+fn so_does_one_that_is_parsed_meanwhile() {
+    with_two("parsed", |one, two| {
+        for (begin, text) in [("begin", "select * from t"), ("", "delete from t returning *")] {
+            one.ok("drop table if exists t; create table t (id int); insert into t values (1)");
+            two.ok(begin);
+            let (answers, failure) =
+                behind(one, "alter table t add more int default 7", || two.run_extended(text, None));
+            assert_eq!(failure.map(|failure| failure.code), None, "{text}");
+            assert_eq!(answers[0].text(), "1,7", "{text}");
+            two.ok("commit");
+        }
+    });
+}
+
+#[test]
+fn one_that_was_prepared_before_fails() {
+    with_two("prepared", |one, two| {
+        one.ok("create table t (id int)");
+        two.ok("prepare p as select * from t");
+        two.ok("begin");
+        assert_eq!(behind(one, "alter table t add more int", || two.err("execute p")), "0A000");
+    });
+}
+
+#[test]
+fn literals_get_the_types_that_their_columns_have_in_the_end() {
+    with_two("literals", |one, two| {
+        for (was, is, literal, stored) in [
+            ("text", "int", "020", Ok("20")),
+            ("int", "text", "020", Ok("020")),
+            ("date", "timestamp", "2020-01-01 10:00", Ok("2020-01-01 10:00:00")),
+            ("text", "int", "x", Err("22P02")),
+        ] {
+            one.ok(&format!("drop table if exists t; create table t (v {was})"));
+            let insert = format!("insert into t values ('{literal}')");
+            let done = behind(one, &format!("alter table t alter v type {is} using null"), || two.query(&insert));
+            let found = done.map(|_| two.ok("table t").text()).map_err(|failure| failure.code);
+            assert_eq!(found.as_deref().map_err(String::as_str), stored, "{was} to {is}");
+        }
+    });
+}
