@@ -181,3 +181,16 @@ fn the_view_names_the_database_of_each() {
     assert_eq!(other.ok(view).text(), "other");
     assert_eq!(server.connect().ok("select database from pg_prepared_xacts where gid = 'other'").text(), "other");
 }
+
+#[test]
+fn nobody_but_a_superuser_decides_for_another() {
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    admin.ok("create role ada login; create role grace login");
+    let [mut ada, mut grace] =
+        ["ada", "grace"].map(|user| Client::connect_as(server.port(), user, "postgres").expect("a role"));
+    ada.ok("begin; prepare transaction 'one'; begin; prepare transaction 'two'");
+    assert_eq!([grace.err("commit prepared 'one'"), grace.err("rollback prepared 'one'")], ["42501"; 2]);
+    ada.ok("commit prepared 'one'");
+    admin.ok("rollback prepared 'two'");
+}

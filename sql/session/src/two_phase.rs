@@ -388,15 +388,20 @@ impl Session {
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
         let core = self.core.clone();
-        let found = core
-            .prepared
-            .table()
-            .iter()
-            .find_map(|(number, transaction)| (transaction.gid == gid).then_some((*number, transaction.database)));
-        let Some((number, database)) = found else {
+        let who = self.who();
+        let found = core.prepared.table().iter().find_map(|(number, transaction)| {
+            let is_own = [&who.login_name, &who.name].contains(&&transaction.owner);
+            (transaction.gid == gid).then_some((*number, transaction.database, is_own))
+        });
+        let Some((number, database, is_own)) = found else {
             let message = format!("prepared transaction with identifier \"{gid}\" does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         };
+        if !is_own && !who.identity.superuser {
+            let error =
+                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to finish prepared transaction");
+            return Err(error.hint("Must be superuser or the user that prepared the transaction."));
+        }
         if database != self.database.oid.0 {
             let error = SqlError::unsupported_message("prepared transaction belongs to another database");
             return Err(error.hint("Connect to the database where the transaction was prepared to finish it."));
