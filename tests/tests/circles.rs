@@ -54,3 +54,22 @@ fn constraints_that_are_checked_now() {
 fn constraints_that_are_checked_at_the_commit() {
     circle(LOCKED, REFERS, "commit", None);
 }
+
+#[test]
+fn a_client_of_the_other_cluster_in_between() {
+    let tiers = Tiers::start(&[]);
+    let [mut one, mut other, mut observer]: [Client; 3] = std::array::from_fn(|_| tiers.home.connect());
+    let [mut stranger, mut observer_there]: [Client; 2] = std::array::from_fn(|_| tiers.inside(0));
+    one.ok("create table here (id int primary key); insert into here values (1)");
+    one.ok("create table there (id int primary key) in tier cold; insert into there values (1), (2)");
+
+    one.ok("begin isolation level read committed; select from here for update");
+    other.ok("begin isolation level read committed; select from there where id = 1 for update");
+    other.ask("select from here for update");
+    observer.until_one_waits(30);
+    stranger.ok("begin; select from there where id = 2 for update");
+    stranger.ask("select from there where id = 1 for update");
+    observer_there.until_one_waits(30);
+
+    assert_eq!(one.err("select from there where id = 2 for update"), "40P01");
+}

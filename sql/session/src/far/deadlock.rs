@@ -1,10 +1,11 @@
 //! Circles of waits that go through other tiers. Each tier sees only its own part.
 //!
 //! A session that waits for its branch asks the tier, after a second and then every second, for whom the branch waits. The branches of other
-//! sessions here stand for these sessions; whoever they wait for is known here.
+//! sessions here stand for these sessions; whoever they wait for is known here. For a stranger the tier is asked again: one of its own clients, or a
+//! branch that was given up and does not know yet.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -112,12 +113,20 @@ impl Session {
         }
     }
 
-    /// The sessions here whose branches block a branch.
+    /// The sessions here whose branches block a branch, or block the strangers that it waits for.
     async fn blockers_there(&self, tier: &Arc<str>, process: i32) -> Result<Vec<i32>, SqlError> {
         let mut asked = self.core.speak_to(tier, &self.core.config.database).await?;
-        let rows = asked.command(&format!("SELECT unnest(pg_blocking_pids({process}))")).await?;
-        let blockers = rows.iter().flatten().flatten().filter_map(|blocker| blocker.parse().ok());
-        let speakers = self.core.undertakings.speakers.borrow();
-        Ok(blockers.filter_map(|blocker| speakers.get(&(tier.clone(), blocker)).copied()).collect())
+        let (mut waiting, mut seen, mut sessions) = (vec![process], BTreeSet::from([process]), Vec::new());
+        while let Some(process) = waiting.pop() {
+            let rows = asked.command(&format!("SELECT unnest(pg_blocking_pids({process}))")).await?;
+            let speakers = self.core.undertakings.speakers.borrow();
+            for blocker in rows.iter().flatten().flatten().filter_map(|blocker| blocker.parse().ok()) {
+                match speakers.get(&(tier.clone(), blocker)) {
+                    Some(session) => sessions.push(*session),
+                    None => waiting.extend(seen.insert(blocker).then_some(blocker)),
+                }
+            }
+        }
+        Ok(sessions)
     }
 }
