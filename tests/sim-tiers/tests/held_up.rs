@@ -141,3 +141,15 @@ fn the_first_table_of_a_cluster_is_made_at_every_level() {
     tell(&[Say("set default_transaction_isolation = 'repeatable read'"), Say("create table t (id int) in tier hot")]);
     tell(&[Say("set default_transaction_isolation = 'serializable'"), Say("create table t (id int) in tier hot")]);
 }
+
+#[test]
+fn a_table_leaves_nothing_on_a_cluster_that_stays() {
+    tell(&[
+        Say("create table t (id int primary key) distributed by (id) in tier cold"),
+        Hold("t CASCADE\0"),
+        Say("alter table t set tier hot distributed by (id)"),
+        Wait,
+        Say("drop table t"),
+        Say("create table u (id int constraint t_pkey primary key) in tier cold"),
+    ]);
+}

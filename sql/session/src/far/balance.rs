@@ -67,7 +67,7 @@ enum Step {
     Forget(Arc<Table>, Vec<Arc<str>>),
 }
 
-/// Tables that clusters have no part in any more, by their names.
+/// Tables that clusters which are to go have no part in any more, by their names. No step depends on such a cluster: it may be dead.
 struct Left {
     clusters: Vec<Arc<str>>,
     names: Vec<String>,
@@ -332,14 +332,9 @@ impl Session {
     /// Answers what is to go on clusters when it has committed.
     async fn take_step(&mut self, except: &BTreeSet<Oid>) -> Result<Option<Left>, Failure> {
         let Some(step) = Step::next(&self.catalog(), &self.core.far_tiers(), except) else { return Ok(None) };
-        let names = step.tables().iter().map(|table| self.full_name(table)).collect();
         match step {
             Step::Move(tables) => {
-                let answer =
-                    async |session: &mut Self, joined: &mut Joined| Ok(session.order(joined, "SELECT", None).await?);
-                for cluster in &tables[0].clusters {
-                    self.with_branch(cluster, true, None, answer).await?;
-                }
+                self.until_answered(&tables[0].clusters).await?;
                 self.shut_out_users(&tables).await?;
                 self.outlast_commits(&tables, None).await?;
                 self.move_some(&tables).await?;
@@ -358,11 +353,11 @@ impl Session {
                 self.change_places(&tables, begin, &clusters).await?;
             }
             Step::Leave(tables, left) => {
-                self.shut_out_users(&tables).await?;
                 let mut clusters = tables[0].clusters.clone();
-                let leaves = clusters.remove(left);
-                self.change_places(&tables, |spread| Spread::at_rest(spread.shares.without(left)), &clusters).await?;
-                return Ok(Some(Left { clusters: vec![leaves], names }));
+                let leaves = vec![clusters.remove(left)];
+                let without = |spread: &Spread| Spread::at_rest(spread.shares.without(left));
+                let change = async |session: &mut Self| session.change_places(&tables, without, &clusters).await;
+                return self.take_from(leaves, &tables, change).await.map(Some);
             }
             Step::Whole(table, cluster) => {
                 let new = SetTier {
@@ -386,13 +381,42 @@ impl Session {
                 self.put_tables(&[Table { copies, ..(*table).clone() }]).await?;
             }
             Step::Forget(table, extra) => {
-                self.shut_out_users(std::slice::from_ref(&table)).await?;
                 let copies = table.copies.iter().filter(|copy| !extra.contains(copy)).cloned().collect();
-                self.put_tables(&[Table { copies, ..(*table).clone() }]).await?;
-                return Ok(Some(Left { clusters: extra, names }));
+                let change =
+                    async |session: &mut Self| session.put_tables(&[Table { copies, ..(*table).clone() }]).await;
+                return self.take_from(extra, std::slice::from_ref(&table), change).await.map(Some);
             }
         }
         Ok(None)
+    }
+
+    /// Carries out a `change` of the catalog after which clusters have no part in these tables. Those that stay in their tiers drop them in
+    /// the same transaction: what is left behind there would be in the way of others.
+    async fn take_from(
+        &mut self,
+        clusters: Vec<Arc<str>>,
+        tables: &[Arc<Table>],
+        change: impl AsyncFnOnce(&mut Self) -> Result<(), Failure>,
+    ) -> Result<Left, Failure> {
+        let tiers = self.core.far_tiers();
+        let (stay, go): (Vec<_>, _) =
+            clusters.into_iter().partition(|one| tiers.iter().any(|tier| tier.weight(one) > 0));
+        let names: Vec<String> = tables.iter().map(|table| self.full_name(table)).collect();
+        self.until_answered(&stay).await?;
+        self.shut_out_users(tables).await?;
+        change(self).await?;
+        for cluster in &stay {
+            self.drop_left(cluster, &names).await?;
+        }
+        Ok(Left { clusters: go, names })
+    }
+
+    async fn until_answered(&mut self, clusters: &[Arc<str>]) -> Result<(), Failure> {
+        let answer = async |session: &mut Self, joined: &mut Joined| Ok(session.order(joined, "SELECT", None).await?);
+        for cluster in clusters {
+            self.with_branch(cluster, true, None, answer).await?;
+        }
+        Ok(())
     }
 
     /// Nobody else uses these tables until the step ends. So it comes when all clusters that the step needs have answered: one that is just
