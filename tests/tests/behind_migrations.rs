@@ -47,6 +47,16 @@ fn lock_table_takes_the_table_that_has_the_name_in_the_end() {
 }
 
 #[test]
+fn locks_come_before_the_snapshot() {
+    with_two("snapshot", |one, two| {
+        one.ok("create table a (n int); create table b (n int)");
+        two.ok("begin isolation level repeatable read; lock table a");
+        behind(one, "insert into b values (1)", || two.ok("lock table b"));
+        assert_eq!(two.ok("table b").text(), "1");
+    });
+}
+
+#[test]
 fn a_statement_gives_the_columns_that_its_table_has_in_the_end() {
     with_two("columns", |one, two| {
         let into = "do $$ declare r record; begin select * into r from t; assert r.more = 7; end $$";

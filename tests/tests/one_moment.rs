@@ -231,3 +231,59 @@ fn savepoints_take_no_moment_away() {
     let ended = client.query("update step set n = 1 where id = 1").and_then(|_| client.query("commit"));
     assert_eq!(ended.unwrap_err().code, "40001", "it has written after what it has read had changed");
 }
+
+/// The first look is at the rows here, or at none; then money goes from here to there.
+#[test]
+fn the_first_statement_decides_the_moment_whatever_it_is() {
+    let tiers = Tiers::spread(&[]);
+    let [mut client, mut other] = [(); 2].map(|()| tiers.home.connect());
+    tables(&mut client);
+    client.ok("create function total() returns bigint stable language plpgsql as $$ \
+        declare here bigint := (select sum(amount) from box); \
+        begin perform pg_advisory_xact_lock(1); return here + (select sum(amount) from purse); end $$");
+    let total = "select (select sum(amount) from box) + (select sum(amount) from purse)";
+    // Each comes to a halt on its way, at the table or at the advisory lock.
+    client.ok("create table gate ()");
+    let halt = "lock table gate in access share mode";
+    let after = |first: &str| format!("begin; {first}; {halt}; {total}; rollback");
+    let texts = [
+        after("lock table box in access share mode"),
+        after("explain table box"),
+        after("create role somebody"),
+        format!("table box; table gate; {total}"),
+        "select total()".to_owned(),
+    ];
+    client.ok("set default_transaction_isolation = 'repeatable read'");
+    for text in texts {
+        other.ok("begin; select pg_advisory_xact_lock(1); lock table gate");
+        let (answers, failure) = thread::scope(|scope| {
+            let asking = scope.spawn(|| client.run(&text));
+            other.until_one_waits(30);
+            other.ok("update box set amount = amount - 1 where id = 1; update purse set amount = amount + 1 where id = 1; commit");
+            asking.join().expect("it is answered")
+        });
+        assert_eq!(failure.map(|failure| failure.message), None, "{text}");
+        assert_eq!(
+            answers.iter().map(|answer| answer.text()).rfind(|text| !text.is_empty()).as_deref(),
+            Some("4400"),
+            "{text}"
+        );
+    }
+}
+
+/// Cursors and COPY do not look for rows at a place that they have come to later.
+#[test]
+fn rows_that_have_moved_are_not_missed() {
+    let tiers = Tiers::spread(&[]);
+    let [mut client, mut other] = [(); 2].map(|()| tiers.home.connect());
+    tables(&mut client);
+    for (number, look) in
+        ["copy t0 to stdout", "declare c cursor for table t1; fetch all from c"].into_iter().enumerate()
+    {
+        other.ok(&format!("create table t{number} (id int primary key); insert into t{number} values (1)"));
+        client.ok("begin isolation level repeatable read; table box");
+        other.ok(&format!("alter table t{number} set tier hot distributed by (id)"));
+        assert_eq!(client.err(look), "40001", "{look}");
+        client.ok("rollback");
+    }
+}

@@ -69,6 +69,21 @@ fn statements_of_one_query_are_one_transaction() {
 }
 
 #[test]
+fn statements_of_one_query_are_a_block_for_what_needs_one() {
+    let (_server, mut client) = server_with_table();
+    assert_eq!(client.err("set transaction read only; insert into t values (4)"), "25006");
+    assert_eq!(
+        client.ok("set transaction isolation level read committed; show transaction_isolation").value(),
+        "read committed"
+    );
+    assert_eq!(client.ok("lock table t; declare c cursor for select max(id) from t; fetch c").value(), "3");
+    assert_eq!(client.err("fetch c"), "34000");
+    assert_eq!(client.err("savepoint a; select 1"), "25P01");
+    assert_eq!(client.err("lock table t"), "25P01");
+    assert_eq!(client.status, b'I');
+}
+
+#[test]
 fn status_follows_the_transaction() {
     let (_server, mut client) = server_with_table();
     client.ok("begin");

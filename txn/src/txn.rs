@@ -80,6 +80,8 @@ pub(crate) struct Statement {
     pub(crate) kept: Marks,
     /// It is the one that took the transaction's snapshot.
     pub(crate) first: bool,
+    /// It was the first one and has read nothing: the next one takes the snapshot.
+    pub(crate) passes_on: bool,
     /// A lock found a version newer than the snapshot.
     pub(crate) stale: bool,
     /// It queued for a lock.

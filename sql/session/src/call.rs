@@ -38,6 +38,9 @@ impl Session {
         self.ensure_transaction(None)?;
         self.begin_statement()?;
         let deadline = self.deadline();
+        if self.in_block() {
+            Box::pin(self.open_moment(deadline)).await?;
+        }
         let result = if found.strict && params.iter().any(Datum::is_null) {
             Datum::Null
         } else if is_of_large_objects(found.name) {

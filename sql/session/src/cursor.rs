@@ -131,11 +131,9 @@ impl Session {
         self.check_new_cursor(name, hold)?;
         self.ensure_transaction(None)?;
         self.begin_statement()?;
-        if self.core.has_far_tiers() {
-            Box::pin(self.open_moment(deadline)).await?;
-        }
         // The query as the catalog has it now: it may have changed while it waited for its tables.
         let prepared = self.claim_wherever(prepared.clone(), deadline).await?;
+        Box::pin(self.begin_to_look(&prepared, false, deadline)).await?;
         let Declared { name, query, rows_of, hold, scroll, binary } = declared(&prepared);
         if !query.locking.is_empty() {
             self.check_writes(locking_name(query), prepared.tables())?;

@@ -207,7 +207,7 @@ impl Session {
     pub(crate) fn check_outside_block(&self, command: &str, wish: Wish<'_>) -> Result<(), SqlError> {
         let refused = |how: &str| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{command} {how}")));
         match () {
-            () if self.in_block() || wish.describe && !wish.alone => refused("cannot run inside a transaction block"),
+            () if self.in_block() || wish.is_one_of_several() => refused("cannot run inside a transaction block"),
             () if self.state.active_ref().is_some() => refused("cannot be executed within a pipeline"),
             () => Ok(()),
         }

@@ -52,6 +52,7 @@ impl Session {
         self.ensure_transaction(None)?;
         self.begin_statement()?;
         let prepared = self.claim_wherever(prepared.clone(), deadline).await?;
+        Box::pin(self.begin_to_look(&prepared, wish.alone, deadline)).await?;
         let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for EXPLAIN") };
         let Utility::Explain { analyze, format, costs, statement, .. } = &**utility else {
             unreachable!("called for EXPLAIN")

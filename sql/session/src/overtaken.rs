@@ -41,12 +41,16 @@ impl Session {
         Ok(again)
     }
 
-    /// Has a statement failed, before it did anything, only because its text means something else now?
+    /// Has a statement failed, before it did anything, only because its text means something else now? Then it does not count.
     pub(crate) async fn is_overtaken(&mut self, prepared: &Prepared, failure: &Failure) -> bool {
-        matches!(failure, Failure::Sql(error) if is_outdated(error))
+        let is_overtaken = matches!(failure, Failure::Sql(error) if is_outdated(error))
             && !self.is_current(prepared)
             // Or it was one that this one has called.
-            && self.bind_again(prepared).await.is_err_and(|error| is_outdated(&error))
+            && self.bind_again(prepared).await.is_err_and(|error| is_outdated(&error));
+        if is_overtaken {
+            self.leave_snapshot_open();
+        }
+        is_overtaken
     }
 
     /// Goes on with a statement of a simple query that has failed, if it was overtaken. `mark`: where its answer has begun.
@@ -95,6 +99,7 @@ impl Session {
             self.wait_for_lock(ticket, deadline).await?;
             self.restart_statement()?;
         }
+        self.leave_snapshot_open();
         if was_idle {
             self.end_message(&mut Nobody).await?;
         }

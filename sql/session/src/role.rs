@@ -223,6 +223,9 @@ impl Session {
         self.begin_statement()?;
         self.check_writable(tag)?;
         self.lock_catalog(deadline).await?;
+        if self.in_block() {
+            Box::pin(self.open_moment(deadline)).await?;
+        }
         match command {
             RoleCommand::Create { name, options } => self.create_role(name, options, deadline).await?,
             RoleCommand::Alter { name, options } => self.alter_role(name, options, deadline).await?,

@@ -46,6 +46,11 @@ pub(crate) struct Wish<'a> {
 }
 
 impl Wish<'_> {
+    /// Does the statement share the text of a Query message with others?
+    pub(crate) fn is_one_of_several(&self) -> bool {
+        self.describe && !self.alone
+    }
+
     /// Tells the client which columns will come, if any do and it wants to know.
     pub(crate) fn describe_to(&self, prepared: &Prepared, client: &mut impl Client) {
         if let Some(columns) = prepared.columns().filter(|_| self.describe) {
@@ -175,11 +180,7 @@ impl Session {
             self.check_guest(&prepared)?;
         }
         if self.core.has_far_tiers() {
-            if self.in_block() || self.reaches_out(&prepared) {
-                // The statement's tables stay where they are from now on.
-                Box::pin(self.open_moment(deadline)).await?;
-            }
-            self.look_where_rows_are(&prepared)?;
+            Box::pin(self.begin_to_look(&prepared, wish.alone, deadline)).await?;
             if !matches!(prepared.statement(), Some(Statement::Ddl(_))) {
                 self.note_writes(&prepared);
             }
@@ -275,6 +276,13 @@ impl Session {
         begun.map_err(txn_error)?;
         self.begin_witness();
         Ok(())
+    }
+
+    /// The statement has only taken locks: the transaction may still see what is newest when the next one begins.
+    pub(crate) fn leave_snapshot_open(&mut self) {
+        if let Some(active) = self.state.active() {
+            self.core.with_shard(|shard| shard.leave_snapshot_open(&mut active.txn));
+        }
     }
 
     /// Takes the shared lock of every table that the statement or its foreign keys touch, so that no DDL changes it until the transaction ends; and

@@ -34,6 +34,13 @@ impl Session {
         let Some(Bound::Utility(utility)) = prepared.statement() else {
             return Err(SqlError::internal("not a utility statement").into());
         };
+        if wants_block(utility) && wish.is_one_of_several() && !self.in_block() {
+            self.ensure_transaction(None)?;
+            let implicit = self.open_block();
+            let done = Box::pin(self.run_utility(prepared, params, wish, client)).await;
+            self.close_block(implicit);
+            return done;
+        }
         let deadline = self.deadline();
         let tag = match &**utility {
             Utility::Begin { modes, start } => {
@@ -412,6 +419,7 @@ impl Session {
                 self.lock_table_as(table.oid, mode, wait, deadline, Self::restart_statement).await?;
             }
             if self.is_current(&prepared) {
+                self.leave_snapshot_open();
                 return Ok(());
             }
         }
@@ -451,6 +459,18 @@ impl Session {
             }
         }
     }
+}
+
+/// Is it of use only where other statements follow in the transaction? Several in one text are block enough for it.
+fn wants_block(utility: &Utility) -> bool {
+    matches!(
+        utility,
+        Utility::SetTransaction(_)
+            | Utility::ImportSnapshot(_)
+            | Utility::Set { local: true, .. }
+            | Utility::LockTable { .. }
+            | Utility::Declare { .. }
+    )
 }
 
 /// The words of SET as one value.

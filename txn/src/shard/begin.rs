@@ -58,7 +58,7 @@ impl Shard {
         let state = txn.state_mut();
         // The statement before may have been given up in a queue.
         self.locks.stop_waiting(&mut state.locks, &mut self.events);
-        let first = state.statements == 0;
+        let first = state.statements == 0 || state.statement.passes_on;
         if first {
             state.durable_reads = state.access == Access::ReadOnly;
             state.tracking = state.isolation == Isolation::Serializable && !state.durable_reads;
@@ -74,6 +74,12 @@ impl Shard {
         // An imported snapshot stays what it is, as one that an earlier statement took.
         state.statement = Statement { start, kept: start, first: first && !imported, ..Statement::default() };
         Ok(())
+    }
+
+    /// The running statement has done nothing but take locks. If it was the first one, the next one chooses the snapshot as if it were.
+    pub fn leave_snapshot_open(&mut self, txn: &mut Txn) {
+        let statement = &mut txn.state_mut().statement;
+        statement.passes_on = statement.first;
     }
 
     /// The running statement has read nothing yet, and sees this moment, if it may have a snapshot of its own.

@@ -49,11 +49,9 @@ impl Session {
     ) -> Result<Completed, Failure> {
         self.ensure_transaction(None)?;
         self.begin_statement()?;
-        if self.core.has_far_tiers() {
-            Box::pin(self.open_moment(deadline)).await?;
-        }
         // The statement as the catalog has it now: indexes may have come and gone while it waited for its tables.
         let prepared = self.claim_wherever(prepared.clone(), deadline).await?;
+        Box::pin(self.begin_to_look(&prepared, false, deadline)).await?;
         if self.core.has_far_tiers() {
             self.note_writes(&prepared);
         }

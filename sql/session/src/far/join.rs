@@ -394,7 +394,7 @@ impl Session {
             return Ok(());
         }
         if self.far.opened {
-            let message = format!("tier \"{}\" did not answer when the transaction began", joined.tier);
+            let message = format!("the transaction began without a snapshot of tier \"{}\"", joined.tier);
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
                 .hint("The transaction might succeed if retried."));
         }

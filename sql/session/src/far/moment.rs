@@ -84,9 +84,27 @@ impl Session {
         }
     }
 
+    /// A statement has its tables, which stay where they are from now on, and is about to read. `alone`: no other one follows it, outside of
+    /// a block.
+    pub(crate) async fn begin_to_look(
+        &mut self,
+        prepared: &Prepared,
+        alone: bool,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        if !self.core.has_far_tiers() {
+            return Ok(());
+        }
+        let others_follow = !alone || self.in_block() || prepared.calls_procedures() || self.calls_triggers(prepared);
+        if others_follow || self.reaches_out(prepared) {
+            Box::pin(self.open_moment(deadline)).await?;
+        }
+        Ok(self.look_where_rows_are(prepared)?)
+    }
+
     /// The catalog says where rows are now. A snapshot that is older than their last move has them somewhere else: it is renewed, or the
     /// transaction ends.
-    pub(crate) fn look_where_rows_are(&mut self, prepared: &Prepared) -> Result<(), SqlError> {
+    fn look_where_rows_are(&mut self, prepared: &Prepared) -> Result<(), SqlError> {
         let begins = !self.in_block() && !self.far.opened;
         if !self.has_old_places(prepared) {
             return Ok(());
@@ -112,9 +130,9 @@ impl Session {
         !fault!(LookAtOldPlaces) && tables.any(|table| table.rewritten_at != Timestamp::MAX && is_old(table))
     }
 
-    /// Opens the snapshots of all clusters for a transaction that sees one moment. To be called when its first statement has begun.
+    /// Opens the snapshots of all clusters for a transaction that sees one moment. To be called when its first statement has begun: later it gets none, unless nothing has committed here since.
     pub(crate) async fn open_moment(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
-        let Some(active) = self.state.active_ref() else { return Ok(()) };
+        let Some(active) = self.state.active_ref().filter(|_| self.core.has_far_tiers()) else { return Ok(()) };
         self.far.began_writable |= active.access == Access::ReadWrite;
         if self.far.opened || !self.lasts() {
             return Ok(());
@@ -234,12 +252,17 @@ impl Session {
             }
         };
         core.clearance().withdraw();
+        let lasts = self.lasts();
         if let Some(active) = self.state.active() {
-            let newest = core.with_shard(|shard| {
+            let (at, index) = core.with_shard(|shard| {
                 shard.see_newest(&mut active.txn);
-                shard.newest_index()
+                (shard.newest(), shard.newest_index())
             });
-            core.undertakings.seen.set(newest);
+            if lasts && active.txn.snapshot() < at {
+                // It has seen an older moment here.
+                return Ok(Names::default());
+            }
+            core.undertakings.seen.set(index);
         }
         let mut parts = self.far.take_out(clusters);
         let say = join_all(parts.iter_mut().map(async |part| {
