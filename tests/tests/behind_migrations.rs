@@ -4,18 +4,26 @@
 
 use cairn_tests::{Client, Server, eventually};
 
-/// Runs a check with two sessions, in a schema of its own.
-fn with_two(schema: &str, check: impl FnOnce(&mut Client, &mut Client)) {
+/// Runs a check in a schema of its own.
+fn with_sessions<const N: usize>(schema: &str, check: impl FnOnce(&mut [Client; N])) {
     let other: Option<u16> = std::env::var("CAIRN_DRIVER_PORT").ok().map(|port| port.parse().expect("a port"));
     let server = other.is_none().then(|| Server::start(&[]));
     let connect = || match other {
         Some(port) => Client::connect(port).expect("a connection"),
         None => server.as_ref().expect("it was started").connect(),
     };
-    let (mut one, mut two) = (connect(), connect());
-    one.ok(&format!("drop schema if exists {schema} cascade; create schema {schema}; set search_path = {schema}"));
-    two.ok(&format!("set search_path = {schema}"));
-    check(&mut one, &mut two);
+    connect().ok(&format!("drop schema if exists {schema} cascade; create schema {schema}"));
+    let mut sessions = [(); N].map(|()| connect());
+    for session in &mut sessions {
+        session.ok(&format!("set search_path = {schema}"));
+    }
+    check(&mut sessions);
+}
+
+fn until_waiting(observer: &mut Client, sessions: u32) {
+    // A transaction of PostgreSQL's goes on seeing the activity that it has seen first.
+    let waits = "select pg_stat_clear_snapshot(); select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
+    eventually(30, "they wait", || observer.ok(waits).value() == sessions.to_string());
 }
 
 /// What `work` answers, which has to wait for a migration.
@@ -23,10 +31,7 @@ fn behind<T: Send>(migrator: &mut Client, migration: &str, work: impl FnOnce() -
     migrator.ok(&format!("begin; {migration}"));
     std::thread::scope(|scope| {
         let waiting = scope.spawn(work);
-        // A transaction of PostgreSQL's goes on seeing the activity that it has seen first.
-        let waits =
-            "select pg_stat_clear_snapshot(); select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
-        eventually(30, "it waits", || migrator.ok(waits).value() == "1");
+        until_waiting(migrator, 1);
         migrator.ok("commit");
         waiting.join().expect("it is answered")
     })
@@ -34,7 +39,7 @@ fn behind<T: Send>(migrator: &mut Client, migration: &str, work: impl FnOnce() -
 
 #[test]
 fn lock_table_takes_the_table_that_has_the_name_in_the_end() {
-    with_two("locks", |one, two| {
+    with_sessions("locks", |[one, two]| {
         let replace = "drop table t; create table t (n int)";
         one.ok("create table t (n int)");
         two.ok("begin");
@@ -48,7 +53,7 @@ fn lock_table_takes_the_table_that_has_the_name_in_the_end() {
 
 #[test]
 fn locks_come_before_the_snapshot() {
-    with_two("snapshot", |one, two| {
+    with_sessions("snapshot", |[one, two]| {
         one.ok("create table a (n int); create table b (n int)");
         two.ok("begin isolation level repeatable read; lock table a");
         behind(one, "insert into b values (1)", || two.ok("lock table b"));
@@ -58,7 +63,7 @@ fn locks_come_before_the_snapshot() {
 
 #[test]
 fn a_statement_gives_the_columns_that_its_table_has_in_the_end() {
-    with_two("columns", |one, two| {
+    with_sessions("columns", |[one, two]| {
         let into = "do $$ declare r record; begin select * into r from t; assert r.more = 7; end $$";
         for text in ["select * from t", "select 1; table t", "update t set id = 1 returning *", into] {
             one.ok("drop table if exists t; create table t (id int); insert into t values (1)");
@@ -72,7 +77,7 @@ fn a_statement_gives_the_columns_that_its_table_has_in_the_end() {
 
 #[test]
 fn so_does_one_that_is_parsed_meanwhile() {
-    with_two("parsed", |one, two| {
+    with_sessions("parsed", |[one, two]| {
         for (begin, text) in [("begin", "select * from t"), ("", "delete from t returning *")] {
             one.ok("drop table if exists t; create table t (id int); insert into t values (1)");
             two.ok(begin);
@@ -86,8 +91,26 @@ fn so_does_one_that_is_parsed_meanwhile() {
 }
 
 #[test]
+fn also_behind_a_migration_that_still_waits_itself() {
+    with_sessions("queued", |[user, migrator, late]| {
+        user.ok("create table t (id int); insert into t values (1)");
+        user.ok("begin; table t");
+        migrator.ask("alter table t add more int default 7");
+        until_waiting(user, 1);
+        late.ok("begin");
+        let (answers, _) = std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| late.run_extended("table t", None));
+            until_waiting(user, 2);
+            user.ok("commit");
+            waiting.join().expect("it is answered")
+        });
+        assert_eq!(answers.iter().map(|answer| answer.text()).collect::<Vec<_>>(), ["1,7"]);
+    });
+}
+
+#[test]
 fn one_that_was_prepared_before_fails() {
-    with_two("prepared", |one, two| {
+    with_sessions("prepared", |[one, two]| {
         one.ok("create table t (id int)");
         two.ok("prepare p as select * from t");
         two.ok("begin");
@@ -97,7 +120,7 @@ fn one_that_was_prepared_before_fails() {
 
 #[test]
 fn literals_get_the_types_that_their_columns_have_in_the_end() {
-    with_two("literals", |one, two| {
+    with_sessions("literals", |[one, two]| {
         for (was, is, literal, stored) in [
             ("text", "int", "020", Ok("20")),
             ("int", "text", "020", Ok("020")),

@@ -11,11 +11,11 @@ use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_types::large::is_elsewhere;
 use cairn_sql_types::{SqlError, TypeId};
+use cairn_txn::LockMode;
 
 use crate::block::State;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::own_statement::Nobody;
 use crate::prepared::Prepared;
 use crate::run::{Completed, Wish, is_plain_read};
 use crate::session::Session;
@@ -76,34 +76,37 @@ impl Session {
     /// Would a statement wait for somebody who may change one of its tables? Then Parse cannot say yet what it takes and gives.
     pub(crate) fn would_wait(&self, prepared: &Prepared) -> bool {
         let is_lone_read = matches!(self.state, State::Idle) && is_plain_read(prepared) && !self.reaches_out(prepared);
-        if is_lone_read || self.core.is_host() || self.is_failed() {
+        let has_types = prepared.columns().is_some() || !prepared.params().is_empty();
+        if is_lone_read || !has_types || self.core.is_host() || self.is_failed() {
             return false;
         }
-        let (own, objects) = (self.state.active_ref().map(|active| active.txn.id()), self.database.home.objects);
+        let (own, objects) = (self.state.active_ref().map(|active| &active.txn), self.database.home.objects);
         let mut keys = prepared.tables().iter().map(|used| table_lock_key(used.table));
-        self.core.with_shard(|shard| keys.any(|key| shard.is_taken(own, objects, &key)))
+        self.core.with_shard(|shard| keys.any(|key| shard.would_wait(own, objects, &key, LockMode::KeyShare)))
     }
 
-    /// Waits as the statement would. Answers it as it is understood then.
+    /// Takes a statement's tables until the transaction ends, which is at the next Sync outside of a block. Answers the statement as it is
+    /// understood then.
     pub(crate) async fn after_waiting(
         &mut self,
-        prepared: Rc<Prepared>,
+        mut prepared: Rc<Prepared>,
         types: &[TypeId],
     ) -> Result<Rc<Prepared>, SqlError> {
-        let was_idle = matches!(self.state, State::Idle);
         self.ensure_transaction(None)?;
         self.begin_statement()?;
         self.work(&prepared.text);
         let deadline = self.deadline();
-        while let Some(ticket) = self.try_claim(&prepared)? {
+        loop {
+            if !self.is_current(&prepared) {
+                prepared = self.prepare_away(&prepared.text, types).await?;
+                continue;
+            }
+            let Some(ticket) = self.try_claim(&prepared)? else { break };
             self.wait_for_lock(ticket, deadline).await?;
             self.restart_statement()?;
         }
         self.leave_snapshot_open();
-        if was_idle {
-            self.end_message(&mut Nobody).await?;
-        }
-        self.prepare_away(&prepared.text, types).await
+        Ok(prepared)
     }
 }
 

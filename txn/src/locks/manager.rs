@@ -161,13 +161,12 @@ impl LockManager {
         self.entries.get(slot as usize).as_ref()?.holders.mode_of(txn)
     }
 
-    /// Does a holder other than `own` keep everybody out?
-    pub(crate) fn is_taken(&self, own: Option<TxnId>, space: SpaceId, key: &[u8]) -> bool {
+    /// Would a transaction, or a new one, have to queue for this lock?
+    pub(crate) fn would_wait(&self, txn: Option<TxnId>, space: SpaceId, key: &[u8], mode: LockMode) -> bool {
         let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key));
-        let entry = slot.and_then(|slot| self.entries.get(slot as usize).as_ref());
-        entry.is_some_and(|entry| {
-            entry.holders.block(LockMode::KeyShare, own.and_then(|own| entry.holders.mode_of(own)))
-        })
+        let Some(entry) = slot.and_then(|slot| self.entries.get(slot as usize).as_ref()) else { return false };
+        let own = txn.and_then(|txn| entry.holders.mode_of(txn));
+        own.is_none_or(|own| own < mode) && !entry.free_for(mode, own)
     }
 
     /// Stops a wait. `false` when nobody waits with this ticket (it was granted, timed out or ended).

@@ -4,7 +4,7 @@ use cairn_base::{SpaceId, fault};
 
 use super::Shard;
 use crate::error::{Conflict, TxnError};
-use crate::locks::{Acquired, Lock, LockMode, Request, Ticket, TxnId, Wait};
+use crate::locks::{Acquired, Lock, LockMode, Request, Ticket, Wait};
 use crate::mode::Isolation;
 use crate::readset::Read;
 use crate::txn::{State, Txn};
@@ -78,9 +78,9 @@ impl Shard {
         self.locks.mode_of(txn.id(), space, key)
     }
 
-    /// Has another transaction than this one a key all to itself?
-    pub fn is_taken(&self, own: Option<TxnId>, space: SpaceId, key: &[u8]) -> bool {
-        self.locks.is_taken(own, space, key)
+    /// Would a transaction, or a new one, have to queue for this lock?
+    pub fn would_wait(&self, txn: Option<&Txn>, space: SpaceId, key: &[u8], mode: LockMode) -> bool {
+        self.locks.would_wait(txn.map(Txn::id), space, key, mode)
     }
 
     /// Makes sure that the newest version of a key is visible.
