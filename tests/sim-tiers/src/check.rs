@@ -6,12 +6,12 @@ use std::rc::Rc;
 use crate::client::{Client, Trouble};
 use crate::talk::Talk;
 use crate::time::{MILLI, SECOND};
-use crate::workload::{PLACES, Workload};
+use crate::workload::{PLACES, Workload, has};
 use crate::world::{HOME, World, words};
 
 /// Waits until all rests, and looks at everything.
 pub async fn all(world: Rc<World>) -> Result<(), Trouble> {
-    let mut home = Client::connect(&world.net, HOME).await?;
+    let mut home = world.session().await?;
     // Somebody may just have been told to go.
     world.time.sleep(2 * world.swarm.moves + SECOND).await;
     let mut said = Vec::new();
@@ -41,6 +41,17 @@ pub async fn all(world: Rc<World>) -> Result<(), Trouble> {
         }
     }
     Ok(())
+}
+
+/// Writes down what the sessions of these clusters are busy with.
+pub async fn say_who_waits(world: Rc<World>, clusters: Vec<String>) {
+    let busy = "select pid, state, pg_blocking_pids(pid), query from pg_stat_activity where state <> 'idle' and pid <> pg_backend_pid()";
+    for cluster in clusters {
+        let Ok(mut client) = Client::connect(&world.net, &cluster).await else { continue };
+        for session in client.ask(busy).await.unwrap_or_default() {
+            world.say(format_args!("at {cluster}: {}", words(&vec![session])));
+        }
+    }
 }
 
 /// Are all rows where they will stay?
@@ -86,7 +97,7 @@ pub async fn is_found(talk: &mut Talk<'_>, table: &str) -> Option<()> {
 
 /// The same for the tables whose rows may be in several places.
 pub async fn are_found(talk: &mut Talk<'_>, tables: &str) -> Option<()> {
-    let travels = talk.world.swarm.workloads.iter().any(|(workload, _)| *workload == Workload::Travel);
+    let travels = has(talk.world, Workload::Travel) || has(talk.world, Workload::Migrate);
     for (place, _) in PLACES.iter().filter(|(place, _)| travels || *place == "hot") {
         is_found(talk, &format!("{tables}_{place}")).await?;
     }

@@ -51,11 +51,16 @@ pub struct Client(BufReader<Pipe>);
 impl Client {
     /// Begins a session at a cluster.
     pub async fn connect(net: &Net, name: &str) -> Result<Self, Trouble> {
+        Self::connect_to(net, name, OWNER).await
+    }
+
+    /// The same in any of its databases.
+    pub async fn connect_to(net: &Net, name: &str, database: &str) -> Result<Self, Trouble> {
         let pipe = net.connect(name).await.map_err(|_| Trouble::Lost)?;
         let mut client = Self(BufReader::new(pipe));
         let mut packet = vec![0; 4];
         packet.extend_from_slice(&(3u32 << 16).to_be_bytes());
-        ["user", OWNER, "database", OWNER].iter().for_each(|word| text(&mut packet, word));
+        ["user", OWNER, "database", database].iter().for_each(|word| text(&mut packet, word));
         packet.push(0);
         let length = packet.len() as u32;
         packet[..4].copy_from_slice(&length.to_be_bytes());
@@ -68,6 +73,18 @@ impl Client {
     pub async fn ask(&mut self, command: &str) -> Result<Rows, Trouble> {
         let mut packet = Vec::new();
         message(&mut packet, b'Q', |out| text(out, command));
+        self.say(&packet).await?;
+        self.answer().await
+    }
+
+    /// Runs one statement by the extended protocol.
+    pub async fn ask_in_parts(&mut self, statement: &str) -> Result<Rows, Trouble> {
+        let mut packet = Vec::new();
+        // No names, no parameters, no formats and no limit.
+        message(&mut packet, b'P', |out| out.extend([&[0], statement.as_bytes(), &[0; 3]].concat()));
+        message(&mut packet, b'B', |out| out.extend([0; 8]));
+        message(&mut packet, b'E', |out| out.extend([0; 5]));
+        message(&mut packet, b'S', |_| ());
         self.say(&packet).await?;
         self.answer().await
     }
@@ -86,6 +103,8 @@ impl Client {
             self.0.read_exact(&mut body).await.map_err(|_| Trouble::Lost)?;
             match kind {
                 b'D' => rows.push(row(&body)),
+                // A line of COPY, taken as one value.
+                b'd' => rows.push(vec![Some(String::from_utf8_lossy(body.trim_ascii_end()).into_owned())]),
                 b'E' => refused = Some(refusal(&body)),
                 b'Z' => return refused.map_or(Ok(rows), Err),
                 _ => {}

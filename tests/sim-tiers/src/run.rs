@@ -17,7 +17,7 @@ use tokio::task::LocalSet;
 use crate::check;
 use crate::client::Client;
 use crate::net::Net;
-use crate::node::{Awake, Ground, Node, Setting};
+use crate::node::{Awake, Ground, Node, OWNER, Setting};
 use crate::pipe::HoldUp;
 use crate::swarm::{Swarm, Trouble};
 use crate::talk::Talk;
@@ -214,6 +214,8 @@ impl Run {
             self.start(place);
         }
         if !self.run_until(|| clients.get() == 0) {
+            let clusters = self.nodes.iter().map(|node| node.name.clone()).collect();
+            self.wait_for(check::say_who_waits(self.world.clone(), clusters));
             return self.world.accuse("live", "clients do not come to an end");
         }
         if self.world.swarm.troubles.iter().any(|(trouble, weight)| *trouble == Trouble::HoldUp && *weight > 0) {
@@ -237,7 +239,11 @@ impl Run {
         }
         let world = self.world.clone();
         let ready = self.wait_for(async move {
-            let mut client = Client::connect(&world.net, HOME).await.ok();
+            if world.swarm.database != OWNER {
+                let make = format!("create database {}", world.swarm.database);
+                Client::connect(&world.net, HOME).await.ok()?.ask(&make).await.ok()?;
+            }
+            let mut client = world.session().await.ok();
             world.say(format_args!("connected: {}", client.is_some()));
             for (workload, _) in world.swarm.workloads.iter().filter(|(_, weight)| *weight > 0) {
                 workload.prepare(Talk { world: &world, who: 0, client: &mut client, but: "" }).await?;

@@ -3,6 +3,7 @@
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
+use crate::node::OWNER;
 use crate::pipe::Delay;
 use crate::time::{MICRO, MILLI, SECOND};
 use crate::workload::Workload;
@@ -14,6 +15,10 @@ pub struct Swarm {
     pub clients: u64,
     /// What they do, and how often.
     pub workloads: Vec<(Workload, u64)>,
+    /// The database in which they do it.
+    pub database: &'static str,
+    /// Do they speak the extended protocol?
+    pub is_extended: bool,
     /// Have accounts a primary key?
     pub has_keys: bool,
     /// Longest pause between two transactions, in nanoseconds.
@@ -64,7 +69,7 @@ impl Swarm {
     pub fn fixed(clusters: u64, message: u64, write: u64) -> Self {
         let fixed = |time| Delay { least: time, most: time, late: 0 };
         let (messages, writes) = (fixed(message), fixed(write));
-        Self { workloads: Vec::new(), clusters, messages, writes, ..Self::draw(&mut SimRng::new(0)) }
+        Self { workloads: Vec::new(), database: OWNER, clusters, messages, writes, ..Self::draw(&mut SimRng::new(0)) }
     }
 
     /// The corner of this seed.
@@ -79,9 +84,14 @@ impl Swarm {
         if rng.percent(30) {
             workloads.push((Workload::Travel, 1));
         }
+        if rng.percent(40) {
+            workloads.push((Workload::Migrate, 1));
+        }
         let mut swarm = Self {
             clients: rng.between(1, 6),
             workloads,
+            database: rng.choose(&[OWNER, OWNER, OWNER, "second"]),
+            is_extended: rng.percent(25),
             has_keys: rng.percent(70),
             pause: rng.choose(&[0, MILLI, 20 * MILLI]),
             thinks: rng.choose(&[0, 0, 5, 30]),

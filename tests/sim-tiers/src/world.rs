@@ -71,7 +71,10 @@ impl World {
 
     /// Asks, and writes it down. `but`: an error that the work explains, beside those that trouble does.
     pub async fn ask(&self, who: u64, client: &mut Client, command: &str, but: &str) -> Result<Rows, Trouble> {
-        let answer = client.ask(command).await;
+        let answer = match self.swarm.is_extended && !command.contains(';') {
+            true => client.ask_in_parts(command).await,
+            false => client.ask(command).await,
+        };
         match &answer {
             Ok(rows) if rows.is_empty() => self.say(format_args!("{who}: {command}")),
             Ok(rows) => self.say(format_args!("{who}: {command} -> {}", words(rows))),
@@ -86,10 +89,15 @@ impl World {
         answer
     }
 
-    /// A session at home, as soon as there is one. `None`: clients come to an end.
+    /// A session at home, in the database that has the tables.
+    pub async fn session(&self) -> Result<Client, Trouble> {
+        Client::connect_to(&self.net, HOME, self.swarm.database).await
+    }
+
+    /// The same as soon as there is one. `None`: clients come to an end.
     pub async fn connect(&self, rng: &mut SimRng) -> Option<Client> {
         while !self.is_over.get() {
-            if let Ok(client) = Client::connect(&self.net, HOME).await {
+            if let Ok(client) = self.session().await {
                 return Some(client);
             }
             let pause = cairn_sim::chance::Chance::between(rng, 1, 20) * MILLI;

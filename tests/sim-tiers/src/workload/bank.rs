@@ -84,13 +84,18 @@ async fn look(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     let selects = PLACES.map(|(name, _)| format!("select balance from bank_{name}"));
     let mut rows = Rows::new();
     let fate = if rng.percent(30) {
-        let (fate, all) = talk.commit(&selects.join(" union all ")).await?;
+        let in_a_row = format!("set transaction isolation level repeatable read; {}", selects.join("; "));
+        let (fate, all) = talk.commit(&if rng.percent(25) { in_a_row } else { selects.join(" union all ") }).await?;
         rows.extend(all);
         fate
     } else {
         talk.ask(&begin_to_read(rng)).await?;
+        if rng.percent(20) {
+            talk.ask(rng.choose(&["lock table bank_home in access share mode", "explain table bank_home"])).await?;
+            think(talk.world, rng).await;
+        }
         for select in &selects {
-            rows.extend(find(&mut talk, select, ACCOUNTS).await?);
+            rows.extend(find(&mut talk, &somehow(select, rng), ACCOUNTS).await?);
             think(talk.world, rng).await;
         }
         talk.commit("commit").await?.0
@@ -114,7 +119,7 @@ pub(super) async fn look_late(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()
     for table in &tables[1..] {
         let select = format!("select balance from {table}");
         if !table.ends_with("hot") {
-            rows.extend(find(&mut talk, &select, ACCOUNTS).await?);
+            rows.extend(find(&mut talk, &somehow(&select, rng), ACCOUNTS).await?);
             continue;
         }
         // A key leads only to the cluster that has it now.
@@ -126,6 +131,15 @@ pub(super) async fn look_late(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()
         count(talk.world, &rows);
     }
     Some(())
+}
+
+/// One of the ways to the rows of a query.
+fn somehow(select: &str, rng: &mut SimRng) -> String {
+    match rng.between(1, 10) {
+        1 => format!("copy ({select}) to stdout"),
+        2 => format!("declare c cursor for {select}; fetch all from c; close c"),
+        _ => select.to_owned(),
+    }
 }
 
 /// Asks for accounts. They are always there, also for a transaction that will not commit.

@@ -3,6 +3,7 @@
 mod append;
 mod bank;
 mod family;
+mod migrate;
 mod order;
 mod people;
 mod travel;
@@ -35,6 +36,8 @@ pub enum Workload {
     Order,
     /// Tables go from tier to tier.
     Travel,
+    /// Definitions change.
+    Migrate,
 }
 
 /// What clients have seen and done.
@@ -68,7 +71,7 @@ impl Workload {
             Self::People => people::prepare(talk).await,
             Self::Family => family::prepare(talk).await,
             Self::Order => order::prepare(talk).await,
-            Self::Travel => Some(()),
+            Self::Travel | Self::Migrate => Some(()),
         }
     }
 
@@ -81,6 +84,7 @@ impl Workload {
             Self::Family => family::step(talk, rng).await,
             Self::Order => order::step(talk, rng).await,
             Self::Travel => travel::step(talk, rng).await,
+            Self::Migrate => migrate::step(talk, rng).await,
         }
     }
 
@@ -93,6 +97,22 @@ impl Workload {
             Self::Family => family::check(talk).await,
             Self::Order => order::check(talk).await,
             Self::Travel => Some(()),
+            Self::Migrate => migrate::check(talk).await,
+        }
+    }
+
+    /// Its tables, each with its last column.
+    fn tables(self) -> Vec<(String, &'static str)> {
+        let everywhere = |name: &str, column| PLACES.map(|(place, _)| (format!("{name}_{place}"), column)).into();
+        let named =
+            |all: &[(&str, &'static str)]| all.iter().map(|&(name, column)| (name.to_owned(), column)).collect();
+        match self {
+            Self::Bank => everywhere("bank", "balance"),
+            Self::Append => everywhere("list", "v"),
+            Self::People => named(&[("person", "address"), ("people", "number")]),
+            Self::Family => named(&[("parent", "id"), ("child", "parent"), ("pet", "parent")]),
+            Self::Order => named(&[("step", "n"), ("step_home", "n")]),
+            Self::Travel | Self::Migrate => Vec::new(),
         }
     }
 }
@@ -118,8 +138,13 @@ pub async fn live(world: Rc<World>, who: u64, mut rng: SimRng) {
 }
 
 /// Is this kind of work done in a run?
-fn has(world: &World, workload: Workload) -> bool {
+pub fn has(world: &World, workload: Workload) -> bool {
     world.swarm.workloads.iter().any(|(own, _)| *own == workload)
+}
+
+/// All tables of a run, each with its last column.
+fn tables(world: &World) -> Vec<(String, &'static str)> {
+    world.swarm.workloads.iter().flat_map(|(workload, _)| workload.tables()).collect()
 }
 
 /// Perhaps a pause within a transaction, long enough for rows to move.

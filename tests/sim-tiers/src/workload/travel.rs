@@ -3,7 +3,7 @@
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
-use super::{PLACES, Workload};
+use super::tables;
 use crate::talk::Talk;
 use crate::world::World;
 
@@ -13,12 +13,11 @@ const TIERS: [&str; 3] = ["tier default", "tier cold", "tier hot distributed by 
 
 pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     talk.but = REFUSALS;
-    let tables: Vec<String> =
-        talk.world.swarm.workloads.iter().flat_map(|(workload, _)| tables_of(*workload)).collect();
+    let tables = tables(talk.world);
     if rng.percent(80) {
         return None;
     }
-    let table = &tables[rng.place(tables.len())];
+    let (table, _) = &tables[rng.place(tables.len())];
     let to = rng.choose(&[&TIERS[..], &["using memtx", "using twin"]].concat());
     talk.commit(&format!("alter table {table} set {to}")).await.map(drop)
 }
@@ -29,17 +28,4 @@ pub(super) async fn send_aside(world: &World, table: &str, rng: &mut SimRng) {
     let mut talk = Talk { world, who: 0, client: &mut client, but: REFUSALS };
     talk.ask("set lock_timeout = '1s'").await;
     talk.commit(&format!("alter table {table} set {}", rng.choose(&TIERS))).await;
-}
-
-fn tables_of(workload: Workload) -> Vec<String> {
-    let everywhere = |name: &str| PLACES.iter().map(|(place, _)| format!("{name}_{place}")).collect();
-    let named = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-    match workload {
-        Workload::Bank => everywhere("bank"),
-        Workload::Append => everywhere("list"),
-        Workload::People => named(&["person", "people"]),
-        Workload::Family => named(&["parent", "child", "pet"]),
-        Workload::Order => named(&["step", "step_home"]),
-        Workload::Travel => Vec::new(),
-    }
 }

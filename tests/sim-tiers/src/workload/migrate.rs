@@ -1,0 +1,119 @@
+//! Definitions change while others use their tables. When a transaction ends, everything is there that these rely on.
+
+use cairn_base::seam::Rng;
+use cairn_base::seam::sim::SimRng;
+use cairn_sim::chance::Chance;
+
+use super::{PLACES, tables, think};
+use crate::client::{Client, Rows, Trouble};
+use crate::talk::Talk;
+use crate::world::{HOME, World, words};
+
+/// All instances of the tier have left.
+const REFUSALS: &str = "55000";
+/// A table with copies everywhere does not get it.
+const SERIAL: &str = "add column if not exists more serial";
+
+pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
+    if rng.percent(75) {
+        return None;
+    }
+    let tables = tables(talk.world);
+    let mut statements = Vec::new();
+    for _ in 0..rng.between(1, 3) {
+        let (table, column) = &tables[rng.place(tables.len())];
+        let change = change(table, column, rng);
+        match rng.percent(15) {
+            true => {
+                statements.extend([vec!["savepoint a".to_owned()], change, vec!["rollback to a".to_owned()]].concat())
+            }
+            false => statements.extend(change),
+        }
+    }
+    talk.but = if statements.iter().any(|text| text.ends_with(SERIAL)) { "55000 0A000" } else { REFUSALS };
+    if let [only] = statements.as_slice() {
+        return talk.commit(only).await.map(drop);
+    }
+    // At REPEATABLE READ a copy would lack what has changed before its table was locked, in PostgreSQL too.
+    talk.ask(&format!("begin isolation level {}", rng.choose(&["serializable", "read committed"]))).await?;
+    for statement in &statements {
+        talk.ask(statement).await?;
+    }
+    think(talk.world, rng).await;
+    if rng.percent(15) { talk.ask("rollback").await.map(drop) } else { talk.commit("commit").await.map(drop) }
+}
+
+fn change(table: &str, column: &str, rng: &mut SimRng) -> Vec<String> {
+    let alter = |how: &str| format!("alter table {table} {how}");
+    let types = if table.starts_with("list") { ["text", "varchar(9999)"] } else { ["int", "bigint"] };
+    match (rng.below(15), table) {
+        (0, _) => vec![format!("create index if not exists {table}_more on {table} ({column})")],
+        (1, _) => vec![format!("drop index if exists {table}_more")],
+        (2, _) => vec![alter(rng.choose(&["add column if not exists more int not null default 7", SERIAL]))],
+        (3, _) => vec![alter("drop column if exists more")],
+        (4, _) => vec![alter(&format!("alter column {column} type {}", rng.choose(&types)))],
+        (5, _) => vec![format!("reindex table {table}")],
+        (6 | 7, _) => vec![format!("update {table} set {column} = {column} where id < 3")],
+        (8, _) => vec![alter("drop constraint if exists known, add constraint known check (id is not null)")],
+        (9, _) => vec![alter(&format!("rename {column} to aside")), alter(&format!("rename aside to {column}"))],
+        (10, _) | (_, "parent") => vec![alter("rename to aside"), format!("alter table aside rename to {table}")],
+        (11, _) | (_, "pet") => refill(table, column),
+        (_, "person") => vec![alter("drop constraint person_address_key"), alter("add unique (address)")],
+        (_, "child") => {
+            vec![alter("drop constraint child_parent_fkey"), alter("add foreign key (parent) references parent")]
+        }
+        _ => replace(table, column, types[1], rng.choose(&PLACES).1),
+    }
+}
+
+/// A table is emptied, and gets its rows back.
+fn refill(table: &str, column: &str) -> Vec<String> {
+    vec![
+        format!("lock table {table}"),
+        format!("create table aside as select id, {column} from {table}"),
+        format!("truncate {table}"),
+        format!("insert into {table} select * from aside"),
+        "drop table aside".to_owned(),
+    ]
+}
+
+/// A new table gets the rows and the name of an old one.
+fn replace(table: &str, column: &str, ty: &str, place: &str) -> Vec<String> {
+    vec![
+        format!("lock table {table}"),
+        format!("create table aside (id int primary key, {column} {ty}) {place}"),
+        format!("insert into aside select id, {column} from {table}"),
+        format!("drop table {table}"),
+        format!("alter table aside rename to {table}"),
+    ]
+}
+
+/// Each cluster has the columns and indexes that the database knows of.
+pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
+    for (table, _) in tables(talk.world) {
+        let definition = format!(
+            "select attname || ' ' || format_type(atttypid, atttypmod) from pg_attribute \
+             where attrelid = to_regclass('{table}') and attnum > 0 and not attisdropped \
+             union all select indexname from pg_indexes where tablename = '{table}' order by 1"
+        );
+        let known = talk.ask(&definition).await?;
+        let clusters = format!("select unnest(clusters) from cairn_table where tablename = '{table}'");
+        for cluster in talk.ask(&clusters).await?.into_iter().flatten().flatten().filter(|name| name != HOME) {
+            let there = ask_at(talk.world, &cluster, &definition).await;
+            // One that was told to go may have gone meanwhile.
+            if there.as_ref() != Ok(&known) && talk.ask(&clusters).await?.contains(&vec![Some(cluster.clone())]) {
+                let what =
+                    format!("{table} is {}, but at {cluster} {:?}", words(&known), there.map(|rows| words(&rows)));
+                talk.world.accuse("schema", what);
+            }
+        }
+    }
+    Some(())
+}
+
+/// Asks a cluster in its newest database: a second one has a name of its own there.
+async fn ask_at(world: &World, cluster: &str, query: &str) -> Result<Rows, Trouble> {
+    let newest = "select datname from pg_database where datname like 'cairn%' order by 1 desc limit 1";
+    let database = words(&Client::connect(&world.net, cluster).await?.ask(newest).await?);
+    Client::connect_to(&world.net, cluster, &database).await?.ask(query).await
+}
