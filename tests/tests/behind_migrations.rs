@@ -2,7 +2,7 @@
 //!
 //! `CAIRN_DRIVER_PORT` names a running server instead (PostgreSQL itself), to see that it answers the same.
 
-use cairn_tests::{Client, Server, eventually};
+use cairn_tests::{Client, Server, Tiers, eventually};
 
 /// Runs a check in a schema of its own.
 fn with_sessions<const N: usize>(schema: &str, check: impl FnOnce(&mut [Client; N])) {
@@ -134,4 +134,21 @@ fn literals_get_the_types_that_their_columns_have_in_the_end() {
             assert_eq!(found.as_deref().map_err(String::as_str), stored, "{was} to {is}");
         }
     });
+}
+
+#[test]
+fn other_clusters_hear_what_a_change_means_in_the_end() {
+    let tiers = Tiers::start(&[]);
+    let [one, two] = &mut [(); 2].map(|()| tiers.home.connect());
+    let create = "create table if not exists t (id int primary key) in tier cold";
+    behind(one, &format!("{create}; insert into t values (1)"), || two.ok(create));
+    assert_eq!(two.ok("table t").text(), "1");
+    let add = "alter table t add if not exists n serial";
+    behind(one, add, || two.ok(add));
+    assert_eq!(two.ok("table t").text(), "1,1");
+    let copy = "create table if not exists copy in tier cold as table t";
+    behind(one, copy, || two.ok(copy));
+    assert_eq!(two.ok("table copy").text(), "1,1");
+    one.ok("create index i on t (n)");
+    behind(one, "drop index i", || two.ok("reindex table t"));
 }

@@ -75,9 +75,15 @@ impl Session {
 
     /// Would a statement wait for somebody who may change one of its tables? Then Parse cannot say yet what it takes and gives.
     pub(crate) fn would_wait(&self, prepared: &Prepared) -> bool {
-        let is_lone_read = matches!(self.state, State::Idle) && is_plain_read(prepared) && !self.reaches_out(prepared);
         let has_types = prepared.columns().is_some() || !prepared.params().is_empty();
-        if is_lone_read || !has_types || self.core.is_host() || self.is_failed() {
+        if !has_types || self.core.is_host() || self.is_failed() {
+            return false;
+        }
+        if self.may_be_reshaped(prepared) {
+            return true;
+        }
+        if matches!(self.state, State::Idle) && is_plain_read(prepared) && !self.reaches_out(prepared) {
+            // It takes no locks.
             return false;
         }
         let (own, objects) = (self.state.active_ref().map(|active| &active.txn), self.database.home.objects);

@@ -37,7 +37,8 @@ impl Session {
             return Ok(rows);
         }
         if let Some(Statement::Ddl(_)) = prepared.statement() {
-            Box::pin(self.run_ddl(prepared, params, false, deadline, &mut Nobody)).await?;
+            let claimed = Box::pin(self.claim_catalog(prepared, deadline)).await?;
+            Box::pin(self.run_ddl(&claimed, params, false, deadline, &mut Nobody)).await?;
             return Ok(Vec::new());
         }
         let formats = Formats::default();

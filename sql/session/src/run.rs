@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::plan_constants;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::Catalog;
@@ -197,20 +196,8 @@ impl Session {
             if prepared.may_have_stages() { self.stage(prepared, params, deadline).await? } else { prepared };
         let completed = match prepared.statement() {
             Some(Statement::Query(_)) => self.run_query(prepared, params, wish, deadline, client).await?,
-            Some(Statement::Ddl(ddl)) => {
-                if let Some(command) = ddl.runs_alone().filter(|_| !wish.alone || self.in_block()) {
-                    let message = format!("{command} cannot run inside a transaction block");
-                    return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
-                }
-                let ddl = ddl.clone();
-                let completed = self.run_ddl(prepared, params, wish.alone, deadline, client).await?;
-                Box::pin(self.after_change(&ddl, deadline)).await?;
-                if let Ddl::SetTier(new) = &*ddl {
-                    Box::pin(self.until_moved(new, deadline, client)).await?;
-                }
-                // Rows that were only written anew have not changed.
-                self.begin_witness();
-                completed
+            Some(Statement::Ddl(_)) => {
+                Box::pin(self.run_definition(prepared, params, wish.alone, deadline, client)).await?
             }
             Some(_) if self.calls_triggers(&prepared) => {
                 Box::pin(self.write_with_triggers(&prepared, params, wish, deadline, client)).await?

@@ -75,11 +75,18 @@ pub(crate) struct Work<'a> {
     pub(crate) tasks: Vec<Task>,
 }
 
+/// A statement as it is understood when nobody else can change the catalog any more. What it meant before that must not be used.
+pub(crate) struct Claimed {
+    pub(crate) prepared: Rc<Prepared>,
+    /// It is about the session's own objects, and has no lock.
+    temporary: bool,
+}
+
 type Outcome = Result<String, Stop>;
 
 impl Session {
-    /// `alone`: nothing else will run in its transaction, unless that is a block.
-    pub(crate) async fn run_ddl(
+    /// A client's statement, here and on other clusters. `alone`: nothing else will run in its transaction, unless that is a block.
+    pub(crate) async fn run_definition(
         &mut self,
         prepared: Rc<Prepared>,
         params: &[Datum],
@@ -87,6 +94,28 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<Completed, Failure> {
+        if let Some(command) = ddl_of(&prepared)?.runs_alone().filter(|_| !alone || self.in_block()) {
+            let message = format!("{command} cannot run inside a transaction block");
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
+        }
+        let claimed = self.claim_catalog(prepared, deadline).await?;
+        let completed = self.run_ddl(&claimed, params, alone, deadline, client).await?;
+        let ddl = ddl_of(&claimed.prepared)?;
+        Box::pin(self.after_change(ddl, deadline)).await?;
+        if let Ddl::SetTier(new) = ddl {
+            Box::pin(self.until_moved(new, deadline, client)).await?;
+        }
+        // Rows that were only written anew have not changed.
+        self.begin_witness();
+        Ok(completed)
+    }
+
+    /// Waits until nobody else changes the catalog.
+    pub(crate) async fn claim_catalog(
+        &mut self,
+        prepared: Rc<Prepared>,
+        deadline: Option<Instant>,
+    ) -> Result<Claimed, Failure> {
         if let Some(statement) = prepared.statement() {
             self.check_writable(command_name(statement))?;
         }
@@ -106,9 +135,20 @@ impl Session {
             self.core.plans.borrow_mut().clear();
             prepared = Box::pin(self.bind_again(&prepared)).await?;
         }
-        let Some(Statement::Ddl(ddl)) = prepared.statement() else {
-            return Err(SqlError::internal("not a data definition statement").into());
-        };
+        Ok(Claimed { prepared, temporary })
+    }
+
+    /// What a statement does here.
+    pub(crate) async fn run_ddl(
+        &mut self,
+        claimed: &Claimed,
+        params: &[Datum],
+        alone: bool,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        let (prepared, temporary) = (&claimed.prepared, claimed.temporary);
+        let ddl = ddl_of(prepared)?;
         for object in large_objects_of(ddl) {
             Box::pin(self.check_object(object.0, deadline)).await?;
         }
@@ -123,7 +163,7 @@ impl Session {
             }
         }
         self.check_not_due(ddl)?;
-        if let Ddl::AlterTable { table, actions, tag } = &**ddl
+        if let Ddl::AlterTable { table, actions, tag } = ddl
             && let ([AlterTable::SetEngine(engine)], true) = (&actions[..], in_use)
         {
             Box::pin(self.change_engine((table, &tables), engine, deadline, client)).await?;
@@ -134,9 +174,9 @@ impl Session {
         if self.core.has_far_tiers() && self.far.before.is_none() {
             self.far.before = Some(self.catalog());
         }
-        match &**ddl {
+        match ddl {
             Ddl::CreateTableAs { table, query: Some(query) } => {
-                return self.create_table_as(&prepared, table, query, params, temporary, deadline, client).await;
+                return self.create_table_as(prepared, table, query, params, temporary, deadline, client).await;
             }
             Ddl::SetTier(new) => {
                 Box::pin(self.set_tier(new, &tables, deadline, client)).await?;
@@ -147,11 +187,11 @@ impl Session {
                 return Ok(Completed::tag("REINDEX"));
             }
             Ddl::Refresh { table, query } => {
-                return self.refresh(&prepared, table, query.as_deref(), deadline, client).await;
+                return self.refresh(prepared, table, query.as_deref(), deadline, client).await;
             }
             _ => {}
         }
-        let tag = match &**ddl {
+        let tag = match ddl {
             // Each action may need the rows as the one before has left them.
             Ddl::AlterTable { table, actions, tag } => {
                 let change = |action| move |work: &mut Work<'_>| work.alter_table(table.oid, action);
@@ -374,6 +414,13 @@ impl Work<'_> {
                 Err(Stop::Error(SqlError::new(SqlState::DUPLICATE_TABLE, message)))
             }
         }
+    }
+}
+
+fn ddl_of(prepared: &Prepared) -> Result<&Ddl, SqlError> {
+    match prepared.statement() {
+        Some(Statement::Ddl(ddl)) => Ok(ddl),
+        _ => Err(SqlError::internal("not a data definition statement")),
     }
 }
 

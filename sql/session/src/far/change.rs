@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::ddl::{AlterTable, Ddl, Indexes};
 use cairn_sql_binder::elsewhere::Writer;
-use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_catalog::outline::{FirstValue, Outline};
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_catalog::{Catalog, Oid};
@@ -36,6 +36,14 @@ fn clusters_of(catalog: &Catalog) -> BTreeSet<Arc<str>> {
     catalog.tables().flat_map(|table| table.clusters.iter().chain(&table.copies)).cloned().collect()
 }
 
+/// What gives a table its rows.
+fn query_of(ddl: &Ddl) -> Option<&Query> {
+    match ddl {
+        Ddl::CreateTableAs { query, .. } | Ddl::Refresh { query, .. } => query.as_deref(),
+        _ => None,
+    }
+}
+
 impl Session {
     /// A change of the schema is about to run here; its query gets the rows of other clusters.
     pub(super) async fn before_change(
@@ -46,9 +54,13 @@ impl Session {
     ) -> Result<Rc<Prepared>, Failure> {
         let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
         self.far.settled = true;
-        let (Ddl::CreateTableAs { query: Some(query), .. } | Ddl::Refresh { query: Some(query), .. }) = &**ddl else {
+        if query_of(ddl).is_none() {
             return Ok(prepared);
-        };
+        }
+        // With these rows in it, it cannot be bound again.
+        let prepared = self.claim_catalog(prepared, deadline).await?.prepared;
+        let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
+        let Some(query) = query_of(ddl) else { return Ok(prepared) };
         let Some(brought) = self.brought_here(query, &prepared, params, deadline).await? else { return Ok(prepared) };
         let mut ddl = ddl.clone();
         if let Ddl::CreateTableAs { query, .. } | Ddl::Refresh { query, .. } = &mut *ddl {

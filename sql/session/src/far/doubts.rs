@@ -75,6 +75,11 @@ impl Session {
         skips && self.is_shape_open()
     }
 
+    /// May a statement's tables turn out to have other columns?
+    pub(crate) fn may_be_reshaped(&self, prepared: &Prepared) -> bool {
+        self.has_doubts() && self.is_shape_open() && self.is_doubtful(prepared)
+    }
+
     /// Waits until it is known what tables there are.
     pub(crate) async fn until_shaped(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
         let doubts = &self.core.undertakings.doubts;
