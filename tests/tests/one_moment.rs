@@ -287,3 +287,16 @@ fn rows_that_have_moved_are_not_missed() {
         client.ok("rollback");
     }
 }
+
+/// Each takes from one account, since the other one has enough.
+#[test]
+fn what_a_cursor_has_read_here_counts_for_a_commit_elsewhere() {
+    let tiers = Tiers::spread(&[]);
+    let [mut client, mut other] = [(); 2].map(|()| tiers.home.connect());
+    tables(&mut client);
+    client.ok("begin; declare c cursor for select amount from box where id = 1");
+    assert_eq!(client.ok("fetch all from c").value(), "100");
+    other.ok("begin; select amount from purse where id = 1; update box set amount = 0 where id = 1; commit");
+    client.ok("update purse set amount = 0 where id = 1");
+    assert_eq!(client.err("commit"), "40001");
+}

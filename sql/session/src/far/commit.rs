@@ -65,16 +65,18 @@ impl Session {
             parts.into_iter().partition(|part| part.shaped && !promises);
         let changed = std::mem::take(&mut self.far.changed);
         let deadline = self.deadline();
-        let only_reads = self.only_reads();
-        if only_reads || !self.checks_reads() {
+        let (only_reads, checks_reads) = (self.only_reads(), self.checks_reads());
+        if only_reads || !checks_reads {
             // Nothing depends on those that were only asked.
             let mut asked: Vec<Joined> = parts.extract_if(.., |part| !part.works).collect();
             self.order_all(&mut asked, "COMMIT", deadline).await?;
             asked.iter_mut().for_each(|part| part.takes_part = false);
             self.far.joined.extend(asked);
         }
-        let is_elsewhere =
-            self.state.active_ref().is_some_and(|active| !active.txn.has_writes() && !active.txn.has_reads());
+        let is_elsewhere = self.state.active_ref().is_some_and(|active| {
+            let has_reads = active.txn.has_reads() || (checks_reads && !active.read_later.is_empty());
+            !has_reads && !active.txn.has_writes()
+        });
         if shaped.is_empty() && (parts.is_empty() || only_reads || (is_elsewhere && parts.len() == 1)) {
             if let Some(part) = parts.first().filter(|_| !only_reads) {
                 self.before_commit_on(&part.tier, deadline).await?;
