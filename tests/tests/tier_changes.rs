@@ -234,3 +234,17 @@ fn a_copy_that_has_missed_changes_is_made_anew() {
         tiers.inside(0).query("select v from small").is_ok_and(|copy| copy.text() == "new")
     });
 }
+
+/// Such a transaction cannot promise here, and commits here when the others have.
+#[test]
+fn changes_beside_a_notification_happen_whole_or_not_at_all() {
+    let tiers = Tiers::start(&[]);
+    let [mut client, mut other] = [(); 2].map(|()| tiers.home.connect());
+    client.ok("create table here (n int); create table there (n int) in tier cold; insert into there values (1)");
+    client.ok("begin; table here; drop table there; notify news");
+    other.ok("insert into here values (1)");
+    assert_eq!(client.err("commit"), "40001");
+    assert_eq!(client.ok("table there").text(), "1");
+    client.ok("begin; alter table there add m int; update there set m = 2; notify news; commit");
+    assert_eq!(other.ok("table there").text(), "1,2");
+}

@@ -126,7 +126,6 @@ impl Session {
             if fills.is_empty() {
                 changes.columns.append(&mut changes.rules);
             }
-            self.far.reshapes |= !changes.columns.is_empty();
             self.command_on(&cluster, &changes.columns, deadline).await?;
             last.push((cluster, changes.rules));
         }
@@ -201,7 +200,6 @@ impl Session {
             let names: Vec<String> =
                 tables.iter().filter(|table| table.is_on(&cluster)).map(|table| self.full_name(table)).collect();
             if !names.is_empty() {
-                self.far.reshapes = true;
                 // Who refers to them there is among them.
                 self.command_on(&cluster, &[format!("TRUNCATE {} CASCADE", names.join(", "))], deadline).await?;
             }
@@ -224,23 +222,16 @@ impl Session {
                     indexes.map(|index| format!("REINDEX INDEX {}", self.name_in(one.table.schema, &index.name))),
                 );
             }
-            self.far.reshapes |= !commands.is_empty();
             self.command_on(&cluster, &commands, deadline).await?;
         }
         // New spaces here have new lists.
         self.keep_lists(true, deadline).await
     }
 
-    /// Do others know this table, or is it new in the running transaction?
-    fn is_known(&self, table: Oid) -> bool {
-        self.database.catalog().table(table).is_some()
-    }
-
     /// A statement is about to run: will it change rows?
     pub(crate) fn note_writes(&mut self, prepared: &Prepared) {
         if prepared.tables().iter().any(|used| used.write) {
             self.note_near(prepared);
-            self.far.writes_rows |= prepared.tables().iter().any(|used| used.write && self.is_known(used.table));
         }
     }
 
@@ -340,11 +331,7 @@ impl Session {
         if commands.is_empty() {
             return Ok(());
         }
-        let work = async |session: &mut Self, joined: &mut Joined| {
-            joined.shaped = true;
-            Ok(session.order(joined, &commands.join(";\n"), deadline).await?)
-        };
-        self.with_branch(cluster, false, deadline, work).await
+        self.command_in(cluster, &commands.join(";\n"), deadline).await
     }
 }
 

@@ -26,7 +26,6 @@ use futures::future::join_all;
 
 use super::join::{Joined, after_loss};
 use super::news::Rows;
-use super::refused;
 use super::settle::Undertaking;
 use crate::client::Client;
 use crate::core::Core;
@@ -58,11 +57,8 @@ impl Session {
         done
     }
 
-    async fn commit_parts(&mut self, parts: Vec<Joined>, client: &mut impl Client) -> Result<(), SqlError> {
+    async fn commit_parts(&mut self, mut parts: Vec<Joined>, client: &mut impl Client) -> Result<(), SqlError> {
         let promises = self.check_preparable(true).is_ok();
-        // Where nobody can promise, what has changed definitions commits first.
-        let (mut shaped, mut parts): (Vec<Joined>, Vec<Joined>) =
-            parts.into_iter().partition(|part| part.shaped && !promises);
         let changed = std::mem::take(&mut self.far.changed);
         let deadline = self.deadline();
         let (only_reads, checks_reads) = (self.only_reads(), self.checks_reads());
@@ -77,7 +73,7 @@ impl Session {
             let has_reads = active.txn.has_reads() || (checks_reads && !active.read_later.is_empty());
             !has_reads && !active.txn.has_writes()
         });
-        if shaped.is_empty() && (parts.is_empty() || only_reads || (is_elsewhere && parts.len() == 1)) {
+        if parts.is_empty() || only_reads || (is_elsewhere && parts.len() == 1) {
             if let Some(part) = parts.first().filter(|_| !only_reads) {
                 self.before_commit_on(&part.tier, deadline).await?;
             }
@@ -98,13 +94,7 @@ impl Session {
         let core = self.core.clone();
         let undertaking = core.undertake().await?;
         if promises {
-            parts.iter_mut().for_each(|part| part.shaped = false);
             return self.commit_by_promises(parts, undertaking, changed, client).await;
-        }
-        if !shaped.is_empty() && self.far.reshapes && self.far.writes_rows {
-            let what =
-                "a change of tables and of rows of other tiers, with NOTIFY or temporary tables, in one transaction";
-            return Err(refused(what));
         }
         let name = undertaking.name.clone();
         // Later nobody may wait for others' locks: they may wait for this transaction's news.
@@ -113,18 +103,6 @@ impl Session {
         if let Err(error) = self.order_all(&mut parts, &prepare, deadline).await {
             core.take_back(&mut parts, &name).await;
             return Err(after_loss(error, false));
-        }
-        // What they have made nobody knows before the commit here: see `change`.
-        for part in &mut shaped {
-            if let Err(error) = self.order(part, "COMMIT", deadline).await {
-                core.take_back(&mut parts, &name).await;
-                return Err(after_loss(error, false));
-            }
-            (part.takes_part, part.shaped) = (false, false);
-        }
-        self.far.joined.append(&mut shaped);
-        if parts.is_empty() {
-            return self.commit_here(client).await;
         }
         let Some(active) = self.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
         let clusters = names(&parts);

@@ -91,10 +91,6 @@ pub(crate) struct Branches {
     pub(super) changed: Rows,
     /// What is bound now is the database's own.
     pub(crate) as_owner: bool,
-    /// The transaction has changed the definition of a table that others know...
-    pub(super) reshapes: bool,
-    /// ... or rows.
-    pub(super) writes_rows: bool,
     /// Another core could have sent the last statement to its shard.
     pub(crate) is_errand: bool,
     /// On another core: its sessions on shards...
@@ -134,8 +130,6 @@ pub(super) struct Joined {
     pub(super) takes_part: bool,
     /// What had committed here before it began, and is known there.
     pub(super) newest: Timestamp,
-    /// It has changed definitions, and cannot promise anything.
-    pub(super) shaped: bool,
     /// It has changed or locked rows in the running transaction.
     pub(super) works: bool,
     /// Its statements see what an earlier one saw.
@@ -217,7 +211,7 @@ impl Branches {
 
     /// The transaction ends.
     pub(crate) fn end(&mut self) {
-        (self.reshapes, self.writes_rows, self.opened, self.began_writable) = (false, false, false, false);
+        (self.opened, self.began_writable) = (false, false);
         (self.shares, self.imports) = (None, None);
         self.changed = Rows::default();
         self.due.clear();
@@ -336,7 +330,6 @@ impl Session {
                     settings: Vec::new(),
                     takes_part: false,
                     newest: Timestamp::ZERO,
-                    shaped: false,
                     works: false,
                     holds: false,
                     glance: None,
