@@ -103,8 +103,7 @@ impl Client {
             self.0.read_exact(&mut body).await.map_err(|_| Trouble::Lost)?;
             match kind {
                 b'D' => rows.push(row(&body)),
-                // A line of COPY, taken as one value.
-                b'd' => rows.push(vec![Some(String::from_utf8_lossy(body.trim_ascii_end()).into_owned())]),
+                b'd' => rows.push(copied(&String::from_utf8_lossy(&body))),
                 b'E' => refused = Some(refusal(&body)),
                 b'Z' => return refused.map_or(Ok(rows), Err),
                 _ => {}
@@ -124,6 +123,11 @@ fn row(body: &[u8]) -> Vec<Option<String>> {
         (length >= 0).then(|| String::from_utf8_lossy(value).into_owned())
     };
     (0..count).map(value).collect()
+}
+
+/// A line of COPY that has nothing to escape.
+fn copied(line: &str) -> Vec<Option<String>> {
+    line.trim_end_matches('\n').split('\t').map(|value| Some(value.to_owned())).collect()
 }
 
 fn refusal(body: &[u8]) -> Trouble {

@@ -21,6 +21,8 @@ pub struct Swarm {
     pub is_extended: bool,
     /// Have accounts a primary key?
     pub has_keys: bool,
+    /// Are children looked at only when their transaction ends?
+    pub defers: bool,
     /// Longest pause between two transactions, in nanoseconds.
     pub pause: u64,
     /// How often in a hundred times a client thinks between two statements of a transaction.
@@ -93,6 +95,7 @@ impl Swarm {
             database: rng.choose(&[OWNER, OWNER, OWNER, "second"]),
             is_extended: rng.percent(25),
             has_keys: rng.percent(70),
+            defers: rng.percent(30),
             pause: rng.choose(&[0, MILLI, 20 * MILLI]),
             thinks: rng.choose(&[0, 0, 5, 30]),
             messages: rng.choose(&[

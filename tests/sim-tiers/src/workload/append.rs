@@ -6,7 +6,7 @@ use cairn_base::seam::sim::SimRng;
 use cairn_serial::{History, Object, Observed, Operation, UNANSWERED};
 use cairn_sim::chance::Chance;
 
-use super::{PLACES, think};
+use super::{PLACES, burden, somehow, think};
 use crate::check::are_found;
 use crate::talk::{Fate, Talk};
 
@@ -48,12 +48,22 @@ fn wish(talk: &Talk<'_>, writes: bool, rng: &mut SimRng) -> (String, Wish) {
     let name = PLACES[table].0;
     if writes && rng.percent(60) {
         let new = talk.world.ledger.numbers.next();
-        let text = format!("update list_{name} set v = v || ',{new}' where id = {id}");
+        let text = match rng.between(1, 10) {
+            1 => format!(
+                "insert into list_{name} as l values ({id}, '') on conflict (id) do update set v = l.v || ',{new}'"
+            ),
+            2 => format!(
+                "merge into list_{name} using (values ({id})) s (n) on id = n when matched then update set v = v || ',{new}'"
+            ),
+            _ => format!("update list_{name} set v = v || ',{new}' where id = {id}"),
+        };
         return (text, Wish::Append(number(table, id), new));
     }
     let (filter, count) =
         if rng.percent(30) { (String::new(), LISTS.into()) } else { (format!(" where id = {id}"), 1) };
-    (format!("select id, v from list_{name}{filter}"), Wish::Look(table, count))
+    let select = format!("select id, v from list_{name}{filter}");
+    let text = if writes && rng.percent(10) { select + " for share" } else { somehow(&select, rng) };
+    (text, Wish::Look(table, count))
 }
 
 pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
@@ -68,6 +78,9 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     } else {
         let level = if writes { "serializable" } else { rng.choose(&["repeatable read", "serializable read only"]) };
         talk.ask(&format!("begin isolation level {level}")).await?;
+        if writes {
+            burden(&mut talk, rng).await?;
+        }
         let mut savepoint = None;
         for _ in 0..rng.between(1, 4) {
             if rng.percent(20) {

@@ -3,7 +3,7 @@
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
-use super::{PLACES, Workload, begin, begin_to_read, has, numbers, think, travel};
+use super::{PLACES, Workload, begin, begin_to_read, burden, has, numbers, somehow, think, travel};
 use crate::check::are_found;
 use crate::client::Rows;
 use crate::talk::{Fate, Talk};
@@ -21,7 +21,9 @@ pub(super) async fn prepare(mut talk: Talk<'_>) -> Option<()> {
         let rows: Vec<String> = (1..=ACCOUNTS).map(|id| format!("({id}, {EACH})")).collect();
         talk.ask(&format!("insert into bank_{name} values {}", rows.join(", "))).await?;
     }
-    Some(())
+    let sums = PLACES.map(|(name, _)| format!("total := total + (select sum(balance) from bank_{name});")).concat();
+    let total = format!("declare total bigint := 0; begin {sums} return total; end");
+    talk.ask(&format!("create function total() returns bigint stable language plpgsql as '{total}'")).await.map(drop)
 }
 
 pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
@@ -34,7 +36,14 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     if from != to && rng.percent(15) {
         return talk.commit(&at_once(from, to, amount)).await.map(drop);
     }
+    if rng.percent(10) {
+        let add = |(table, id): Account, amount| {
+            format!("update bank_{table} set balance = balance + {amount} where id = {id};")
+        };
+        return talk.commit(&format!("do 'begin {} {} end'", add(from, -amount), add(to, amount))).await.map(drop);
+    }
     talk.ask(&begin(rng)).await?;
+    burden(&mut talk, rng).await?;
     add(&mut talk, from, -amount, rng).await?;
     think(talk.world, rng).await;
     add(&mut talk, to, amount, rng).await?;
@@ -75,12 +84,18 @@ async fn add(talk: &mut Talk<'_>, (table, id): Account, amount: i64, rng: &mut S
             let balance = numbers(&talk.ask(&lock).await?, 0).iter().sum::<i64>();
             format!("update bank_{table} set balance = {} where id = {id}", balance + amount)
         }
+        4 if talk.world.swarm.has_keys => format!(
+            "insert into bank_{table} as a values ({id}, 0) on conflict (id) do update set balance = a.balance + {amount}"
+        ),
         _ => format!("update bank_{table} set balance = balance + {amount} where id = {id}"),
     };
     talk.ask(&change).await.map(drop)
 }
 
 async fn look(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
+    if rng.percent(15) {
+        return look_by_function(talk, rng).await;
+    }
     let selects = PLACES.map(|(name, _)| format!("select balance from bank_{name}"));
     let mut rows = Rows::new();
     let fate = if rng.percent(30) {
@@ -102,6 +117,21 @@ async fn look(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     };
     if fate == Fate::Committed {
         count(talk.world, &rows);
+    }
+    Some(())
+}
+
+async fn look_by_function(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
+    let (fate, rows) = match rng.percent(50) {
+        true => {
+            talk.ask(&begin_to_read(rng)).await?;
+            let rows = talk.ask("select total()").await?;
+            (talk.commit("commit").await?.0, rows)
+        }
+        false => talk.commit("select total()").await?,
+    };
+    if fate == Fate::Committed && numbers(&rows, 0) != [ACCOUNTS as i64 * PLACES.len() as i64 * EACH] {
+        talk.world.accuse("bank", format!("the total is {rows:?}"));
     }
     Some(())
 }
@@ -131,15 +161,6 @@ pub(super) async fn look_late(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()
         count(talk.world, &rows);
     }
     Some(())
-}
-
-/// One of the ways to the rows of a query.
-fn somehow(select: &str, rng: &mut SimRng) -> String {
-    match rng.between(1, 10) {
-        1 => format!("copy ({select}) to stdout"),
-        2 => format!("declare c cursor for {select}; fetch all from c; close c"),
-        _ => select.to_owned(),
-    }
 }
 
 /// Asks for accounts. They are always there, also for a transaction that will not commit.

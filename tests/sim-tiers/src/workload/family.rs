@@ -6,7 +6,7 @@ use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
-use super::{begin, begin_to_read, numbers};
+use super::{begin, begin_to_read, burden, numbers};
 use crate::check::is_found;
 use crate::client::Rows;
 use crate::talk::{Fate, Talk};
@@ -16,7 +16,8 @@ const PARENTS: u64 = 8;
 
 pub(super) async fn prepare(mut talk: Talk<'_>) -> Option<()> {
     talk.ask("create table parent (id int primary key) distributed by (id) in tier hot").await?;
-    let child = "(id int primary key, parent int references parent) distributed by (id) in tier hot";
+    let when = if talk.world.swarm.defers { "initially deferred" } else { "" };
+    let child = format!("(id int primary key, parent int references parent {when}) distributed by (id) in tier hot");
     talk.ask(&format!("create table child {child}")).await?;
     let pet = "(id int primary key, parent int references parent on delete cascade) in tier cold";
     talk.ask(&format!("create table pet {pet}")).await?;
@@ -32,6 +33,7 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     let alone = rng.percent(50);
     if !alone {
         talk.ask(&begin(rng)).await?;
+        burden(&mut talk, rng).await?;
     }
     let table = rng.choose(&["child", "pet"]);
     let text = match rng.below(5) {

@@ -4,7 +4,7 @@ use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
-use super::{PLACES, tables, think};
+use super::{PLACES, burden, tables, think};
 use crate::client::{Client, Rows, Trouble};
 use crate::talk::Talk;
 use crate::world::{HOME, World, words};
@@ -36,6 +36,7 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     }
     // At REPEATABLE READ a copy would lack what has changed before its table was locked, in PostgreSQL too.
     talk.ask(&format!("begin isolation level {}", rng.choose(&["serializable", "read committed"]))).await?;
+    burden(&mut talk, rng).await?;
     for statement in &statements {
         talk.ask(statement).await?;
     }

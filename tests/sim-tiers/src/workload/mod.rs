@@ -166,6 +166,23 @@ fn begin_to_read(rng: &mut SimRng) -> String {
     format!("begin isolation level {}", rng.choose(&modes))
 }
 
+/// One of the ways to the rows of a query.
+fn somehow(select: &str, rng: &mut SimRng) -> String {
+    match rng.between(1, 10) {
+        1 => format!("copy ({select}) to stdout"),
+        2 => format!("declare c cursor for {select}; fetch all from c; close c"),
+        _ => select.to_owned(),
+    }
+}
+
+/// Now and then a transaction gets something that no cluster can promise, and so commits in another way.
+async fn burden(talk: &mut Talk<'_>, rng: &mut SimRng) -> Option<()> {
+    if rng.percent(10) {
+        talk.ask(rng.choose(&["notify news", "create temp table burden () on commit drop"])).await?;
+    }
+    Some(())
+}
+
 /// Numbers in a column.
 fn numbers(rows: &Rows, column: usize) -> Vec<i64> {
     rows.iter().map(|row| row[column].as_ref().and_then(|value| value.parse().ok()).unwrap_or(i64::MIN)).collect()

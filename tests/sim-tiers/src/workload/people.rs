@@ -33,8 +33,8 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     talk.ask(&begin(rng)).await?;
     let change = if rng.percent(60) {
         let id = talk.world.ledger.numbers.next();
-        talk.ask(&format!("insert into person values ({id}, {address})")).await?;
-        1
+        let conflict = rng.choose(&["", "on conflict do nothing"]);
+        talk.ask(&format!("insert into person values ({id}, {address}) {conflict} returning id")).await?.len() as i64
     } else {
         -(talk.ask(&format!("delete from person where address = {address} returning id")).await?.len() as i64)
     };
