@@ -9,8 +9,8 @@ use crate::client::{Client, Rows, Trouble};
 use crate::talk::Talk;
 use crate::world::{HOME, World, words};
 
-/// All instances of the tier have left.
-const REFUSALS: &str = "55000";
+/// All instances of the tier have left, or a deferred constraint has not been looked at yet.
+const REFUSALS: &str = "55000 55006";
 /// A table with copies everywhere does not get it.
 const SERIAL: &str = "add column if not exists more serial";
 
@@ -30,7 +30,7 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
             false => statements.extend(change),
         }
     }
-    talk.but = if statements.iter().any(|text| text.ends_with(SERIAL)) { "55000 0A000" } else { REFUSALS };
+    talk.but = if statements.iter().any(|text| text.ends_with(SERIAL)) { "55000 55006 0A000" } else { REFUSALS };
     if let [only] = statements.as_slice() {
         return talk.commit(only).await.map(drop);
     }
