@@ -112,6 +112,7 @@ mod selected {
     } tiers {
         CountBeforeAllPromise: "a transaction over several clusters counts before all of them have promised",
         ForgetTooEarly: "it is forgotten that a transaction has committed before all logs have that",
+        RestOnUnstable: "a commit on one cluster does not wait until the log at home has what it rests on",
         ReadOldNews: "statements do not wait until a cluster has heard what has committed",
         OvertakeNews: "a commit reaches a cluster ahead of an earlier one while somebody is about to read there",
         TwoMoments: "a transaction may commit while somebody opens the snapshots of several clusters",

@@ -11,7 +11,7 @@ use cairn_base::seam::{Clock, OsRng, RealDisk, SystemClock};
 use cairn_config::{self as config, Config};
 use cairn_sql_analytics::{Analytics, AnalyticsConfig, CopyLimits, Threads};
 use cairn_sql_session::{ClusterNow, Core, CoreConfig, EngineEntry, InstanceNow};
-use cairn_sql_wire::{Cancels, Hosts};
+use cairn_sql_wire::{Cancels, Hosts, Reception};
 use cairn_storage::{DataDir, Layout, Log, LogHome, LogNote, Noted, Registered, open_shard, recover};
 use cairn_txn::{LogIndex, Shard, ShardConfig};
 use cairn_wal::{DeviceKind, Durability, Options, Place, Wal};
@@ -179,16 +179,19 @@ impl Node {
         Ok((Rc::new(node), Works { kicked, inbox, reports }))
     }
 
+    /// How it receives clients, where nothing else is said.
+    pub(crate) fn reception(&self) -> Result<Reception, String> {
+        listener::reception(&self.config, self.core.clone(), self.cancels.clone(), None)
+    }
+
     /// What takes its sessions in.
-    pub(crate) fn way_in(&self, hosts: Option<Rc<Hosts>>, tasks: &mut JoinSet<()>) -> Result<listener::Way, String> {
-        let mut reception = listener::reception(&self.config, self.core.clone(), self.cancels.clone(), None)?;
-        reception.hosts = hosts;
+    pub(crate) fn way_in(&self, reception: Reception, tasks: &mut JoinSet<()>) -> listener::Way {
         let patience = busy_poll::patience(self.config.pg_busy_poll);
         if !patience.is_zero() {
             tasks.spawn_local(busy_poll::run(reception.attention.clone(), self.analytics.clone(), patience));
         }
         let door = Rc::new(listener::Door::new(reception, self.config.pg_connections_max));
-        Ok(Rc::new(move |stream| listener::welcome(stream, &door)))
+        Rc::new(move |stream| listener::welcome(stream, &door))
     }
 
     /// Begins to drive the log and to look after the engines. The answer ends when the node cannot go on, with the reason.
@@ -222,7 +225,7 @@ impl Node {
     ) -> Result<(), String> {
         let address = tcp.local_addr().map_err(|error| error.to_string())?;
         let (mut own, mut tasks) = (JoinSet::new(), JoinSet::new());
-        let way = self.way_in(hosts, &mut own)?;
+        let way = self.way_in(Reception { hosts, ..self.reception()? }, &mut own);
         serve_there(&self.services.tiers, &self.core, &way);
         tasks.spawn_local(listener::tcp(tcp, way.clone()));
         let mut sockets = Vec::new();

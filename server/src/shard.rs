@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cairn_base::seam::RealDisk;
 use cairn_config::{AuthMethod, Config};
 use cairn_sql_session::{ClusterNow, LocalFuture, Services};
-use cairn_sql_wire::Stream;
+use cairn_sql_wire::{Reception, Stream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -68,7 +68,7 @@ pub(crate) async fn run(
     // Its lock goes with the process, after everything that still has the directory's files open.
     std::mem::forget(ground);
     let mut tasks = JoinSet::new();
-    let way = node.way_in(None, &mut tasks)?;
+    let way = node.way_in(Reception { keeps_readers: true, ..node.reception()? }, &mut tasks);
     let mut failure = pin!(node.work(works, &mut tasks));
     loop {
         let call = tokio::select! {

@@ -342,6 +342,11 @@ impl Txn {
         state.lock_timeout_nanos = timeout.map(|timeout| timeout.as_nanos().min(u128::from(u64::MAX)) as u64);
     }
 
+    /// The newest commit that its answers so far depend on. The log may not have it yet.
+    pub fn newest_read(&self) -> LogIndex {
+        self.state().newest_read.get()
+    }
+
     /// Whatever it meets, it sees no newer state from now on: it fails instead. (READ COMMITTED goes on with the next statement.)
     pub fn keep_snapshot(&mut self) {
         self.state_mut().pinned = true;

@@ -195,6 +195,12 @@ impl Session {
         })
     }
 
+    /// From now on what only reads sees the newest rows, too, and waits for the log where it has to. For sessions by which another cluster
+    /// works here: its clients may have seen these rows, together with rows elsewhere.
+    pub fn show_newest(&mut self) {
+        self.last_commit = LogIndex::MAX;
+    }
+
     /// The settings that clients follow, with their values.
     pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
         self.settings.reported().into_iter().map(|(definition, value)| (definition.name, value)).collect()

@@ -405,6 +405,7 @@ impl Session {
         catalog.stamp_rewrites(commit.at);
         catalog.settle_labels();
         self.database.publish(catalog);
+        self.core.note_defined(commit);
     }
 
     /// Waits for the log. After this the client may be told.
@@ -567,7 +568,9 @@ impl Session {
     pub(crate) fn flush_sequences(&mut self) -> Result<(), SqlError> {
         let core = self.core.clone();
         let flushed = core.with_shard(|shard| core.sequences.borrow_mut().flush(shard)).map_err(catalog_error)?;
-        if let (Some(Commit { wait: Some(index), .. }), Some(active)) = (flushed, self.state.active()) {
+        let Some(commit) = flushed else { return Ok(()) };
+        core.note_defined(&commit);
+        if let (Some(index), Some(active)) = (commit.wait, self.state.active()) {
             active.wait = active.wait.max(index);
         }
         Ok(())
@@ -575,6 +578,12 @@ impl Session {
 }
 
 impl Core {
+    /// A commit has changed definitions, or reserved numbers of a sequence.
+    fn note_defined(&self, commit: &Commit) {
+        let defined = &self.undertakings.defined;
+        defined.set(defined.get().max(commit.wait.unwrap_or(LogIndex::ZERO)));
+    }
+
     /// Sequences that a committed transaction has changed count on by their new definitions; what is gone is forgotten.
     pub(crate) fn settle_sequences(&self, catalog: &Catalog, changed: &[(Oid, Oid)]) {
         if changed.is_empty() {

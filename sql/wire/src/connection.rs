@@ -61,7 +61,7 @@ pub struct Reception {
     pub standing: Option<Rc<dyn Standing>>,
     /// Other cores, which carry connections' bytes and answer short reads.
     pub hosts: Option<Rc<Hosts>>,
-    /// Sessions read nowhere but on their own core: those of other clusters count on its newest rows.
+    /// Sessions work for other clusters, which count on the newest rows: they read these, and nowhere but on their own core.
     pub keeps_readers: bool,
 }
 
@@ -77,7 +77,10 @@ pub async fn serve(stream: Stream, reception: &Reception) -> Result<(), Connecti
             let attention = reception.attention.clone();
             let mut connection = Connection::new(buffered, session, attention);
             connection.hosts.clone_from(&reception.hosts);
-            connection.stays = reception.keeps_readers;
+            if reception.keeps_readers {
+                connection.stays = true;
+                connection.session.show_newest();
+            }
             let ended = connection.run().await;
             connection.session.close();
             connection.finish(ended).await

@@ -1,12 +1,13 @@
 //! A client: PostgreSQL's protocol, one command after the other.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use cairn_sql_protocol::backend::{message, text};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::net::Net;
-use crate::node::OWNER;
+use crate::node::{Count, OWNER};
 use crate::pipe::Pipe;
 
 /// Rows as text; `None`: NULL.
@@ -45,8 +46,16 @@ impl Trouble {
     }
 }
 
+/// What a prepared statement is told when its columns have changed.
+pub const OUTDATED: &str = "cached plan must not change result type";
+
 /// A connection with a session.
-pub struct Client(BufReader<Pipe>);
+pub struct Client {
+    pipe: BufReader<Pipe>,
+    /// Statements that were prepared, and their names.
+    prepared: BTreeMap<String, String>,
+    names: Count,
+}
 
 impl Client {
     /// Begins a session at a cluster.
@@ -57,7 +66,7 @@ impl Client {
     /// The same in any of its databases.
     pub async fn connect_to(net: &Net, name: &str, database: &str) -> Result<Self, Trouble> {
         let pipe = net.connect(name).await.map_err(|_| Trouble::Lost)?;
-        let mut client = Self(BufReader::new(pipe));
+        let mut client = Self { pipe: BufReader::new(pipe), prepared: BTreeMap::new(), names: Count::default() };
         let mut packet = vec![0; 4];
         packet.extend_from_slice(&(3u32 << 16).to_be_bytes());
         ["user", OWNER, "database", database].iter().for_each(|word| text(&mut packet, word));
@@ -79,10 +88,34 @@ impl Client {
 
     /// Runs one statement by the extended protocol.
     pub async fn ask_in_parts(&mut self, statement: &str) -> Result<Rows, Trouble> {
+        self.execute("", Some(statement)).await
+    }
+
+    /// The same as drivers do it: it is prepared only the first time, and again when it is outdated.
+    pub async fn ask_by_name(&mut self, statement: &str) -> Result<Rows, Trouble> {
+        let Some(name) = self.prepared.get(statement).cloned() else {
+            let name = format!("s{}", self.names.next());
+            let rows = self.execute(&name, Some(statement)).await?;
+            self.prepared.insert(statement.to_owned(), name);
+            return Ok(rows);
+        };
+        let answer = self.execute(&name, None).await;
+        if matches!(&answer, Err(Trouble::Refused { message, .. }) if message == OUTDATED) {
+            self.prepared.remove(statement);
+        }
+        answer
+    }
+
+    /// Runs the statement of this name, which is prepared first if its text is given.
+    async fn execute(&mut self, name: &str, statement: Option<&str>) -> Result<Rows, Trouble> {
         let mut packet = Vec::new();
-        // No names, no parameters, no formats and no limit.
-        message(&mut packet, b'P', |out| out.extend([&[0], statement.as_bytes(), &[0; 3]].concat()));
-        message(&mut packet, b'B', |out| out.extend([0; 8]));
+        // No parameters, no formats and no limit.
+        if let Some(statement) = statement {
+            message(&mut packet, b'P', |out| {
+                out.extend([name.as_bytes(), &[0], statement.as_bytes(), &[0; 3]].concat())
+            });
+        }
+        message(&mut packet, b'B', |out| out.extend([&[0], name.as_bytes(), &[0; 7]].concat()));
         message(&mut packet, b'E', |out| out.extend([0; 5]));
         message(&mut packet, b'S', |_| ());
         self.say(&packet).await?;
@@ -90,17 +123,17 @@ impl Client {
     }
 
     async fn say(&mut self, packet: &[u8]) -> Result<(), Trouble> {
-        self.0.write_all(packet).await.map_err(|_| Trouble::Lost)
+        self.pipe.write_all(packet).await.map_err(|_| Trouble::Lost)
     }
 
     /// Listens until the server waits for the next command.
     async fn answer(&mut self) -> Result<Rows, Trouble> {
         let (mut rows, mut refused) = (Rows::new(), None);
         loop {
-            let kind = self.0.read_u8().await.map_err(|_| Trouble::Lost)?;
-            let length = self.0.read_u32().await.map_err(|_| Trouble::Lost)?;
+            let kind = self.pipe.read_u8().await.map_err(|_| Trouble::Lost)?;
+            let length = self.pipe.read_u32().await.map_err(|_| Trouble::Lost)?;
             let mut body = vec![0; length as usize - 4];
-            self.0.read_exact(&mut body).await.map_err(|_| Trouble::Lost)?;
+            self.pipe.read_exact(&mut body).await.map_err(|_| Trouble::Lost)?;
             match kind {
                 b'D' => rows.push(row(&body)),
                 b'd' => rows.push(copied(&String::from_utf8_lossy(&body))),

@@ -27,10 +27,10 @@ impl Disk {
         places.zip(self.records.borrow().iter().cloned()).collect()
     }
 
-    /// The process ends: the end of the log was written in part.
-    fn cut(&self, rng: &mut SimRng) {
-        let mut records = self.records.borrow_mut();
-        let left = rng.between(self.written.get() as u64, records.len() as u64) as usize;
+    /// The process ends: the end of the log was written in part, or not at all where it stood still.
+    fn cut(&self, stands: bool, rng: &mut SimRng) {
+        let (mut records, written) = (self.records.borrow_mut(), self.written.get());
+        let left = if stands { written } else { rng.between(written as u64, records.len() as u64) as usize };
         records.truncate(left);
         self.written.set(left);
     }
@@ -42,18 +42,25 @@ pub struct Log {
     disk: Rc<Disk>,
     kicked: Rc<Notify>,
     ended: Rc<Cell<bool>>,
+    /// Nothing is written before this time; 0 once it writes again.
+    stands_until: Rc<Cell<u64>>,
 }
 
 impl Log {
     /// Goes on where the last process ended.
     pub fn open(disk: Rc<Disk>) -> Self {
-        Self { disk, kicked: Rc::default(), ended: Rc::default() }
+        Self { disk, kicked: Rc::default(), ended: Rc::default(), stands_until: Rc::default() }
+    }
+
+    /// Takes records and writes none until then, as a leader does that has lost its quorum.
+    pub fn stand_until(&self, time: u64) {
+        self.stands_until.set(time);
     }
 
     /// The process dies.
     pub fn end(&self, rng: &mut SimRng) {
         self.ended.set(true);
-        self.disk.cut(rng);
+        self.disk.cut(self.stands_until.get() > 0, rng);
     }
 
     /// Writes what has gathered, again and again, and reports it.
@@ -65,6 +72,10 @@ impl Log {
                 continue;
             }
             time.sleep(delay.draw(&mut rng)).await;
+            while time.now() < self.stands_until.get() {
+                time.until(self.stands_until.get()).await;
+            }
+            self.stands_until.set(0);
             self.disk.written.set(upto);
             core.with_shard(|shard| shard.durable(LogIndex(upto as u64)));
         }

@@ -24,6 +24,7 @@ use crate::log::{Disk, Log};
 use crate::net::{Arrivals, Net};
 use crate::pipe::Delay;
 use crate::time::{MILLI, Time};
+use crate::world::HOME;
 
 /// How often timeouts are looked at and old versions collected.
 const TICK: u64 = 100 * MILLI;
@@ -143,6 +144,13 @@ impl Node {
         }
     }
 
+    /// Its log writes nothing until then, or until the process dies.
+    pub fn stall_until(&self, time: u64) {
+        if let Some(life) = &self.life {
+            life.log.stand_until(time);
+        }
+    }
+
     /// The process dies.
     pub fn die(&mut self, rng: &mut SimRng) {
         if let Some(life) = self.life.take() {
@@ -196,7 +204,8 @@ impl Node {
         tokio::task::spawn_local(log.clone().drive(core.clone(), ground.time.clone(), ground.writes, split(rng)));
         tokio::task::spawn_local(keep(core.clone(), engine, ground.time.clone(), kicked));
         let arrivals = ground.net.listen(&self.name);
-        tokio::task::spawn_local(receive(core.clone(), arrivals, Cancels::seeded(SESSIONS, seed(rng))));
+        let cancels = Cancels::seeded(SESSIONS, seed(rng));
+        tokio::task::spawn_local(receive(core.clone(), arrivals, cancels, self.name != HOME));
         if core.has_far_tiers() {
             look_after(&core, &ground.time, setting);
         }
@@ -230,7 +239,7 @@ async fn keep(core: Rc<Core>, engine: Arc<dyn Engine>, time: Time, kicked: Rc<No
 }
 
 /// Serves whoever comes.
-async fn receive(core: Rc<Core>, mut arrivals: Arrivals, cancels: Cancels) {
+async fn receive(core: Rc<Core>, mut arrivals: Arrivals, cancels: Cancels, keeps_readers: bool) {
     let reception = Rc::new(Reception {
         core,
         tls: None,
@@ -242,7 +251,7 @@ async fn receive(core: Rc<Core>, mut arrivals: Arrivals, cancels: Cancels) {
         attention: Rc::default(),
         standing: None,
         hosts: None,
-        keeps_readers: false,
+        keeps_readers,
     });
     while let Some(pipe) = arrivals.recv().await {
         let reception = reception.clone();

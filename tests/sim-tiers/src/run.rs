@@ -35,6 +35,8 @@ const TIME: u64 = 20 * SECOND;
 const REST: u64 = 600 * SECOND;
 /// Longest time for which a request is held up.
 const HELD: u64 = 2 * SECOND;
+/// Longest time for which a log stands still.
+const STALL: u64 = 3 * SECOND;
 /// Any request may be; those that change something for good are too few to be met by chance.
 const HELD_WORDS: [&str; 6] = ["", "TABLE", "PREPARE", "COMMIT", "COMMIT\0", SYNC];
 /// The message that commits a statement.
@@ -339,6 +341,31 @@ impl Run {
         self.start(place);
     }
 
+    /// What a cluster does meanwhile, others may see and forget; then it may never have happened.
+    fn stall_one(&mut self) {
+        let (place, time) = (self.rng.place(self.nodes.len()), self.rng.between(MILLI, STALL));
+        self.stall(&self.nodes[place].name, time);
+        if self.rng.percent(70) {
+            self.run_for(time - 1);
+            self.die(place);
+        }
+    }
+
+    /// The log of a cluster stands still for so long.
+    pub fn stall(&self, cluster: &str, time: u64) {
+        self.world.say(format_args!("the log of {cluster} stands still for {} ms", time / MILLI));
+        self.nodes[self.place_of(cluster)].stall_until(self.world.time.now() + time);
+    }
+
+    /// A cluster dies and comes back.
+    pub fn restart(&mut self, cluster: &str) {
+        self.die(self.place_of(cluster));
+    }
+
+    fn place_of(&self, cluster: &str) -> usize {
+        self.nodes.iter().position(|node| node.name == cluster).expect("there is such a cluster")
+    }
+
     /// One of the troubles.
     fn trouble(&mut self) {
         self.tend();
@@ -350,6 +377,7 @@ impl Run {
                 let place = self.rng.between(1, self.nodes.len() as u64 - 1) as usize;
                 self.die(place);
             }
+            Trouble::Stall => self.stall_one(),
             Trouble::Cut => self.world.net.cut_one(),
             Trouble::HoldUp => {
                 let next = HoldUp { words: self.rng.choose(&HELD_WORDS), time: self.rng.between(MILLI, HELD) };

@@ -17,8 +17,8 @@ pub struct Swarm {
     pub workloads: Vec<(Workload, u64)>,
     /// The database in which they do it.
     pub database: &'static str,
-    /// Do they speak the extended protocol?
-    pub is_extended: bool,
+    /// How they send their statements.
+    pub speech: Speech,
     /// Have accounts a primary key?
     pub has_keys: bool,
     /// Are children looked at only when their transaction ends?
@@ -49,6 +49,17 @@ pub struct Swarm {
     pub skew: u64,
 }
 
+/// How clients send a statement.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Speech {
+    /// As a simple query.
+    Simple,
+    /// By the extended protocol.
+    Unnamed,
+    /// The same, prepared once in each session.
+    Named,
+}
+
 /// What happens to clusters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trouble {
@@ -56,6 +67,8 @@ pub enum Trouble {
     HomeDies,
     /// Another one does.
     OtherDies,
+    /// A cluster's log stands still, and perhaps the cluster dies of it.
+    Stall,
     /// A connection breaks.
     Cut,
     /// A request to another cluster arrives long after its sender has given up.
@@ -93,7 +106,7 @@ impl Swarm {
             clients: rng.between(1, 6),
             workloads,
             database: rng.choose(&[OWNER, OWNER, OWNER, "second"]),
-            is_extended: rng.percent(25),
+            speech: rng.choose(&[Speech::Simple, Speech::Simple, Speech::Simple, Speech::Unnamed, Speech::Named]),
             has_keys: rng.percent(70),
             defers: rng.percent(30),
             pause: rng.choose(&[0, MILLI, 20 * MILLI]),
@@ -117,6 +130,7 @@ impl Swarm {
             troubles: vec![
                 (Trouble::HomeDies, rng.choose(&[0, 1, 3])),
                 (Trouble::OtherDies, rng.choose(&[0, 1, 5])),
+                (Trouble::Stall, rng.choose(&[0, 1, 3])),
                 (Trouble::Cut, rng.choose(&[0, 1, 5])),
                 (Trouble::HoldUp, rng.choose(&[0, 1, 3])),
                 (Trouble::Join, rng.choose(&[1, 3])),

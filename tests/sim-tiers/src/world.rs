@@ -8,9 +8,9 @@ use cairn_base::seam::sim::SimRng;
 use cairn_sim::trace::Trace;
 use cairn_sim::world::Violation;
 
-use crate::client::{Client, Rows, Trouble};
+use crate::client::{Client, OUTDATED, Rows, Trouble};
 use crate::net::Net;
-use crate::swarm::Swarm;
+use crate::swarm::{Speech, Swarm};
 use crate::time::{MILLI, Time};
 use crate::workload::Ledger;
 
@@ -71,9 +71,11 @@ impl World {
 
     /// Asks, and writes it down. `but`: an error that the work explains, beside those that trouble does.
     pub async fn ask(&self, who: u64, client: &mut Client, command: &str, but: &str) -> Result<Rows, Trouble> {
-        let answer = match self.swarm.is_extended && !command.contains(';') {
-            true => client.ask_in_parts(command).await,
-            false => client.ask(command).await,
+        let answer = match self.swarm.speech {
+            _ if command.contains(';') => client.ask(command).await,
+            Speech::Simple => client.ask(command).await,
+            Speech::Unnamed => client.ask_in_parts(command).await,
+            Speech::Named => client.ask_by_name(command).await,
         };
         match &answer {
             Ok(rows) if rows.is_empty() => self.say(format_args!("{who}: {command}")),
@@ -83,6 +85,7 @@ impl World {
         if let Err(Trouble::Refused { state, message }) = &answer
             && !EXPLAINED.contains(&state.as_str())
             && !but.contains(state.as_str())
+            && !(self.swarm.speech == Speech::Named && message == OUTDATED)
         {
             self.accuse("errors", format!("{command}: {state} {message}"));
         }

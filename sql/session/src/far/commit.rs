@@ -122,6 +122,25 @@ impl Session {
         committed
     }
 
+    /// Something is about to commit on one cluster alone, and comes after all that has committed so far. The log here has no part in that
+    /// commit, so it must have what the transaction rests on first.
+    pub(super) async fn before_commit_on(&self, cluster: &str, deadline: Option<Instant>) -> Result<(), SqlError> {
+        let (core, read) = (&self.core, self.state.active_ref().map(|active| active.txn.newest_read()));
+        let basis = core.undertakings.defined.get().max(read.unwrap_or(LogIndex::ZERO));
+        if basis > core.waits.durable_now() && !fault!(RestOnUnstable) {
+            core.services.kick();
+            if self.interruptible(deadline, core.waits.durable(basis)).await? != Fate::Happened {
+                let message = "could not commit: the transaction log has lost what the transaction has read";
+                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+                    .hint("The transaction might succeed if retried."));
+            }
+        }
+        let news = &core.undertakings.news;
+        self.interruptible(deadline, news.until_in_turn(cluster, news.count.get())).await?;
+        core.between_moments().await;
+        Ok(())
+    }
+
     /// Commits what a branch has done, all by itself. Only its cluster knows whether an interruption came in time.
     pub(super) async fn commit_on(&self, part: &mut Joined, deadline: Option<Instant>) -> Result<(), SqlError> {
         let (whereabouts, stop) = (part.whereabouts(), part.branch.stopper());

@@ -16,17 +16,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
 
 use cairn_base::fault;
 use cairn_sql_catalog::Oid;
-use cairn_sql_types::SqlError;
 use tokio::sync::Notify;
 
 use super::clearance::Clearance;
 use super::join::Joined;
 use crate::core::Core;
-use crate::session::Session;
 
 /// Rows that a statement is about, or that a transaction may have changed: by table, and there by hashes of their keys; `None`: any.
 #[derive(Clone, Default, Debug)]
@@ -234,15 +231,5 @@ impl News {
             Some(first) if running.contains(first) && names.all(|name| running.contains(name)) => Knows::Soon,
             Some(_) => Knows::Perhaps,
         }
-    }
-}
-
-impl Session {
-    /// Something is about to commit on one cluster alone, and comes after all that has committed so far.
-    pub(super) async fn before_commit_on(&self, cluster: &str, deadline: Option<Instant>) -> Result<(), SqlError> {
-        let news = &self.core.undertakings.news;
-        self.interruptible(deadline, news.until_in_turn(cluster, news.count.get())).await?;
-        self.core.between_moments().await;
-        Ok(())
     }
 }

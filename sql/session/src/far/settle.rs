@@ -53,6 +53,8 @@ pub(crate) struct Undertakings {
     pub(crate) shapes: RefCell<BTreeMap<u32, Shape>>,
     /// The newest commit of a promise, which the log may not have yet.
     pub(crate) decided: Cell<LogIndex>,
+    /// The same for definitions and for numbers that sequences reserve: any row elsewhere may rest on these.
+    pub(crate) defined: Cell<LogIndex>,
     /// May there be notes that nobody needs?
     has_notes: Cell<bool>,
     /// Whoever opens snapshots of several clusters reads it; whoever decides something about them waits to write.
@@ -79,6 +81,7 @@ impl Default for Undertakings {
             doubts: Doubts::default(),
             shapes: RefCell::default(),
             decided: Cell::new(LogIndex::ZERO),
+            defined: Cell::new(LogIndex::ZERO),
             has_notes: Cell::new(true),
             moments: tokio::sync::RwLock::default(),
             seen: Cell::new(LogIndex::ZERO),

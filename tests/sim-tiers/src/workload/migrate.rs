@@ -57,8 +57,10 @@ fn change(table: &str, column: &str, rng: &mut SimRng) -> Vec<String> {
         (6 | 7, _) => vec![format!("update {table} set {column} = {column} where id < 3")],
         (8, _) => vec![alter("drop constraint if exists known, add constraint known check (id is not null)")],
         (9, _) => vec![alter(&format!("rename {column} to aside")), alter(&format!("rename aside to {column}"))],
-        (10, _) | (_, "parent") => vec![alter("rename to aside"), format!("alter table aside rename to {table}")],
-        (11, _) | (_, "pet") => refill(table, column),
+        (10, _) | (_, "parent" | "ticket") => {
+            vec![alter("rename to aside"), format!("alter table aside rename to {table}")]
+        }
+        (11, _) | (_, "pet" | "token") => refill(table, column),
         (_, "person") => vec![alter("drop constraint person_address_key"), alter("add unique (address)")],
         (_, "child") => {
             vec![alter("drop constraint child_parent_fkey"), alter("add foreign key (parent) references parent")]

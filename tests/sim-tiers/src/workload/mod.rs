@@ -3,9 +3,11 @@
 mod append;
 mod bank;
 mod family;
+mod hearsay;
 mod migrate;
 mod order;
 mod people;
+mod tickets;
 mod travel;
 
 use std::cell::RefCell;
@@ -34,6 +36,10 @@ pub enum Workload {
     Family,
     /// Commits follow each other on one cluster.
     Order,
+    /// Rows get numbers from a sequence, and call a trigger.
+    Tickets,
+    /// What was read on one cluster is written on another.
+    Hearsay,
     /// Tables go from tier to tier.
     Travel,
     /// Definitions change.
@@ -49,6 +55,8 @@ pub struct Ledger {
     pub observed: RefCell<Vec<Observed>>,
     /// Those of which nobody has said whether they have.
     pub doubtful: RefCell<Vec<Observed>>,
+    /// Numbers of tickets whose transactions have committed.
+    pub sold: RefCell<Vec<i64>>,
 }
 
 /// Where tables are at the beginning.
@@ -61,7 +69,8 @@ pub const PLACES: [(&str, &str); 4] = [
 
 impl Workload {
     /// All that have tables of their own.
-    pub const ALL: [Self; 5] = [Self::Bank, Self::Append, Self::People, Self::Family, Self::Order];
+    pub const ALL: [Self; 7] =
+        [Self::Bank, Self::Append, Self::People, Self::Family, Self::Order, Self::Tickets, Self::Hearsay];
 
     /// Makes its tables.
     pub async fn prepare(self, talk: Talk<'_>) -> Option<()> {
@@ -71,6 +80,8 @@ impl Workload {
             Self::People => people::prepare(talk).await,
             Self::Family => family::prepare(talk).await,
             Self::Order => order::prepare(talk).await,
+            Self::Tickets => tickets::prepare(talk).await,
+            Self::Hearsay => hearsay::prepare(talk).await,
             Self::Travel | Self::Migrate => Some(()),
         }
     }
@@ -83,6 +94,8 @@ impl Workload {
             Self::People => people::step(talk, rng).await,
             Self::Family => family::step(talk, rng).await,
             Self::Order => order::step(talk, rng).await,
+            Self::Tickets => tickets::step(talk, rng).await,
+            Self::Hearsay => hearsay::step(talk, rng).await,
             Self::Travel => travel::step(talk, rng).await,
             Self::Migrate => migrate::step(talk, rng).await,
         }
@@ -96,6 +109,8 @@ impl Workload {
             Self::People => people::check(talk).await,
             Self::Family => family::check(talk).await,
             Self::Order => order::check(talk).await,
+            Self::Tickets => tickets::check(talk).await,
+            Self::Hearsay => hearsay::check(talk).await,
             Self::Travel => Some(()),
             Self::Migrate => migrate::check(talk).await,
         }
@@ -112,6 +127,8 @@ impl Workload {
             Self::People => named(&[("person", "address"), ("people", "number")]),
             Self::Family => named(&[("parent", "id"), ("child", "parent"), ("pet", "parent")]),
             Self::Order => named(&[("step", "n"), ("step_home", "n")]),
+            Self::Tickets => named(&[("ticket", "holder"), ("token", "holder"), ("stub", "holder")]),
+            Self::Hearsay => everywhere("word", "heard"),
             Self::Travel | Self::Migrate => Vec::new(),
         }
     }

@@ -1,0 +1,81 @@
+//! Tickets get their numbers from a sequence at home, and a trigger keeps a stub of each on another cluster.
+
+use std::collections::BTreeSet;
+
+use cairn_base::seam::sim::SimRng;
+use cairn_sim::chance::Chance;
+
+use super::{begin, begin_to_read, numbers, think};
+use crate::check::is_found;
+use crate::talk::{Fate, Talk};
+
+/// `ticket` has the trigger. What goes into `token` commits on one cluster, without the one that has the sequence.
+const TABLES: [&str; 2] = ["ticket", "token"];
+
+pub(super) async fn prepare(mut talk: Talk<'_>) -> Option<()> {
+    for statement in [
+        "create sequence number",
+        "create table ticket (id int primary key default nextval('number'), holder int) distributed by (id) in tier hot",
+        "create table token (id int primary key default nextval('number'), holder int) in tier cold",
+        "create table stub (id int primary key, holder int) in tier cold",
+        "create function tear() returns trigger language plpgsql as \
+         $$ begin insert into stub (id) values (new.id); return new; end $$",
+        "create trigger tear after insert on ticket for each row execute function tear()",
+    ] {
+        talk.ask(statement).await?;
+    }
+    Some(())
+}
+
+pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
+    if rng.percent(20) {
+        talk.ask(&begin_to_read(rng)).await?;
+        let (tickets, stubs) = (ids(&mut talk, "ticket").await?, ids(&mut talk, "stub").await?);
+        if talk.commit("commit").await?.0 == Fate::Committed {
+            compare(&talk, &tickets, &stubs);
+        }
+        return Some(());
+    }
+    // A sequence writes to its log only once in 33 numbers.
+    if rng.percent(30) {
+        talk.commit("select nextval('number') from generate_series(1, 31)").await?;
+    }
+    let insert = format!("insert into {} (holder) values ({}) returning id", rng.choose(&TABLES), talk.who);
+    let (fate, sold) = if rng.percent(60) {
+        talk.commit(&insert).await?
+    } else {
+        talk.ask(&begin(rng)).await?;
+        let sold = talk.ask(&insert).await?;
+        think(talk.world, rng).await;
+        (talk.commit("commit").await?.0, sold)
+    };
+    if fate == Fate::Committed {
+        talk.world.ledger.sold.borrow_mut().extend(numbers(&sold, 0));
+    }
+    Some(())
+}
+
+async fn ids(talk: &mut Talk<'_>, table: &str) -> Option<BTreeSet<i64>> {
+    Some(numbers(&talk.ask(&format!("select id from {table}")).await?, 0).into_iter().collect())
+}
+
+fn compare(talk: &Talk<'_>, tickets: &BTreeSet<i64>, stubs: &BTreeSet<i64>) {
+    if let Some(number) = tickets.symmetric_difference(stubs).next() {
+        talk.world.accuse("tickets", format!("{number} has a ticket or a stub, and not both"));
+    }
+}
+
+pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
+    let (tickets, tokens) = (ids(&mut talk, "ticket").await?, ids(&mut talk, "token").await?);
+    let stubs = ids(&mut talk, "stub").await?;
+    compare(&talk, &tickets, &stubs);
+    let all = &tickets | &tokens;
+    let next = numbers(&talk.ask("select nextval('number')").await?, 0)[0];
+    if let Some(number) = tickets.intersection(&tokens).chain(all.range(next..)).next() {
+        talk.world.accuse("tickets", format!("{number} is handed out twice"));
+    }
+    if let Some(number) = talk.world.ledger.sold.take().iter().find(|number| !all.contains(number)) {
+        talk.world.accuse("tickets", format!("{number} was sold, and is not there"));
+    }
+    is_found(&mut talk, "ticket").await
+}
