@@ -168,7 +168,7 @@ impl Node {
         let cluster = Box::new(alone(&config, clients, log.clone()));
         let mut core_config = core_config(&config, &engines, clock.as_ref());
         core_config.far_tiers.extend(tiers.shards.tier(&config));
-        let services = Rc::new(NodeServices { log: log.clone(), readers, requests, cluster, tiers });
+        let services = Rc::new(NodeServices { log: log.clone(), readers, requests, cluster, tiers, lease: None });
         let analytics = analytics(&config, home)?;
         let core = Core::open(core_config.clone(), shard, analytics.clone(), clock, services.clone(), rand::random())
             .map_err(|error| format!("cannot open the database: {error}"))?;

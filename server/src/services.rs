@@ -8,7 +8,7 @@ use cairn_storage::Log;
 use cairn_txn::{Encoded, ReadTask};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cluster::clusters_now;
+use crate::cluster::{Lease, clusters_now};
 use crate::readers::Readers;
 use crate::shards::{Call, Reply};
 use crate::tiers::Tiers;
@@ -34,6 +34,8 @@ pub(crate) struct NodeServices {
     pub(crate) cluster: Box<dyn Fn() -> ClusterNow>,
     /// Who keeps other tiers.
     pub(crate) tiers: Rc<Tiers>,
+    /// `None`: nobody could take over, or its sessions only read.
+    pub(crate) lease: Option<Lease>,
 }
 
 impl NodeServices {
@@ -88,7 +90,9 @@ impl Services for NodeServices {
     }
 
     fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
-        self.tiers.clone().reach(cluster, addresses)
+        let line = self.tiers.reach(cluster, addresses);
+        let Some(lease) = self.lease.clone() else { return line };
+        Box::pin(async move { Ok(lease.guard(line.await?)) })
     }
 
     fn has_shard(&self, cluster: &str) -> bool {

@@ -72,26 +72,16 @@ impl Tiers {
     }
 
     /// A connection to whoever leads a cluster. Where the configuration does not know it, it has instances at these addresses.
-    pub(crate) fn reach(
-        self: Rc<Self>,
-        cluster: &str,
-        formed: Vec<String>,
-    ) -> LocalFuture<Result<Box<dyn Line>, String>> {
+    pub(crate) fn reach(&self, cluster: &str, formed: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>> {
         if let Some(line) = self.shards.reach(cluster) {
             return Box::pin(std::future::ready(line));
         }
         let known = self.known.iter().filter(|(name, _)| name == cluster).map(|(_, address)| address.clone());
         let addresses: Vec<String> = known.chain(formed).collect();
+        let (way, cluster) = (self.way.clone(), cluster.to_owned());
         Box::pin(async move {
-            let mut refused = "nobody knows it".to_owned();
-            for address in &addresses {
-                let Some(way) = &self.way else { break };
-                match way.reach(address).await {
-                    Ok(line) => return Ok(Box::new(line) as Box<dyn Line>),
-                    Err(reason) => refused = reason,
-                }
-            }
-            Err(refused)
+            let line = way.ok_or("nobody knows it")?.reach(cluster, addresses).await?;
+            Ok(Box::new(line) as Box<dyn Line>)
         })
     }
 }

@@ -34,6 +34,19 @@ impl Cluster {
         cluster
     }
 
+    /// The same, each with this parameter.
+    pub fn start_with(copies: usize, (key, value): (&str, &str)) -> Self {
+        let mut cluster = Self::default();
+        for _ in 0..copies {
+            let mut instance = cluster.another(copies);
+            instance.set_parameter(key, value);
+            instance.restart().expect("an instance");
+            cluster.instances.push(instance);
+        }
+        cluster.until_well(copies);
+        cluster
+    }
+
     /// One instance with a tier `hot`, whose rows are kept so many times. Its instances have still to come.
     pub fn with_hot_tier(copies: u32) -> Self {
         let mut cluster = Self::default();

@@ -283,20 +283,9 @@ fn any_instance_serves_the_whole_database() {
 
 /// A database with three copies, and tier `cold` with so many.
 fn clusters(copies: usize) -> (Cluster, Cluster) {
-    let start = |copies: usize, (key, value): (&str, &str)| {
-        let mut cluster = Cluster::default();
-        for _ in 0..copies {
-            let mut instance = cluster.another(copies);
-            instance.set_parameter(key, value);
-            instance.restart().expect("an instance");
-            cluster.instances.push(instance);
-        }
-        cluster.until_well(copies);
-        cluster
-    };
-    let cold = start(copies, ("instance.tier", "cold"));
+    let cold = Cluster::start_with(copies, ("instance.tier", "cold"));
     let known: Vec<String> = cold.peers.iter().map(|peer| format!("cold=127.0.0.1:{peer}")).collect();
-    (start(3, ("cluster.tiers", &known.join(","))), cold)
+    (Cluster::start_with(3, ("cluster.tiers", &known.join(","))), cold)
 }
 
 #[test]

@@ -1,29 +1,91 @@
-//! Sessions that other clusters open here, for their own clients, and the way to them.
+//! The way to other clusters, for sessions that work there: to whoever leads, also while an instance says nothing.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::time::Duration;
 
 use cairn_config::Config;
 use cairn_sql_wire::Line;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
-use super::greeting::{Answer, Wish};
-use super::{Credentials, ask};
+use super::greeting::{Answer, Wish, dial};
+use super::watched::Watched;
+use super::{Credentials, ask, ask_leader};
+
+/// An instance that has not answered within this time is not waited for alone: the next one is asked, too.
+const HEAD_START: Duration = Duration::from_millis(200);
+/// When a leader has said nothing for so long, it is asked whether it still is one.
+const SILENCE: Duration = Duration::from_secs(2);
 
 /// The way to other clusters. They have the same secret, or certificates by the same authority.
-pub(crate) struct Branches(Credentials);
+pub(crate) struct Branches {
+    credentials: Credentials,
+    /// By cluster: who has led it when it was last reached, and is asked first.
+    leaders: RefCell<HashMap<String, String>>,
+}
 
 impl Branches {
     pub(crate) fn new(config: &Config) -> Result<Self, String> {
-        Credentials::read(config).map(Self)
+        Ok(Self { credentials: Credentials::read(config)?, leaders: RefCell::default() })
     }
 
     /// Asks whoever leads the cluster at this address.
     pub(super) async fn ask(&self, address: &str, wish: impl Fn() -> Wish) -> Result<(Line, Answer), String> {
-        ask(address, &self.0, wish).await
+        ask(address, &self.credentials, wish).await
     }
 
-    /// A connection to whoever leads the cluster at this address. PostgreSQL's protocol follows.
-    pub(crate) async fn reach(&self, address: &str) -> Result<Line, String> {
-        match self.ask(address, || Wish::Branch).await? {
-            (line, Answer::Welcome) => Ok(line),
-            _ => Err(format!("{address} takes no sessions of other clusters")),
+    /// A connection to whoever leads a cluster that has instances at these addresses. PostgreSQL's protocol follows. It breaks when the
+    /// other side says nothing and somebody else leads.
+    pub(crate) async fn reach(self: Rc<Self>, cluster: String, addresses: Vec<String>) -> Result<Watched, String> {
+        let (leader, line) = self.find(&cluster, &addresses).await?;
+        let sought = Rc::new((cluster, addresses, leader));
+        Ok(Watched::new(line, move || {
+            let (way, sought) = (self.clone(), sought.clone());
+            Box::pin(async move { way.until_replaced(&sought.0, &sought.1, &sought.2).await })
+        }))
+    }
+
+    /// The address of a cluster's leader, and a connection to it.
+    async fn find(self: &Rc<Self>, cluster: &str, addresses: &[String]) -> Result<(String, Line), String> {
+        let mut untried: Vec<&String> = addresses.iter().collect();
+        untried.sort_by_key(|address| self.leaders.borrow().get(cluster) != Some(address));
+        let mut untried = untried.into_iter();
+        let (mut tries, mut refused) = (JoinSet::new(), "nobody knows it".to_owned());
+        loop {
+            if let Some(address) = untried.next() {
+                let (way, address) = (self.clone(), address.clone());
+                tries.spawn_local(async move { ask_leader(&address, &way.credentials, || Wish::Branch).await });
+            }
+            match timeout(HEAD_START, tries.join_next()).await {
+                Ok(Some(Ok(Ok((leader, line, Answer::Welcome))))) => {
+                    self.leaders.borrow_mut().insert(cluster.to_owned(), leader.clone());
+                    return Ok((leader, line));
+                }
+                Ok(Some(Ok(Ok((leader, ..))))) => refused = format!("{leader} takes no sessions of other clusters"),
+                Ok(Some(Ok(Err(reason)))) => refused = reason,
+                Ok(Some(Err(panic))) => refused = panic.to_string(),
+                Ok(None) => return Err(refused),
+                Err(_) => {}
+            }
         }
+    }
+
+    /// Ends when somebody else leads a cluster. Nobody may: then the one that did is waited for.
+    async fn until_replaced(self: &Rc<Self>, cluster: &str, addresses: &[String], old: &str) {
+        loop {
+            sleep(SILENCE).await;
+            let is_elsewhere = self.find(cluster, addresses).await.is_ok_and(|(leader, _)| leader != old);
+            // One instance may have two addresses.
+            if is_elsewhere && !self.leads(old).await {
+                return;
+            }
+        }
+    }
+
+    async fn leads(&self, address: &str) -> bool {
+        let answer = timeout(SILENCE, dial(address, &self.credentials, (None, 0), Wish::Branch)).await;
+        matches!(answer, Ok(Ok((_, Answer::Welcome))))
     }
 }

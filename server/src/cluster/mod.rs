@@ -11,11 +11,13 @@
 //!              |              +------ committed ----------+  |
 //!              +--> another instance's hosts <--- links <----+----> hosts ----> packets
 //! ```
-//! Reading order: `home` (the directory), `greeting` and `credentials` (who is who), `hosts` and `links` (in and out), `replica` (follow and lead), `deposed`
+//! Reading order: `home` (the directory), `greeting` and `credentials` (who is who), `hosts` and `links` (in and out), `replica` (follow and lead), `lease`, `deposed`
 //! (a commit's fate when the leader changes), `image` (for who lacks too much), `front` and `gateway` (clients), `status`, `archive` (any
 //! moment of the past), `marks` (one moment of several clusters), `backup`, `recover` (a quorum lost for good).
 //!
-//! **Missing.** More than one shard. Sessions of other clusters, whose tables this one keeps, come in through `branches`.
+//! `branches` and `watched` lead to other clusters, which keep tables of this one.
+//!
+//! **Missing.** More than one shard.
 
 mod archive;
 mod backup;
@@ -30,6 +32,7 @@ mod history;
 mod home;
 mod hosts;
 mod image;
+mod lease;
 mod links;
 mod marks;
 mod reading;
@@ -39,6 +42,7 @@ mod secret;
 mod status;
 mod tiers;
 mod tls;
+mod watched;
 
 use std::cell::RefCell;
 use std::net::ToSocketAddrs;
@@ -81,6 +85,7 @@ use crate::shards::Shards;
 use crate::tiers::Tiers;
 use crate::upkeep::{Seat, Upkeep};
 use crate::{listener, log, process, shutdown};
+pub(crate) use lease::Lease;
 
 /// The group's unit of time.
 const TICK: Duration = Duration::from_millis(100);
@@ -661,12 +666,21 @@ fn begin_anew() -> String {
 
 /// Asks the cluster that `peer` belongs to, wherever its leader is.
 async fn ask(peer: &str, credentials: &Credentials, wish: impl Fn() -> Wish) -> Result<(Line, Answer), String> {
+    ask_leader(peer, credentials, wish).await.map(|(_, line, answer)| (line, answer))
+}
+
+/// The same, with the leader's address.
+async fn ask_leader(
+    peer: &str,
+    credentials: &Credentials,
+    wish: impl Fn() -> Wish,
+) -> Result<(String, Line, Answer), String> {
     let mut peer = peer.to_owned();
     for _ in 0..10 {
         match dial(&peer, credentials, (None, 0), wish()).await.map_err(NoGreeting::reason)? {
             (_, Answer::Elsewhere(Some(leader))) => peer = leader,
             (_, Answer::Elsewhere(None)) => sleep(Duration::from_millis(500)).await,
-            answered => return Ok(answered),
+            (line, answer) => return Ok((peer, line, answer)),
         }
     }
     Err("nobody leads the cluster: more than half of the voting instances must run and reach each other".to_owned())

@@ -22,7 +22,7 @@ use cairn_replication::governor::Step;
 use cairn_replication::{Base, Group, Member};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{Core, LocalFuture};
-use cairn_sql_wire::{Auth, Cancels, Reception, Standing};
+use cairn_sql_wire::{Auth, Cancels, Reception};
 use cairn_storage::{Log, LogNote, Noted, Registered};
 use cairn_txn::record::RecordError;
 use cairn_txn::{CommitLog, Engines, Foreign, LogIndex, NoApplier, Shard, ShardConfig};
@@ -34,6 +34,7 @@ use super::deposed::Deposed;
 use super::front::Front;
 use super::home::GROUP;
 use super::image::Received;
+use super::lease::Lease;
 use super::links::{Links, Packet};
 use super::reading::{Followed, Freshness, ReadingRoom};
 use super::serve_there;
@@ -398,18 +399,19 @@ impl Replica {
     fn lead(self: &Rc<Self>) -> Result<(), String> {
         let Stage::Follower(followed) = self.stage.replace(Stage::Between) else { return Ok(()) };
         let core_config = core_config(&self.config, &self.engines, self.clock.as_ref());
+        let lease = Rc::new(Lease::new(self.clone()));
         let core = Core::open(
             core_config.clone(),
             self.without_readers(followed),
             self.analytics.clone(),
             self.clock.clone(),
-            self.services(),
+            self.services(Some(Lease::clone(&lease))),
             rand::random(),
         );
         let core = core.map_err(|error| format!("cannot open the database: {error}"))?;
         core.tell_later();
         self.serves_in.set(self.group.borrow().status().term);
-        let lease = Rc::new(Lease { replica: self.clone(), core: core.clone() });
+        lease.give_to(&core);
         let most = self.config.pg_connections_max;
         let permit = Arc::new(Permit::default());
         let cores = Cores::start(machine::cores(self.config.cores))?;
@@ -438,7 +440,7 @@ impl Replica {
         Ok(())
     }
 
-    fn services(self: &Rc<Self>) -> Rc<NodeServices> {
+    fn services(self: &Rc<Self>, lease: Option<Lease>) -> Rc<NodeServices> {
         let replica = self.clone();
         Rc::new(NodeServices {
             log: self.log.clone(),
@@ -446,6 +448,7 @@ impl Replica {
             requests: self.requests.clone(),
             cluster: Box::new(move || Status::of(&replica.group(), "").now()),
             tiers: self.tiers.clone(),
+            lease,
         })
     }
 
@@ -464,7 +467,7 @@ impl Replica {
             *shard,
             self.analytics.clone(),
             self.clock.clone(),
-            self.services(),
+            self.services(None),
             rand::random(),
         );
         let followed = match core {
@@ -590,45 +593,9 @@ impl Replica {
     }
 
     /// Is nobody else elected yet, for certain?
-    fn has_lease(&self) -> bool {
+    pub(super) fn has_lease(&self) -> bool {
         let now = self.clock.monotonic_nanos();
         self.leadership.borrow_mut().may_answer(&self.group.borrow(), now, TICK.as_nanos() as u64)
-    }
-}
-
-/// What a leader's sessions ask before their answers leave.
-#[derive(Clone)]
-struct Lease {
-    replica: Rc<Replica>,
-    core: Rc<Core>,
-}
-
-impl std::fmt::Debug for Lease {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Lease").field("leadership", &self.replica.leadership).finish_non_exhaustive()
-    }
-}
-
-impl Standing for Lease {
-    fn holds(&self) -> bool {
-        !self.is_over() && self.replica.has_lease()
-    }
-
-    fn regained(&self) -> LocalFuture<bool> {
-        let lease = self.clone();
-        Box::pin(async move {
-            while !lease.is_over() {
-                if lease.holds() {
-                    return true;
-                }
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-            false
-        })
-    }
-
-    fn is_over(&self) -> bool {
-        !self.replica.core().is_some_and(|leading| Rc::ptr_eq(&leading, &self.core))
     }
 }
 

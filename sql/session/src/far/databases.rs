@@ -68,7 +68,9 @@ impl Core {
         let open = async || {
             let line =
                 self.reach(cluster).await.map_err(|reason| SqlError::new(SqlState::CONNECTION_EXCEPTION, reason))?;
-            Branch::open(line, user, &name, Some(aside())).await
+            let mut branch = Branch::open(line, user, &name, Some(aside())).await?;
+            self.mark_as_own(&mut branch).await?;
+            Ok::<_, SqlError>(branch)
         };
         let opened = match open().await {
             Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME && database != FIRST_DATABASE => {

@@ -61,6 +61,7 @@ mod sets;
 mod settle;
 mod sizes;
 mod spread;
+mod tenure;
 mod transport;
 
 use std::rc::Rc;

@@ -44,6 +44,8 @@ const LOOK: Duration = Duration::from_secs(60);
 pub(crate) struct Undertakings {
     /// What their names begin with.
     name: OnceCell<String>,
+    /// What tells this core's branches from those of earlier ones.
+    pub(super) tenure: OnceCell<u32>,
     /// Those that somebody is at work on.
     pub(super) running: Rc<RefCell<BTreeSet<String>>>,
     pub(super) speakers: Speakers,
@@ -75,6 +77,7 @@ impl Default for Undertakings {
     fn default() -> Self {
         Self {
             name: OnceCell::default(),
+            tenure: OnceCell::default(),
             running: Rc::default(),
             speakers: Speakers::default(),
             news: News::default(),
@@ -242,7 +245,15 @@ impl Core {
         let Undertakings { news, running, .. } = &self.undertakings;
         if !news.is_ours(cluster) {
             self.check_rows_of(cluster, &name).await?;
+            if !self.is_copy {
+                self.end_old_branches(&mut self.speak_to(cluster, &self.config.database).await?).await?;
+            }
             news.note_ours(cluster);
+        }
+        if self.is_copy {
+            // Only the leader knows who is at work: to a copy every promise on its way would look like one that was left.
+            news.trust(cluster, news.count.get(), &running.borrow());
+            return Ok(());
         }
         self.find_out(cluster).await?;
         let upto = news.count.get();

@@ -1,0 +1,105 @@
+//! Only the instance that leads the database decides anything on the clusters of its tiers, and one that stands still holds nobody up.
+
+use cairn_tests::server::free_port;
+use cairn_tests::{Client, Cluster, Server, eventually};
+
+/// A database with three copies, and a cluster with two for each of these tiers.
+fn clusters(tiers: &[&str]) -> (Cluster, Vec<Cluster>) {
+    let far: Vec<Cluster> = tiers.iter().map(|tier| Cluster::start_with(2, ("instance.tier", tier))).collect();
+    let known: Vec<String> = tiers.iter().zip(&far).map(|(tier, cluster)| addresses(tier, cluster)).collect();
+    (Cluster::start_with(3, ("cluster.tiers", &known.join(","))), far)
+}
+
+fn addresses(tier: &str, cluster: &Cluster) -> String {
+    cluster.peers.iter().map(|peer| format!("{tier}=127.0.0.1:{peer}")).collect::<Vec<_>>().join(",")
+}
+
+fn signal_all(cluster: &Cluster, signal: i32) {
+    cluster.instances.iter().for_each(|instance| instance.signal(signal));
+}
+
+/// The leader stands still in the middle of transactions, each of which has inserted one row of these. Answers their clients.
+fn stop_leader_of_writers(old: &Server) -> Vec<Client> {
+    old.connect().ok("create table t (id int primary key) in tier cold");
+    let begin = |id: u32| {
+        let mut writer = old.connect();
+        writer.ok(&format!("begin isolation level read committed; insert into t values ({id})"));
+        writer
+    };
+    let writers = (0..8).map(begin).collect();
+    old.signal(libc::SIGSTOP);
+    writers
+}
+
+/// It waits for all of these transactions, and fails if one has committed.
+const SAME_ROWS: &str = "insert into t select generate_series(0, 7)";
+
+fn until_another_leads(home: &Cluster, old: usize) -> Client {
+    let other = || home.connect((old + 1) % 3);
+    eventually(60, "another one leads", || other().query("create table if not exists here ()").is_ok());
+    other()
+}
+
+#[test]
+fn a_leader_that_stands_still_keeps_no_locks_elsewhere() {
+    let (home, _far) = clusters(&["cold"]);
+    let leader = home.leader();
+    let _writers = stop_leader_of_writers(&home.instances[leader]);
+    until_another_leads(&home, leader).ok(SAME_ROWS);
+}
+
+#[test]
+fn a_leader_that_has_stood_still_commits_nothing_elsewhere() {
+    let (home, far) = clusters(&["cold"]);
+    let (leader, old) = (home.leader(), &home.instances[home.leader()]);
+    let mut writers = stop_leader_of_writers(old);
+    // So the new leader cannot end their branches first.
+    signal_all(&far[0], libc::SIGSTOP);
+    let mut other = until_another_leads(&home, leader);
+    writers.iter_mut().for_each(|writer| writer.ask("commit"));
+    old.signal(libc::SIGCONT);
+    writers.iter_mut().for_each(|writer| drop(writer.read()));
+    signal_all(&far[0], libc::SIGCONT);
+    eventually(60, "the tier answers", || other.query("table t").is_ok());
+    other.ok(SAME_ROWS);
+}
+
+#[test]
+fn a_leader_of_a_tier_that_stands_still_is_not_waited_for() {
+    let cold = Cluster::start_with(3, ("instance.tier", "cold"));
+    let home = Cluster::start_with(2, ("cluster.tiers", &addresses("cold", &cold)));
+    let mut client = home.connect(0);
+    client.ok("create table t (id int primary key) in tier cold");
+    client.ok("begin; insert into t values (1)");
+    cold.instances[cold.leader()].signal(libc::SIGSTOP);
+    assert_eq!(client.err("insert into t values (2)"), "40001");
+    client.ok("rollback");
+    // Such a transaction gives each cluster a second.
+    home.connect(0).ok("begin isolation level repeatable read; insert into t values (1); commit");
+}
+
+#[test]
+fn a_reader_of_a_copy_takes_no_promise_back() {
+    let (mut home, far) = clusters(&["cold", "slow"]);
+    let (leader, port) = (home.leader(), free_port());
+    let follower = &mut home.instances[(leader + 1) % 3];
+    follower.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
+    follower.kill();
+    follower.restart().expect("it comes back");
+    home.until_well(3);
+    let mut writer = home.connect(leader);
+    writer.ok("create table t (id int primary key) in tier cold; create table u (id int primary key) in tier slow");
+    writer.ok("create table last ()");
+    let mut reader = Client::connect(port).expect("it takes readers");
+    eventually(60, "the copy has the tables", || reader.query("table last").is_ok());
+
+    writer.ok("begin; insert into t values (1); insert into u values (1)");
+    signal_all(&far[1], libc::SIGSTOP);
+    writer.ask("commit");
+    let mut cold = far[0].connect(0);
+    eventually(60, "one has promised", || cold.ok("select count(*) from pg_prepared_xacts").value() == "1");
+    assert_eq!(reader.ok("select count(*) from t").value(), "0");
+    signal_all(&far[1], libc::SIGCONT);
+    assert_eq!(writer.outcome(), "ok");
+    assert_eq!(writer.ok("select (select count(*) from t) + (select count(*) from u)").value(), "2");
+}
