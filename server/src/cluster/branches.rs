@@ -56,23 +56,28 @@ impl Branches {
         loop {
             if let Some(address) = untried.next() {
                 let (way, address) = (self.clone(), address.clone());
-                tries.spawn_local(async move { ask_leader(&address, &way.credentials, || Wish::Branch).await });
+                tries.spawn_local(async move { way.find_by(&address).await });
             }
-            match timeout(HEAD_START, tries.join_next()).await {
-                Ok(Some(Ok(Ok((leader, line, Answer::Welcome))))) => {
+            let Ok(ended) = timeout(HEAD_START, tries.join_next()).await else { continue };
+            match ended.ok_or(refused)?.map_err(|panic| panic.to_string())? {
+                Ok((leader, line)) => {
                     self.leaders.borrow_mut().insert(cluster.to_owned(), leader.clone());
                     return Ok((leader, line));
                 }
-                Ok(Some(Ok(Ok((leader, ..))))) => refused = format!("{leader} takes no sessions of other clusters"),
-                Ok(Some(Ok(Err(reason)))) => refused = reason,
-                Ok(Some(Err(panic))) => refused = panic.to_string(),
-                Ok(None) => return Err(refused),
-                Err(_) => {}
+                Err(reason) => refused = reason,
             }
         }
     }
 
-    /// Ends when somebody else leads a cluster. Nobody may: then the one that did is waited for.
+    /// The same by way of one instance.
+    async fn find_by(&self, address: &str) -> Result<(String, Line), String> {
+        match ask_leader(address, &self.credentials, || Wish::Branch).await? {
+            (leader, line, Answer::Welcome) => Ok((leader, line)),
+            _ => Err(format!("{address} takes no sessions of other clusters")),
+        }
+    }
+
+    /// Ends when somebody else leads a cluster. While nobody does, the old one may come back.
     async fn until_replaced(self: &Rc<Self>, cluster: &str, addresses: &[String], old: &str) {
         loop {
             sleep(SILENCE).await;
