@@ -1,6 +1,7 @@
 //! What was found in other databases when their instances died, stood still or changed places, tried here: `docs/found-elsewhere.md`.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -41,6 +42,18 @@ fn a_leader_dies_while_it_sends_its_rows() {
         let has_all = |client: &mut Client| client.query(&sum).is_ok_and(|found| found.text() == "10000,50005000");
         eventually(60, "the new instance has all rows", || Client::connect(port).is_ok_and(|mut it| has_all(&mut it)));
     }
+}
+
+#[test]
+fn who_was_led_to_a_leader_that_stands_still_is_let_go() {
+    let cluster = Cluster::start(3);
+    let leader = cluster.leader();
+    let mut client = cluster.connect((leader + 1) % 3);
+    cluster.instances[leader].signal(libc::SIGSTOP);
+    client.set_patience(Duration::from_secs(120));
+    client.ask("select 1");
+    let ended = client.read().err().map(|error| error.kind());
+    assert!(matches!(ended, Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)), "{ended:?}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use cairn_txn::LogIndex;
 use tokio::time::Instant;
 
 /// How long clients wait for the answer. An instance that is cut off learns nothing.
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Cores that led, and whose sessions may wait for commits.
 #[derive(Default)]

@@ -10,6 +10,7 @@ use cairn_sql_wire::{Stream, send_away};
 use tokio::time::Instant;
 
 use super::credentials::Credentials;
+use super::deposed;
 use super::gateway::Gateways;
 use super::greeting::{Answer, Wish, dial};
 use super::home::Identity;
@@ -20,6 +21,8 @@ use crate::listener::{self, Door};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Pause between two looks.
 const LOOK: Duration = Duration::from_millis(20);
+/// Pause between two looks whether the instance that serves a client still leads.
+const WATCH: Duration = Duration::from_secs(1);
 
 /// The way in.
 pub(super) struct Front {
@@ -105,6 +108,14 @@ impl Front {
         });
     }
 
+    /// Ends when somebody else has led for so long that a former leader has told its clients all, if it lives.
+    async fn long_after(&self, old: &str) {
+        while self.door().is_none() && self.leader().is_none_or(|leader| leader == old) {
+            tokio::time::sleep(WATCH).await;
+        }
+        tokio::time::sleep(deposed::PATIENCE).await;
+    }
+
     async fn lead_in(&self, mut stream: Stream) {
         let deadline = Instant::now() + PATIENCE;
         let mut belongs_elsewhere = false;
@@ -129,8 +140,10 @@ impl Front {
                     dial(&leader, &self.credentials, identity, Wish::Client).await
                 {
                     // Either side may end it at any time.
-                    let _ = tokio::io::copy_bidirectional(&mut stream, &mut onward).await;
-                    return;
+                    tokio::select! {
+                        _ = tokio::io::copy_bidirectional(&mut stream, &mut onward) => return,
+                        () = self.long_after(&leader) => return,
+                    }
                 }
             }
             tokio::time::sleep(LOOK).await;

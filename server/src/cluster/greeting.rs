@@ -15,6 +15,7 @@ use cairn_base::seam::{Clock, SystemClock};
 use cairn_replication::Member;
 use cairn_sql_wire::Line;
 use serde::{Deserialize, Serialize};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -188,6 +189,14 @@ impl NoGreeting {
     }
 }
 
+/// What every connection between instances needs. No answer waits for the next one. And one whose other end has lost its power breaks
+/// after twenty seconds, with the session and the locks that depend on it.
+pub(super) fn tune(tcp: &TcpStream) -> std::io::Result<()> {
+    tcp.set_nodelay(true)?;
+    let asks = TcpKeepalive::new().with_time(Duration::from_secs(10)).with_interval(Duration::from_secs(2));
+    SockRef::from(tcp).set_tcp_keepalive(&asks.with_retries(5))
+}
+
 /// Connects to an instance and says what for.
 pub(super) async fn dial(
     address: &str,
@@ -201,7 +210,7 @@ pub(super) async fn dial(
     let silent = || NoGreeting::Lost(format!("{address} says nothing: it hangs, wants TLS, or is no cairn instance"));
     let connected = timeout(PATIENCE, TcpStream::connect(address)).await;
     let tcp = connected.map_err(|_| lost(std::io::ErrorKind::TimedOut.into()))?.map_err(lost)?;
-    tcp.set_nodelay(true).map_err(lost)?;
+    tune(&tcp).map_err(lost)?;
     let mut stream = match &credentials.tls {
         None => Line::Open(tcp),
         Some(tls) => {

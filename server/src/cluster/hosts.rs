@@ -54,8 +54,8 @@ impl Host {
     }
 
     async fn hear(&self, stream: TcpStream) {
-        // Without it an answer waits for the next one.
-        let _ = stream.set_nodelay(true);
+        // It fails for a connection that has ended already, which the greeting finds out.
+        let _ = super::greeting::tune(&stream);
         let Some(mut guest) = Guest::hear(stream, &self.credentials).await else { return };
         let from = guest.hello.from;
         if let Some(reason) = self.objection(&guest) {
