@@ -65,7 +65,7 @@ impl Standing for Lease {
 
     fn is_over(&self) -> bool {
         let both = self.replica.core().zip(self.core.get());
-        !both.is_some_and(|(leading, own)| Rc::as_ptr(&leading) == own.as_ptr())
+        both.is_none_or(|(leading, own)| Rc::as_ptr(&leading) != own.as_ptr())
     }
 }
 
