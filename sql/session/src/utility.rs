@@ -419,6 +419,9 @@ impl Session {
                 self.lock_table_as(table.oid, mode, wait, deadline, Self::restart_statement).await?;
             }
             if self.is_current(&prepared) {
+                if mode == LockMode::Update {
+                    Box::pin(self.wait_out_commits(tables, deadline)).await?;
+                }
                 self.leave_snapshot_open();
                 return Ok(());
             }

@@ -92,6 +92,23 @@ fn rows_of_a_late_commit_move_with_their_table() {
 }
 
 #[test]
+fn who_has_locked_a_table_sees_the_rows_of_a_late_commit() {
+    for level in ["begin isolation level read committed", "begin isolation level repeatable read", "begin"] {
+        tell(&[
+            Say("create table t (id int primary key) in tier cold"),
+            Hold("COMMIT\0"),
+            Fail("begin; insert into t values (1); commit", "40003"),
+            Say("set lock_timeout = 10"),
+            Fail("begin; lock table t", "55P03"),
+            Say("rollback; reset lock_timeout"),
+            Say(level),
+            Say("lock table t"),
+            Fail("select 1 / (id - 1) from t", "22012"),
+        ]);
+    }
+}
+
+#[test]
 fn rows_of_a_late_commit_are_spread_anew() {
     tell(&[
         Say("create table t (id int, n int) distributed by (id) in tier hot"),

@@ -168,13 +168,43 @@ impl Session {
         tables: &[Arc<Table>],
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
-        let clusters: BTreeSet<&Arc<str>> = tables.iter().flat_map(|table| &table.clusters).collect();
-        for cluster in clusters {
-            let there = tables.iter().filter(|table| table.clusters.contains(cluster));
-            let names: Vec<String> = there.map(|table| self.full_name(table)).collect();
-            self.command_in(cluster, &format!("LOCK TABLE {}", names.join(", ")), deadline).await?;
+        for (cluster, lock) in self.words_to_lock(tables) {
+            self.command_in(&cluster, &lock, deadline).await?;
         }
         Ok(())
+    }
+
+    /// The same for `LOCK TABLE`, which takes no snapshot: where the transaction has not begun, such commits are only waited for. No new
+    /// one can set out.
+    pub(crate) async fn wait_out_commits(
+        &mut self,
+        tables: &[Arc<Table>],
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        for (cluster, lock) in self.words_to_lock(tables) {
+            let wait = async |session: &mut Self, joined: &mut Joined| {
+                if joined.takes_part {
+                    return Ok(session.order(joined, &lock, deadline).await?);
+                }
+                let waited = session.order(joined, &format!("BEGIN; {lock}; COMMIT"), deadline).await;
+                // One that is left in a block that has failed is given up.
+                joined.branch.at_work |= waited.is_err();
+                Ok(waited?)
+            };
+            self.with_branch(&cluster, true, deadline, wait).await?;
+        }
+        Ok(())
+    }
+
+    /// The clusters of these tables, each with the command that locks what it has of them.
+    fn words_to_lock(&self, tables: &[Arc<Table>]) -> Vec<(Arc<str>, String)> {
+        let clusters: BTreeSet<&Arc<str>> = tables.iter().flat_map(|table| &table.clusters).collect();
+        let words = |cluster: &Arc<str>| {
+            let there = tables.iter().filter(|table| table.clusters.contains(cluster));
+            let names: Vec<String> = there.map(|table| self.full_name(table)).collect();
+            (cluster.clone(), format!("LOCK TABLE {}", names.join(", ")))
+        };
+        clusters.into_iter().map(words).collect()
     }
 
     /// All parts, the one here included, promise at the same time. That is the commit.
