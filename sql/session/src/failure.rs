@@ -49,6 +49,11 @@ pub(crate) fn txn_error(error: TxnError) -> SqlError {
     sql
 }
 
+/// 40001: nothing has happened, and the next try may go well.
+pub(crate) fn try_again(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, message).hint("The transaction might succeed if retried.")
+}
+
 /// A catalog's failure as the client sees it.
 pub(crate) fn catalog_error(error: CatalogError) -> SqlError {
     match error {

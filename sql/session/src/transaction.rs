@@ -12,7 +12,7 @@ use cairn_txn::{Access, Commit, Draft, Isolation, Shard, Txn};
 use crate::block::{Active, Characteristics, Savepoint, State, isolation_of};
 use crate::client::{Client, Severity};
 use crate::core::Core;
-use crate::failure::{Failure, catalog_error, txn_error};
+use crate::failure::{Failure, catalog_error, try_again, txn_error};
 use crate::notify::Talk;
 use crate::session::{Proof, Session};
 
@@ -419,8 +419,7 @@ impl Session {
             Fate::DidNotHappen => {
                 let message =
                     "could not commit: another instance has taken over, and knows nothing of this transaction";
-                let error = SqlError::new(SqlState::SERIALIZATION_FAILURE, message);
-                Err(error.hint("The transaction might succeed if retried."))
+                Err(try_again(message))
             }
             Fate::Unknown => {
                 let mut error = SqlError::new(

@@ -60,7 +60,7 @@ fn tell(story: &[Step]) {
 fn a_new_table_keeps_its_rows() {
     const CREATE: &str = "create table t (id int primary key) in tier hot";
     const INSERT: &str = "insert into t values (1)";
-    tell(&[Hold("CREATE TABLE"), Fail(CREATE, "08000"), Say(CREATE), Say(INSERT), Wait, Fail(INSERT, "23505")]);
+    tell(&[Hold("CREATE TABLE"), Fail(CREATE, "40001"), Say(CREATE), Say(INSERT), Wait, Fail(INSERT, "23505")]);
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_unique_index_stays_unique() {
     tell(&[
         Say("create table t (id int primary key, n int) in tier hot"),
         Hold("CREATE INDEX"),
-        Fail("create index i on t (n)", "08000"),
+        Fail("create index i on t (n)", "40001"),
         Say("create unique index i on t (n)"),
         Wait,
         Fail("insert into t values (1, 0), (2, 0)", "23505"),

@@ -10,7 +10,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::branch::{Branch, Pace, Portion, RawRow};
 use super::gather::too_many;
-use super::join::{Joined, after_loss};
+use super::join::Joined;
 use crate::client::{Client, Formats};
 use crate::failure::Failure;
 use crate::prepared::Prepared;
@@ -132,8 +132,7 @@ impl Session {
         client: &mut impl Client,
     ) -> Result<(), Failure> {
         loop {
-            let heard = self.hear(joined, deadline).await;
-            let Portion { rows, tag } = heard.map_err(|error| after_loss(error, false))?;
+            let Portion { rows, tag } = self.hear(joined, deadline).await?;
             // The client may take its time.
             joined.glance = None;
             let columns = answer.columns;
@@ -195,7 +194,7 @@ impl Session {
             Err(error) => Err(error),
         };
         asked.push(joined);
-        sent?.map_err(|error| after_loss(error, false))
+        sent?
     }
 
     /// What clusters answer to the same query, as long as it is not too much.
@@ -234,12 +233,10 @@ impl Session {
                     if !at_work[at] {
                         continue;
                     }
-                    let heard = session.hear(&mut asked[at], deadline).await;
-                    let portion = heard.map_err(|error| after_loss(error, false))?;
+                    let portion = session.hear(&mut asked[at], deadline).await?;
                     at_work[at] = portion.tag.is_none();
                     if at_work[at] {
-                        let sent = session.interruptible(deadline, asked[at].branch.go_on()).await?;
-                        sent.map_err(|error| after_loss(error, false))?;
+                        session.interruptible(deadline, asked[at].branch.go_on()).await??;
                     }
                     let rows = session.values(&portion.rows, types.iter().copied())?;
                     take(session, at, rows).await?;

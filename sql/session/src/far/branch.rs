@@ -1,6 +1,7 @@
 //! A session on another cluster that speaks for one here: PostgreSQL's protocol from the client's side.
 
-use std::io;
+use std::fmt::Display;
+use std::io::ErrorKind;
 use std::rc::Rc;
 
 use cairn_sql_protocol::backend::{bare, message, text};
@@ -8,6 +9,7 @@ use cairn_sql_types::{SqlError, SqlState, TypeId};
 use futures::FutureExt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
+use crate::failure::try_again;
 use crate::witness::NAME;
 
 /// A connection to whoever leads the other cluster.
@@ -173,6 +175,15 @@ impl Branch {
         self.until_ready().await.map(drop)
     }
 
+    /// What an error means where a request that commits was sent: without the end of the answer nobody knows whether it has.
+    pub(crate) fn after_commit(&self, error: SqlError) -> SqlError {
+        if !self.at_work {
+            return error;
+        }
+        let message = format!("{}: the commit there may or may not have happened", error.fields().message);
+        SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
+    }
+
     /// For whoever goes on listening while it is cancelled.
     pub(crate) fn stopper(&self) -> Stopper {
         self.stopper.clone()
@@ -309,9 +320,13 @@ impl Branch {
             }
             // It ends the connection, and says no more. The client's own goes on.
             if let Some(error) = failed.take_if(|error| error.fields().fatal) {
-                let lacks_database = error.state() == SqlState::INVALID_CATALOG_NAME;
-                let state = if lacks_database { error.state() } else { SqlState::CONNECTION_EXCEPTION };
-                return Err(SqlError::new(state, error.fields().message.clone()));
+                let (state, message) = (error.state(), error.fields().message.clone());
+                let was_let_in = !self.key.is_empty();
+                return Err(match state {
+                    SqlState::INVALID_CATALOG_NAME => SqlError::new(state, message),
+                    _ if was_let_in || state == SqlState::ADMIN_SHUTDOWN => lost(message),
+                    _ => SqlError::new(SqlState::CONNECTION_EXCEPTION, message),
+                });
             }
         }
     }
@@ -354,13 +369,13 @@ impl Branch {
         {
             self.told.push(words(told));
         }
-        if read == length - 4 { Ok((kind, body)) } else { Err(lost(io::ErrorKind::UnexpectedEof.into())) }
+        if read == length - 4 { Ok((kind, body)) } else { Err(lost(ErrorKind::UnexpectedEof)) }
     }
 }
 
-/// The connection is gone, and the session there with it.
-fn lost(error: io::Error) -> SqlError {
-    SqlError::new(SqlState::CONNECTION_EXCEPTION, format!("the connection to the other tier is lost: {error}"))
+/// The connection is gone, and the session there with it. A new one may find a new leader.
+fn lost(reason: impl Display) -> SqlError {
+    try_again(format!("the connection to the other tier is lost: {reason}"))
 }
 
 fn nonsense() -> SqlError {

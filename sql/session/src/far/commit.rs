@@ -24,12 +24,12 @@ use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::Decision;
 use futures::future::join_all;
 
-use super::join::{Joined, after_loss};
+use super::join::Joined;
 use super::news::Rows;
 use super::settle::Undertaking;
 use crate::client::Client;
 use crate::core::Core;
-use crate::failure::{Failure, catalog_error};
+use crate::failure::{Failure, catalog_error, try_again};
 use crate::session::Session;
 use crate::two_phase::Promise;
 
@@ -44,8 +44,7 @@ impl Session {
         if self.far.lost {
             self.abort(client);
             let message = "a connection that took part in the transaction is lost";
-            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
-                .hint("The transaction might succeed if retried."));
+            return Err(try_again(message));
         }
         let (parts, others) = std::mem::take(&mut self.far.joined).into_iter().partition(|joined| joined.takes_part);
         self.far.joined = others;
@@ -80,10 +79,7 @@ impl Session {
             for mut part in parts {
                 match only_reads {
                     // Whatever becomes of it, nothing has happened.
-                    true => {
-                        let said = self.hear_of(&[part.whereabouts()], deadline, part.branch.commit()).await?;
-                        said.map_err(|error| after_loss(error, false))?;
-                    }
+                    true => self.hear_of(&[part.whereabouts()], deadline, part.branch.commit()).await??,
                     false => self.commit_on(&mut part, deadline).await?,
                 }
                 part.takes_part = false;
@@ -102,7 +98,7 @@ impl Session {
         let prepare = format!("PREPARE TRANSACTION '{name}'");
         if let Err(error) = self.order_all(&mut parts, &prepare, deadline).await {
             core.take_back(&mut parts, &name).await;
-            return Err(after_loss(error, false));
+            return Err(error);
         }
         let Some(active) = self.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
         let clusters = names(&parts);
@@ -131,8 +127,7 @@ impl Session {
             core.services.kick();
             if self.interruptible(deadline, core.waits.durable(basis)).await? != Fate::Happened {
                 let message = "could not commit: the transaction log has lost what the transaction has read";
-                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
-                    .hint("The transaction might succeed if retried."));
+                return Err(try_again(message));
             }
         }
         let news = &core.undertakings.news;
@@ -146,18 +141,19 @@ impl Session {
         let (whereabouts, stop) = (part.whereabouts(), part.branch.stopper());
         let (said, reason) = {
             let mut answer = pin!(part.branch.commit());
-            let reason = match self.hear_of(&[whereabouts], deadline, &mut answer).await {
-                Ok(said) => return said.map_err(unknown_if_lost),
-                Err(reason) => reason,
-            };
-            stop();
-            (self.core.within(GRACE, answer).await, reason)
+            match self.hear_of(&[whereabouts], deadline, &mut answer).await {
+                Ok(said) => (said, None),
+                Err(reason) => {
+                    stop();
+                    (self.core.within(GRACE, answer).await.unwrap_or_else(|_| Err(reason.clone())), Some(reason))
+                }
+            }
         };
-        part.branch.at_work = true;
-        match said {
-            Ok(Err(error)) if error.state() == SqlState::QUERY_CANCELED => Err(reason),
-            Ok(said) => said.map_err(unknown_if_lost),
-            Err(_) => Err(unknown(&reason)),
+        let said = said.map_err(|error| part.branch.after_commit(error));
+        part.branch.at_work |= reason.is_some();
+        match (said, reason) {
+            (Err(error), Some(reason)) if error.state() == SqlState::QUERY_CANCELED => Err(reason),
+            (said, _) => said,
         }
     }
 
@@ -231,7 +227,7 @@ impl Session {
             // The others may have promised. So the promise here must be gone for good before anybody hears that it has not happened.
             core.take_back_here(number).await?;
             core.take_back(&mut parts, &name).await;
-            return Err(after_loss(error, false));
+            return Err(error);
         }
         if let Err(error) = self.wait_durable(wait).await {
             if error.fields().state != SqlState::STATEMENT_COMPLETION_UNKNOWN {
@@ -319,23 +315,4 @@ impl Core {
 
 fn names(parts: &[Joined]) -> Vec<String> {
     parts.iter().map(|part| part.tier.to_string()).collect()
-}
-
-/// A commit that was on its way when nobody wanted to wait any more.
-fn unknown(error: &SqlError) -> SqlError {
-    let message =
-        format!("{} during the commit on the other tier: it may or may not have happened", error.fields().message);
-    SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
-}
-
-/// A commit that was on its way when the connection broke may have happened.
-fn unknown_if_lost(error: SqlError) -> SqlError {
-    match error.fields().state {
-        SqlState::CONNECTION_EXCEPTION => {
-            let message =
-                "the connection to the other tier was lost during the commit: it may or may not have happened";
-            SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
-        }
-        _ => error,
-    }
 }

@@ -14,7 +14,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use super::keys::{Listed, place_of};
 use super::refused;
 use super::spread::{Placed, set_at, whole_row};
-use crate::failure::Failure;
+use crate::failure::{Failure, try_again};
 use crate::session::Session;
 
 /// How often somebody else may be quicker.
@@ -117,9 +117,7 @@ impl Session {
             }
         }
         let message = "could not serialize access due to concurrent update";
-        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
-            .hint("The transaction might succeed if retried.")
-            .into())
+        Err(try_again(message).into())
     }
 
     /// Where the rows with these keys are, which stay there until the transaction ends.

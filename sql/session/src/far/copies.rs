@@ -14,7 +14,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use cairn_txn::KeyRange;
 
 use super::answer::Value;
-use super::join::{Joined, after_loss};
+use super::join::Joined;
 use super::moved::Load;
 use super::seat::Seat;
 use super::spread::{as_key, names, parameters, rows_at_once};
@@ -225,8 +225,7 @@ impl Session {
         for set in clusters {
             let work = async |session: &mut Self, joined: &mut Joined| {
                 session.start(joined, (text, values))?;
-                let done = session.hear(joined, deadline).await;
-                Ok(done.map(drop).map_err(|error| after_loss(error, false))?)
+                Ok(session.hear(joined, deadline).await.map(drop)?)
             };
             self.with_branch(set, false, deadline, work).await?;
         }

@@ -81,7 +81,10 @@ impl Core {
             }
             opened => opened,
         };
-        opened.map_err(|error| unreachable(cluster, &error.fields().message))
+        opened.map_err(|error| match error.state() {
+            SqlState::SERIALIZATION_FAILURE => error,
+            _ => unreachable(cluster, &error.fields().message),
+        })
     }
 }
 

@@ -9,10 +9,11 @@ use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::prepared;
+use cairn_sql_types::SqlError;
 use cairn_sql_types::large::elsewhere;
-use cairn_sql_types::{SqlError, SqlState};
 use tokio::sync::Notify;
 
+use crate::failure::try_again;
 use crate::prepared::Prepared;
 use crate::session::Session;
 
@@ -118,8 +119,7 @@ impl Session {
             Some(table) => {
                 let message =
                     format!("it was not known yet what table \"{}\" holds when the transaction began", table.name);
-                let error = SqlError::new(SqlState::SERIALIZATION_FAILURE, message);
-                Err(error.hint("The transaction might succeed if retried."))
+                Err(try_again(message))
             }
         }
     }

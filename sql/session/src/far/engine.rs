@@ -8,7 +8,7 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_types::functions::quote_ident;
 
-use super::join::{Joined, after_loss};
+use super::join::Joined;
 use crate::core::Core;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -37,9 +37,8 @@ impl Session {
         self.outlast_users(table, deadline).await?;
         let text = format!("ALTER TABLE {} SET USING {}", self.full_name(table), quote_ident(engine));
         for cluster in &table.clusters {
-            let work = async |session: &mut Self, joined: &mut Joined| {
-                Ok(session.order(joined, &text, deadline).await.map_err(|error| after_loss(error, false))?)
-            };
+            let work =
+                async |session: &mut Self, joined: &mut Joined| Ok(session.order(joined, &text, deadline).await?);
             self.with_branch(cluster, true, deadline, work).await?;
         }
         Ok(())

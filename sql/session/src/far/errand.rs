@@ -21,7 +21,7 @@ use cairn_txn::Look;
 
 use super::answer::Answer;
 use super::branch::{Branch, Pace, Portion};
-use super::join::{after_loss, words_to_set};
+use super::join::words_to_set;
 use super::moves_rows;
 use super::seat::Place;
 use super::spread::{columns, set_of};
@@ -190,7 +190,7 @@ impl Session {
         self.far.fared = Fared::Refused;
         let mut runner = self.runner(&shard).await?;
         self.start_at(Pace::Whole, &mut runner.branch, (prepared.text_as_bound(), &values))?;
-        let heard = self.hear_out(runner).await;
+        let heard = self.hear_out(runner, changes).await;
         let was_locked = heard.as_ref().is_err_and(|error| error.state() == SqlState::LOCK_NOT_AVAILABLE);
         // A query may have missed a transaction over several shards, and seen a later one.
         if was_locked || !(changes || pass.still_holds()) {
@@ -204,7 +204,7 @@ impl Session {
             return Err(not_here().into());
         }
         self.far.fared = Fared::Answered;
-        let Portion { rows, tag } = heard.map_err(|error| after_loss(error, changes))?;
+        let Portion { rows, tag } = heard?;
         let mut answer = Answer::begin(&prepared, wish, client);
         let rows = self.values(&rows, answer.columns.iter().map(|column| column.ty.id))?;
         self.with_eval(|context| {
@@ -230,20 +230,21 @@ impl Session {
     }
 
     /// Waits for the answer, also after a request to cancel: only the shard knows whether that came in time.
-    async fn hear_out(&mut self, mut runner: Runner) -> Result<Portion, SqlError> {
-        let heard = {
+    async fn hear_out(&mut self, mut runner: Runner, changes: bool) -> Result<Portion, SqlError> {
+        let (heard, is_stopped) = {
             let (stop, mut answer) = (runner.branch.stopper(), pin!(runner.branch.next()));
             tokio::select! {
                 biased;
-                heard = &mut answer => heard,
+                heard = &mut answer => (heard, false),
                 () = self.cancel.raised() => {
                     stop();
-                    return answer.await;
+                    (answer.await, true)
                 }
             }
         };
+        let heard = heard.map_err(|error| if changes { runner.branch.after_commit(error) } else { error });
         // More rows than an errand brings are given up, and the session there with them.
-        if !runner.branch.at_work {
+        if !runner.branch.at_work && !is_stopped {
             self.far.runners.push(runner);
         }
         heard

@@ -22,7 +22,7 @@ use super::news::{Glance, Rows};
 use super::references::Due;
 use super::seat::Seat;
 use crate::block::isolation_name;
-use crate::failure::Failure;
+use crate::failure::{Failure, try_again};
 use crate::session::Session;
 use crate::witness::{FILLS, NAME};
 
@@ -388,8 +388,7 @@ impl Session {
         }
         if self.far.opened {
             let message = format!("the transaction began without a snapshot of tier \"{}\"", joined.tier);
-            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
-                .hint("The transaction might succeed if retried."));
+            return Err(try_again(message));
         }
         joined.newest = newest;
         let begin = self.words_to_begin(None)?;
@@ -529,23 +528,7 @@ fn about(command: &str, name: &str) -> String {
     format!("{command} \"{}\"", name.replace('"', "\"\""))
 }
 
-/// An error after which the branch is gone: did the transaction happen?
-pub(super) fn after_loss(error: SqlError, alone: bool) -> SqlError {
-    if error.fields().state != SqlState::CONNECTION_EXCEPTION {
-        return error;
-    }
-    let message = error.fields().message.clone();
-    match alone {
-        true => SqlError::new(
-            SqlState::STATEMENT_COMPLETION_UNKNOWN,
-            message + ": the statement may or may not have happened",
-        ),
-        false => {
-            SqlError::new(SqlState::SERIALIZATION_FAILURE, message).hint("The transaction might succeed if retried.")
-        }
-    }
-}
-
+/// 08000: nobody leads a cluster, or it lets nobody in.
 pub(super) fn unreachable(tier: &str, reason: &str) -> SqlError {
     SqlError::new(SqlState::CONNECTION_EXCEPTION, format!("tier \"{tier}\" cannot be reached: {reason}"))
 }

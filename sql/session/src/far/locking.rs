@@ -10,10 +10,10 @@ use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_binder::{LockQuery, NamedLock};
 use cairn_sql_short::lock_named;
-use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_sql_types::{Datum, SqlError};
 
 use super::keyed::Key;
-use crate::failure::Failure;
+use crate::failure::{Failure, try_again};
 use crate::prepared::Prepared;
 use crate::session::Session;
 use crate::stages::part;
@@ -23,8 +23,7 @@ pub(super) const TRIES: usize = 20;
 
 /// 40001
 pub(super) fn changed_each_time() -> SqlError {
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, "rows changed each time that they were found")
-        .hint("The transaction might succeed if retried.")
+    try_again("rows changed each time that they were found")
 }
 
 /// For each lock of a query, the keys that were tried: has it got the row?

@@ -25,10 +25,10 @@ use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Timestamp};
 use futures::future::join_all;
 
-use super::join::{Joined, unreachable};
+use super::join::Joined;
 use super::news::Rows;
 use crate::core::Core;
-use crate::failure::{Failure, txn_error};
+use crate::failure::{Failure, try_again, txn_error};
 use crate::prepared::Prepared;
 use crate::session::Session;
 
@@ -71,7 +71,7 @@ impl Drop for Shares {
 /// 40001: a statement looks for rows where they were, or will be.
 pub(crate) fn has_moved(prepared: &Prepared) -> SqlError {
     let message = format!("rows moved to another cluster while the transaction ran: {}", prepared.text);
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, message).hint("The transaction might succeed if retried.")
+    try_again(message)
 }
 
 impl Session {
@@ -146,7 +146,8 @@ impl Session {
                 Ok(Ok(())) => reached.push(cluster),
                 // It is missed when it is needed.
                 Err(_) => {}
-                Ok(Err(Failure::Sql(error))) if error.fields().state == SqlState::CONNECTION_EXCEPTION => {}
+                Ok(Err(Failure::Sql(error)))
+                    if matches!(error.state(), SqlState::CONNECTION_EXCEPTION | SqlState::SERIALIZATION_FAILURE) => {}
                 Ok(Err(failure)) => return Err(failure),
             }
         }
@@ -276,7 +277,7 @@ impl Session {
             opened(&mut part);
             self.far.put_back(part);
         }
-        let silent = |_| unreachable(&clusters.join(", "), "it does not answer");
+        let silent = |_| try_again(format!("not all of these clusters answer in time: {}", clusters.join(", ")));
         Ok(Rc::new(said?.map_err(silent)?.into_iter().collect::<Result<_, _>>()?))
     }
 }

@@ -18,7 +18,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::answer::Value;
 use super::gather::{ROWS_MAX, too_many};
-use super::join::{Joined, after_loss};
+use super::join::Joined;
 use super::spread::columns;
 use crate::failure::Failure;
 use crate::prepared::Prepared;
@@ -150,8 +150,7 @@ impl Session {
             session.start(joined, (text, values))?;
             let mut rows = Vec::new();
             loop {
-                let heard = session.hear(joined, deadline).await;
-                let portion = heard.map_err(|error| after_loss(error, false))?;
+                let portion = session.hear(joined, deadline).await?;
                 rows.extend(session.values(&portion.rows, types.iter().copied())?);
                 if rows.len() > most {
                     return Err(too_many().into());
