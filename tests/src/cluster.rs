@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
+use crate::eventually;
 use crate::server::{self, Server, free_port};
 
 /// Longest time for an election, a join, or anything else that instances agree on.
@@ -22,40 +23,38 @@ impl Cluster {
     /// The first instance of a cluster that wants so many copies.
     pub fn found(copies: usize) -> Self {
         let mut cluster = Self::default();
-        cluster.add(copies);
+        cluster.add(copies, &[]);
         cluster
     }
 
     /// Starts so many instances and waits until each has a copy and a vote.
     pub fn start(copies: usize) -> Self {
-        let mut cluster = Self::default();
-        (0..copies).for_each(|_| cluster.add(copies));
-        cluster.until_well(copies);
-        cluster
+        Self::start_with(copies, &[])
     }
 
-    /// The same, each with this parameter.
-    pub fn start_with(copies: usize, (key, value): (&str, &str)) -> Self {
+    /// The same, each with these parameters.
+    pub fn start_with(copies: usize, parameters: &[(&str, &str)]) -> Self {
         let mut cluster = Self::default();
         for _ in 0..copies {
-            let mut instance = cluster.another(copies);
-            instance.set_parameter(key, value);
-            instance.restart().expect("an instance");
-            cluster.instances.push(instance);
+            cluster.add(copies, parameters);
         }
         cluster.until_well(copies);
         cluster
     }
 
+    /// A database with three copies, and for each of these tiers a cluster of its own with so many.
+    pub fn with_tiers(tiers: &[&str], copies: usize) -> (Self, Vec<Self>) {
+        let far: Vec<Self> = tiers.iter().map(|tier| Self::start_with(copies, &[("instance.tier", tier)])).collect();
+        let addresses = tiers
+            .iter()
+            .zip(&far)
+            .flat_map(|(tier, cluster)| cluster.peers.iter().map(move |peer| format!("{tier}=127.0.0.1:{peer}")));
+        (Self::start_with(3, &[("cluster.tiers", &addresses.collect::<Vec<_>>().join(","))]), far)
+    }
+
     /// One instance with a tier `hot`, whose rows are kept so many times. Its instances have still to come.
     pub fn with_hot_tier(copies: u32) -> Self {
-        let mut cluster = Self::default();
-        let mut home = cluster.another(1);
-        home.set_parameter("cluster.tier.hot.replication_factor", &copies.to_string());
-        home.restart().unwrap_or_else(|error| panic!("the first instance did not start: {error}"));
-        cluster.instances.push(home);
-        cluster.until_well(1);
-        cluster
+        Self::start_with(1, &[("cluster.tier.hot.replication_factor", &copies.to_string())])
     }
 
     /// Starts what a backup holds of such a cluster: its own data, and one instance for each cluster of the tier.
@@ -77,14 +76,17 @@ impl Cluster {
 
     /// Starts an instance of tier `hot`, as a user does: it knows nothing but an address.
     pub fn add_hot(&mut self) {
-        let mut instance = self.another(1);
-        instance.set_parameter("instance.tier", "hot");
-        instance.restart().unwrap_or_else(|error| panic!("an instance did not start: {error}"));
-        self.instances.push(instance);
+        self.add(1, &[("instance.tier", "hot")]);
     }
 
-    fn add(&mut self, copies: usize) {
+    fn add(&mut self, copies: usize, parameters: &[(&str, &str)]) {
         let mut instance = self.another(copies);
+        parameters.iter().for_each(|(key, value)| instance.set_parameter(key, value));
+        self.admit(instance);
+    }
+
+    /// Starts [another](Self::another) instance.
+    pub fn admit(&mut self, mut instance: Server) {
         instance.restart().unwrap_or_else(|error| panic!("an instance did not start: {error}"));
         self.instances.push(instance);
     }
@@ -103,6 +105,26 @@ impl Cluster {
         }
         self.peers.push(peer);
         instance
+    }
+
+    /// An instance is lost for good. It is sent away, and a new one that is prepared so takes its place.
+    pub fn replace(&mut self, lost: usize, prepare: impl FnOnce(&mut Server)) {
+        let (status, address) = (self.status(), format!("127.0.0.1:{} ", self.peers[lost]));
+        let line = status.lines().find(|line| line.contains(&address)).expect("the cluster knows it");
+        let name = line.split(' ').next().expect("a name");
+        self.instances[lost].kill();
+        let other = (lost + 1) % self.instances.len();
+        eventually(60, "it is sent away", || {
+            // Where the answer is lost, the next look shows what has become of it.
+            let _ = self.ask(other, &["expel", name]);
+            self.ask(other, &["status"]).is_ok_and(|status| !status.contains(&address))
+        });
+        let mut new = self.another(0);
+        new.set_parameter("instance.peer", &format!("127.0.0.1:{}", self.peers[other]));
+        prepare(&mut new);
+        self.admit(new);
+        self.peers.swap_remove(lost);
+        self.instances.swap_remove(lost);
     }
 
     /// What `cairn status` prints, asked of any instance that answers.
@@ -140,6 +162,11 @@ impl Cluster {
 
     /// Which instance leads.
     pub fn leader(&self) -> usize {
+        self.leaders()[0]
+    }
+
+    /// The same with those that lead replica sets: at least one.
+    pub fn leaders(&self) -> Vec<usize> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let status = self.status();
@@ -147,8 +174,9 @@ impl Cluster {
                 let address = format!("127.0.0.1:{peer} ");
                 status.lines().any(|line| line.contains("  leader") && line.contains(&address)).then_some(nth)
             };
-            if let Some(leader) = self.peers.iter().enumerate().find_map(leads) {
-                return leader;
+            let leaders: Vec<usize> = self.peers.iter().enumerate().filter_map(leads).collect();
+            if !leaders.is_empty() {
+                return leaders;
             }
             assert!(Instant::now() < deadline, "nobody leads:\n{status}");
             std::thread::sleep(Duration::from_millis(100));

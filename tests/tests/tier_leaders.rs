@@ -1,18 +1,10 @@
 //! Only the instance that leads the database decides anything on the clusters of its tiers, and one that stands still holds nobody up.
 
+use std::io::ErrorKind;
+use std::time::Duration;
+
 use cairn_tests::server::free_port;
 use cairn_tests::{Client, Cluster, Server, eventually};
-
-/// A database with three copies, and a cluster with two for each of these tiers.
-fn clusters(tiers: &[&str]) -> (Cluster, Vec<Cluster>) {
-    let far: Vec<Cluster> = tiers.iter().map(|tier| Cluster::start_with(2, ("instance.tier", tier))).collect();
-    let known: Vec<String> = tiers.iter().zip(&far).map(|(tier, cluster)| addresses(tier, cluster)).collect();
-    (Cluster::start_with(3, ("cluster.tiers", &known.join(","))), far)
-}
-
-fn addresses(tier: &str, cluster: &Cluster) -> String {
-    cluster.peers.iter().map(|peer| format!("{tier}=127.0.0.1:{peer}")).collect::<Vec<_>>().join(",")
-}
 
 fn signal_all(cluster: &Cluster, signal: i32) {
     cluster.instances.iter().for_each(|instance| instance.signal(signal));
@@ -42,7 +34,7 @@ fn until_another_leads(home: &Cluster, old: usize) -> Client {
 
 #[test]
 fn a_leader_that_stands_still_keeps_no_locks_elsewhere() {
-    let (home, _far) = clusters(&["cold"]);
+    let (home, _far) = Cluster::with_tiers(&["cold"], 2);
     let leader = home.leader();
     let _writers = stop_leader_of_writers(&home.instances[leader]);
     until_another_leads(&home, leader).ok(SAME_ROWS);
@@ -50,7 +42,7 @@ fn a_leader_that_stands_still_keeps_no_locks_elsewhere() {
 
 #[test]
 fn a_leader_that_has_stood_still_commits_nothing_elsewhere() {
-    let (home, far) = clusters(&["cold"]);
+    let (home, far) = Cluster::with_tiers(&["cold"], 2);
     let (leader, old) = (home.leader(), &home.instances[home.leader()]);
     let mut writers = stop_leader_of_writers(old);
     // So the new leader cannot end their branches first.
@@ -66,8 +58,8 @@ fn a_leader_that_has_stood_still_commits_nothing_elsewhere() {
 
 #[test]
 fn a_leader_of_a_tier_that_stands_still_is_not_waited_for() {
-    let cold = Cluster::start_with(3, ("instance.tier", "cold"));
-    let home = Cluster::start_with(2, ("cluster.tiers", &addresses("cold", &cold)));
+    let (home, far) = Cluster::with_tiers(&["cold"], 3);
+    let cold = &far[0];
     let mut client = home.connect(0);
     client.ok("create table t (id int primary key) in tier cold");
     client.ok("begin; insert into t values (1)");
@@ -79,8 +71,46 @@ fn a_leader_of_a_tier_that_stands_still_is_not_waited_for() {
 }
 
 #[test]
+fn statements_wait_for_the_next_leader_of_a_tier() {
+    let (home, mut far) = Cluster::with_tiers(&["cold"], 3);
+    let (cold, mut client) = (&mut far[0], home.connect(0));
+    client.ok("create table t (id int primary key) in tier cold");
+    let leader = cold.leader();
+    cold.instances[leader].kill();
+    home.connect(0).ok("insert into t values (1)");
+    cold.instances[leader].restart().expect("it comes back");
+    cold.until_well(3);
+
+    // This time the session has a connection to the old leader, on which its transaction has not begun yet.
+    client.ok("table t");
+    cold.instances[cold.leader()].signal(libc::SIGSTOP);
+    assert_eq!(client.err("begin; insert into t values (2)"), "40001");
+    client.ok("rollback; insert into t values (2)");
+
+    cold.instances.iter_mut().for_each(Server::kill);
+    assert_eq!(home.connect(0).err("table t"), "08000");
+}
+
+#[test]
+fn who_came_through_a_tier_to_a_leader_that_stands_still_is_let_go() {
+    let (home, far) = Cluster::with_tiers(&["cold"], 2);
+    let leader = home.leader();
+    home.connect(leader).ok("create table t (id int primary key) in tier cold");
+    let mut before = far[0].connect(0);
+    before.ok("table t");
+    home.instances[leader].signal(libc::SIGSTOP);
+    before.set_patience(Duration::from_secs(120));
+    before.ask("select 1");
+    until_another_leads(&home, leader);
+    let mut after = far[0].connect(0);
+    let ended = before.read().err().map(|error| error.kind());
+    assert!(matches!(ended, Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)), "{ended:?}");
+    after.ok("table t");
+}
+
+#[test]
 fn a_reader_of_a_copy_takes_no_promise_back() {
-    let (mut home, far) = clusters(&["cold", "slow"]);
+    let (mut home, far) = Cluster::with_tiers(&["cold", "slow"], 2);
     let (leader, port) = (home.leader(), free_port());
     let follower = &mut home.instances[(leader + 1) % 3];
     follower.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));

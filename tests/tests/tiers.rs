@@ -281,16 +281,10 @@ fn any_instance_serves_the_whole_database() {
     });
 }
 
-/// A database with three copies, and tier `cold` with so many.
-fn clusters(copies: usize) -> (Cluster, Cluster) {
-    let cold = Cluster::start_with(copies, ("instance.tier", "cold"));
-    let known: Vec<String> = cold.peers.iter().map(|peer| format!("cold=127.0.0.1:{peer}")).collect();
-    (Cluster::start_with(3, ("cluster.tiers", &known.join(","))), cold)
-}
-
 #[test]
 fn clients_find_the_database_when_its_leader_changes() {
-    let (mut home, cold) = clusters(2);
+    let (mut home, far) = Cluster::with_tiers(&["cold"], 2);
+    let cold = &far[0];
     tables(&mut home.connect(0));
     for _ in 0..2 {
         for instance in 0..2 {
@@ -328,7 +322,8 @@ fn what_was_answered_is_seen_by_all() {
 /// The same as below, with copies that take over. `CAIRN_CRASHES` (3) says how often.
 #[test]
 fn transactions_outlive_changes_of_leaders() {
-    let (mut home, mut cold) = clusters(3);
+    let (mut home, mut far) = Cluster::with_tiers(&["cold"], 3);
+    let cold = &mut far[0];
     let mut client = home.connect(0);
     tables(&mut client);
     client.ok("create table done (id bigint primary key) in tier cold");

@@ -10,9 +10,10 @@ use cairn_sql_wire::Line;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::Credentials;
+use super::asking::{ask, ask_leader};
 use super::greeting::{Answer, Wish, dial};
 use super::watched::Watched;
-use super::{Credentials, ask, ask_leader};
 
 /// An instance that has not answered within this time is not waited for alone: the next one is asked, too.
 const HEAD_START: Duration = Duration::from_millis(200);

@@ -10,12 +10,15 @@ use super::tls::Tls;
 pub(super) struct Credentials {
     pub(super) secret: Secret,
     pub(super) tls: Option<Tls>,
+    /// Where it hears other instances; empty where the system chooses the port.
+    pub(super) address: String,
 }
 
 impl Credentials {
     /// Reads the files that the configuration names.
     pub(super) fn read(config: &Config) -> Result<Self, String> {
-        Ok(Self { secret: Secret::read(config)?, tls: Tls::read(config)? })
+        let address = Some(config.peer_address()).filter(|address| !address.ends_with(":0")).unwrap_or_default();
+        Ok(Self { secret: Secret::read(config)?, tls: Tls::read(config)?, address: address.to_owned() })
     }
 
     /// Could anybody who reaches this instance be one of its cluster?

@@ -9,6 +9,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use cairn_sql_wire::{Stream, send_away};
 use tokio::time::Instant;
 
+use super::asking::PATIENCE;
 use super::credentials::Credentials;
 use super::deposed;
 use super::gateway::Gateways;
@@ -17,8 +18,6 @@ use super::home::Identity;
 use super::replica::Replica;
 use crate::listener::{self, Door};
 
-/// How long a client waits for a leader: longer than any election.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// Pause between two looks.
 const LOOK: Duration = Duration::from_millis(20);
 /// Pause between two looks whether the instance that serves a client still leads.
@@ -126,10 +125,12 @@ impl Front {
                     return listener::welcome(stream, &door);
                 }
                 if let Some(database) = database
-                    && let Some(mut onward) = self.gateways.next(&database).await
+                    && let Some(mut server) = self.gateways.next(&database).await
                 {
-                    let _ = tokio::io::copy_bidirectional(&mut stream, &mut onward).await;
-                    return;
+                    tokio::select! {
+                        _ = tokio::io::copy_bidirectional(&mut stream, &mut server.stream) => return,
+                        () = self.gateways.until_replaced(&database, &server.hello.address) => return,
+                    }
                 }
                 belongs_elsewhere = true;
             }

@@ -6,11 +6,11 @@
 //!        <--- welcome ----------------------------
 //!        ---- here I am ------------------------->   passes on what the client says, on this connection
 //! ```
-//! So nobody has to know where the database is, and whoever leads it now is the one that waits. When nobody does, the tables that are kept
+//! So nobody has to be told where the database is, and whoever leads it now is the one that waits. When nobody does, the tables that are kept
 //! for it say that its clients do not belong here: they wait, too.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -33,7 +33,18 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Servers of databases that wait here for clients.
 #[derive(Default)]
-pub(super) struct Gateways(RefCell<Vec<Waiting>>);
+pub(super) struct Gateways {
+    waiting: RefCell<Vec<Waiting>>,
+    /// By database: who has asked last.
+    servers: RefCell<BTreeMap<String, Server>>,
+}
+
+struct Server {
+    address: String,
+    /// Since then no other has asked.
+    since: Instant,
+    last: Instant,
+}
 
 struct Waiting {
     since: Instant,
@@ -43,36 +54,54 @@ struct Waiting {
 
 impl Gateways {
     pub(super) fn add(&self, database: String, guest: Guest) {
-        let mut waiting = self.0.borrow_mut();
+        let (mut servers, address, now) = (self.servers.borrow_mut(), guest.hello.address.clone(), Instant::now());
+        let since = servers.get(&database).filter(|known| known.address == address).map_or(now, |known| known.since);
+        servers.insert(database.clone(), Server { address, since, last: now });
+        let mut waiting = self.waiting.borrow_mut();
         waiting.retain(|other| other.since.elapsed() < 2 * WAIT);
         waiting.push(Waiting { since: Instant::now(), database, guest });
     }
 
     pub(super) fn clear(&self) {
-        self.0.borrow_mut().clear();
+        self.waiting.borrow_mut().clear();
     }
 
     /// Whose clients come to this cluster? `None`: its own, because it keeps tables for nobody, or for several.
     pub(super) fn owner(&self, core: &Core) -> Option<String> {
         let mut owners: BTreeSet<String> = core.keeps_for();
         if owners.is_empty() {
-            owners.extend(self.0.borrow().iter().map(|waiting| waiting.database.clone()));
+            owners.extend(self.waiting.borrow().iter().map(|waiting| waiting.database.clone()));
         }
         if owners.len() == 1 { owners.pop_first() } else { None }
     }
 
-    /// The way to a database, if its server waits here.
-    pub(super) async fn next(&self, database: &str) -> Option<Line> {
+    /// The address of a database's server, if that still asks for clients and has named one.
+    pub(super) fn address_of(&self, database: &str) -> Option<String> {
+        let servers = self.servers.borrow();
+        let server = servers.get(database).filter(|server| server.last.elapsed() < 2 * WAIT)?;
+        Some(server.address.clone()).filter(|address| !address.is_empty())
+    }
+
+    /// Ends when another server speaks for a database, and this one has long ceased to ask: a machine without power closes no connection.
+    pub(super) async fn until_replaced(&self, database: &str, address: &str) {
+        let is_another = |server: &Server| server.address != address && server.since.elapsed() > 2 * WAIT;
+        while !self.servers.borrow().get(database).is_some_and(is_another) {
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// The server of a database, if it waits here.
+    pub(super) async fn next(&self, database: &str) -> Option<Guest> {
         loop {
             let newest = {
-                let mut waiting = self.0.borrow_mut();
+                let mut waiting = self.waiting.borrow_mut();
                 let at = waiting.iter().rposition(|waiting| waiting.database == database)?;
                 waiting.remove(at)
             };
             let Waiting { mut guest, .. } = newest;
             guest.answer(Answer::Welcome).await;
             if let Ok(Ok(_)) = timeout(WORD, frames::read_up_to(&mut guest.stream, GREETING_BYTES_MAX)).await {
-                return Some(guest.stream);
+                return Some(guest);
             }
         }
     }

@@ -39,6 +39,9 @@ pub(super) struct Hello {
     pub(super) cluster: Option<String>,
     /// Who speaks; 0: no instance yet, or a command.
     pub(super) from: u64,
+    /// Where it hears instances, if it is one.
+    #[serde(default)]
+    pub(super) address: String,
     pub(super) wish: Wish,
     /// Microseconds since 1970.
     clock: u64,
@@ -229,7 +232,16 @@ pub(super) async fn dial(
     let proof = credentials.secret.prove("connects", &[challenge.as_ref(), nonce.as_bytes()]);
     let cluster = cluster.map(str::to_owned);
     let clock = SystemClock::new().wall_micros();
-    let hello = Hello { protocol: PROTOCOL, cluster, from, wish, clock, nonce: nonce.clone(), proof };
+    let hello = Hello {
+        protocol: PROTOCOL,
+        cluster,
+        from,
+        address: credentials.address.clone(),
+        wish,
+        clock,
+        nonce: nonce.clone(),
+        proof,
+    };
     let hello = serde_json::to_vec(&hello).map_err(|error| NoGreeting::Lost(error.to_string()))?;
     frames::write(&mut stream, Kind::Hello, &hello).await.map_err(lost)?;
     // Some wishes take their time.

@@ -59,7 +59,13 @@ impl Host {
         let Some(mut guest) = Guest::hear(stream, &self.credentials).await else { return };
         let from = guest.hello.from;
         if let Some(reason) = self.objection(&guest) {
-            return guest.answer(Answer::Refused(reason)).await;
+            let answer = match self.database.as_ref().filter(|_| self.is_foreign(&guest.hello)) {
+                None => Answer::Refused(reason),
+                // It may be a copy of the database that has joined by way of this instance.
+                Some(known) if matches!(guest.hello.wish, Wish::Image) => self.towards_database(known),
+                Some(_) => Answer::Later(reason),
+            };
+            return guest.answer(answer).await;
         }
         let knows = self.knows(&guest.hello);
         let wish = match (std::mem::replace(&mut guest.hello.wish, Wish::Status), &self.database) {
@@ -69,7 +75,7 @@ impl Host {
                 Wish::Join(_) | Wish::Status | Wish::Expel(_) | Wish::Marks | Wish::Tier(_) | Wish::Weight(..),
                 Some(database),
             ) if !knows => {
-                return guest.answer(Answer::Elsewhere(database.choose(&mut rand::rng()).cloned())).await;
+                return guest.answer(self.towards_database(database)).await;
             }
             (wish, _) => wish,
         };
@@ -159,10 +165,25 @@ impl Host {
         }
     }
 
+    fn is_foreign(&self, hello: &Hello) -> bool {
+        hello.cluster.as_ref().is_some_and(|theirs| *theirs != self.identity.cluster)
+    }
+
+    /// Who knows more of the database that has sent this instance here. Its server comes to this cluster's leader again and again; those
+    /// that were `known` at the start may be long gone.
+    fn towards_database(&self, known: &[String]) -> Answer {
+        let front = &self.replica.front;
+        let nearer = match front.door() {
+            Some(door) => front.gateways.owner(door.core()).and_then(|owner| front.gateways.address_of(&owner)),
+            None => front.leader().filter(|_| !self.replica.leads()),
+        };
+        Answer::Elsewhere(nearer.or_else(|| known.choose(&mut rand::rng()).cloned()))
+    }
+
     /// Why this guest gets nothing.
     fn objection(&self, guest: &Guest) -> Option<String> {
-        let Identity { cluster, cluster_name, name, .. } = &self.identity;
-        if guest.hello.cluster.as_ref().is_some_and(|theirs| theirs != cluster) {
+        let Identity { cluster_name, name, .. } = &self.identity;
+        if self.is_foreign(&guest.hello) {
             return Some(format!("{name} belongs to another cluster, which is also called {cluster_name}"));
         }
         let expelled = self.replica.group().members().is_expelled(guest.hello.from);

@@ -15,11 +15,10 @@
 //! (a commit's fate when the leader changes), `image` (for who lacks too much), `front` and `gateway` (clients), `status`, `archive` (any
 //! moment of the past), `marks` (one moment of several clusters), `backup`, `recover` (a quorum lost for good).
 //!
-//! `branches` and `watched` lead to other clusters, which keep tables of this one.
-//!
-//! **Missing.** More than one shard.
+//! `asking` finds a leader. `branches` and `watched` lead to other clusters, which keep tables of this one.
 
 mod archive;
+mod asking;
 mod backup;
 mod branches;
 mod credentials;
@@ -54,7 +53,6 @@ use cairn_base::seam::{Clock, OsRng, SystemClock};
 use cairn_config::Config;
 use cairn_core::Proposals;
 use cairn_replication::{Group, Restored, Settings};
-use cairn_sql_wire::Line;
 use cairn_storage::{DataDir, Layout, Log, LogHome, LogNote, Registered, kept_by_all};
 use cairn_txn::{CommitLog, CommitLogError, LogIndex, Shard};
 use cairn_wal::Place;
@@ -63,6 +61,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 pub(crate) use self::archive::{Keeping, archive, restore as restore_from_archive};
+use self::asking::ask;
 pub(crate) use self::backup::backup;
 pub(crate) use self::branches::Branches;
 use self::credentials::Credentials;
@@ -457,6 +456,10 @@ impl Instance {
             let why = "cluster.default_replication_factor is for new clusters; `cairn copies` changes this one";
             tracing::warn!(copies = wanted, "{why}");
         }
+        let before = replica.group().members().get(identity.id).map(|member| member.peer.clone());
+        if let Some(old) = before.filter(|before| database.is_some() && *before != own.peer) {
+            tracing::warn!(%old, "the database will look for this instance at its old address only");
+        }
         let seat = Rc::new(ReplicaSeat(replica.clone()));
         let upkeep = Upkeep::new(&config, seat.clone(), log.clone(), None, engines, appliers)?;
         let (packets, incoming) = mpsc::channel(PACKETS_MAX);
@@ -662,28 +665,6 @@ fn begin_anew() -> String {
     let Some(program) = program else { return "cannot find the program".to_owned() };
     let error = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
     format!("cannot begin anew with an image: {error}")
-}
-
-/// Asks the cluster that `peer` belongs to, wherever its leader is.
-async fn ask(peer: &str, credentials: &Credentials, wish: impl Fn() -> Wish) -> Result<(Line, Answer), String> {
-    ask_leader(peer, credentials, wish).await.map(|(_, line, answer)| (line, answer))
-}
-
-/// The same, with the leader's address.
-async fn ask_leader(
-    peer: &str,
-    credentials: &Credentials,
-    wish: impl Fn() -> Wish,
-) -> Result<(String, Line, Answer), String> {
-    let mut peer = peer.to_owned();
-    for _ in 0..10 {
-        match dial(&peer, credentials, (None, 0), wish()).await.map_err(NoGreeting::reason)? {
-            (_, Answer::Elsewhere(Some(leader))) => peer = leader,
-            (_, Answer::Elsewhere(None)) => sleep(Duration::from_millis(500)).await,
-            (line, answer) => return Ok((peer, line, answer)),
-        }
-    }
-    Err("nobody leads the cluster: more than half of the voting instances must run and reach each other".to_owned())
 }
 
 /// What a command asks of a running cluster.

@@ -129,6 +129,18 @@ impl Status {
         Self { cluster, ..self }
     }
 
+    /// With the instances that only the database knows of: they keep others from their places.
+    pub(super) fn with_missing(mut self, expected: Self) -> Self {
+        let missing: Vec<Instance> = expected.instances.into_iter().filter(|one| !self.has(&one.name)).collect();
+        self.instances.extend(missing);
+        self
+    }
+
+    /// Is an instance called so?
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.instances.iter().any(|instance| instance.name == name)
+    }
+
     /// Where the leader is.
     pub(super) fn leads_at(&self) -> Option<&str> {
         let leads = self.instances.iter().find(|instance| instance.name == self.leader);

@@ -138,7 +138,13 @@ impl Host {
             let way = self.replica.tiers.way().ok_or("there is no way to other clusters")?;
             let others = set.instances.iter().filter(|instance| instance.name != name);
             let others: Vec<String> = others.map(|instance| instance.address.clone()).collect();
-            ask_any(way, &others, EXPEL, || Wish::Expel(name.to_owned())).await?;
+            if let Err(reason) = ask_any(way, &others, EXPEL, || Wish::Expel(name.to_owned())).await {
+                // It may never have arrived there, or an earlier try has got this far.
+                let status = ask_any(way, &others, ANSWER, || Wish::Status).await;
+                if !matches!(status, Ok(Answer::Status(status)) if !status.has(name)) {
+                    return Err(reason);
+                }
+            }
         }
         let released = core.release_instance(name).await.map_err(said)?;
         match released {
@@ -182,7 +188,7 @@ pub(super) fn statuses(tiers: &Rc<Tiers>, core: &Core, all: bool) -> impl Future
         let tiers = tiers.clone();
         tokio::task::spawn_local(async move {
             match ask_any(tiers.way()?, &addresses, ANSWER, || Wish::Status).await {
-                Ok(Answer::Status(status)) => Some(status.called(name)),
+                Ok(Answer::Status(status)) => Some(status.called(name).with_missing(silent)),
                 _ => Some(silent),
             }
         })

@@ -1,0 +1,73 @@
+//! A database and the instances of its tiers find each other, whoever has come and gone.
+
+use std::thread;
+use std::time::Duration;
+
+use cairn_tests::{Cluster, eventually};
+
+const HOT: (&str, &str) = ("cluster.tier.hot.replication_factor", "2");
+
+/// Instance 0 has the database, 1 and 2 keep tier `hot`.
+fn start() -> Cluster {
+    let mut cluster = Cluster::start_with(1, &[HOT]);
+    (0..2).for_each(|_| cluster.add_hot());
+    cluster.until("All is well: 1 copy; hot/1: 2 copies.");
+    cluster
+}
+
+/// Starts another copy of the database that knows only this instance.
+fn add_copy(cluster: &mut Cluster, peer: usize) {
+    let mut copy = cluster.another(0);
+    copy.set_parameter(HOT.0, HOT.1);
+    copy.set_parameter("instance.peer", &format!("127.0.0.1:{}", cluster.peers[peer]));
+    cluster.admit(copy);
+}
+
+#[test]
+fn a_copy_of_the_database_joins_by_way_of_a_tier() {
+    let mut cluster = start();
+    cluster.command(&["copies", "2"]).expect("it leads");
+    add_copy(&mut cluster, 2);
+    cluster.until("All is well: 2 copies; hot/1: 2 copies.");
+
+    // It is back before the other one, and hears only from an instance of another cluster.
+    cluster.instances[0].kill();
+    cluster.instances[3].restart().expect("it comes back");
+    thread::sleep(Duration::from_secs(8));
+    assert!(cluster.instances[3].lives());
+    cluster.instances[0].restart().expect("it comes back");
+    cluster.until("All is well: 2 copies; hot/1: 2 copies.");
+}
+
+#[test]
+fn a_tier_finds_the_database_when_its_founder_has_gone() {
+    let mut cluster = start();
+    cluster.command(&["copies", "3"]).expect("it leads");
+    (0..2).for_each(|_| add_copy(&mut cluster, 0));
+    cluster.until_well(3);
+    assert!(cluster.instances[0].terminate().success());
+    for instance in [1, 2] {
+        eventually(60, "the tier knows whom to ask", || {
+            cluster.ask(instance, &["status"]).is_ok_and(|status| status.contains("Not reached: default_1_1."))
+        });
+    }
+}
+
+#[test]
+fn an_instance_that_never_came_to_its_place_can_be_sent_away() {
+    let mut cluster = Cluster::start_with(1, &[HOT]);
+    cluster.add_hot();
+    cluster.instances[1].kill();
+    let mut lost = cluster.another(0);
+    cluster.peers.pop();
+    lost.set_parameter("instance.tier", "hot");
+    eventually(60, "it gets its place", || {
+        lost.start_and_kill(Duration::from_secs(1));
+        cluster.status().contains("hot_1_2")
+    });
+    cluster.instances[1].restart().expect("it comes back");
+    cluster.until("hot/1: Not reached: hot_1_2.");
+    cluster.command(&["expel", "hot_1_2"]).expect("nobody misses it");
+    cluster.add_hot();
+    cluster.until("All is well: 1 copy; hot/1: 2 copies.");
+}
