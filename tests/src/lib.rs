@@ -16,9 +16,11 @@
 //! | walk | does the thinnest walk work, and do the edges of the process? |
 //! | isolation | one script per anomaly, level and engine |
 //! | histories | are random list-append histories serializable? |
+//! | troubled_histories | also while leaders are replaced, cores change and rows move? |
 //! | crash | does what was acknowledged survive kill -9? |
 //! | spread | do TPC-C and TPC-H answer the same over any number of clusters, whoever dies? |
 //! | tiers, commit_model | do tables on other clusters behave, move and survive; is the commit over them sound in every order of steps? |
+//! | tier_leaders, tier_members | do they find each other, whoever leads, comes and goes? |
 //! | cluster_backup, cluster_archive | is a copy one moment, of one cluster or of several, and does it open anywhere? |
 //! | cluster, cluster_readers | do three copies survive the loss of any, and answer queries? |
 //! | cluster_arbiter | do two copies and an arbiter? |
@@ -49,6 +51,7 @@ pub mod faults;
 pub mod files;
 pub mod frames;
 pub mod full_disk;
+pub mod lists;
 pub mod nasty;
 pub mod pairs;
 pub mod relay;

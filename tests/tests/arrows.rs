@@ -144,7 +144,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     // Sees the binary, as a client does.
-    ("cairn-tests", &[]),
+    ("cairn-tests", &["cairn-serial"]),
 ];
 
 /// Heavy or replaceable dependencies that have one owner each.

@@ -1,0 +1,189 @@
+//! Histories of real processes, where the simulator of tiers does not reach: leaders that are replaced, followers, and other cores.
+//! Tables and rows move all the while. `CAIRN_ROUNDS=100` makes more of it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use cairn_tests::faults::Faults;
+use cairn_tests::lists::{Habit, Lists};
+use cairn_tests::{Cluster, ENGINES, Server, number, seed};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+/// Instances in the database's own cluster, and in each replica set.
+const COPIES: usize = 3;
+const SETS: usize = 2;
+/// Troubles between two checks.
+const TROUBLES: usize = 3;
+
+const HABITS: [Habit; 8] = [
+    Habit::Anything,
+    Habit::Anything,
+    Habit::Anything,
+    Habit::Anything,
+    Habit::Lone(0, 0),
+    Habit::Lone(0, 0),
+    Habit::Lone(1, 30),
+    Habit::Lone(1, 30),
+];
+
+/// What befalls some instances at the same moment.
+#[derive(Clone, Copy, Debug)]
+enum Trouble {
+    Die,
+    /// For less than an election takes, or for longer.
+    StandStill,
+    /// They are told to end.
+    Leave,
+}
+
+fn pause(rng: &mut StdRng, most_millis: u64) {
+    thread::sleep(Duration::from_millis(rng.random_range(0..=most_millis)));
+}
+
+/// The database's own instances come first, then those of each set of tier `hot`. Their clocks are up to ten seconds apart.
+fn prepare(instance: &mut Server, number: usize, rng: &mut StdRng) {
+    match number {
+        ..COPIES => instance.set_parameter("cluster.tier.hot.replication_factor", &COPIES.to_string()),
+        _ => instance.set_parameter("instance.tier", "hot"),
+    }
+    Faults::new(instance);
+    instance.set_environment("CLOCK_AHEAD", rng.random_range(0..=10).to_string());
+}
+
+fn start_clusters(rng: &mut StdRng) -> Cluster {
+    let mut cluster = Cluster::default();
+    for number in 0..COPIES * (1 + SETS) {
+        let mut instance = cluster.another(COPIES);
+        prepare(&mut instance, number, rng);
+        cluster.admit(instance);
+    }
+    until_well(&cluster);
+    cluster
+}
+
+fn until_well(cluster: &Cluster) {
+    cluster.until("All is well: 3 copies; hot/1: 3 copies; hot/2: 3 copies.");
+}
+
+/// Mostly leaders; now and then any instances, or all.
+fn victims(cluster: &Cluster, rng: &mut StdRng) -> Vec<usize> {
+    let (all, leaders): (Vec<usize>, _) = ((0..cluster.instances.len()).collect(), cluster.leaders());
+    let (among, count) = match rng.random_range(0..10) {
+        0 => (&all, all.len()),
+        1..3 => (&all, rng.random_range(1..=4)),
+        3..6 => (&leaders, rng.random_range(2..=3)),
+        _ => (&leaders, 1),
+    };
+    among.choose_multiple(rng, count).copied().collect()
+}
+
+fn befall(instances: &mut [Server], victims: &[usize], rng: &mut StdRng) {
+    let trouble = *[Trouble::Die, Trouble::StandStill, Trouble::Leave].choose(rng).expect("there are some");
+    println!("{victims:?}: {trouble:?}");
+    let signal = match trouble {
+        Trouble::Die => libc::SIGKILL,
+        Trouble::StandStill => libc::SIGSTOP,
+        Trouble::Leave => libc::SIGTERM,
+    };
+    victims.iter().for_each(|&victim| instances[victim].signal(signal));
+    pause(rng, 4000);
+    thread::scope(|scope| {
+        // An instance may not get ready without the others.
+        for (_, instance) in instances.iter_mut().enumerate().filter(|(number, _)| victims.contains(number)) {
+            scope.spawn(move || match trouble {
+                Trouble::StandStill => instance.signal(libc::SIGCONT),
+                Trouble::Die | Trouble::Leave => instance.restart().expect("it comes back"),
+            });
+        }
+    });
+}
+
+/// Sends `list_2` from place to place, and tables from engine to engine. What fails has left a table where it was.
+fn move_tables(lists: &Lists, places: &[&str], mut rng: StdRng, stop: &AtomicBool) {
+    while !stop.load(Ordering::Relaxed) {
+        let change = match rng.random_ratio(1, 4) {
+            true => format!("list_{} set using {}", rng.random_range(1..=2), ENGINES[rng.random_range(0..2)]),
+            false => format!("list_2 set tier {}", places.choose(&mut rng).expect("there are some")),
+        };
+        if let Some(mut client) = lists.connect(&mut rng)
+            && let Err(failure) = client.query(&format!("alter table {change}"))
+        {
+            println!("{change}: {failure}");
+            assert!(!failure.code.starts_with("XX"), "{change}: {failure}");
+        }
+        pause(&mut rng, 3000);
+    }
+}
+
+/// Checks round after round, each with some troubles.
+fn check_rounds(lists: &Lists, places: &[&str], rng: &mut StdRng, mut trouble: impl FnMut(&mut StdRng) + Send) {
+    for _ in 0..number("CAIRN_ROUNDS", 1) {
+        let (stop, mover) = (AtomicBool::new(false), StdRng::from_rng(rng));
+        lists.check_during(&HABITS, rng.random(), || {
+            thread::scope(|scope| {
+                scope.spawn(|| move_tables(lists, places, mover, &stop));
+                let troubles = scope.spawn(|| {
+                    for _ in 0..TROUBLES {
+                        pause(rng, 2000);
+                        trouble(rng);
+                        lists.until_all_tables_change();
+                    }
+                });
+                let done = troubles.join();
+                stop.store(true, Ordering::Relaxed);
+                done.expect("no panic");
+            });
+        });
+    }
+}
+
+fn assert_no_panics(instances: &[Server]) {
+    assert!(instances.iter().all(|instance| !instance.stderr().contains("panicked")));
+}
+
+#[test]
+fn histories_are_serial_while_leaders_are_replaced() {
+    let mut rng = StdRng::seed_from_u64(seed());
+    let mut cluster = start_clusters(&mut rng);
+    let places = ["", "distributed by (id) in tier hot", "in tier hot", "distributed globally"];
+    let lists = Lists::create(&mut cluster.connect(0), &places);
+    lists.serve_at(cluster.instances.iter().map(Server::port).collect());
+    check_rounds(&lists, &["default", "hot", "hot distributed by (id)"], &mut rng, |rng| {
+        let (set, weight) = (format!("hot/{}", rng.random_range(1..=SETS)), rng.random_range(1..=3).to_string());
+        // A cluster may have no leader just now.
+        let _ = cluster.command(&["weight", &set, &weight]);
+        pause(rng, 2500);
+        let victims = victims(&cluster, rng);
+        if rng.random_ratio(1, 4) {
+            println!("{}: replaced", victims[0]);
+            cluster.replace(victims[0], |new| prepare(new, victims[0], rng));
+        } else {
+            befall(&mut cluster.instances, &victims, rng);
+        }
+        lists.serve_at(cluster.instances.iter().map(Server::port).collect());
+        until_well(&cluster);
+    });
+    // The last one while most instances of a set are away.
+    lists.assert_no_errors_but(&["40001", "40P01", "08000"]);
+    assert_no_panics(&cluster.instances);
+}
+
+#[test]
+fn histories_are_serial_while_the_cores_of_a_node_change() {
+    let mut rng = StdRng::seed_from_u64(seed());
+    let mut node = [Server::start(&["instance.cores=2", "instance.shard_per_core=on"])];
+    let places = ["", "distributed by (id) in tier cores", "in tier cores", "distributed globally"];
+    let lists = Lists::create(&mut node[0].connect(), &places);
+    lists.serve_at(vec![node[0].port()]);
+    check_rounds(&lists, &["default", "cores", "cores distributed by (id)"], &mut rng, |rng| {
+        node[0].set_parameter("instance.cores", &rng.random_range(2..=3).to_string());
+        pause(rng, 2500);
+        befall(&mut node, &[0], rng);
+        lists.serve_at(vec![node[0].port()]);
+    });
+    lists.assert_no_errors_but(&["40001", "40P01"]);
+    assert_no_panics(&node);
+}
