@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use cairn_tests::{Cluster, eventually};
+use cairn_tests::{Cluster, Server, eventually};
 
 const HOT: (&str, &str) = ("cluster.tier.hot.replication_factor", "2");
 
@@ -55,19 +55,74 @@ fn a_tier_finds_the_database_when_its_founder_has_gone() {
 
 #[test]
 fn an_instance_that_never_came_to_its_place_can_be_sent_away() {
-    let mut cluster = Cluster::start_with(1, &[HOT]);
-    cluster.add_hot();
-    cluster.instances[1].kill();
-    let mut lost = cluster.another(0);
+    let mut cluster = Cluster::with_hot_tier(3);
+    (0..2).for_each(|_| cluster.add_hot());
+    cluster.until("hot/1: 2 of 3 copies");
+    cluster.instances[1..].iter_mut().for_each(Server::kill);
+    let mut lost = hot_instance(&mut cluster);
     cluster.peers.pop();
-    lost.set_parameter("instance.tier", "hot");
     eventually(60, "it gets its place", || {
         lost.start_and_kill(Duration::from_secs(1));
-        cluster.status().contains("hot_1_2")
+        cluster.status().contains("hot_1_3")
     });
-    cluster.instances[1].restart().expect("it comes back");
-    cluster.until("hot/1: Not reached: hot_1_2.");
-    cluster.command(&["expel", "hot_1_2"]).expect("nobody misses it");
+    cluster.instances[1..].iter_mut().for_each(|instance| instance.restart().expect("it comes back"));
+    cluster.until("hot/1: Not reached: hot_1_3.");
+    cluster.command(&["expel", "hot_1_3"]).expect("nobody misses it");
     cluster.add_hot();
-    cluster.until("All is well: 1 copy; hot/1: 2 copies.");
+    cluster.until("All is well: 1 copy; hot/1: 3 copies.");
+}
+
+fn hot_instance(cluster: &mut Cluster) -> Server {
+    let mut instance = cluster.another(0);
+    instance.set_parameter("instance.tier", "hot");
+    instance
+}
+
+fn fill(cluster: &Cluster) {
+    let mut client = cluster.connect(0);
+    client.ok("create table t (id int primary key) distributed by (id) in tier hot");
+    client.ok("insert into t select generate_series(1, 100)");
+}
+
+fn assert_all_rows(cluster: &Cluster) {
+    assert_eq!(cluster.connect(0).ok("select count(*) from t").value(), "100");
+}
+
+#[test]
+fn instances_that_start_together_replace_themselves_after_losing_their_disks() {
+    let mut cluster = Cluster::with_hot_tier(3);
+    let mut hot: Vec<Server> = (0..3).map(|_| hot_instance(&mut cluster)).collect();
+    thread::scope(|scope| {
+        for instance in &mut hot {
+            scope.spawn(|| instance.restart().expect("it finds its place"));
+        }
+    });
+    cluster.until("All is well: 1 copy; hot/1: 3 copies.");
+    fill(&cluster);
+    for instance in &mut hot {
+        instance.kill();
+        std::fs::remove_dir_all(instance.data()).expect("it was there");
+        instance.restart().expect("it joins anew");
+        assert_all_rows(&cluster);
+        cluster.until("All is well: 1 copy; hot/1: 3 copies.");
+    }
+    assert_all_rows(&cluster);
+}
+
+#[test]
+fn the_only_instance_of_a_set_with_rows_needs_its_directory() {
+    let mut cluster = Cluster::with_hot_tier(1);
+    cluster.add_hot();
+    cluster.until("hot/1: 1 copy");
+    fill(&cluster);
+    let hot = &mut cluster.instances[1];
+    let (data, aside) = (hot.data(), hot.data().with_file_name("aside"));
+    hot.kill();
+    std::fs::rename(&data, &aside).expect("it is there");
+    let told = hot.refused();
+    assert!(told.contains("hot/1 has rows"), "{told}");
+    std::fs::remove_dir_all(&data).expect("it was made anew");
+    std::fs::rename(&aside, &data).expect("it is there");
+    hot.restart().expect("it has its rows");
+    assert_all_rows(&cluster);
 }

@@ -34,6 +34,8 @@ pub(super) struct Host {
     /// Instances of the database that this cluster keeps a tier for, where one of them has sent this instance here.
     pub(super) database: Option<Vec<String>>,
     pub(super) packets: mpsc::Sender<Packet>,
+    /// Instances of other tiers get their places one after the other.
+    pub(super) places: tokio::sync::Mutex<()>,
 }
 
 impl Host {

@@ -469,6 +469,7 @@ impl Instance {
             replica: replica.clone(),
             database,
             packets,
+            places: tokio::sync::Mutex::default(),
         });
 
         let mut tasks = tokio::task::JoinSet::new();

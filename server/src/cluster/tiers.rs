@@ -24,6 +24,10 @@ fn said(error: SqlError) -> String {
     [Some(&fields.message), fields.hint.as_ref()].into_iter().flatten().cloned().collect::<Vec<_>>().join(". ")
 }
 
+fn are_here(set: &str) -> String {
+    format!("the rows of {set} are here already: join with an empty directory")
+}
+
 /// Nobody leads, or not yet with a catalog. Commands and new instances ask again.
 const TOO_EARLY: Answer = Answer::Elsewhere(None);
 
@@ -68,6 +72,10 @@ impl Host {
     /// A new instance of another tier hears whose rows it will keep.
     async fn place(&self, core: &Core, newcomer: &Newcomer, copies: u32) -> Result<Answer, String> {
         self.check_name(newcomer)?;
+        let _alone = self.places.lock().await;
+        if let Some(later) = self.check_founder(core, newcomer).await? {
+            return Ok(later);
+        }
         let new = Applicant { address: &newcomer.peer, failure_domain: &newcomer.failure_domain };
         let placed = match &newcomer.brings {
             None => core.place_instance(&newcomer.tier, copies, new).await.map_err(said)?,
@@ -76,13 +84,50 @@ impl Host {
                     return Err("you have rows of another database, or of another copy of this one".to_owned());
                 }
                 let placed = core.take_back_instance(cluster, copies, new).await.map_err(said)?;
-                placed.ok_or_else(|| format!("the rows of {cluster} are here already: join with an empty directory"))?
+                placed.ok_or_else(|| are_here(cluster))?
             }
         };
-        let Place { set, name, copies, others } = placed;
+        let Place { set, name, copies, .. } = placed;
+        // Who comes back with an empty directory may have been the first one.
+        let all = core
+            .replica_sets()
+            .iter()
+            .filter(|other| other.name() == set)
+            .flat_map(ReplicaSet::addresses)
+            .collect::<Vec<_>>();
+        let others = all.into_iter().filter(|address| *address != newcomer.peer).collect();
         tracing::info!(instance = %name, at = %newcomer.peer, "a new instance has its place in another tier");
         let cluster_name = format!("{}.{}", self.identity.cluster_name, set.replace('/', "."));
         Ok(Answer::Placed(Sent { cluster_name, name, copies, others }))
+    }
+
+    /// A set must never be founded twice: an empty cluster would answer in its name. So it gets a second instance only when it exists, and
+    /// from then on nobody is told to found it. Answers where a newcomer has to ask again.
+    async fn check_founder(&self, core: &Core, newcomer: &Newcomer) -> Result<Option<Answer>, String> {
+        let sets = core.replica_sets();
+        let sets = sets.iter().filter(|set| set.tier == newcomer.tier);
+        if let Some(own) = sets.clone().find(|set| set.addresses().contains(&newcomer.peer)) {
+            let name = own.name();
+            return match (own.instances.len(), &newcomer.brings) {
+                (1, None) if core.is_used(&name) => Err(format!(
+                    "{name} has rows, and no instance but the one at {}: start it with its directory",
+                    newcomer.peer
+                )),
+                (2.., Some(_)) => Err(are_here(&name)),
+                _ => Ok(None),
+            };
+        }
+        let way = self.replica.tiers.way().ok_or("there is no way to other clusters")?;
+        let is_young = |set: &&ReplicaSet| set.instances.len() == 1 && !set.is_complete() && !set.leaves;
+        for set in sets.filter(is_young).filter(|_| newcomer.brings.is_none()) {
+            if let Err(reason) = ask_any(way, &set.addresses(), ANSWER, || Wish::Status).await {
+                return Ok(Some(Answer::Later(format!(
+                    "the first instance of {} must run first ({reason})",
+                    set.name()
+                ))));
+            }
+        }
+        Ok(None)
     }
 
     /// Makes a tier, or changes it.
