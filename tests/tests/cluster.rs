@@ -259,6 +259,17 @@ fn what_is_left_of_a_lost_quorum_goes_on_alone() {
 }
 
 #[test]
+fn a_founder_that_has_lost_its_disk_founds_nothing() {
+    let mut cluster = Cluster::start(3);
+    cluster.connect(0).ok("create table t as select generate_series(1, 100) id");
+    cluster.instances[0].kill();
+    std::fs::remove_dir_all(cluster.instances[0].data()).expect("removed");
+    cluster.instances[0].restart().expect("joins as a new instance");
+    assert_eq!(cluster.connect(0).ok("select count(*) from t").value(), "100");
+    cluster.until_well(3);
+}
+
+#[test]
 fn views_show_who_keeps_the_data() {
     let cluster = Cluster::start(2);
     let alone = Server::start(&[]);

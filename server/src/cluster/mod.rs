@@ -11,13 +11,14 @@
 //!              |              +------ committed ----------+  |
 //!              +--> another instance's hosts <--- links <----+----> hosts ----> packets
 //! ```
-//! Reading order: `home` (the directory), `greeting` and `credentials` (who is who), `hosts` and `links` (in and out), `replica` (follow and lead), `lease`, `deposed`
+//! Reading order: `home` (the directory), `arrival` (founding and joining), `greeting` and `credentials` (who is who), `hosts` and `links` (in and out), `replica` (follow and lead), `lease`, `deposed`
 //! (a commit's fate when the leader changes), `image` (for who lacks too much), `front` and `gateway` (clients), `status`, `archive` (any
 //! moment of the past), `marks` (one moment of several clusters), `backup`, `recover` (a quorum lost for good).
 //!
 //! `asking` finds a leader. `branches` and `watched` lead to other clusters, which keep tables of this one.
 
 mod archive;
+mod arrival;
 mod asking;
 mod backup;
 mod branches;
@@ -61,6 +62,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 pub(crate) use self::archive::{Keeping, archive, restore as restore_from_archive};
+use self::arrival::{Found, fetch_image, first_image, found, join, missed_by};
 use self::asking::ask;
 pub(crate) use self::backup::backup;
 pub(crate) use self::branches::Branches;
@@ -68,10 +70,9 @@ use self::credentials::Credentials;
 use self::front::Front;
 pub(crate) use self::gateway::serve_there;
 pub(crate) use self::greeting::TierWish;
-use self::greeting::{Answer, Newcomer, NoGreeting, Sent, Wish, dial, random};
-use self::home::{Identity, image_dir};
+use self::greeting::{Answer, Newcomer, NoGreeting, Sent, Wish, dial};
+use self::home::Identity;
 use self::hosts::Host;
-use self::image::Received;
 use self::links::{Links, Packet};
 pub(crate) use self::recover::recover;
 use self::replica::{Parts, Replica, ReplicaSeat, open_shard};
@@ -92,8 +93,6 @@ const TICK: Duration = Duration::from_millis(100);
 const ELECTION_TICKS: usize = 8;
 /// How often members and images are looked after.
 const GOVERN: Duration = Duration::from_secs(1);
-/// Pause before another try to join, or to get an image.
-const RETRY: Duration = Duration::from_secs(1);
 /// Packets that wait for this instance's next turn.
 const PACKETS_MAX: usize = 1_024;
 /// Longest time for another instance to take over at a planned stop.
@@ -116,6 +115,14 @@ pub(crate) async fn run(
     let mut own = newcomer(&config, &tcp, &hosts)?;
     if dir.layout == Layout::Single {
         own.brings = home::Part::read(&dir.path)?;
+    }
+    if dir.layout == Layout::Single
+        && config.founds_cluster()
+        && !home::has_data(&dir)
+        && let Some(member) = missed_by(&hosts, &credentials, &config.cluster_name).await
+    {
+        tracing::warn!(%member, "a cluster knows this address, and the directory is empty: joining it as a new instance");
+        config.peers = vec![member];
     }
     let asked = config.peers.clone();
     let (dir, identity) = match dir.layout {
@@ -210,128 +217,6 @@ fn newcomer(config: &Config, tcp: &TcpListener, hosts: &TcpListener) -> Result<N
         brings: None,
         arbiter: config.is_arbiter(),
     })
-}
-
-/// A new cluster begins with this instance, and with the data that it has.
-fn found(
-    config: &Config,
-    registrations: &[Registration],
-    dir: DataDir,
-    own: &Newcomer,
-    sent_to: Option<Vec<String>>,
-) -> Result<(DataDir, Identity), String> {
-    let name = own.name.clone().unwrap_or_else(|| format!("{}_1_1", own.tier));
-    let (cluster, cluster_name) = (random(), config.cluster_name.clone());
-    let identity = Identity { cluster, cluster_name, id: 1, name: name.clone(), sent_to, arbiter: false };
-    let dir = home::found(config, registrations, dir, &identity, own.member(1, name))?;
-    tracing::info!(cluster = %identity.cluster_name, instance = %identity.name, "founded a cluster");
-    Ok((dir, identity))
-}
-
-/// What became of the wish for a place.
-enum Found {
-    /// It has one.
-    Here(DataDir, Identity),
-    /// Its tier is kept by other instances.
-    Elsewhere(DataDir, Sent),
-}
-
-/// Asks for a place in a cluster until there is one.
-async fn join(
-    config: &Config,
-    mut dir: DataDir,
-    own: &Newcomer,
-    credentials: &Credentials,
-    sent_to: Option<Vec<String>>,
-) -> Result<Found, String> {
-    if home::has_data(&dir) && own.brings.is_none() {
-        return Err(format!(
-            "{} holds data of its own, which joining a cluster would hide: give an empty directory",
-            dir.path.display()
-        ));
-    }
-    let mut said = String::new();
-    let mut peers = config.peers.clone();
-    loop {
-        for peer in std::mem::replace(&mut peers, config.peers.clone()) {
-            let reason = match dial(&peer, credentials, (None, 0), Wish::Join(own.clone())).await {
-                Ok((_, Answer::Joined { cluster, id, name, arbiter })) => {
-                    let cluster_name = own.cluster_name.clone();
-                    let identity = Identity { cluster, cluster_name, id, name, sent_to, arbiter };
-                    home::begin_log(config, &dir, &[])?;
-                    identity.write(&mut dir)?;
-                    tracing::info!(instance = %identity.name, "joined the cluster");
-                    return Ok(Found::Here(dir, identity));
-                }
-                Ok((_, Answer::Placed(sent))) => return Ok(Found::Elsewhere(dir, sent)),
-                Ok((_, Answer::Elsewhere(Some(leader)))) => {
-                    peers.insert(0, leader);
-                    continue;
-                }
-                Ok(_) => format!("{peer}: nobody leads the cluster"),
-                Err(NoGreeting::Lost(reason)) => reason,
-                Err(NoGreeting::Refused(reason)) => return Err(format!("{peer} refuses: {reason}")),
-            };
-            if said != reason {
-                tracing::warn!(%reason, "waiting for the cluster");
-                said = reason;
-            }
-        }
-        sleep(RETRY).await;
-    }
-}
-
-/// Gets the data for an instance that has none.
-async fn first_image(
-    config: &Config,
-    registrations: &[Registration],
-    dir: &DataDir,
-    identity: &Identity,
-    credentials: &Credentials,
-) -> Result<(), String> {
-    let mut peers = config.peers.clone();
-    loop {
-        for peer in std::mem::replace(&mut peers, config.peers.clone()) {
-            match fetch_image(config, registrations, dir, identity, credentials, &peer).await {
-                Ok(received) => {
-                    received.seal()?;
-                    return home::install_image(dir).map_err(|error| format!("cannot install the image: {error}"));
-                }
-                Err(NoImage::Elsewhere(leader)) => peers.insert(0, leader),
-                Err(NoImage::Failed(reason)) => tracing::warn!(%reason, "the data has not come yet"),
-            }
-        }
-        sleep(RETRY).await;
-    }
-}
-
-enum NoImage {
-    Elsewhere(String),
-    Failed(String),
-}
-
-async fn fetch_image(
-    config: &Config,
-    registrations: &[Registration],
-    dir: &DataDir,
-    identity: &Identity,
-    credentials: &Credentials,
-    peer: &str,
-) -> Result<Received, NoImage> {
-    let whose = (Some(identity.cluster.as_str()), identity.id);
-    let mut stream = match dial(peer, credentials, whose, Wish::Image).await {
-        Ok((stream, Answer::Welcome)) => stream,
-        Ok((_, Answer::Elsewhere(Some(leader)))) => return Err(NoImage::Elsewhere(leader)),
-        Ok(_) => return Err(NoImage::Failed("nobody leads the cluster".to_owned())),
-        Err(error) => return Err(NoImage::Failed(error.reason())),
-    };
-    let directory = image_dir(dir);
-    // What came of an earlier try.
-    let _ = std::fs::remove_dir_all(&directory);
-    std::fs::create_dir_all(&directory).map_err(|error| NoImage::Failed(error.to_string()))?;
-    let place = Home { disk: dir.disk.clone(), directory: directory.clone(), persistent: true };
-    let engines = identity.open_engines(config, &place, registrations).map_err(NoImage::Failed)?;
-    image::receive(&mut stream, &directory, engines).await.map_err(NoImage::Failed)
 }
 
 /// An instance with its data, before it speaks to anybody.
