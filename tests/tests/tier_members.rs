@@ -125,4 +125,13 @@ fn the_only_instance_of_a_set_with_rows_needs_its_directory() {
     std::fs::rename(&aside, &data).expect("it is there");
     hot.restart().expect("it has its rows");
     assert_all_rows(&cluster);
+
+    cluster.instances[1].kill();
+    std::fs::remove_dir_all(&data).expect("it is there");
+    cluster.command(&["weight", "hot/1", "0"]).expect("there is such a set");
+    cluster.instances[1].restart().expect("its rows are given up");
+    cluster.connect(0).ok("drop table t");
+    cluster.command(&["weight", "hot/1", "1"]).expect("there is such a set");
+    fill(&cluster);
+    assert_all_rows(&cluster);
 }

@@ -73,8 +73,8 @@ impl Host {
     async fn place(&self, core: &Core, newcomer: &Newcomer, copies: u32) -> Result<Answer, String> {
         self.check_name(newcomer)?;
         let _alone = self.places.lock().await;
-        if let Some(later) = self.check_founder(core, newcomer).await? {
-            return Ok(later);
+        if let Err(reason) = self.check_founders(core, newcomer).await {
+            return Ok(Answer::Later(reason));
         }
         let new = Applicant { address: &newcomer.peer, failure_domain: &newcomer.failure_domain };
         let placed = match &newcomer.brings {
@@ -88,46 +88,51 @@ impl Host {
             }
         };
         let Place { set, name, copies, .. } = placed;
-        // Who comes back with an empty directory may have been the first one.
-        let all = core
-            .replica_sets()
-            .iter()
-            .filter(|other| other.name() == set)
-            .flat_map(ReplicaSet::addresses)
-            .collect::<Vec<_>>();
-        let others = all.into_iter().filter(|address| *address != newcomer.peer).collect();
+        let others = self.whom_to_join(core, &set, newcomer).await?;
         tracing::info!(instance = %name, at = %newcomer.peer, "a new instance has its place in another tier");
         let cluster_name = format!("{}.{}", self.identity.cluster_name, set.replace('/', "."));
         Ok(Answer::Placed(Sent { cluster_name, name, copies, others }))
     }
 
-    /// A set must never be founded twice: an empty cluster would answer in its name. So it gets a second instance only when it exists, and
-    /// from then on nobody is told to found it. Answers where a newcomer has to ask again.
-    async fn check_founder(&self, core: &Core, newcomer: &Newcomer) -> Result<Option<Answer>, String> {
+    /// A set gets its second instance only when the first has founded it. So one that has several exists.
+    async fn check_founders(&self, core: &Core, newcomer: &Newcomer) -> Result<(), String> {
         let sets = core.replica_sets();
-        let sets = sets.iter().filter(|set| set.tier == newcomer.tier);
-        if let Some(own) = sets.clone().find(|set| set.addresses().contains(&newcomer.peer)) {
-            let name = own.name();
-            return match (own.instances.len(), &newcomer.brings) {
-                (1, None) if core.is_used(&name) => Err(format!(
-                    "{name} has rows, and no instance but the one at {}: start it with its directory",
-                    newcomer.peer
-                )),
-                (2.., Some(_)) => Err(are_here(&name)),
-                _ => Ok(None),
-            };
+        if newcomer.brings.is_some() || sets.iter().any(|set| set.addresses().contains(&newcomer.peer)) {
+            return Ok(());
         }
-        let way = self.replica.tiers.way().ok_or("there is no way to other clusters")?;
-        let is_young = |set: &&ReplicaSet| set.instances.len() == 1 && !set.is_complete() && !set.leaves;
-        for set in sets.filter(is_young).filter(|_| newcomer.brings.is_none()) {
-            if let Err(reason) = ask_any(way, &set.addresses(), ANSWER, || Wish::Status).await {
-                return Ok(Some(Answer::Later(format!(
-                    "the first instance of {} must run first ({reason})",
-                    set.name()
-                ))));
-            }
+        let is_open = |set: &&ReplicaSet| set.tier == newcomer.tier && !set.is_complete() && !set.leaves;
+        for set in sets.iter().filter(is_open).filter(|set| set.instances.len() == 1) {
+            let status = ask_any(self.way()?, &set.addresses(), ANSWER, || Wish::Status).await;
+            status.map_err(|reason| format!("the first instance of {} does not run yet ({reason})", set.name()))?;
         }
-        Ok(None)
+        Ok(())
+    }
+
+    /// The other instances of a newcomer's set. Where there are none it founds the set, which must not happen twice: an empty cluster would
+    /// answer in its name. Only a set without weight, of which nobody answers, counts as lost.
+    async fn whom_to_join(&self, core: &Core, name: &str, newcomer: &Newcomer) -> Result<Vec<String>, String> {
+        let sets = core.replica_sets();
+        let set = sets.iter().find(|set| set.name() == name).ok_or_else(|| format!("{name} has just gone"))?;
+        let mut others = set.addresses();
+        let is_first = others.first() == Some(&newcomer.peer);
+        others.retain(|address| *address != newcomer.peer);
+        if newcomer.brings.is_some() {
+            return if others.is_empty() { Ok(others) } else { Err(are_here(name)) };
+        }
+        if is_first && set.weight == Some(0) && ask_any(self.way()?, &others, ANSWER, || Wish::Status).await.is_err() {
+            return Ok(Vec::new());
+        }
+        if others.is_empty() && core.is_used(name) {
+            return Err(format!(
+                "{name} has rows, and only this instance had them: start it with its directory. \
+                 If they are lost for good, say `cairn weight {name} 0` first, and then drop its tables"
+            ));
+        }
+        Ok(others)
+    }
+
+    fn way(&self) -> Result<&Branches, String> {
+        self.replica.tiers.way().map(Rc::as_ref).ok_or_else(|| "there is no way to other clusters".to_owned())
     }
 
     /// Makes a tier, or changes it.
@@ -147,7 +152,7 @@ impl Host {
             return Err(format!("a tier keeps 1 to {COPIES_MAX} copies"));
         }
         core.describe_tier(&name, wanted, wish.keeps_rows).await.map_err(said)?;
-        let way = self.replica.tiers.way().ok_or("there is no way to other clusters")?;
+        let way = self.way()?;
         for set in core.replica_sets().iter().filter(|set| set.tier == name) {
             let told = ask_any(way, &set.addresses(), ANSWER, || Wish::Copies(wanted)).await;
             told.map_err(|reason| format!("{} has not heard of it ({reason}): say it again later", set.name()))?;
@@ -180,7 +185,7 @@ impl Host {
             return Err(format!("there is no instance called {name}"));
         };
         if set.instances.len() > 1 {
-            let way = self.replica.tiers.way().ok_or("there is no way to other clusters")?;
+            let way = self.way()?;
             let others = set.instances.iter().filter(|instance| instance.name != name);
             let others: Vec<String> = others.map(|instance| instance.address.clone()).collect();
             if let Err(reason) = ask_any(way, &others, EXPEL, || Wish::Expel(name.to_owned())).await {
