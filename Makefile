@@ -10,7 +10,7 @@ export ROCKSDB_LIB_DIR ?= $(HOME)/.cache/cairn/rocksdb
 export ROCKSDB_STATIC ?= 1
 endif
 
-.PHONY: help run cluster build test compare crash faults fixture clients sim sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus bench-build bench-peers bench-pgbench bench-index bench-log bench-engines bench-engine bench-keyvalue bench-tools bench-tpcc bench-tpch bench-tpcds bench-clickbench bench-recovery bench-quick bench-full profile
+.PHONY: help run cluster build test compare crash faults troubles fixture clients sim sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus bench-build bench-peers bench-pgbench bench-index bench-log bench-engines bench-engine bench-keyvalue bench-tools bench-tpcc bench-tpch bench-tpcds bench-clickbench bench-recovery bench-quick bench-full profile
 
 help:
 	@echo "make run      installs what is missing, builds, starts a node (psql -p 4327)"
@@ -18,6 +18,7 @@ help:
 	@echo "make test     installs what is missing, builds, runs every test"
 	@echo "make crash    1,000 times kill -9 and 100 cut logs under load (CAIRN_CRASHES=n for more or less)"
 	@echo "make faults   500 errors of the disk, one at a time (CAIRN_FAULTS=n for more or less)"
+	@echo "make troubles [ROUNDS=100]  checks histories of nine instances that die, stand still and are replaced"
 	@echo "make fixture NAME=...  writes a data directory that later versions must open: see tests/fixtures/README.md"
 	@echo "make compare [QUERIES=200000] [SPREAD_QUERIES=20000]  random queries beside PostgreSQL 15, which has to be installed"
 	@echo "make clients  programs written for PostgreSQL against the server: ORMs, migration tools, dbt, PgBouncer"
@@ -77,6 +78,9 @@ faults: tools
 	cargo build --release -p cairn
 	CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test faults -- --nocapture --test-threads=1
 
+troubles: tools
+	cargo build --release -p cairn
+	CAIRN_BIN=$(CAIRN) CAIRN_ROUNDS=$(ROUNDS) cargo test --release --workspace --test troubled_histories -- --nocapture --test-threads=1
 fixture: tools
 	cargo build --release -p cairn
 	CAIRN_BIN=$(CAIRN) CAIRN_FIXTURE=$(NAME) cargo test --release --workspace --test fixture -- --ignored write_a_fixture

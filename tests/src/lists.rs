@@ -253,7 +253,7 @@ impl Lists {
                 observed.push(transaction);
             }
         }
-        cairn_serial::check(&History { observed, last }).unwrap_or_else(|anomaly| panic!("{anomaly}"));
+        cairn_serial::check(&History { observed, last }).unwrap_or_else(|anomaly| panic!("no serial order: {anomaly}"));
     }
 }
 

@@ -187,3 +187,15 @@ fn histories_are_serial_while_the_cores_of_a_node_change() {
     lists.assert_no_errors_but(&["40001", "40P01"]);
     assert_no_panics(&node);
 }
+
+/// The net catches fish: a server that takes every read for good turns the same check red.
+#[test]
+#[should_panic(expected = "no serial order")]
+fn without_validation_histories_are_not_serial() {
+    let (node, seed) = (Server::start(&["instance.memory=true", "instance.debug.validation=none"]), seed());
+    let lists = Lists::create(&mut node.connect(), &["", ""]);
+    lists.serve_at(vec![node.port()]);
+    for round in 0..100 {
+        lists.check_during(&HABITS, seed.wrapping_add(round), || thread::sleep(Duration::from_millis(500)));
+    }
+}
