@@ -332,7 +332,7 @@ fn transactions_outlive_changes_of_leaders() {
         let (leader, far_leader) = (home.leader(), cold.leader());
         let transfers = Transfers::begin(home.instances[(leader + 1) % 3].port(), crash, &mut rng, between_tiers);
         thread::sleep(Duration::from_millis(rng.random_range(500..1_500)));
-        let (cluster, victim) = if rng.random() { (&mut home, leader) } else { (&mut cold, far_leader) };
+        let (cluster, victim) = if rng.random() { (&mut home, leader) } else { (&mut *cold, far_leader) };
         cluster.instances[victim].kill();
         // Somebody else goes on.
         thread::sleep(Duration::from_millis(rng.random_range(1_000..4_000)));
