@@ -154,6 +154,23 @@ fn a_new_foreign_key_looks_at_rows_of_a_late_commit() {
 }
 
 #[test]
+fn a_late_commit_does_not_outlive_its_locks_at_home() {
+    for lock in ["", "select from parent for update;", "lock table parent;", "select pg_advisory_xact_lock(1);"] {
+        let reference = if lock.is_empty() { "references parent" } else { "" };
+        let create = format!("create table child (parent int {reference}) in tier cold");
+        let insert = format!("begin isolation level read committed; {lock} insert into child values (1); commit");
+        tell(&[
+            Say("create table parent (id int primary key); insert into parent values (1)"),
+            Say(create.leak()),
+            Hold("COMMIT\0"),
+            // It promises first, so nothing is left to a request that may come late.
+            Say(insert.leak()),
+            Fail("select 1 / (parent - 1) from child", "22012"),
+        ]);
+    }
+}
+
+#[test]
 fn the_first_table_of_a_cluster_is_made_at_every_level() {
     tell(&[Say("set default_transaction_isolation = 'repeatable read'"), Say("create table t (id int) in tier hot")]);
     tell(&[Say("set default_transaction_isolation = 'serializable'"), Say("create table t (id int) in tier hot")]);

@@ -78,6 +78,11 @@ impl Shard {
         self.locks.mode_of(txn.id(), space, key)
     }
 
+    /// Where this transaction holds locks, and which.
+    pub fn locks_held<'a>(&'a self, txn: &'a Txn) -> impl Iterator<Item = (SpaceId, LockMode)> {
+        self.locks.taken_since(&txn.state().locks, 0).map(|(space, _, mode)| (space, mode))
+    }
+
     /// Would a transaction, or a new one, have to queue for this lock?
     pub fn would_wait(&self, txn: Option<&Txn>, space: SpaceId, key: &[u8], mode: LockMode) -> bool {
         self.locks.would_wait(txn.map(Txn::id), space, key, mode)

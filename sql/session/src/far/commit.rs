@@ -21,7 +21,7 @@ use cairn_base::{Fate, LogIndex, fault};
 use cairn_sql_catalog::decided;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::Decision;
+use cairn_txn::{Decision, LockMode};
 use futures::future::join_all;
 
 use super::join::Joined;
@@ -68,11 +68,7 @@ impl Session {
             asked.iter_mut().for_each(|part| part.takes_part = false);
             self.far.joined.extend(asked);
         }
-        let is_elsewhere = self.state.active_ref().is_some_and(|active| {
-            let has_reads = active.txn.has_reads() || (checks_reads && !active.read_later.is_empty());
-            !has_reads && !active.txn.has_writes()
-        });
-        if parts.is_empty() || only_reads || (is_elsewhere && parts.len() == 1) {
+        if parts.is_empty() || only_reads || (parts.len() == 1 && self.has_no_part_here(checks_reads)) {
             if let Some(part) = parts.first().filter(|_| !only_reads) {
                 self.before_commit_on(&part.tier, deadline).await?;
             }
@@ -116,6 +112,18 @@ impl Session {
             Err(_) => {}
         }
         committed
+    }
+
+    /// Can one other cluster commit the transaction all by itself? That may happen after the session has given up, or this server has died.
+    /// So nothing may depend on a lock here, as a child does on its parent's; who takes a table [waits for it there](Self::outlast_commits).
+    fn has_no_part_here(&self, checks_reads: bool) -> bool {
+        let Some(active) = self.state.active_ref() else { return false };
+        let has_reads = active.txn.has_reads() || (checks_reads && !active.read_later.is_empty());
+        let use_of_table = (self.database.home.objects, LockMode::KeyShare);
+        !has_reads
+            && !active.txn.has_writes()
+            && self.transaction_locks.is_empty()
+            && self.core.with_shard(|shard| shard.locks_held(&active.txn).all(|lock| lock == use_of_table))
     }
 
     /// Something is about to commit on one cluster alone, and comes after all that has committed so far. The log here has no part in that
