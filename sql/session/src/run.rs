@@ -211,7 +211,8 @@ impl Session {
         if lone_read && self.asked.is_silent() {
             // What goes on in the pool may yet have something to say.
             if let (Completed::Tag(_), State::Implicit(active)) = (&completed, &mut self.state) {
-                active.only_reads = active.read_later.is_empty();
+                // Bound anew, it may have turned out to be about other clusters.
+                active.only_reads = active.read_later.is_empty() && !self.far.take_part();
             }
         } else if self.leaves_work() {
             self.end_statement(deadline, client).await?;
