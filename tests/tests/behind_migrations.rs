@@ -52,6 +52,21 @@ fn lock_table_takes_the_table_that_has_the_name_in_the_end() {
 }
 
 #[test]
+fn a_cursor_for_changes_follows_the_table_that_has_the_name_in_the_end() {
+    let server = Server::start(&[]);
+    let (mut one, mut two) = (server.connect(), server.connect());
+    one.ok("create table t (id int primary key)");
+    for (id, away) in [(1, "drop table t"), (2, "alter table t rename to old")] {
+        two.ok("begin isolation level read committed");
+        let replace = format!("{away}; create table t (id int primary key)");
+        behind(&mut one, &replace, || two.ok("declare c cursor for changes of t"));
+        one.ok(&format!("insert into t values ({id})"));
+        assert_eq!(two.ok("select 1; fetch all from c").text(), id.to_string());
+        two.ok("commit");
+    }
+}
+
+#[test]
 fn locks_come_before_the_snapshot() {
     with_sessions("snapshot", |[one, two]| {
         one.ok("create table a (n int); create table b (n int)");

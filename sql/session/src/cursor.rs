@@ -160,22 +160,27 @@ impl Session {
     pub(crate) async fn declare_changes(
         &mut self,
         name: &str,
-        table: Oid,
-        prepared: &Prepared,
+        mut prepared: Rc<Prepared>,
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
         self.check_new_cursor(name, false)?;
         self.begin_statement()?;
-        // Its rows stay where they are from now on.
-        self.lock_table_as(table, LockMode::KeyShare, Wait::Wait, deadline, Self::restart_statement).await?;
-        let Some(table) = self.catalog().table(table).cloned() else {
-            return Err(SqlError::new(SqlState::UNDEFINED_TABLE, "the table was dropped meanwhile").into());
+        // Its rows stay where they are from now on. Whoever is waited for may give its name to another table.
+        let table = loop {
+            prepared = self.current(prepared).await?;
+            let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for DECLARE") };
+            let Utility::DeclareChanges { table, .. } = **utility else { unreachable!("called for DECLARE") };
+            self.lock_table_as(table, LockMode::KeyShare, Wait::Wait, deadline, Self::restart_statement).await?;
+            if self.is_current(&prepared) {
+                break self.catalog().table(table).cloned();
+            }
         };
+        let table = table.ok_or_else(|| SqlError::internal("a statement was bound to a table that is not there"))?;
         if !table.clusters.is_empty() {
             return Err(SqlError::unsupported("a cursor for the changes of a table of another tier").into());
         }
         let changes = self.changes_of(&table);
-        let cursor = self.new_cursor(prepared, changes.columns(), Rows::Changes(changes));
+        let cursor = self.new_cursor(&prepared, changes.columns(), Rows::Changes(changes));
         self.cursors.insert(name.to_owned(), cursor);
         Ok(())
     }

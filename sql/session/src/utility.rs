@@ -145,8 +145,8 @@ impl Session {
                 self.declare(&prepared, params, deadline).await?;
                 "DECLARE CURSOR"
             }
-            Utility::DeclareChanges { name, table } => {
-                Box::pin(self.declare_changes(name, *table, &prepared, deadline)).await?;
+            Utility::DeclareChanges { name, .. } => {
+                Box::pin(self.declare_changes(name, prepared.clone(), deadline)).await?;
                 "DECLARE CURSOR"
             }
             Utility::Fetch { name, direction, is_move } => {
