@@ -7,6 +7,7 @@ use cairn_sim::chance::Chance;
 use super::{PLACES, burden, tables, think};
 use crate::client::{Client, Rows, Trouble};
 use crate::talk::Talk;
+use crate::time::SECOND;
 use crate::world::{HOME, World, words};
 
 /// All instances of the tier have left, or a deferred constraint has not been looked at yet.
@@ -102,12 +103,18 @@ pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
         let known = talk.ask(&definition).await?;
         let clusters = format!("select unnest(clusters) from cairn_table where tablename = '{table}'");
         for cluster in talk.ask(&clusters).await?.into_iter().flatten().flatten().filter(|name| name != HOME) {
-            let there = ask_at(talk.world, &cluster, &definition).await;
-            // One that was told to go may have gone meanwhile.
-            if there.as_ref() != Ok(&known) && talk.ask(&clusters).await?.contains(&vec![Some(cluster.clone())]) {
-                let what =
-                    format!("{table} is {}, but at {cluster} {:?}", words(&known), there.map(|rows| words(&rows)));
-                talk.world.accuse("schema", what);
+            for is_last in [false, true] {
+                let there = ask_at(talk.world, &cluster, &definition).await;
+                // One that was told to go may have gone meanwhile.
+                if there.as_ref() == Ok(&known) || !talk.ask(&clusters).await?.contains(&vec![Some(cluster.clone())]) {
+                    break;
+                }
+                if is_last {
+                    let there = there.map(|rows| words(&rows));
+                    talk.world.accuse("schema", format!("{table} is {}, but at {cluster} {there:?}", words(&known)));
+                }
+                // One that has just got the table hears a moment later that this has committed. Clients of the database wait for that.
+                talk.world.time.sleep(SECOND).await;
             }
         }
     }
