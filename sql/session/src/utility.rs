@@ -17,6 +17,7 @@ use cairn_txn::{Decision, Lock, LockMode, Wait};
 use crate::block::isolation_name;
 use crate::client::Client;
 use crate::failure::{Failure, txn_error};
+use crate::far::ALL_ROWS;
 use crate::notify::Change;
 use crate::portal::{Statement, in_domain};
 use crate::prepared::Prepared;
@@ -421,6 +422,9 @@ impl Session {
             if self.is_current(&prepared) {
                 if mode == LockMode::Update {
                     Box::pin(self.wait_out_commits(tables, deadline)).await?;
+                }
+                if self.settings.custom().contains(&(ALL_ROWS, "on")) {
+                    tables.iter().try_for_each(|table| self.see_all_rows(table.oid))?;
                 }
                 self.leave_snapshot_open();
                 return Ok(());

@@ -1,13 +1,16 @@
 //! Beginning, snapshots, statements and their restart, aborting.
 
-use cairn_base::{LogIndex, Timestamp, fault};
+use cairn_base::{LogIndex, SpaceId, Timestamp, fault};
+use cairn_engine_api::KeyRange;
 
 use super::Shard;
 use super::large::LOCKS_AT_ONCE;
 use crate::error::{Conflict, TxnError};
 use crate::locks::TxnId;
 use crate::mode::{Access, Isolation};
+use crate::readset::Read;
 use crate::txn::{Registered, State, Statement, Txn};
+use crate::window::Change;
 
 /// Ended transactions kept for reuse.
 const IDLE_MAX: usize = 1_024;
@@ -168,6 +171,26 @@ impl Shard {
             // Something has changed: it goes on seeing what it saw.
             let _ = self.extend(state);
         }
+    }
+
+    /// The running statement needs all rows of a space that nobody else can write any more, as when it copies them or checks a new
+    /// constraint. If some are newer than its snapshot it gets a newer one, where its isolation level allows that.
+    ///
+    /// # Errors
+    /// [`TxnError::Serialization`] where it does not.
+    pub fn see_all_of(&mut self, txn: &mut Txn, space: SpaceId) -> Result<(), TxnError> {
+        let state = txn.state_mut();
+        if self.window.change(space, Read::Range(KeyRange::ALL), state.snapshot.at) == Change::None {
+            return Ok(());
+        }
+        if state.tracking {
+            return self.extend(state).map_err(|conflict| self.refuse(conflict));
+        }
+        if state.isolation != Isolation::ReadCommitted && (state.pinned || !state.statement.first) {
+            return Err(self.refuse(Conflict::ConcurrentUpdate));
+        }
+        self.take_snapshot(state);
+        Ok(())
     }
 
     /// Ends a transaction and everything it did.

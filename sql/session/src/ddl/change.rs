@@ -24,7 +24,7 @@ use super::{Outcome, Work};
 use crate::aside::Patience;
 use crate::client::{Client, Severity};
 use crate::facts::LazyFacts;
-use crate::failure::Failure;
+use crate::failure::{Failure, txn_error};
 use crate::far::Load;
 use crate::host::SessionHost;
 use crate::prepared::Prepared;
@@ -105,10 +105,19 @@ impl Session {
             all.notices.extend(changed.notices);
             all.sequences.extend(changed.sequences);
             for task in &tasks {
+                task.source().map(|table| self.see_all_rows(table.oid)).transpose()?;
                 self.carry_out_task(task, deadline).await?;
             }
         }
         Ok(all)
+    }
+
+    /// The statement sees every row that others have committed to a table, or fails with 40001: the transaction's snapshot may be older than
+    /// its lock.
+    pub(crate) fn see_all_rows(&mut self, table: Oid) -> Result<(), SqlError> {
+        // Others have written to the space that they know.
+        let Some(space) = self.database.catalog().table(table).map(|table| table.space) else { return Ok(()) };
+        self.in_txn(|shard, txn| shard.see_all_of(txn, space)).map_err(txn_error)
     }
 
     /// Changes the catalog. Never waits; answers what is left to do on rows.

@@ -38,6 +38,10 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Longest wait for the end of a commit that was interrupted.
 const GRACE: Duration = Duration::from_secs(2);
 
+/// A setting by which the database says that a branch's `LOCK TABLE` is for work on all rows, so that an older snapshot will not do.
+/// Not of class `cairn`, in which older releases refuse what they do not know.
+pub(crate) const ALL_ROWS: &str = "cairn_branch.all_rows";
+
 impl Session {
     /// COMMIT where branches take part.
     pub(crate) async fn commit_over_tiers(&mut self, client: &mut impl Client) -> Result<(), SqlError> {
@@ -172,8 +176,19 @@ impl Session {
         tables: &[Arc<Table>],
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
+        self.see_all_rows_there(tables, "ACCESS EXCLUSIVE", deadline).await
+    }
+
+    /// Locks tables on their clusters, where the transaction then [sees all their rows](Self::see_all_rows).
+    pub(super) async fn see_all_rows_there(
+        &mut self,
+        tables: &[Arc<Table>],
+        mode: &str,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
         for (cluster, lock) in self.words_to_lock(tables) {
-            self.command_in(&cluster, &lock, deadline).await?;
+            let words = format!("SET LOCAL {ALL_ROWS} = 'on'; {lock} IN {mode} MODE; SET LOCAL {ALL_ROWS} = 'off'");
+            self.command_in(&cluster, &words, deadline).await?;
         }
         Ok(())
     }

@@ -77,6 +77,7 @@ use self::answer::Answer;
 pub use self::branch::Line;
 use self::branch::Pace;
 pub(crate) use self::clearance::Clearance;
+pub(crate) use self::commit::ALL_ROWS;
 pub use self::errand::Fared;
 pub(crate) use self::errand::{Errand, Post};
 pub(crate) use self::join::Branches;

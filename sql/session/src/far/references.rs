@@ -13,6 +13,7 @@ use std::time::Instant;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
 use cairn_sql_binder::ddl::{AlterTable, Ddl};
+use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
 use cairn_sql_short::apart;
@@ -427,6 +428,13 @@ impl Session {
         });
         for (table, key) in keys {
             self.outlast_commits(std::slice::from_ref(table), deadline).await?;
+            self.see_all_rows(table.oid)?;
+            // Such a transaction sees each cluster from another moment on: parents must be no older than their children.
+            if self.state.active_ref().is_some_and(|active| active.isolation == IsolationLevel::Serializable) {
+                let parent = catalog.table(key.target).cloned();
+                self.see_all_rows_there(parent.as_slice(), "ACCESS SHARE", deadline).await?;
+                self.see_all_rows(key.target)?;
+            }
             let types: Vec<TypeId> = key.columns.iter().map(|column| table.columns[*column].ty.id).collect();
             let given =
                 key.columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&table.columns[*column].name)));

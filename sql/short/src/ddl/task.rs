@@ -121,6 +121,22 @@ pub enum Task {
 }
 
 impl Task {
+    /// The table of which it must not miss a row.
+    pub fn source(&self) -> Option<&Table> {
+        match self {
+            Task::MoveRows { old, .. } | Task::RetypeRows { old, .. } => Some(old),
+            Task::FillIndex { table, .. }
+            | Task::FillColumn { table, .. }
+            | Task::FillGenerated { table, .. }
+            | Task::CheckNotNull { table, .. }
+            | Task::CheckEmpty { table, .. }
+            | Task::Check { table, .. }
+            | Task::CheckDomain { table, .. }
+            | Task::CheckForeignKey { table, .. } => Some(table),
+            Task::CopySpace { .. } | Task::InsertRows { .. } => None,
+        }
+    }
+
     /// Does the next step. After a [`Stop`] that is no error the same step can be done again, once what it wrote has been
     /// taken back.
     pub fn step(&self, data: &mut DataContext<'_>, place: &mut Place) -> Result<Step, Stop> {
