@@ -36,7 +36,9 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
         return talk.commit(only).await.map(drop);
     }
     // At REPEATABLE READ a copy would lack what has changed before its table was locked, in PostgreSQL too.
-    talk.ask(&format!("begin isolation level {}", rng.choose(&["serializable", "read committed"]))).await?;
+    let copies = statements.iter().any(|text| text.starts_with("lock table"));
+    let levels = ["serializable", "read committed", if copies { "serializable" } else { "repeatable read" }];
+    talk.ask(&format!("begin isolation level {}", rng.choose(&levels))).await?;
     burden(&mut talk, rng).await?;
     for statement in &statements {
         talk.ask(statement).await?;
