@@ -135,7 +135,7 @@ impl Node {
         let Node { config, core, .. } = &*node;
         let cores = Cores::start(machine::cores(config.cores))?;
         let failures = planned.start(config, engines, (core, &cores)).await?;
-        tiers::look_after(core)?;
+        tiers::look_after(&tiers, core)?;
         let (own, permit) = ((&**core, node.core_config.clone()), Arc::new(hosts::Permit::for_ever()));
         let hosts = hosts::start(config, own, &node.analytics, permit, (&cores, &tiers.shards));
         let ended = node.serve(tcp, works, hosts, failures, &home.directory).await;

@@ -1,7 +1,8 @@
 //! Other clusters that keep tiers of this one's tables.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use cairn_sql_session::{Core, FarTier, Line, LocalFuture};
 use cairn_sql_types::SqlError;
 
 use crate::beat::Beat;
-use crate::cluster::Branches;
+use crate::cluster::{Branches, Sought};
 use crate::shards::Shards;
 
 /// The tiers that a configuration names. `hot/1=...`, `hot/2=...`: several clusters keep tier `hot`. Those that join by themselves are not
@@ -40,6 +41,10 @@ const LOOK: Duration = Duration::from_secs(2);
 pub(crate) struct Tiers {
     /// Names and addresses that the configuration has.
     known: Vec<(String, String)>,
+    /// Those of these names that have any weight. The others may have been given up.
+    weighty: Vec<String>,
+    /// The database, while it is written here.
+    core: RefCell<Weak<Core>>,
     way: Option<Rc<Branches>>,
     /// Those of the server's own cores.
     pub(crate) shards: Shards,
@@ -51,7 +56,8 @@ impl Tiers {
         let known = config.tiers.clone();
         let nowhere = known.is_empty() && !config.wants_cluster();
         let way = if nowhere { None } else { Some(Rc::new(Branches::new(config)?)) };
-        Ok(Rc::new(Self { known, way, shards }))
+        let weighty = known.iter().map(|(name, _)| name.clone()).filter(|name| config.weight_of(name) > 0).collect();
+        Ok(Rc::new(Self { known, weighty, core: RefCell::default(), way, shards }))
     }
 
     /// All clusters that keep tiers, and where their instances are.
@@ -78,16 +84,29 @@ impl Tiers {
         }
         let known = self.known.iter().filter(|(name, _)| name == cluster).map(|(_, address)| address.clone());
         let addresses: Vec<String> = known.chain(formed).collect();
-        let (way, cluster) = (self.way.clone(), cluster.to_owned());
+        let (way, has_tables) = (self.way.clone(), self.has_tables(cluster));
+        let sought = Sought { cluster: cluster.to_owned(), addresses, has_tables: has_tables() };
         Box::pin(async move {
-            let line = way.ok_or("nobody knows it")?.reach(cluster, addresses).await?;
-            Ok(Box::new(line) as Box<dyn Line>)
+            let way = way.ok_or("nobody knows it")?;
+            let line = match way.clone().reach(sought.clone()).await {
+                // The last one has just been dropped.
+                Err(_) if sought.has_tables && !has_tables() => way.reach(Sought { has_tables: false, ..sought }).await,
+                reached => reached,
+            };
+            Ok(Box::new(line?) as Box<dyn Line>)
         })
+    }
+
+    /// Says at any time whether a cluster of the configuration has to have tables. Replica sets are not founded twice in the first place.
+    fn has_tables(&self, cluster: &str) -> impl Fn() -> bool + use<> {
+        let (core, name) = (self.core.borrow().clone(), self.weighty.iter().find(|name| *name == cluster).cloned());
+        move || core.upgrade().zip(name.as_ref()).is_some_and(|(core, name)| core.is_used(name))
     }
 }
 
 /// Does what nobody waits for, as long as this core works: tells clusters what they have not heard, and moves rows to where they belong.
-pub(crate) fn look_after(core: &Rc<Core>) -> Result<(), String> {
+pub(crate) fn look_after(tiers: &Tiers, core: &Rc<Core>) -> Result<(), String> {
+    tiers.core.replace(Rc::downgrade(core));
     let unsettled = "transactions over several tiers are not settled; trying again";
     repeat(core, unsettled, async |core| core.settle_tiers().await)?;
     let misplaced = "some rows do not get to where they belong; trying again";

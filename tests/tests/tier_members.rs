@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use cairn_tests::{Cluster, Server, eventually};
+use cairn_tests::{Cluster, Server, Tiers, eventually};
 
 const HOT: (&str, &str) = ("cluster.tier.hot.replication_factor", "2");
 
@@ -134,4 +134,42 @@ fn the_only_instance_of_a_set_with_rows_needs_its_directory() {
     cluster.command(&["weight", "hot/1", "1"]).expect("there is such a set");
     fill(&cluster);
     assert_all_rows(&cluster);
+}
+
+#[test]
+fn a_cluster_of_the_configuration_does_not_answer_without_its_rows() {
+    let mut tiers = Tiers::spread(&[]);
+    let create = |name: &str| format!("create table {name} (id int primary key) distributed by (id) in tier hot");
+    tiers.home.connect().ok(&format!("{}; insert into t select generate_series(1, 100)", create("t")));
+    let hot = &mut tiers.far[1].instances[0];
+    let (data, aside) = (hot.data(), hot.data().with_file_name("aside"));
+    hot.kill();
+    std::fs::rename(&data, &aside).expect("it is there");
+    hot.restart().expect("it knows of nothing");
+    for _ in ["while the database runs", "after its start"] {
+        for statement in [create("lost").as_str(), "select count(*) from t"] {
+            let error = tiers.home.connect().query(statement).expect_err("the rows would not stay");
+            assert!(error.code == "08000" && error.message.contains("none of the database's tables"), "{error:?}");
+        }
+        tiers.learn();
+    }
+
+    let hot = &mut tiers.far[1].instances[0];
+    hot.kill();
+    std::fs::remove_dir_all(&data).expect("it was made anew");
+    std::fs::rename(&aside, &data).expect("it is there");
+    hot.restart().expect("it has its rows");
+    assert_eq!(tiers.home.connect().ok("select count(*) from t").value(), "100");
+
+    let hot = &mut tiers.far[1].instances[0];
+    hot.kill();
+    std::fs::remove_dir_all(&data).expect("it is there");
+    hot.restart().expect("it knows of nothing");
+    tiers.home.set_parameter("cluster.weights", "hot/2=0");
+    tiers.learn();
+    tiers.home.connect().ok("drop table t");
+    tiers.home.set_parameter("cluster.weights", "hot/2=1");
+    tiers.learn();
+    tiers.home.connect().ok(&format!("{}; insert into t select generate_series(1, 100)", create("t")));
+    assert_eq!(tiers.home.connect().ok("select count(*) from t").value(), "100");
 }

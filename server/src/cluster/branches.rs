@@ -20,6 +20,16 @@ const HEAD_START: Duration = Duration::from_millis(200);
 /// When a leader has said nothing for so long, it is asked whether it still is one.
 const SILENCE: Duration = Duration::from_secs(2);
 
+/// A cluster that a session needs.
+#[derive(Clone)]
+pub(crate) struct Sought {
+    pub(crate) cluster: String,
+    /// Where it has instances.
+    pub(crate) addresses: Vec<String>,
+    /// The database has tables there. Whoever has none is another cluster, and must not answer in its name.
+    pub(crate) has_tables: bool,
+}
+
 /// The way to other clusters. They have the same secret, or certificates by the same authority.
 pub(crate) struct Branches {
     credentials: Credentials,
@@ -37,19 +47,21 @@ impl Branches {
         ask(address, &self.credentials, wish).await
     }
 
-    /// A connection to whoever leads a cluster that has instances at these addresses. PostgreSQL's protocol follows. It breaks when the
-    /// other side says nothing and somebody else leads.
-    pub(crate) async fn reach(self: Rc<Self>, cluster: String, addresses: Vec<String>) -> Result<Watched, String> {
-        let (leader, line) = self.find(&cluster, &addresses).await?;
-        let sought = Rc::new((cluster, addresses, leader));
+    /// A connection to whoever leads a cluster. PostgreSQL's protocol follows. It breaks when the other side says nothing and somebody
+    /// else leads.
+    pub(crate) async fn reach(self: Rc<Self>, sought: Sought) -> Result<Watched, String> {
+        let (leader, line) = self.find(&sought).await?;
+        // Its tables may be dropped while the connection lasts.
+        let found = Rc::new((Sought { has_tables: false, ..sought }, leader));
         Ok(Watched::new(line, move || {
-            let (way, sought) = (self.clone(), sought.clone());
-            Box::pin(async move { way.until_replaced(&sought.0, &sought.1, &sought.2).await })
+            let (way, found) = (self.clone(), found.clone());
+            Box::pin(async move { way.until_replaced(&found.0, &found.1).await })
         }))
     }
 
     /// The address of a cluster's leader, and a connection to it.
-    async fn find(self: &Rc<Self>, cluster: &str, addresses: &[String]) -> Result<(String, Line), String> {
+    async fn find(self: &Rc<Self>, sought: &Sought) -> Result<(String, Line), String> {
+        let &Sought { ref cluster, ref addresses, has_tables } = sought;
         let mut untried: Vec<&String> = addresses.iter().collect();
         untried.sort_by_key(|address| self.leaders.borrow().get(cluster) != Some(address));
         let mut untried = untried.into_iter();
@@ -57,7 +69,7 @@ impl Branches {
         loop {
             if let Some(address) = untried.next() {
                 let (way, address) = (self.clone(), address.clone());
-                tries.spawn_local(async move { way.find_by(&address).await });
+                tries.spawn_local(async move { way.find_by(&address, has_tables).await });
             }
             let Ok(ended) = timeout(HEAD_START, tries.join_next()).await else { continue };
             match ended.ok_or(refused)?.map_err(|panic| panic.to_string())? {
@@ -71,18 +83,18 @@ impl Branches {
     }
 
     /// The same by way of one instance.
-    async fn find_by(&self, address: &str) -> Result<(String, Line), String> {
-        match ask_leader(address, &self.credentials, || Wish::Branch).await? {
+    async fn find_by(&self, address: &str, has_tables: bool) -> Result<(String, Line), String> {
+        match ask_leader(address, &self.credentials, || Wish::branch(has_tables)).await? {
             (leader, line, Answer::Welcome) => Ok((leader, line)),
             _ => Err(format!("{address} takes no sessions of other clusters")),
         }
     }
 
     /// Ends when somebody else leads a cluster. While nobody does, the old one may come back.
-    async fn until_replaced(self: &Rc<Self>, cluster: &str, addresses: &[String], old: &str) {
+    async fn until_replaced(self: &Rc<Self>, sought: &Sought, old: &str) {
         loop {
             sleep(SILENCE).await;
-            let is_elsewhere = self.find(cluster, addresses).await.is_ok_and(|(leader, _)| leader != old);
+            let is_elsewhere = self.find(sought).await.is_ok_and(|(leader, _)| leader != old);
             // One instance may have two addresses.
             if is_elsewhere && !self.leads(old).await {
                 return;

@@ -97,6 +97,18 @@ pub(super) enum Wish {
     Weight(String, u32),
 }
 
+impl Wish {
+    /// For a session on another cluster. `has_tables`: the database has some there, so it is not the right one without any.
+    pub(super) fn branch(has_tables: bool) -> Self {
+        if has_tables { Self::Itself(Box::new(Self::Branch)) } else { Self::Branch }
+    }
+
+    /// Is it that of a database that has tables here?
+    pub(super) fn expects_tables(&self) -> bool {
+        matches!(self, Self::Itself(wish) if matches!(**wish, Self::Branch))
+    }
+}
+
 /// A tier as a command describes it.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct TierWish {

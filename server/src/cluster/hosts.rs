@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cairn_config::COPIES_MAX;
 use cairn_replication::{HistoryEnd, Member};
+use cairn_sql_session::Core;
 use cairn_sql_wire::{Line, Stream};
 use rand::seq::IndexedRandom;
 use tokio::net::{TcpListener, TcpStream};
@@ -25,6 +26,8 @@ use crate::listener;
 const CHANGE: Duration = Duration::from_secs(20);
 /// Pause between two looks at a change.
 const LOOK: Duration = Duration::from_millis(10);
+/// Longest time between the end of a promise and the tables that it has made.
+const TABLES: Duration = Duration::from_secs(1);
 
 /// Who hears other instances.
 pub(super) struct Host {
@@ -68,6 +71,11 @@ impl Host {
                 Some(_) => Answer::Later(reason),
             };
             return guest.answer(answer).await;
+        }
+        if guest.hello.wish.expects_tables() && self.keeps_nothing().await {
+            let reason = "it has none of the database's tables: start it with its own directory. \
+                          If they are lost for good, give it 0 in cluster.weights, and then drop them";
+            return guest.answer(Answer::Refused(reason.to_owned())).await;
         }
         let knows = self.knows(&guest.hello);
         let wish = match (std::mem::replace(&mut guest.hello.wish, Wish::Status), &self.database) {
@@ -157,6 +165,12 @@ impl Host {
                 guest.answer(answer.map_or_else(Answer::Refused, |()| Answer::Welcome)).await;
             }
         }
+    }
+
+    /// Has this cluster no tables of other databases, and none on their way? Only a leader says so.
+    async fn keeps_nothing(&self) -> bool {
+        let is_empty = |core: Rc<Core>| core.keeps_for().is_empty() && core.holdings().prepared.is_empty();
+        !holds_within(TABLES, || !self.replica.core().is_some_and(is_empty)).await
     }
 
     /// Is it an instance of this cluster, or one that was told to become one?
@@ -310,13 +324,20 @@ impl Host {
     }
 
     pub(super) async fn until(&self, done: impl Fn() -> bool) -> Result<(), String> {
-        let deadline = Instant::now() + CHANGE;
-        while !done() {
-            if Instant::now() > deadline {
-                return Err("the cluster did not agree in time: are more than half of its instances there?".to_owned());
-            }
-            tokio::time::sleep(LOOK).await;
+        match holds_within(CHANGE, done).await {
+            true => Ok(()),
+            false => Err("the cluster did not agree in time: are more than half of its instances there?".to_owned()),
         }
-        Ok(())
     }
+}
+
+async fn holds_within(patience: Duration, holds: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + patience;
+    while !holds() {
+        if Instant::now() > deadline {
+            return false;
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+    true
 }

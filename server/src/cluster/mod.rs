@@ -65,7 +65,7 @@ pub(crate) use self::archive::{Keeping, archive, restore as restore_from_archive
 use self::arrival::{Found, fetch_image, first_image, found, join, missed_by};
 use self::asking::ask;
 pub(crate) use self::backup::backup;
-pub(crate) use self::branches::Branches;
+pub(crate) use self::branches::{Branches, Sought};
 use self::credentials::Credentials;
 use self::front::Front;
 pub(crate) use self::gateway::serve_there;

@@ -429,7 +429,7 @@ impl Replica {
         };
         let inner = Reception { auth: Auth::Trust, keeps_readers: true, ..reception()? };
         let doors = (Rc::new(Door::new(reception()?, most)), Rc::new(Door::new(inner, most)));
-        tiers::look_after(&core)?;
+        tiers::look_after(&self.tiers, &core)?;
         let door = doors.0.clone();
         let way: listener::Way = Rc::new(move |stream| listener::welcome(stream, &door));
         serve_there(&self.tiers, &core, &way);
