@@ -444,3 +444,39 @@ fn web_applications_spread_all_their_tables() {
         assert!(output.status.success(), "{script}: {report}\n{errors}");
     }
 }
+
+/// The transaction has seen a child, and comes to the parent's cluster when both have gone.
+#[test]
+fn a_reference_is_not_called_broken_for_rows_of_two_moments() {
+    let tiers = Tiers::start_with(&["hot", "cold"], &["instance.durability=os"]);
+    let (mut late, mut other) = (tiers.home.connect(), tiers.home.connect());
+    other.ok("create role app");
+    for place in ["in tier cold", ""] {
+        for when in ["", "initially deferred"] {
+            other.ok(&format!(
+                "drop table if exists child, parent; create table parent (id int primary key) in tier hot; \
+                 create table child (id int primary key, parent int references parent {when}) {place}; \
+                 grant select, insert on child to app"
+            ));
+            let fill = "insert into parent values (1); insert into child values (1, 1)";
+            let begin = "begin; set local role app; select parent from child";
+            other.ok(fill);
+            assert_eq!(late.ok(begin).value(), "1");
+            other.ok("delete from child; delete from parent");
+            assert_eq!(late.err("insert into child values (2, 1); commit"), "40001", "{place} {when}");
+            late.ok("rollback");
+
+            other.ok(fill);
+            late.ok(begin);
+            assert_eq!(late.err("insert into child values (2, 7); commit"), "23503", "{place} {when}");
+            late.ok("rollback");
+
+            // The other way round: the child that holds on to its parent has gone.
+            late.ok("begin; select from child");
+            other.ok("delete from child");
+            let ended = late.query("delete from parent; commit").err().map(|failure| failure.code);
+            assert_eq!(ended.as_deref(), Some("40001"), "{place} {when}");
+            late.ok("rollback");
+        }
+    }
+}

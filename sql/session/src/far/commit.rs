@@ -18,8 +18,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_base::{Fate, LogIndex, fault};
-use cairn_sql_catalog::decided;
+use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Oid, decided};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Decision, LockMode};
 use futures::future::join_all;
@@ -187,10 +188,25 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
         for (cluster, lock) in self.words_to_lock(tables) {
-            let words = format!("SET LOCAL {ALL_ROWS} = 'on'; {lock} IN {mode} MODE; SET LOCAL {ALL_ROWS} = 'off'");
-            self.command_in(&cluster, &words, deadline).await?;
+            self.command_in(&cluster, &words_for_all_rows(&lock, mode), deadline).await?;
         }
         Ok(())
+    }
+
+    /// 40001 if a SERIALIZABLE transaction has read rows of these tables that have changed since, as its commit would find out. It sees each
+    /// cluster from another moment on, so such rows may contradict those of the next one.
+    pub(super) async fn check_reads_of(&mut self, tables: [Oid; 2], deadline: Option<Instant>) -> Result<(), Failure> {
+        if !self.state.active_ref().is_some_and(|active| active.isolation == IsolationLevel::Serializable) {
+            return Ok(());
+        }
+        let catalog = self.catalog();
+        let tables: Vec<Arc<Table>> = tables.iter().filter_map(|table| catalog.table(*table).cloned()).collect();
+        for (cluster, lock) in self.words_to_lock(&tables) {
+            if self.far.takes_part_on(&cluster) {
+                self.command_in(&cluster, &words_for_all_rows(&lock, "ACCESS SHARE"), deadline).await?;
+            }
+        }
+        Ok(tables.iter().try_for_each(|table| self.see_all_rows(table.oid))?)
     }
 
     /// The same for `LOCK TABLE`, which takes no snapshot: where the transaction has not begun, such commits are only waited for. No new
@@ -334,6 +350,10 @@ impl Core {
             _ => Err(unknown("the transaction log failed".to_owned())),
         }
     }
+}
+
+fn words_for_all_rows(lock: &str, mode: &str) -> String {
+    format!("SET LOCAL {ALL_ROWS} = 'on'; {lock} IN {mode} MODE; SET LOCAL {ALL_ROWS} = 'off'")
 }
 
 fn names(parts: &[Joined]) -> Vec<String> {

@@ -152,6 +152,11 @@ impl Branches {
         self.lost || self.joined.iter().any(|joined| joined.takes_part)
     }
 
+    /// Does the one on this cluster?
+    pub(super) fn takes_part_on(&self, cluster: &Arc<str>) -> bool {
+        self.joined.iter().any(|joined| joined.tier == *cluster && joined.takes_part)
+    }
+
     /// The transaction is given up. The other sides notice that nobody speaks to them any more.
     pub(crate) fn give_up(&mut self) {
         self.joined.retain(|joined| !joined.takes_part);
@@ -360,9 +365,7 @@ impl Session {
 
     /// Will later statements of the transaction see a cluster as the running one does, because it is the first there?
     fn keeps_first_sight(&self, tier: &Arc<str>) -> bool {
-        !self.far.ends_here
-            && self.keeps_snapshots()
-            && !self.far.joined.iter().any(|joined| joined.tier == *tier && joined.takes_part)
+        !self.far.ends_here && self.keeps_snapshots() && !self.far.takes_part_on(tier)
     }
 
     /// Does a branch of the running transaction have its snapshot from when it begins?

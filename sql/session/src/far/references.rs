@@ -121,6 +121,7 @@ impl Session {
             if !wanted.is_empty() && !self.put_off(table, key, &mut wanted, false) {
                 let missing = self.missing_parents(key, &wanted, deadline).await?;
                 if let Some(values) = missing.into_values().next() {
+                    self.check_reads_of([table.oid, key.target], deadline).await?;
                     return Err(self.no_parent(table, key, &values)?.into());
                 }
             }
@@ -171,6 +172,7 @@ impl Session {
             let parent = catalog.table(key.target).filter(|_| due.is_gone);
             let missing = self.missing_parents(key, &due.values.clone(), deadline).await?;
             if let Some(values) = self.first_referring(table, key, &missing, deadline).await? {
+                self.check_reads_of([table.oid, key.target], deadline).await?;
                 return Err(match parent {
                     Some(parent) => self.still_referenced(parent, &values, table, key)?,
                     None => self.no_parent(table, key, &values)?,
@@ -356,10 +358,9 @@ impl Session {
         }
         // Another row of the statement may have taken the key.
         let missing = if restricts { gone } else { self.missing_parents(key, &gone, deadline).await? };
-        match self.first_referring(child, key, &missing, deadline).await? {
-            Some(values) => Err(self.still_referenced(table, &values, child, key)?.into()),
-            None => Ok(()),
-        }
+        let Some(values) = self.first_referring(child, key, &missing, deadline).await? else { return Ok(()) };
+        self.check_reads_of([child.oid, table.oid], deadline).await?;
+        Err(self.still_referenced(table, &values, child, key)?.into())
     }
 
     /// Lets rows follow a key that has changed, or refer to nothing.
