@@ -1,12 +1,12 @@
-//! A table comes to a cluster at the very moment at which that leaves.
+//! A cluster leaves at the very moment at which a table comes to it, or a transaction commits there.
 
 use std::collections::BTreeSet;
 
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::Client;
 use cairn_sim_tiers::swarm::Swarm;
-use cairn_sim_tiers::time::MILLI;
-use cairn_sim_tiers::world::HOME;
+use cairn_sim_tiers::time::{MILLI, SECOND};
+use cairn_sim_tiers::world::{HOME, words};
 
 const WRITE: u64 = 10 * MILLI;
 
@@ -46,4 +46,36 @@ fn the_cluster_stays_for_the_table_or_the_statement_is_refused() {
         // It comes in time, or the tier has no instances.
         assert_eq!(errors, [None, Some("55000".to_owned())].into(), "{statement}");
     }
+}
+
+/// A transaction has a snapshot of a cluster whose tables it does not use, so these can go. The database dies during its commit.
+#[test]
+fn no_promise_waits_for_a_cluster_that_has_gone() {
+    const TABLES: &str = "create table spread (id int primary key, n int unique) distributed by (id) in tier hot; \
+                          create table far (id int primary key) in tier cold";
+    let seen = scripted(Swarm { moves: MILLI, settles: WRITE, ..Swarm::fixed(2, 0, MILLI) }, |run| {
+        let world = run.world.clone();
+        let begin = async move {
+            let mut client = Client::connect(&world.net, HOME).await?;
+            client.ask(TABLES).await?;
+            world.time.sleep(SECOND).await;
+            client.ask("begin isolation level repeatable read; insert into far values (1)").await.map(|_| client)
+        };
+        let mut client = run.wait_for(begin).expect("it ends").expect("it begins");
+        run.stall("cold", 3 * SECOND);
+        run.wait_for(async move { drop(tokio::task::spawn_local(async move { client.ask("commit").await })) });
+        run.release("hot_2_1".to_owned());
+        let time = run.world.time.clone();
+        run.wait_for(async move { time.sleep(2 * SECOND).await });
+        run.restart(HOME);
+        let world = run.world.clone();
+        let look = async move {
+            world.time.sleep(3 * SECOND).await;
+            let mut client = Client::connect(&world.net, HOME).await?;
+            client.ask("insert into far values (2)").await?;
+            client.ask("select clusters from cairn_table where tablename = 'spread'").await
+        };
+        run.wait_for(look).expect("it ends").map(|rows| words(&rows))
+    });
+    assert_eq!(seen, Ok("{hot/1}".to_owned()));
 }

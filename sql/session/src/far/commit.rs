@@ -253,6 +253,8 @@ impl Session {
         let (core, deadline) = (self.core.clone(), self.deadline());
         let name = undertaking.name.clone();
         self.settle_deferred().await?;
+        // With the promise here they all stay.
+        parts.iter().try_for_each(|part| part.departure.check(&part.tier))?;
         let Some(active) = self.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
         let id = active.txn.id();
         let clusters = names(&parts);

@@ -21,6 +21,7 @@ use super::moment::{self, Names, Shares};
 use super::news::{Glance, Rows};
 use super::references::Due;
 use super::seat::Seat;
+use super::sets::Departure;
 use crate::block::isolation_name;
 use crate::failure::{Failure, try_again};
 use crate::session::Session;
@@ -124,6 +125,7 @@ impl Constrain {
 pub(super) struct Joined {
     pub(super) tier: Arc<str>,
     pub(super) branch: Branch,
+    pub(super) departure: Departure,
     /// The followed settings there, and the session's own.
     settings: Vec<(String, String)>,
     /// It takes part in the running transaction.
@@ -318,13 +320,18 @@ impl Session {
         // One may still bring the news of the last transaction.
         self.far.joined.extend(self.far.free.take());
         // One that has ended while nobody needed it is not missed.
-        self.far.joined.retain_mut(|joined| joined.tier != *tier || joined.takes_part || joined.branch.is_open());
+        let is_there = |joined: &mut Joined| !joined.departure.has_happened() && joined.branch.is_open();
+        self.far.joined.retain_mut(|joined| joined.tier != *tier || joined.takes_part || is_there(joined));
         let of_tier = |joined: &Joined| joined.tier == *tier;
         let takes_part = self.far.joined.iter().position(|joined| of_tier(joined) && joined.takes_part);
         let known = takes_part.or_else(|| self.far.joined.iter().position(of_tier));
         let mut joined = match known {
-            Some(at) => self.far.joined.swap_remove(at),
+            Some(at) => {
+                self.far.joined[at].departure.check(tier)?;
+                self.far.joined.swap_remove(at)
+            }
             None => {
+                let departure = self.core.departure_of(tier);
                 let aside = || self.core.aside(tier);
                 let opened = Box::pin(self.core.open_branch(tier, &self.presence.user, self.database.oid, aside));
                 let branch = self.interruptible(deadline, opened).await??;
@@ -332,6 +339,7 @@ impl Session {
                 Joined {
                     tier: tier.clone(),
                     branch,
+                    departure,
                     settings: Vec::new(),
                     takes_part: false,
                     newest: Timestamp::ZERO,

@@ -1,5 +1,6 @@
 //! Which clusters keep tiers of this one's tables: those that the configuration names, and replica sets that new instances have formed.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::branch::{Aside, Line};
 use crate::core::{Core, CoreConfig, LocalFuture};
-use crate::failure::catalog_error;
+use crate::failure::{catalog_error, try_again};
 
 /// All of them, at one moment.
 #[derive(Clone, Default)]
@@ -62,12 +63,44 @@ impl Sets {
     }
 }
 
+/// Has a cluster left? Its process may still answer then, and its name may go to another one.
+#[derive(Clone, Default)]
+pub(super) struct Departure(Rc<Cell<bool>>);
+
+impl Departure {
+    pub(super) fn has_happened(&self) -> bool {
+        self.0.get()
+    }
+
+    /// 40001 if it has.
+    pub(super) fn check(&self, cluster: &str) -> Result<(), SqlError> {
+        match self.has_happened() {
+            true => Err(try_again(format!("cluster \"{cluster}\" has left while the transaction ran"))),
+            false => Ok(()),
+        }
+    }
+}
+
 impl Core {
+    /// That of the cluster that has this name now.
+    pub(super) fn departure_of(&self, cluster: &str) -> Departure {
+        self.undertakings.departures.borrow_mut().entry(cluster.to_owned()).or_default().clone()
+    }
+
+    /// A cluster has left, and the next one of its name is another one.
+    fn see_off(&self, cluster: &str) {
+        if let Some(departure) = self.undertakings.departures.borrow_mut().remove(cluster) {
+            departure.0.set(true);
+        }
+    }
+
     /// These are the sets from now on.
     pub(crate) fn take_sets(&self, sets: Sets) {
         // Transactions that have reached out end as they have begun.
         self.has_far_tiers.set(self.has_far_tiers.get() || sets.reach_out());
-        *self.sets.borrow_mut() = sets;
+        let before = self.sets.replace(sets).formed;
+        let now: Vec<String> = self.replica_sets().iter().map(ReplicaSet::name).collect();
+        before.iter().map(ReplicaSet::name).filter(|name| !now.contains(name)).for_each(|name| self.see_off(&name));
     }
 
     /// Copies that a command has given a tier.
@@ -174,14 +207,21 @@ impl Core {
     }
 
     /// 55P03 while somebody changes tables, who may be about to bring some there. Nobody begins to until the log has the change: only then do
-    /// statements see that the set has gone.
+    /// statements see that the set has gone. It stays while a promise here names it: after a crash only its word could decide that.
     async fn forget_set(&self, name: &str) -> Result<(), SqlError> {
         let locked = self.with_shard(lock_catalog_at_once).map_err(catalog_error)?;
         let forget = |sets: &mut Vec<ReplicaSet>| {
             sets.retain(|other| !(other.leaves && other.name() == name));
             Ok(())
         };
-        let done = if self.is_used(name) { Ok(()) } else { self.change_sets(forget).await };
+        let has_a_say = self.prepared.table().values().any(|one| one.clusters.iter().any(|cluster| cluster == name));
+        let mut done = Ok(());
+        if !has_a_say && !self.is_used(name) {
+            // No promise names it from now on, and its name may be taken again before the sets are read anew.
+            self.departure_of(name).0.set(true);
+            done = self.change_sets(forget).await;
+            self.see_off(name);
+        }
         self.with_shard(|shard| shard.abort(locked));
         done
     }

@@ -29,6 +29,7 @@ use super::doubts::Doubts;
 use super::join::unreachable;
 use super::moment::Shared;
 use super::news::{Knows, News, Rows};
+use super::sets::Departure;
 use crate::core::Core;
 use crate::failure::{catalog_error, txn_error};
 use crate::two_phase::Shape;
@@ -71,6 +72,8 @@ pub(crate) struct Undertakings {
     pub(super) changes_engine: RefCell<Option<Arc<Table>>>,
     /// Why rows do not get to where they belong.
     pub(super) misplaced: RefCell<String>,
+    /// By cluster: what tells its branches when it leaves.
+    pub(super) departures: RefCell<BTreeMap<String, Departure>>,
 }
 
 impl Default for Undertakings {
@@ -93,6 +96,7 @@ impl Default for Undertakings {
             balances: tokio::sync::Mutex::default(),
             changes_engine: RefCell::default(),
             misplaced: RefCell::default(),
+            departures: RefCell::default(),
         }
     }
 }
