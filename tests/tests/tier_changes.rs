@@ -235,6 +235,28 @@ fn a_copy_that_has_missed_changes_is_made_anew() {
     });
 }
 
+#[test]
+fn what_was_left_on_a_cluster_gives_way_to_a_new_name() {
+    let mut tiers = Tiers::start(&[]);
+    let mut client = tiers.home.connect();
+    client.ok("create schema next; create table one (id int primary key) distributed globally; \
+               create table next.one (id int primary key) distributed globally");
+    eventually(60, "the cluster has copies", || tiers.inside(0).query("select from one, next.one").is_ok());
+    tiers.home.set_parameter("cluster.tiers", "");
+    tiers.home.restart().expect("it starts without the cluster");
+    let mut client = tiers.home.connect();
+    eventually(60, "they are dropped here alone", || client.query("drop table one, next.one").is_ok());
+    tiers.learn();
+
+    let mut client = tiers.home.connect();
+    tiers.inside(0).ok("create table theirs as select 7 as id");
+    client.ok("create table new (id int primary key) in tier cold; insert into new values (1)");
+    assert_eq!(client.err("alter table new rename to theirs"), "42P07");
+    client.ok("alter table new rename to one; alter table one set schema next");
+    assert_eq!(client.ok("select id from next.one").value(), "1");
+    assert_eq!(tiers.inside(0).ok("select id from theirs").value(), "7");
+}
+
 /// Such a transaction cannot promise here, and commits here when the others have.
 #[test]
 fn changes_beside_a_notification_happen_whole_or_not_at_all() {

@@ -122,6 +122,7 @@ impl Session {
             let (was, is) =
                 (Outline { catalog: before, cluster: &cluster }, Outline { catalog: &catalog, cluster: &cluster });
             let mut changes = is.changes_since(was, values, remade)?;
+            changes.columns.splice(0..0, self.free_new_names(was, is, remade, deadline).await?);
             changes.columns.extend(self.mark_types(is, &is.types_new_since(was, remade), deadline).await?);
             if fills.is_empty() {
                 changes.columns.append(&mut changes.rules);
@@ -139,6 +140,31 @@ impl Session {
             self.command_on(&cluster, &rules, deadline).await?;
         }
         Ok(())
+    }
+
+    /// The commands by which what this database has left behind on a cluster gives way to tables that are renamed.
+    async fn free_new_names(
+        &mut self,
+        was: Outline<'_>,
+        is: Outline<'_>,
+        remade: Option<Oid>,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<String>, Failure> {
+        let old: BTreeSet<String> = was.tables().map(|table| was.name(table)).collect();
+        let kept = was.tables().filter_map(|table| is.catalog.table(table.oid));
+        let kept = kept.filter(|table| table.is_on(is.cluster) && Some(table.oid) != remade);
+        let mut commands = Vec::new();
+        for name in kept.map(|table| is.name(table)).filter(|name| !old.contains(name)) {
+            commands.push(self.give_way(&is.cluster.into(), &name, deadline).await?);
+        }
+        Ok(commands)
+    }
+
+    /// The command that frees a table's name on a cluster. 42P07 if somebody else has it there.
+    async fn give_way(&mut self, cluster: &Arc<str>, name: &str, deadline: Option<Instant>) -> Result<String, Failure> {
+        let mark = self.core.name_for_others().await?;
+        self.check_free(cluster, name, &is_others("class", name, &mark), deadline).await?;
+        Ok(format!("DROP TABLE IF EXISTS {name} CASCADE"))
     }
 
     /// What the statement gives to the rows that other clusters have.
@@ -247,9 +273,8 @@ impl Session {
             let outline = Outline { catalog: &catalog, cluster };
             let mut commands = outline.extensions_and_collations();
             for table in tables {
-                let name = outline.name(table);
-                self.check_free(cluster, &name, &is_others("class", &name, &mark), deadline).await?;
-                commands.extend([outline.provide_schema(table.schema), format!("DROP TABLE IF EXISTS {name} CASCADE")]);
+                let way = self.give_way(cluster, &outline.name(table), deadline).await?;
+                commands.extend([outline.provide_schema(table.schema), way]);
             }
             let types = outline.types_lacking(tables);
             commands.extend(types.iter().flat_map(|ty| outline.make_type(ty)));
