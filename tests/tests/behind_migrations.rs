@@ -93,7 +93,11 @@ fn a_statement_gives_the_columns_that_its_table_has_in_the_end() {
 #[test]
 fn so_does_one_that_is_parsed_meanwhile() {
     with_sessions("parsed", |[one, two]| {
-        for (begin, text) in [("begin", "select * from t"), ("", "delete from t returning *")] {
+        for (begin, text) in [
+            ("begin", "select * from t"),
+            ("", "delete from t returning *"),
+            ("", "select * from t union select * from t"),
+        ] {
             one.ok("drop table if exists t; create table t (id int); insert into t values (1)");
             two.ok(begin);
             let (answers, failure) =

@@ -17,6 +17,7 @@ use crate::block::State;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::prepared::Prepared;
+use crate::query::Route;
 use crate::run::{Completed, Wish, is_plain_read};
 use crate::session::Session;
 
@@ -74,7 +75,7 @@ impl Session {
     }
 
     /// Would a statement wait for somebody who may change one of its tables? Then Parse cannot say yet what it takes and gives.
-    pub(crate) fn would_wait(&self, prepared: &Prepared) -> bool {
+    pub(crate) fn would_wait(&mut self, prepared: &Prepared) -> bool {
         let has_types = prepared.columns().is_some() || !prepared.params().is_empty();
         if !has_types || self.core.is_host() || self.is_failed() {
             return false;
@@ -82,8 +83,9 @@ impl Session {
         if self.may_be_reshaped(prepared) {
             return true;
         }
-        if matches!(self.state, State::Idle) && is_plain_read(prepared) && !self.reaches_out(prepared) {
-            // It takes no locks.
+        let is_lone_read = matches!(self.state, State::Idle) && is_plain_read(prepared) && !self.reaches_out(prepared);
+        if is_lone_read && !prepared.escalated.is_noted() && matches!(self.route(prepared), Ok(Route::Short(_))) {
+            // It takes no locks, as long as it does not go to analytics.
             return false;
         }
         let (own, objects) = (self.state.active_ref().map(|active| &active.txn), self.database.home.objects);
