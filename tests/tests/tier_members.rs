@@ -174,16 +174,25 @@ fn a_cluster_of_the_configuration_does_not_answer_without_its_rows() {
     assert_eq!(tiers.home.connect().ok("select count(*) from t").value(), "100");
 }
 
-#[test]
-fn a_session_does_not_take_a_set_that_has_left_for_the_next_one_of_its_name() {
+fn with_two_sets() -> Cluster {
     let mut cluster = Cluster::with_hot_tier(1);
     (0..2).for_each(|_| cluster.add_hot());
     cluster.until("hot/2: 1 copy");
+    cluster
+}
+
+/// Nobody stops its process.
+fn send_second_away(cluster: &Cluster) {
+    cluster.command(&["expel", "hot_2_1"]).expect("hot/1 takes its rows");
+    eventually(60, "it has left", || !cluster.status().contains("hot_2_1"));
+}
+
+#[test]
+fn a_session_does_not_take_a_set_that_has_left_for_the_next_one_of_its_name() {
+    let mut cluster = with_two_sets();
     let mut client = cluster.connect(0);
     client.ok("create table old (id int primary key) distributed by (id) in tier hot; drop table old");
-    // Nobody stops it.
-    cluster.command(&["expel", "hot_2_1"]).expect("it has no rows");
-    eventually(60, "it has left", || !cluster.status().contains("hot_2_1"));
+    send_second_away(&cluster);
     cluster.add_hot();
     cluster.until("All is well: 1 copy; hot/1: 1 copy; hot/2: 1 copy.");
     client.ok("create table t (id int primary key) distributed by (id) in tier hot");
@@ -194,15 +203,12 @@ fn a_session_does_not_take_a_set_that_has_left_for_the_next_one_of_its_name() {
 /// Unique keys over clusters make it a transaction in which all that it has a snapshot of have a say.
 #[test]
 fn a_set_that_has_left_takes_no_part_in_a_commit() {
-    let mut cluster = Cluster::with_hot_tier(1);
-    (0..2).for_each(|_| cluster.add_hot());
-    cluster.until("hot/2: 1 copy");
+    let cluster = with_two_sets();
     let mut client = cluster.connect(0);
     client.ok("create table t (id int primary key, n int unique) distributed by (id) in tier hot");
     client.ok("create table near (id int)");
     client.ok("begin isolation level repeatable read; insert into near values (1)");
-    cluster.command(&["expel", "hot_2_1"]).expect("hot/1 takes its rows");
-    eventually(60, "it has left", || !cluster.status().contains("hot_2_1"));
+    send_second_away(&cluster);
     assert_eq!(client.err("commit"), "40001");
     client.ok("begin isolation level repeatable read; insert into near values (2); commit");
     assert_eq!(client.ok("select id from near").value(), "2");
