@@ -451,3 +451,22 @@ fn garbage_at_the_door_for_instances_harms_nobody() {
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && told.contains("no cairn instance"), "{told}");
 }
+
+#[test]
+fn commands_say_what_to_do_where_no_instance_listens() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let copy = directory.path().join("copy");
+    let copy = copy.to_str().expect("UTF-8");
+    let mut cluster = Cluster::found(1);
+    let address = format!("127.0.0.1:{}", cluster.peers[0]);
+    for command in [&["status"][..], &["copies", "3"], &["backup", copy]] {
+        let told = cluster.ask(0, command).expect_err("it is a node that is alone");
+        assert!(told.contains(&format!("no instance listens at {address}")), "{command:?}: {told}");
+        assert!(told.contains("its own address as --peer"), "{command:?}: {told}");
+    }
+    let node = &mut cluster.instances[0];
+    node.kill();
+    node.set_parameter("instance.peer", &address);
+    node.restart().expect("it becomes a cluster of one");
+    cluster.until_well(1);
+}

@@ -219,7 +219,14 @@ pub(super) async fn dial(
     (cluster, from): (Option<&str>, u64),
     wish: Wish,
 ) -> Result<(Line, Answer), NoGreeting> {
-    let lost = |reason: std::io::Error| NoGreeting::Lost(format!("{address}: {reason}"));
+    let lost = |reason: std::io::Error| {
+        NoGreeting::Lost(match reason.kind() {
+            std::io::ErrorKind::ConnectionRefused => format!(
+                "no instance listens at {address}: start it, or, if it is a node that is alone, give it its own address as --peer"
+            ),
+            _ => format!("{address}: {reason}"),
+        })
+    };
     let strange =
         || NoGreeting::Lost(format!("{address} answers, but is no cairn instance of this version, or wants TLS"));
     let silent = || NoGreeting::Lost(format!("{address} says nothing: it hangs, wants TLS, or is no cairn instance"));
