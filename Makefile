@@ -112,17 +112,22 @@ sim-cluster:
 sim-cluster-campaign:
 	@cargo run --release -q -p cairn-sim -- campaign $(SEEDS) $(FIRST) cluster
 
-# One database over several clusters. Built as all tests are: DataFusion is not compiled again.
-SIM_TIERS := cargo run --release -q --workspace --bin sim-tiers
+# One database over several clusters. Built with the features of the whole workspace, as all tests are, so that DataFusion is not
+# compiled again; `cargo run` cannot do that.
+BUILD_SIM_TIERS := cargo build --release -q --workspace --bin sim-tiers
+SIM_TIERS := $(CARGO_TARGET_DIR)/release/sim-tiers
 
 sim-tiers:
-	@$(SIM_TIERS) -- run $(SEED) $(PRINT)
+	@$(BUILD_SIM_TIERS)
+	@$(SIM_TIERS) run $(SEED) $(PRINT)
 
 sim-tiers-campaign:
-	@$(SIM_TIERS) -- campaign $(SEEDS) $(FIRST)
+	@$(BUILD_SIM_TIERS)
+	@$(SIM_TIERS) campaign $(SEEDS) $(FIRST)
 
 sim-tiers-negative:
-	@$(SIM_TIERS) --features cairn-sim-tiers/deliberate-bugs -- bugs
+	@$(BUILD_SIM_TIERS) --features cairn-sim-tiers/deliberate-bugs
+	@$(SIM_TIERS) bugs
 
 sim-shrink:
 	@cargo run --release -q -p cairn-sim -- shrink $(SEED) $(STEPS) $(TRIM)
