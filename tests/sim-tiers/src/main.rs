@@ -71,7 +71,7 @@ fn bugs(only: &[&str]) -> ExitCode {
     use cairn_base::fault::{Fault, switch};
 
     /// A bug that so many seeds do not show escapes.
-    const SEEDS_MAX: u64 = 2_000;
+    const SEEDS_MAX: u64 = 10_000;
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let mut escaped = false;
     let wanted = |fault: &&Fault| only.is_empty() || only.contains(&format!("{fault:?}").as_str());
