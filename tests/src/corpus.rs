@@ -28,8 +28,11 @@ impl Statement {
     }
 }
 
-/// All files, by name. Tests run in their package's directory.
+/// All files by name, or those that `CAIRN_CORPUS` lists, as in `joins,triggers`. Tests run in their package's directory.
 pub fn files() -> Vec<PathBuf> {
+    if let Some(names) = std::env::var("CAIRN_CORPUS").ok().filter(|names| !names.is_empty()) {
+        return names.split(',').map(|name| PathBuf::from(format!("sql/{name}.sql"))).collect();
+    }
     let mut files: Vec<_> = std::fs::read_dir("sql")
         .expect("the corpus")
         .map(|entry| entry.expect("an entry").path())

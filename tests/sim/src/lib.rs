@@ -20,7 +20,7 @@
 //! (what must stay true), `oracle` (what is true), `check` (how the two are compared), `life` (crash and recovery).
 //!
 //! **What it cannot see**: races inside memtx between threads (its own torture tests and sanitizers look for those),
-//! io_uring and real file systems (`tests/tests/crash.rs`), and RocksDB, for which an engine stands in that behaves like
+//! io_uring and real file systems (`tests/tests/e2e/crash.rs`), and RocksDB, for which an engine stands in that behaves like
 //! it towards the layers above.
 
 pub mod campaign;

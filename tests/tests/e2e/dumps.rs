@@ -10,7 +10,7 @@ use cairn_tests::{Server, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-mod dumps_generated;
+mod generated;
 
 /// Dumps one server into another, by way of a directory.
 type Way = fn(&Server, &Server, &Path);
@@ -74,7 +74,7 @@ fn everything_comes_back() {
 fn generated_schemas_come_back() {
     let mut rng = StdRng::seed_from_u64(seed());
     for round in 0..number("CAIRN_DUMPS", 6) {
-        let text = dumps_generated::schema(&mut rng);
+        let text = generated::schema(&mut rng);
         let from = server();
         let directory = tempfile::tempdir().expect("a temporary directory");
         std::fs::write(directory.path().join("made"), &text).expect("the schema can be written");

@@ -4,8 +4,8 @@ use rand::Rng;
 use rand::prelude::IndexedRandom;
 use rand::rngs::StdRng;
 
-use crate::query;
-use crate::tables::{KINDS, Kind, Table};
+use super::query;
+use super::tables::{KINDS, Kind, Table};
 
 /// What an expression may name.
 #[derive(Clone, Debug, Default)]

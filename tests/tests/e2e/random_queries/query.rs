@@ -5,8 +5,8 @@ use rand::Rng;
 use rand::prelude::{IndexedRandom, SliceRandom};
 use rand::rngs::StdRng;
 
-use crate::expression::{Scope, condition, expression};
-use crate::tables::{KINDS, Kind, Table};
+use super::expression::{Scope, condition, expression};
+use super::tables::{KINDS, Kind, Table};
 
 /// A whole query.
 pub(crate) fn statement(rng: &mut StdRng, tables: &[Table]) -> String {
