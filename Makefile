@@ -1,8 +1,24 @@
-# Two commands do everything on a fresh Debian machine with Rust: `make run` and `make test`.
-# Build products go to $CARGO_TARGET_DIR, by default a cache outside the clone, so that a second clone builds nothing anew.
+# `make run` and `make test` work on a fresh Debian machine with Rust. docs/testing.md describes the builds and the test targets.
+# Build products go to $CARGO_TARGET_DIR, by default a cache outside the clone, so that all clones share the compiled dependencies.
 
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/cairn/target
+TOOLS := $(or $(CAIRN_TOOLS),$(HOME)/.cache/cairn/tools)
+# scripts/install-tools puts pgbench and cargo-nextest here when the machine has none.
+export PATH := $(PATH):$(TOOLS)/bin
+
+# The release build.
 CAIRN := $(CARGO_TARGET_DIR)/release/cairn
+
+# The test build: .cargo/fast.toml. It shares the dependencies with the release build and puts its programs in another directory.
+# The deliberate bugs are compiled in and switched off, so that their tests need no second build.
+FAST := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/fast cargo
+FAST_OPTIONS := --config .cargo/fast.toml --release --workspace \
+	--features cairn-negative/deliberate-bugs,cairn-sim-tiers/deliberate-bugs
+FAST_CAIRN := $(CARGO_TARGET_DIR)/fast/release/cairn
+NEXTEST := CAIRN_BIN=$(FAST_CAIRN) $(FAST) nextest run $(FAST_OPTIONS)
+
+# End-to-end tests against the release build, for long runs. A filter and the options of the test harness follow.
+E2E := CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test e2e --
 
 # RocksDB, compiled once for all clones: scripts/build-rocksdb. Elsewhere its crate compiles it, which takes longer.
 ifeq ($(shell uname -sm),Linux x86_64)
@@ -10,12 +26,16 @@ export ROCKSDB_LIB_DIR ?= $(HOME)/.cache/cairn/rocksdb
 export ROCKSDB_STATIC ?= 1
 endif
 
-.PHONY: help run cluster build test compare crash faults troubles fixture clients sim sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus bench-build bench-peers bench-pgbench bench-index bench-log bench-engines bench-engine bench-keyvalue bench-tools bench-tpcc bench-tpch bench-tpcds bench-clickbench bench-recovery bench-quick bench-full profile
+.PHONY: help run cluster build dist check test smoke record compare crash faults troubles fixture clients sim sim-cluster sim-cluster-campaign sim-tiers sim-tiers-campaign sim-tiers-negative sim-shrink sim-campaign negative model tsan asan miri races churn fmt clippy doc tools test-tools torture fuzz fuzz-all corpus bench-build bench-peers bench-pgbench bench-index bench-log bench-engines bench-engine bench-keyvalue bench-tools bench-tpcc bench-tpch bench-tpcds bench-clickbench bench-recovery bench-quick bench-full
 
 help:
 	@echo "make run      installs what is missing, builds, starts a node (psql -p 4327)"
 	@echo "make cluster  the same for three instances that keep the same data"
 	@echo "make test     installs what is missing, builds, runs every test"
+	@echo "make test T=crash::   only the tests whose names contain this text"
+	@echo "make test SQL=joins   only tests/sql/joins.sql; make record SQL=joins records PostgreSQL's answers to it"
+	@echo "make check    format, clippy, unit tests and the SQL corpus: run it before a commit"
+	@echo "make smoke    a few end-to-end tests against the release build"
 	@echo "make crash    1,000 times kill -9 and 100 cut logs under load (CAIRN_CRASHES=n for more or less)"
 	@echo "make faults   500 errors of the disk, one at a time (CAIRN_FAULTS=n for more or less)"
 	@echo "make troubles [ROUNDS=100]  checks histories of nine instances that die, stand still and are replaced"
@@ -26,6 +46,7 @@ help:
 	@echo "make fuzz TARGET=sql [SECONDS=60] [FILE=...]   runs one fuzzer (see docs/fuzzing.md)"
 	@echo "make fuzz-all [MINUTES=30]         runs all of them, this long each in CPU time"
 	@echo "make build    builds the server: $(CAIRN)"
+	@echo "make dist     builds it with profile-guided optimization: $(CARGO_TARGET_DIR)/dist/cairn"
 	@echo "make sim SEED=7 [STEPS=1500]    one seed of the simulator; PRINT=print shows its trace"
 	@echo "make sim-shrink SEED=7         makes a failing seed small"
 	@echo "make sim-campaign [SEEDS=100000]  many of them"
@@ -42,7 +63,6 @@ help:
 	@echo "make bench-index    measures memtx's tree beside other indexes"
 	@echo "make bench-log      measures the write-ahead log beside a bare loop of write and sync"
 	@echo "make bench-keyvalue beside Redis, Tarantool and SQLite too (make bench-tools installs DuckDB for make bench-tpch)"
-	@echo "make profile        lets the compiler see the server at work anew, after a change of Cargo.lock or the compiler"
 	@echo "make doc      builds the documentation of all crates"
 
 # What a plain Debian with Rust lacks. Says what it does; works as root and with sudo.
@@ -64,40 +84,61 @@ run: build
 cluster: build
 	scripts/cluster $(CAIRN)
 
+# When T starts with the name of an end-to-end module, no other test binary is built.
+ifdef SQL
+export CAIRN_CORPUS := $(SQL)
+T ?= sql::answers_are_those_of_postgresql
+endif
+T_MODULE = $(if $(findstring ::,$(T)),tests/tests/e2e/$(firstword $(subst ::, ,$(T))))
+TEST_TARGETS = $(if $(and $(T_MODULE),$(wildcard $(T_MODULE).rs $(T_MODULE)/mod.rs)),--test e2e,--tests)
+
 test: test-tools
-	cargo build --release -p cairn
-	CAIRN_BIN=$(CAIRN) cargo test --release --workspace --no-fail-fast
+	$(FAST) build $(FAST_OPTIONS) --bin cairn $(TEST_TARGETS)
+ifdef T
+	$(NEXTEST) $(TEST_TARGETS) -- $(T)
+else
+	$(NEXTEST) $(TEST_TARGETS) --final-status-level skip
+	$(FAST) test $(FAST_OPTIONS) --doc --quiet
+endif
+
+check: test-tools fmt clippy
+	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
+	$(NEXTEST) --lib --test e2e -E 'kind(lib) | test(=sql::answers_are_those_of_postgresql) | test(/^(tidy|arrows|one_build)::/)'
+
+smoke: test-tools build
+	CAIRN_BIN=$(CAIRN) $(FAST) nextest run $(FAST_OPTIONS) --test e2e \
+		-E 'test(/^(walk|fixture|pgbench)::/) | test(=sql::answers_are_those_of_postgresql)'
+
+record: tools
+	scripts/with-postgres sh -c \
+		'CAIRN_RECORD_PORT=$$CAIRN_COMPARE_PORT $(FAST) test $(FAST_OPTIONS) --test e2e -- --exact sql::answers_are_those_of_postgresql'
 
 crash: export CAIRN_CRASHES ?= 1000
-crash: tools
-	cargo build --release -p cairn
-	CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test crash -- --nocapture --test-threads=1
+crash: build
+	$(E2E) crash:: --nocapture --test-threads=1
 
 faults: export CAIRN_FAULTS ?= 500
-faults: tools
-	cargo build --release -p cairn
-	CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test faults -- --nocapture --test-threads=1
+faults: build
+	$(E2E) faults:: --nocapture --test-threads=1
 
-troubles: tools
-	cargo build --release -p cairn
-	CAIRN_BIN=$(CAIRN) CAIRN_ROUNDS=$(ROUNDS) cargo test --release --workspace --test troubled_histories -- --nocapture --test-threads=1
-fixture: tools
-	cargo build --release -p cairn
-	CAIRN_BIN=$(CAIRN) CAIRN_FIXTURE=$(NAME) cargo test --release --workspace --test fixture -- --ignored write_a_fixture
+troubles: build
+	CAIRN_ROUNDS=$(ROUNDS) $(E2E) troubled_histories:: --nocapture --test-threads=1
+
+# WRITER is the server that writes the fixture: this commit's release build, unless another program is named.
+fixture: $(if $(WRITER),tools,build)
+	CAIRN_BIN=$(or $(WRITER),$(CAIRN)) CAIRN_FIXTURE=$(NAME) $(FAST) test $(FAST_OPTIONS) --test e2e -- --ignored \
+		$(if $(filter objects-% tiers-%,$(NAME)),fixture_objects,fixture)::write_a_fixture
 
 QUERIES ?= 200000
 SPREAD_QUERIES ?= 20000
 
-compare: tools
-	cargo build --release -p cairn
-	CAIRN_BIN=$(CAIRN) CAIRN_QUERIES=$(QUERIES) CAIRN_SPREAD_QUERIES=$(SPREAD_QUERIES) scripts/with-postgres \
-		cargo test --release --workspace --test random_queries -- --nocapture
+compare: build
+	CAIRN_QUERIES=$(QUERIES) CAIRN_SPREAD_QUERIES=$(SPREAD_QUERIES) scripts/with-postgres env $(E2E) random_queries:: --nocapture
 
 # The first time their packages are installed, which takes minutes.
-clients: tools
+clients: build
 	@scripts/install-tools clients
-	cargo build --release -p cairn
-	CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test clients -- --ignored --nocapture
+	$(E2E) clients:: --ignored --nocapture
 
 SEED ?= 1
 SEEDS ?= 100000
@@ -136,13 +177,11 @@ sim-campaign:
 	@cargo run --release -q -p cairn-sim -- campaign $(SEEDS) $(FIRST)
 
 # The long form of the tests with hostile input: a million messages, a hundred thousand texts. CAIRN_SEED=... repeats a run.
-torture: test-tools
-	cargo build --release -p cairn
-	CAIRN_BIN=$(CAIRN) CAIRN_MUTATIONS=1000000 CAIRN_TEXTS=100000 \
-		cargo test --release --workspace --test mutated_messages --test mutated_sql -- --nocapture --test-threads 1
+torture: test-tools build
+	CAIRN_MUTATIONS=1000000 CAIRN_TEXTS=100000 $(E2E) mutated_messages:: mutated_sql:: --nocapture --test-threads 1
 
 negative:
-	cargo test --release -p cairn-negative --features deliberate-bugs -- --nocapture
+	cargo test --release -p cairn-negative --features deliberate-bugs -- --include-ignored --nocapture
 
 # Memory that threads share: docs/concurrency.md.
 model tsan asan miri:
@@ -172,7 +211,7 @@ fmt:
 	cargo fmt --all --check
 
 clippy: tools
-	cargo clippy --release --workspace --all-targets -- -D warnings
+	$(FAST) clippy $(FAST_OPTIONS) --all-targets -- -D warnings
 
 doc: tools
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps
@@ -180,9 +219,6 @@ doc: tools
 # Measurements: see bench-suite/README.md. OPTIONS go to the suite.
 SUITE := $(CARGO_TARGET_DIR)/release/bench-suite
 PEERS := $(CARGO_TARGET_DIR)/release/bench-peers
-
-# Where `test-tools` puts pgbench when the machine has none. PostgreSQL's server, the peer, is not installed by itself.
-bench-%: export PATH := $(PATH):$(or $(CAIRN_TOOLS),$(HOME)/.cache/cairn/tools)/bin
 
 # Peers that no Debian package brings. Redis, Tarantool and PostgreSQL are not installed by themselves: their packages would
 # start servers.
@@ -224,7 +260,7 @@ TPCDS_DATA := $(CARGO_TARGET_DIR)/tpcds-$(TPCDS_SCALE)
 
 $(CARGO_TARGET_DIR)/tpcds-%/queries/99.sql:
 	@scripts/install-tools tpcds
-	$(or $(CAIRN_TOOLS),$(HOME)/.cache/cairn/tools)/tpcds-python/bin/python bench-suite/src/tpcds/data.py $(CARGO_TARGET_DIR)/tpcds-$* $*
+	$(TOOLS)/tpcds-python/bin/python bench-suite/src/tpcds/data.py $(CARGO_TARGET_DIR)/tpcds-$* $*
 
 bench-tpcds: bench-build $(TPCDS_DATA)/queries/99.sql
 	CAIRN_BIN=$(CAIRN) $(SUITE) tpcds --data $(TPCDS_DATA) $(OPTIONS)
@@ -250,10 +286,10 @@ bench-peers:
 bench-index: bench-peers
 	$(PEERS) index $(OPTIONS)
 
-# What the compiler knows of the server at work: docs/decisions/profile.md.
-profile: bench-build $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
-	@scripts/install-tools profile
-	@scripts/profile
+# The release build with profile-guided optimization: docs/decisions/profile.md.
+dist: bench-build $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
+	@scripts/install-tools dist
+	@scripts/dist
 
 bench-pgbench: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) pgbench $(OPTIONS)
