@@ -29,4 +29,4 @@ mod restore;
 pub use committed::{ApplyError, Committed, Large, Role};
 pub use journal::{GroupJournal, Proposals};
 pub use leadership::{Change, Leadership, Stage};
-pub use restore::{RestoreError, restore};
+pub use restore::{Replayed, RestoreError, restore, restore_with_report};

@@ -5,7 +5,7 @@ use cairn_base::seam::Rng;
 use cairn_replication::{Base, Payload, RecordKind, Restored, Restoring};
 use cairn_storage::{Log, LogHome, Registered, kept_by_any};
 use cairn_txn::Shard;
-use cairn_wal::{OpenError, Record, Resume, Wal, WalError};
+use cairn_wal::{OpenError, Record, Recovery, Resume, Wal, WalError};
 
 /// An instance could not be brought back.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +35,17 @@ pub enum RestoreError {
     Replay(#[from] cairn_txn::ReplayError),
 }
 
+/// What recovery found in the WAL and replayed.
+#[derive(Debug)]
+pub struct Replayed {
+    /// The WAL records that were read, and the incomplete tail that was truncated.
+    pub wal: Recovery,
+    /// Committed transactions that were newer than the last checkpoint.
+    pub transactions: u64,
+    /// Entries at the end of the log that are not known to be committed. The leader decides their outcome.
+    pub undecided: u64,
+}
+
 /// Reads the log and gives the shard what was certainly committed and it lacks; then the log takes records. `image`: the
 /// engines have just got one that the log does not know of; once this has returned, it does. `None`: there is no history, this instance
 /// has never had anything.
@@ -47,12 +58,27 @@ pub fn restore(
     engines: &[Registered],
     image: Option<&Base>,
 ) -> Result<Option<Restored>, RestoreError> {
+    restore_with_report(home, group, rng, log, shard, engines, image).map(|(restored, _)| restored)
+}
+
+/// Like [`restore`], and also returns what was replayed.
+pub fn restore_with_report(
+    home: LogHome,
+    group: u16,
+    rng: &mut dyn Rng,
+    log: &Log,
+    shard: &mut Shard,
+    engines: &[Registered],
+    image: Option<&Base>,
+) -> Result<(Option<Restored>, Replayed), RestoreError> {
+    let mut transactions = 0;
     let mut restoring = Restoring::new(shard.durable_point().index.0);
     let resume = Resume { from: home.noted.from, floor: LogIndex::ZERO };
     let mut take = |record: Record<'_>| -> Result<(), cairn_wal::ReplayError> {
         let kind = RecordKind::from_number(record.kind).ok_or("a record of an unknown kind")?;
         restoring.take(kind, record.index.into(), record.payload)?;
-        Ok(replay(&mut restoring, shard, engines)?)
+        transactions += replay(&mut restoring, shard, engines)?;
+        Ok(())
     };
     let opened = Wal::open_on(home.place, home.options, home.device, rng, resume, &mut take, &mut |_| {})?;
     let (mut wal, last) = (opened.wal, opened.recovery.last);
@@ -70,25 +96,31 @@ pub fn restore(
     // Engines get only what is committed, and one that were ahead of the shard would hide its rows from readers of an older moment. Only
     // now: before its end the log may show entries that others have replaced.
     restoring.is_committed(kept_by_any(engines).index.0);
-    replay(&mut restoring, shard, engines)?;
+    transactions += replay(&mut restoring, shard, engines)?;
+    let (last_entry, _, committed) = restoring.end();
     if engines.is_empty() {
         // The beginning of its history is all that an arbiter has of what stands before.
-        let (.., committed) = restoring.end();
         shard.durable(LogIndex(committed));
     }
     log.set(wal);
-    Ok(restoring.has_history().then(|| restoring.finish()))
+    let replayed = Replayed { wal: opened.recovery, transactions, undecided: last_entry - committed };
+    Ok((restoring.has_history().then(|| restoring.finish()), replayed))
 }
 
-fn replay(restoring: &mut Restoring, shard: &mut Shard, engines: &[Registered]) -> Result<(), cairn_txn::ReplayError> {
+/// Applies the entries that are known to be committed. Returns the number of transactions among them.
+fn replay(restoring: &mut Restoring, shard: &mut Shard, engines: &[Registered]) -> Result<u64, cairn_txn::ReplayError> {
+    let mut transactions = 0;
     while let Some(entry) = restoring.next_committed() {
         let index = LogIndex(entry.index);
         match entry.payload {
             // The history of an arbiter may begin in the middle of a large batch.
-            Payload::Commit(batch) if !engines.is_empty() => shard.replay(&batch, index)?,
+            Payload::Commit(batch) if !engines.is_empty() => {
+                shard.replay(&batch, index)?;
+                transactions += 1;
+            }
             Payload::Commit(_) | Payload::Own => shard.durable(index),
             Payload::Part => {}
         }
     }
-    Ok(())
+    Ok(transactions)
 }

@@ -19,6 +19,16 @@ pub fn is_heartbeat(message: &RaftMessage) -> bool {
     message.get_msg_type() == MessageType::MsgHeartbeat
 }
 
+/// Is this a follower's response to a heartbeat?
+pub fn is_heartbeat_response(message: &RaftMessage) -> bool {
+    message.get_msg_type() == MessageType::MsgHeartbeatResponse
+}
+
+/// Is this an append, with or without entries?
+pub fn is_append(message: &RaftMessage) -> bool {
+    message.get_msg_type() == MessageType::MsgAppend
+}
+
 /// Do only leaders send this?
 pub fn is_of_leader(message: &RaftMessage) -> bool {
     matches!(message.get_msg_type(), MessageType::MsgHeartbeat | MessageType::MsgAppend)

@@ -1,7 +1,11 @@
 //! This instance's part of a group, turn by turn.
 
+mod appends;
 mod arbiter;
 mod members;
+mod retention;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,6 +14,8 @@ use cairn_base::{LogPlace, fault};
 use raft::eraftpb::{Entry as RaftEntry, EntryType, Message, MessageType};
 use raft::{CAMPAIGN_TRANSFER, Config, RawNode, StateRole};
 
+use self::appends::split_appends;
+use self::retention::Hold;
 use crate::lease::Lease;
 use crate::member::{Member, Members};
 use crate::record::{Base, Entry, Parts, RecordKind, describe, description, pieces, put_entry_record, put_vote, wish};
@@ -22,8 +28,9 @@ const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 const IN_FLIGHT_MAX: usize = 256;
 /// Most bytes of committed entries handed out in one turn.
 const COMMITTED_BYTES_MAX: u64 = 16 << 20;
-/// Entries kept in memory for members that are behind.
-const KEPT_BYTES_MAX: usize = 256 << 20;
+/// The election timeout that a lease may rely on. Members can be configured with different timeouts, and a leader does
+/// not know those of its followers, so this is the smallest one that the server accepts.
+const LEASE_TICKS_MAX: usize = 8;
 /// A learner that lacks no more than this many entries may vote.
 const CAUGHT_UP: u64 = 1_000;
 /// Ticks without an answer from a member that works: heartbeats are answered within one.
@@ -68,6 +75,23 @@ pub struct Turn {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("this instance does not lead the group")]
 pub struct NotLeader;
+
+/// Why Raft turned this leader into a follower.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StepDown {
+    /// No majority of voters responded within the election timeout.
+    QuorumLost {
+        /// The voters that did not respond.
+        silent: Vec<u64>,
+    },
+    /// A message carried a higher term.
+    HigherTerm {
+        /// Its sender.
+        member: u64,
+        /// Its term.
+        term: u64,
+    },
+}
 
 /// How far a member is, as the leader knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -142,8 +166,10 @@ pub struct Group {
     heir: u64,
     /// Arbiters may have forgotten everything up to here.
     forgettable: u64,
-    /// Members that fetch an image: entries behind it are kept for so many ticks.
+    /// Log retention for the receivers of snapshots.
     held: Vec<Hold>,
+    /// See [`Self::take_step_down`].
+    step_down: Option<StepDown>,
     parts: Parts,
     scratch: Vec<u8>,
 }
@@ -154,13 +180,6 @@ struct Heard {
     last: u64,
     /// It has answered without a pause since then.
     since: u64,
-}
-
-#[derive(Debug)]
-struct Hold {
-    member: u64,
-    from: u64,
-    ticks: usize,
 }
 
 /// Entries distance between two remembered places.
@@ -212,6 +231,7 @@ impl Group {
             heir: 0,
             forgettable,
             held: Vec::new(),
+            step_down: None,
             parts: Parts::default(),
             scratch: Vec::new(),
         };
@@ -227,15 +247,18 @@ impl Group {
         self.ticks += 1;
         self.silent_ticks = self.silent_ticks.saturating_sub(1);
         self.promised_ticks = self.promised_ticks.saturating_sub(1);
-        self.held.iter_mut().for_each(|hold| hold.ticks = hold.ticks.saturating_sub(1));
-        self.held.retain(|hold| hold.ticks > 0);
+        self.tick_holds();
+        let was_leader = self.is_leader();
         self.raw.tick();
+        if was_leader && !self.is_leader() {
+            self.step_down = Some(StepDown::QuorumLost { silent: self.silent_voters() });
+        }
         self.step_aside();
         self.settle();
     }
 
     /// Takes in a message. What a member of this group could not have sent is dropped; the answer is `false` then.
-    pub fn step(&mut self, message: Message) -> bool {
+    pub fn step(&mut self, mut message: Message) -> bool {
         if !self.is_sane(&message) {
             return false;
         }
@@ -253,8 +276,14 @@ impl Group {
         let since = before.map_or(self.ticks, |before| before.since);
         self.heard.insert(from, Heard { last: self.ticks, since });
         let is_needed = asks_for_vote && self.is_needed_by(&message);
-        // Errors say that the message is not for this state, and have no effect.
-        let _ = self.raw.step(message);
+        let (was_leader, term) = (self.is_leader(), message.term);
+        if self.correct_rejection(&mut message) {
+            // Errors say that the message is not for this state, and have no effect.
+            let _ = self.raw.step(message);
+        }
+        if was_leader && !self.is_leader() {
+            self.step_down = Some(StepDown::HigherTerm { member: from, term });
+        }
         if is_needed {
             let _ = self.raw.campaign();
         }
@@ -373,7 +402,7 @@ impl Group {
 
     fn take_ready<J: Journal>(&mut self, journal: &mut J, turn: &mut Turn) -> Result<(), J::Error> {
         let mut ready = self.raw.ready();
-        let mut messages = ready.take_messages();
+        let mut messages = split_appends(ready.take_messages());
         turn.committed.append(&mut ready.take_committed_entries());
         let commit = self.raw.raft.raft_log.committed;
         for entry in ready.take_entries() {
@@ -437,24 +466,7 @@ impl Group {
     pub fn applied(&mut self, index: u64) {
         self.applied = self.applied.max(index);
         self.raw.advance_apply_to(self.applied);
-        if self.raw.store().bytes() > KEPT_BYTES_MAX {
-            self.forget_some();
-        }
-    }
-
-    /// Gives up the oldest entries in memory: members that need them get an image.
-    fn forget_some(&mut self) {
-        let held = self.held.iter().map(|hold| hold.from).min().unwrap_or(u64::MAX);
-        let upto = self.applied.min(held);
-        let (mut bytes, mut index) = (self.raw.store().bytes(), self.raw.store().first());
-        while bytes > KEPT_BYTES_MAX / 2
-            && index <= upto
-            && let Some(entry) = self.raw.store().get(index)
-        {
-            bytes -= crate::codec::entry_bytes(entry);
-            index += 1;
-        }
-        self.raw.mut_store().forget(index - 1);
+        self.trim_log();
     }
 
     /// The engines keep everything up to `index` without the log. Writes down that the history begins there. When the answer is synced,
@@ -507,15 +519,8 @@ impl Group {
             return None;
         }
         let term = self.raw.store().term_of(index)?;
-        self.held.retain(|hold| hold.member != member);
-        self.held.push(Hold { member, from: index, ticks });
+        self.hold(member, index, ticks);
         Some(Base { index, term, is_new: true, ..self.description() })
-    }
-
-    /// A member has its image: entries behind that are kept for no longer than so many ticks more.
-    pub fn hold_for(&mut self, member: u64, ticks: usize) {
-        let held = self.held.iter_mut().filter(|hold| hold.member == member);
-        held.for_each(|hold| hold.ticks = hold.ticks.min(ticks));
     }
 
     /// An image has come whose history begins with `base`. Is it of use still? If so, what follows it here is kept where it does follow:
@@ -545,6 +550,11 @@ impl Group {
     /// Does this instance lead?
     pub fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
+    }
+
+    /// Returns, once, why this instance last stepped down.
+    pub fn take_step_down(&mut self) -> Option<StepDown> {
+        self.step_down.take()
     }
 
     /// Does it still lead in this term?
@@ -600,7 +610,7 @@ impl Group {
         }
         let heard = self.lease.quorum_heard(self.settings.id, now, conf)?;
         // Whoever heard this leader votes for nobody else for so many ticks. The first one may have been about to end, and clocks differ.
-        let ticks = self.settings.election_ticks as u64 - 1;
+        let ticks = self.settings.election_ticks.min(LEASE_TICKS_MAX) as u64 - 1;
         Some(heard + ticks * tick / 10 * 9)
     }
 
@@ -615,6 +625,7 @@ impl Group {
             self.forgettable = self.raw.raft.raft_log.last_index();
             self.lease.reset();
             self.heard.clear();
+            self.held.clear();
             self.leads_since = self.ticks;
         }
     }

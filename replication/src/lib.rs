@@ -37,7 +37,7 @@ mod record;
 mod restore;
 mod store;
 
-pub use group::{Group, GroupStatus, Journal, NotLeader, Progress, Settings, Turn};
+pub use group::{Group, GroupStatus, Journal, NotLeader, Progress, Settings, StepDown, Turn};
 pub use history::{HistoryEnd, HistoryPiece, HistoryReader};
 pub use member::{Member, Members, Role};
 /// What a [`Turn`] sends.

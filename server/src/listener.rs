@@ -7,9 +7,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_config::{AuthMethod, Config, TlsFiles};
-use cairn_sql_session::Core;
+use cairn_sql_session::{CancelFlag, Core};
 use cairn_sql_wire::{
-    Attention, Auth, Binding, Cancels, ConnectionError, Line, Reception, Standing, Stream, Verifier, serve, turn_away,
+    Attention, Auth, Binding, Cancels, ConnectionError, Line, Reception, Standing, Stream, Verifier, serve_and_report,
+    turn_away,
 };
 use tokio::net::{TcpListener, UnixListener};
 use tokio_rustls::TlsAcceptor;
@@ -17,6 +18,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, crypto};
 
+use crate::cluster::ForwardedClient;
 use crate::machine;
 
 /// The way in: what receives connections, and how many there are.
@@ -159,10 +161,16 @@ async fn overloaded(error: &std::io::Error) {
 
 /// Serves a client, in a task of its own.
 pub(crate) fn welcome(stream: Stream, door: &Rc<Door>) {
+    welcome_forwarded(stream, door, None);
+}
+
+/// Like [`welcome`]. If another instance forwards the client, the session ends when that instance stops responding.
+pub(crate) fn welcome_forwarded(stream: Stream, door: &Rc<Door>, forwarded: Option<Rc<ForwardedClient>>) {
     let visitor = Visitor::enter(door);
     tokio::task::spawn_local(async move {
         let Some(Visitor(door)) = &visitor else { return turn_away(stream).await };
-        match serve(stream, &door.reception).await {
+        let report = |flag: &CancelFlag| forwarded.iter().for_each(|client| client.set_session(flag));
+        match serve_and_report(stream, &door.reception, &report).await {
             Ok(()) => {}
             Err(ConnectionError::Io(error)) => tracing::debug!(%error, "connection lost"),
             Err(error) => tracing::warn!(%error, "connection ended"),

@@ -186,12 +186,15 @@ impl Node {
 
     /// What takes its sessions in.
     pub(crate) fn way_in(&self, reception: Reception, tasks: &mut JoinSet<()>) -> listener::Way {
+        way_through(self.door(reception, tasks))
+    }
+
+    fn door(&self, reception: Reception, tasks: &mut JoinSet<()>) -> Rc<listener::Door> {
         let patience = busy_poll::patience(self.config.pg_busy_poll);
         if !patience.is_zero() {
             tasks.spawn_local(busy_poll::run(reception.attention.clone(), self.analytics.clone(), patience));
         }
-        let door = Rc::new(listener::Door::new(reception, self.config.pg_connections_max));
-        Rc::new(move |stream| listener::welcome(stream, &door))
+        Rc::new(listener::Door::new(reception, self.config.pg_connections_max))
     }
 
     /// Begins to drive the log and to look after the engines. The answer ends when the node cannot go on, with the reason.
@@ -225,8 +228,9 @@ impl Node {
     ) -> Result<(), String> {
         let address = tcp.local_addr().map_err(|error| error.to_string())?;
         let (mut own, mut tasks) = (JoinSet::new(), JoinSet::new());
-        let way = self.way_in(Reception { hosts, ..self.reception()? }, &mut own);
-        serve_there(&self.services.tiers, &self.core, &way);
+        let door = self.door(Reception { hosts, ..self.reception()? }, &mut own);
+        serve_there(&self.services.tiers, &self.core, &door);
+        let way = way_through(door);
         tasks.spawn_local(listener::tcp(tcp, way.clone()));
         let mut sockets = Vec::new();
         for dir in &self.config.pg_socket_dirs {
@@ -299,6 +303,10 @@ impl Node {
         }
         self.upkeep.checkpoint().await
     }
+}
+
+fn way_through(door: Rc<listener::Door>) -> listener::Way {
+    Rc::new(move |stream| listener::welcome(stream, &door))
 }
 
 /// A node that nobody else helps, as views of clusters show it.

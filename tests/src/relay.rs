@@ -25,6 +25,8 @@ struct Way {
     out_cut: AtomicBool,
     /// How much later everything arrives, in milliseconds.
     delay: AtomicU64,
+    /// Bytes relayed, in both directions.
+    bytes: AtomicU64,
 }
 
 impl Relay {
@@ -57,6 +59,11 @@ impl Relay {
         self.way.out_cut.store(back, Ordering::Relaxed);
     }
 
+    /// Bytes relayed so far, in both directions.
+    pub fn bytes(&self) -> u64 {
+        self.way.bytes.load(Ordering::Relaxed)
+    }
+
     /// Everything arrives later by this much.
     pub fn delay(&self, by: Duration) {
         self.way.delay.store(by.as_millis().try_into().expect("short"), Ordering::Relaxed);
@@ -72,6 +79,7 @@ fn carry(mut from: TcpStream, mut to: TcpStream, way: &Way, cut: &AtomicBool) {
         while cut.load(Ordering::Relaxed) {
             thread::sleep(LOOK);
         }
+        way.bytes.fetch_add(read as u64, Ordering::Relaxed);
         if to.write_all(&buffer[..read]).is_err() {
             break;
         }

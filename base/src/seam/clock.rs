@@ -8,7 +8,8 @@ pub trait Clock: Send + Sync + fmt::Debug {
     /// Wall time: microseconds since 1970. May jump, also backwards.
     fn wall_micros(&self) -> u64;
 
-    /// Nanoseconds since some moment before this clock was made. Never goes back; says nothing about the date.
+    /// Nanoseconds since some moment before this clock was made. Never goes back; says nothing about the date. It
+    /// includes time that the machine was suspended, so that a leader's lease expires during a suspend.
     fn monotonic_nanos(&self) -> u64;
 }
 
@@ -45,7 +46,7 @@ impl Clock for SystemClock {
     }
 
     fn monotonic_nanos(&self) -> u64 {
-        let (seconds, nanos) = read(libc::CLOCK_MONOTONIC);
+        let (seconds, nanos) = read(libc::CLOCK_BOOTTIME);
         (seconds * 1_000_000_000 + nanos) as u64
     }
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use raft::StateRole;
-use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry as RaftEntry};
+use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry as RaftEntry, Message, MessageType};
 
 use super::{CAUGHT_UP, Group, NotLeader, PAUSE, Progress};
 use crate::codec::Reader;
@@ -137,10 +137,47 @@ impl Group {
     /// Hands the leadership over to a copy that votes, and stops answering clients. `false`: there is nobody. If nothing comes of it, ask
     /// again: it will be another one, if there is one.
     pub fn hand_over(&mut self) -> bool {
+        self.transfer_leadership(None)
+    }
+
+    /// Starts a leadership transfer to `target`, or to the best follower. Returns `false` if there is no
+    /// [successor](Self::successor). The lease ends for the rest of the term, because the successor may start its
+    /// election at any later time. If the transfer fails, [`Self::start_new_term`] is the way back.
+    pub fn transfer_leadership(&mut self, target: Option<u64>) -> bool {
+        let Some(heir) = self.successor(target) else { return false };
+        self.heir = heir;
+        self.lease.give_up();
+        self.raw.transfer_leader(heir);
+        true
+    }
+
+    /// Makes this leader stand for election in the next term, without waiting for an election timeout.
+    pub fn start_new_term(&mut self) {
         if !self.is_leader() {
-            return false;
+            return;
         }
-        let others = self.voting_copies().filter(|member| member.id != self.id());
+        let (id, term) = (self.id(), self.raw.raft.term);
+        self.raw.raft.become_follower(term, raft::INVALID_ID);
+        // Drops the lease, which allows the voters to vote at once.
+        self.settle();
+        let mut message = Message { from: id, to: id, term, ..Message::default() };
+        message.set_msg_type(MessageType::MsgTimeoutNow);
+        // If this election does not start, the election timeout starts one.
+        let _ = self.raw.raft.step(message);
+        self.settle();
+    }
+
+    /// The voters that have missed their last heartbeats.
+    pub(super) fn silent_voters(&self) -> Vec<u64> {
+        let others = self.members.present().map(|member| member.id).filter(|id| *id != self.id());
+        others.filter(|id| self.role(*id) == Role::Voter && self.silence(*id) > PAUSE).collect()
+    }
+
+    /// The follower that a leadership transfer would go to: `target`, or the best one. It votes, stores rows and
+    /// responds. `None` if there is no such follower, or if this instance is not the leader.
+    pub fn successor(&self, target: Option<u64>) -> Option<u64> {
+        let is_wanted = |id: u64| id != self.id() && target.is_none_or(|target| target == id);
+        let others = self.voting_copies().filter(|member| is_wanted(member.id));
         let progress = others.filter_map(|member| Some((self.progress(member.id)?, member.id)));
         let last = self.status().last;
         // Who does not answer may have stopped, too, and who has just started must apply much before it serves anybody.
@@ -149,13 +186,7 @@ impl Group {
             let is_near = progress.matched + CAUGHT_UP >= last;
             (self.silence(*id) <= PAUSE, *id != self.heir, is_near, Reverse(steady), progress.matched)
         };
-        let Some((_, heir)) = progress.filter(|(progress, _)| progress.active).max_by_key(fitness) else {
-            return false;
-        };
-        self.heir = heir;
-        self.lease.give_up();
-        self.raw.transfer_leader(heir);
-        true
+        progress.filter(|(progress, _)| progress.active).max_by_key(fitness).map(|(_, id)| id)
     }
 
     /// Members that vote and have rows.

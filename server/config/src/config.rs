@@ -31,6 +31,8 @@ pub struct Config {
     pub weights: Vec<(String, u32)>,
     /// File with what all instances of the cluster know, and nobody else.
     pub cluster_secret_file: Option<PathBuf>,
+    /// How long a follower waits for a heartbeat before it starts an election, at least.
+    pub election_timeout: Duration,
     /// Where data is kept.
     pub data_dir: PathBuf,
     /// No disk at all: `data_dir` is not touched.
@@ -261,6 +263,7 @@ impl Config {
             tiers: Vec::new(),
             weights: Vec::new(),
             cluster_secret_file: None,
+            election_timeout: Duration::ZERO,
             data_dir: PathBuf::new(),
             memory: false,
             cores: 1,

@@ -128,6 +128,14 @@ pub(crate) const KEYS: &[Key] = &[
         |config, text| number(text, 1, COPIES_MAX).map(|factor| config.replication_factor = factor),
     ),
     key(
+        "cluster.election_timeout_ms",
+        "CAIRN_ELECTION_TIMEOUT_MS",
+        "800",
+        "Milliseconds without a heartbeat before a follower starts an election, 800 to 30000.",
+        // Leases rely on the minimum: see `LEASE_TICKS_MAX` in cairn-replication.
+        |config, text| number(text, 800, 30_000).map(|millis| config.election_timeout = Duration::from_millis(millis)),
+    ),
+    key(
         "cluster.secret_file",
         "CAIRN_CLUSTER_SECRET_FILE",
         "",

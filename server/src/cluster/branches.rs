@@ -47,6 +47,21 @@ impl Branches {
         ask(address, &self.credentials, wish).await
     }
 
+    /// Like [`Self::ask`], and also returns the leader's address.
+    pub(super) async fn ask_leader(
+        &self,
+        address: &str,
+        wish: impl Fn() -> Wish,
+    ) -> Result<(String, Line, Answer), String> {
+        ask_leader(address, &self.credentials, wish).await
+    }
+
+    /// Does the instance at this address answer a request? The caller sets the time limit.
+    pub(super) async fn responds(&self, address: &str) -> bool {
+        // Any instance answers this at once, and the session that a leader opens ends with the connection.
+        dial(address, &self.credentials, (None, 0), Wish::Branch).await.is_ok()
+    }
+
     /// A connection to whoever leads a cluster. PostgreSQL's protocol follows. It breaks when the other side says nothing and somebody
     /// else leads.
     pub(crate) async fn reach(self: Rc<Self>, sought: Sought) -> Result<Watched, String> {

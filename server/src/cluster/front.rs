@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::asking::PATIENCE;
 use super::credentials::Credentials;
 use super::deposed;
+use super::forwarded::{ForwardedClient, Forwarders};
 use super::gateway::Gateways;
 use super::greeting::{Answer, Wish, dial};
 use super::home::Identity;
@@ -36,6 +37,8 @@ pub(super) struct Front {
     leader: RefCell<Option<String>>,
     /// Where clients go if this cluster keeps a tier of another database.
     pub(super) gateways: Gateways,
+    /// The followers that forward clients to this leader.
+    forwarders: Forwarders,
     /// May it? One of the default tier has clients of its own, whatever else it keeps.
     is_tier: bool,
     /// Has a database sent this instance here? Then no client is its own, also before the database has been heard of.
@@ -52,6 +55,7 @@ impl Front {
             inner: RefCell::default(),
             leader: RefCell::default(),
             gateways: Gateways::default(),
+            forwarders: Forwarders::default(),
             is_tier: tier != Config::defaults().tier,
             is_sent: identity.sent_to.is_some(),
         })
@@ -86,7 +90,23 @@ impl Front {
     /// Serves a client, here or by the leader.
     pub(super) fn welcome(self: &Rc<Self>, stream: Stream) {
         let front = self.clone();
-        tokio::task::spawn_local(async move { front.lead_in(stream).await });
+        tokio::task::spawn_local(async move { front.lead_in(stream, None).await });
+    }
+
+    /// Serves a client that `member` has forwarded, for as long as that member responds to heartbeats.
+    pub(super) fn welcome_from_member(self: &Rc<Self>, replica: &Rc<Replica>, member: u64, stream: Stream) {
+        let (front, replica) = (self.clone(), replica.clone());
+        let name = replica.name_of(member);
+        let client = self.forwarders.register(name, async move || {
+            let group = replica.group();
+            !group.is_leader() || group.progress(member).is_some_and(|progress| progress.active)
+        });
+        tokio::task::spawn_local(async move {
+            tokio::select! {
+                () = front.lead_in(stream, Some(client.clone())) => {}
+                () = client.forwarder_lost() => {}
+            }
+        });
     }
 
     /// Serves a client that only reads: from this instance's own data.
@@ -115,14 +135,14 @@ impl Front {
         tokio::time::sleep(deposed::PATIENCE).await;
     }
 
-    async fn lead_in(&self, mut stream: Stream) {
+    async fn lead_in(&self, mut stream: Stream, forwarded: Option<Rc<ForwardedClient>>) {
         let deadline = Instant::now() + PATIENCE;
         let mut belongs_elsewhere = false;
         while Instant::now() < deadline {
             if let Some(door) = self.door() {
                 let database = self.gateways.owner(door.core()).filter(|_| self.is_tier || self.is_sent);
                 if database.is_none() && !self.is_sent {
-                    return listener::welcome(stream, &door);
+                    return listener::welcome_forwarded(stream, &door, forwarded);
                 }
                 if let Some(database) = database
                     && let Some(mut server) = self.gateways.next(&database).await
@@ -155,8 +175,8 @@ impl Front {
                 "Its server must run and reach this cluster. What is here can be seen at instance.pg.read_listen.",
             ),
             false => (
-                "no instance leads the cluster now",
-                "More than half of the voting instances must run and reach each other: see cairn status.",
+                "no leader elected: a majority of voters must be running and connected",
+                "Run `cairn status` to see which instances are down. If they are permanently lost, see `cairn recover`.",
             ),
         };
         send_away(stream, SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).hint(hint)).await;

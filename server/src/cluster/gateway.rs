@@ -19,9 +19,10 @@ use cairn_sql_wire::{Line, Stream};
 use tokio::time::{Instant, timeout};
 
 use super::Branches;
+use super::forwarded::Forwarders;
 use super::frames::{self, GREETING_BYTES_MAX, Kind};
 use super::greeting::{Answer, Guest, Wish};
-use crate::listener::Way;
+use crate::listener::{self, Door};
 use crate::tiers::Tiers;
 
 /// After so long the database's server asks anew: a connection may have died without a word.
@@ -108,17 +109,17 @@ impl Gateways {
 }
 
 /// Serves the clients that come to clusters that keep tiers for this database, as long as this core works.
-pub(crate) fn serve_there(tiers: &Rc<Tiers>, core: &Rc<Core>, way: &Way) {
+pub(crate) fn serve_there(tiers: &Rc<Tiers>, core: &Rc<Core>, door: &Rc<Door>) {
     if tiers.way().is_none() {
         return;
     }
-    let (tiers, core, way) = (tiers.clone(), Rc::downgrade(core), way.clone());
+    let (tiers, core, door) = (tiers.clone(), Rc::downgrade(core), door.clone());
     tokio::task::spawn_local(async move {
         let mut served = BTreeSet::new();
         while let Some(core) = works(&core) {
             for cluster in tiers.addresses(&core).into_keys() {
                 if served.insert(cluster.clone()) {
-                    tokio::task::spawn_local(serve_one(cluster, tiers.clone(), Rc::downgrade(&core), way.clone()));
+                    tokio::task::spawn_local(serve_one(cluster, tiers.clone(), Rc::downgrade(&core), door.clone()));
                 }
             }
             drop(core);
@@ -131,7 +132,8 @@ fn works(core: &Weak<Core>) -> Option<Rc<Core>> {
     core.upgrade().filter(|core| !core.has_failed())
 }
 
-async fn serve_one(cluster: String, tiers: Rc<Tiers>, core: Weak<Core>, way: Way) {
+async fn serve_one(cluster: String, tiers: Rc<Tiers>, core: Weak<Core>, door: Rc<Door>) {
+    let forwarders = Forwarders::default();
     for turn in 0.. {
         let Some(serving) = works(&core) else { return };
         let addresses = tiers.addresses(&serving).remove(&cluster).unwrap_or_default();
@@ -148,7 +150,11 @@ async fn serve_one(cluster: String, tiers: Rc<Tiers>, core: Weak<Core>, way: Way
             Err(_) => Ok(None),
         };
         match came {
-            Ok(Some(line)) if works(&core).is_some() => way(Stream::Tcp(line)),
+            Ok(Some((leader, line))) if works(&core).is_some() => {
+                let branches = branches.clone();
+                let client = forwarders.register(leader.clone(), async move || branches.responds(&leader).await);
+                listener::welcome_forwarded(Stream::Tcp(line), &door, Some(client));
+            }
             Ok(_) => tokio::time::sleep(RETRY).await,
             // Nobody came.
             Err(()) => {}
@@ -157,12 +163,13 @@ async fn serve_one(cluster: String, tiers: Rc<Tiers>, core: Weak<Core>, way: Way
 }
 
 impl Branches {
-    /// The next client that comes to the cluster at this address. `None`: the cluster cannot be reached.
-    async fn client_from(&self, address: &str, database: &str) -> Option<Line> {
-        match self.ask(address, || Wish::Gateway(database.to_owned())).await {
-            Ok((mut line, Answer::Welcome)) => {
+    /// The next client that connects to the replica set at this address, with the address of the leader that forwards
+    /// it. `None`: the replica set cannot be reached.
+    async fn client_from(&self, address: &str, database: &str) -> Option<(String, Line)> {
+        match self.ask_leader(address, || Wish::Gateway(database.to_owned())).await {
+            Ok((leader, mut line, Answer::Welcome)) => {
                 frames::write(&mut line, Kind::Hello, &[]).await.ok()?;
-                Some(line)
+                Some((leader, line))
             }
             _ => None,
         }

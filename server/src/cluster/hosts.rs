@@ -99,7 +99,7 @@ impl Host {
             }
             Wish::Client if self.replica.front.door().is_some() => {
                 guest.answer(Answer::Welcome).await;
-                self.replica.front.welcome(Stream::Tcp(guest.stream));
+                self.replica.front.welcome_from_member(&self.replica, from, Stream::Tcp(guest.stream));
             }
             Wish::Gateway(database) if self.replica.front.door().is_some() => {
                 self.replica.front.gateways.add(database, guest);

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 
 use super::frames::{self, Kind};
 use super::home::seal_image;
-use super::replica::Replica;
+use super::replica::{IMAGE_TICKS, Replica};
 use crate::engines::{apply_to_all, keep_all};
 
 /// About as many bytes of rows in one batch.
@@ -33,6 +33,8 @@ const BATCHES_MAX: usize = 4;
 const PAUSE_MAX: Duration = Duration::from_millis(150);
 /// Ticks after which an archive that has got its image has asked for what follows: ten minutes.
 const GUEST_TICKS: usize = 6_000;
+/// A transfer is aborted when the receiver accepts nothing for this long: its snapshot blocks garbage collection.
+const STALL_MAX: Duration = Duration::from_secs(120);
 /// How often it is looked whether the engines are as far as the snapshot.
 const LOOK: Duration = Duration::from_millis(5);
 
@@ -59,9 +61,12 @@ pub(super) async fn send(replica: &Rc<Replica>, member: u64, stream: &mut Line) 
     }
     let source = freeze(replica).await?;
     let sent = send_rows(replica, member, &source, stream).await;
-    if is_guest {
-        replica.group_mut().hold_for(member, GUEST_TICKS);
-    }
+    let ticks = match sent {
+        Ok(()) if is_guest => GUEST_TICKS,
+        Ok(()) => IMAGE_TICKS,
+        Err(_) => 0,
+    };
+    replica.group_mut().hold_for(member, ticks);
     // Another shard knows nothing of it.
     if is_good(replica, source.shard).is_ok() {
         replica.ask(|shard| shard.abort(source.txn));
@@ -128,7 +133,9 @@ async fn send_rows(replica: &Rc<Replica>, member: u64, source: &Source, stream: 
     });
     let mut began = Instant::now();
     while let Some(batch) = batches.recv().await {
-        frames::write(stream, Kind::Rows, &batch).await.map_err(|error| error.to_string())?;
+        let written = tokio::time::timeout(STALL_MAX, frames::write(stream, Kind::Rows, &batch)).await;
+        written.map_err(|_| "the receiver stopped reading")?.map_err(|error| error.to_string())?;
+        replica.group_mut().extend_hold(member, batch.len());
         // Three fifths of the time are the clients'.
         tokio::time::sleep((began.elapsed() * 3 / 2).min(PAUSE_MAX)).await;
         began = Instant::now();

@@ -4,8 +4,9 @@
 //! clock, and which was the newest packet of the other side that kept its receiver from voting for somebody else: from that a leader
 //! knows how long it may answer.
 //!
-//! Links have a thread of their own. While a large commit keeps the core for longer than usual, it goes on with the leader's last
-//! heartbeat, so that nobody takes the leader for dead.
+//! Links have their own thread. While a large commit keeps the core busy, that thread repeats the last heartbeat (on
+//! the leader) or heartbeat response (on a follower). Followers then start no election, and the leader does not step
+//! down for lack of a quorum. A repeated response does not extend the lease: only the core advances `heeded`.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -17,11 +18,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_replication::Member;
-use cairn_replication::codec::{Malformed, RaftMessage, Reader, is_heartbeat, is_of_leader, put_message, take_message};
+use cairn_replication::codec::{
+    Malformed, RaftMessage, Reader, is_append, is_heartbeat, is_heartbeat_response, put_message, take_message,
+};
 use cairn_sql_wire::Line;
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 
+use super::TICK;
 use super::credentials::Credentials;
 use super::frames::{self, Kind};
 use super::greeting::{Answer, Wish, dial};
@@ -34,10 +38,12 @@ const WAITING_MAX: usize = 4_096;
 const PACKET_MAX: usize = 256;
 /// A packet leaves when it has grown to this.
 const PACKET_BYTES: usize = 256 << 10;
-/// A leader that says nothing for this long has its last heartbeat repeated...
-const PULSE: Duration = Duration::from_millis(200);
-/// ... unless its core has stood still for longer than this.
-const PULSE_MAX: Duration = Duration::from_secs(20);
+/// The core counts as busy, and heartbeats are repeated for it, when its last tick is older than this...
+const BUSY_MIN: Duration = Duration::from_millis(150);
+/// ... but not older than this. A core that hangs must cause an election.
+const BUSY_MAX: Duration = Duration::from_secs(20);
+/// A heartbeat is obsolete once the core has ticked for this long without sending a newer one.
+const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// What has arrived from a member.
 #[derive(Debug)]
@@ -61,7 +67,7 @@ pub(super) struct Links {
     credentials: Credentials,
     clock: SystemClock,
     runtime: tokio::runtime::Handle,
-    /// When the core had its last turn.
+    /// When the core last ticked.
     alive: Arc<AtomicU64>,
     /// What is committed, as this instance knows.
     committed: Arc<AtomicU64>,
@@ -72,7 +78,7 @@ pub(super) struct Links {
 
 struct Link {
     address: String,
-    /// For what is small and urgent, and for entries.
+    /// The second carries appends; the first, all other Raft messages.
     lanes: [mpsc::Sender<Out>; 2],
     /// When the newest packet left that kept this instance from voting for somebody else, by the member's clock.
     heeded: Arc<AtomicU64>,
@@ -113,8 +119,8 @@ impl Links {
         })
     }
 
-    /// The core has had a turn.
-    pub(super) fn core_lives(&self) {
+    /// Records a tick of the core.
+    pub(super) fn core_ticked(&self) {
         self.alive.store(self.clock.monotonic_nanos(), Ordering::Relaxed);
     }
 
@@ -173,7 +179,9 @@ impl Links {
         let links = self.by_member.borrow();
         for message in messages {
             if let Some(link) = links.get(&message.to) {
-                let lane = usize::from(!message.entries.is_empty());
+                // An empty append must not overtake earlier ones: the follower would reject it, and the leader would
+                // resend everything in flight.
+                let lane = usize::from(is_append(&message));
                 // A full lane loses it, as any network may.
                 let _ = link.lanes[lane].try_send(Out::Message(message));
             }
@@ -250,14 +258,20 @@ impl Lane {
         let (mut incoming, mut outgoing) = tokio::io::split(stream);
         let mut waiting = Vec::new();
         let mut packet = Vec::new();
-        let mut heartbeat: Option<RaftMessage> = None;
+        // The last heartbeat or heartbeat response, and the core's last tick at that time.
+        let mut heartbeat: Option<(RaftMessage, u64)> = None;
         loop {
+            let mut is_repetition = false;
             let received = tokio::select! {
                 received = messages.recv_many(&mut waiting, PACKET_MAX) => received,
-                () = tokio::time::sleep(PULSE), if heartbeat.is_some() => {
-                    let since = self.clock.monotonic_nanos().saturating_sub(self.alive.load(Ordering::Relaxed));
-                    let pulse = heartbeat.take().filter(|_| Duration::from_nanos(since) < PULSE_MAX);
-                    waiting.extend(pulse.map(Out::Message));
+                () = tokio::time::sleep(TICK), if heartbeat.is_some() => {
+                    let ticked = self.alive.load(Ordering::Relaxed);
+                    heartbeat.take_if(|(_, at)| Duration::from_nanos(ticked.saturating_sub(*at)) > HEARTBEAT_AGE_MAX);
+                    let busy_for = Duration::from_nanos(self.clock.monotonic_nanos().saturating_sub(ticked));
+                    if (BUSY_MIN..BUSY_MAX).contains(&busy_for) {
+                        is_repetition = true;
+                        waiting.extend(heartbeat.iter().map(|(message, _)| Out::Message(message.clone())));
+                    }
                     waiting.len().max(1)
                 }
                 // Nothing comes this way, so this is the end of the connection.
@@ -275,10 +289,12 @@ impl Lane {
                             packet.extend_from_slice(&self.committed.load(Ordering::Relaxed).to_le_bytes());
                         }
                         put_message(&mut packet, &message);
-                        if is_heartbeat(&message) {
-                            heartbeat = Some(message);
-                        } else if !is_of_leader(&message) {
-                            heartbeat = None;
+                        if is_heartbeat(&message) || is_heartbeat_response(&message) {
+                            // A repetition keeps the age of the original.
+                            let at = heartbeat.as_ref().filter(|_| is_repetition).map(|(_, at)| *at);
+                            heartbeat = Some((message, at.unwrap_or_else(|| self.alive.load(Ordering::Relaxed))));
+                        } else {
+                            heartbeat.take_if(|(heartbeat, _)| heartbeat.term != message.term);
                         }
                         if packet.len() >= PACKET_BYTES {
                             frames::write(&mut outgoing, Kind::Messages, &packet).await?;

@@ -24,6 +24,7 @@ mod backup;
 mod branches;
 mod credentials;
 mod deposed;
+mod forwarded;
 mod frames;
 mod front;
 mod gateway;
@@ -59,7 +60,7 @@ use cairn_txn::{CommitLog, CommitLogError, LogIndex, Shard};
 use cairn_wal::Place;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 pub(crate) use self::archive::{Keeping, archive, restore as restore_from_archive};
 use self::arrival::{Found, fetch_image, first_image, found, join, missed_by};
@@ -67,6 +68,7 @@ use self::asking::ask;
 pub(crate) use self::backup::backup;
 pub(crate) use self::branches::{Branches, Sought};
 use self::credentials::Credentials;
+pub(crate) use self::forwarded::ForwardedClient;
 use self::front::Front;
 pub(crate) use self::gateway::serve_there;
 pub(crate) use self::greeting::TierWish;
@@ -79,7 +81,7 @@ use self::replica::{Parts, Replica, ReplicaSeat, open_shard};
 pub(crate) use self::tiers::clusters_now;
 use crate::applier::Appliers;
 use crate::engines::{Home, Registration};
-use crate::node::{DRAIN, READERS, analytics, log_options, take_reports};
+use crate::node::{READERS, analytics, log_options, take_reports};
 use crate::readers::Readers;
 use crate::shards::Shards;
 use crate::tiers::Tiers;
@@ -89,16 +91,10 @@ pub(crate) use lease::Lease;
 
 /// The group's unit of time.
 const TICK: Duration = Duration::from_millis(100);
-/// Ticks without a leader before an election, at least: more than any ordinary pause of a process.
-const ELECTION_TICKS: usize = 8;
 /// How often members and images are looked after.
 const GOVERN: Duration = Duration::from_secs(1);
 /// Packets that wait for this instance's next turn.
 const PACKETS_MAX: usize = 1_024;
-/// Longest time for another instance to take over at a planned stop.
-const HAND_OVER: Duration = Duration::from_secs(3);
-/// Longest time for one of them, before another is asked. Most need a tenth of it.
-const HEIR: Duration = Duration::from_millis(100);
 
 /// Runs an instance until it is told to stop, or cannot go on.
 pub(crate) async fn run(
@@ -252,7 +248,7 @@ fn open(config: &Config, registrations: &[Registration], dir: &DataDir, identity
     let Some(restored) = restored else { return Ok(Opened::Empty) };
     let settings = Settings {
         id: identity.id,
-        election_ticks: ELECTION_TICKS,
+        election_ticks: config.election_timeout.as_millis().div_ceil(TICK.as_millis()) as usize,
         heartbeat_ticks: 1,
         entry_bytes_max: 1 << 20,
         seed: u64::from_str_radix(&identity.cluster[..16], 16).unwrap_or(0),
@@ -286,8 +282,20 @@ fn restore(
     let noted = LogNote::of_cluster(dir).check().map_err(|error| error.to_string())?;
     let home = LogHome { place, options: log_options(config), device: None, noted };
     let image = home::installed_image(dir)?;
-    let restored = cairn_core::restore(home, home::GROUP, &mut OsRng, log, shard, engines, image.as_ref());
-    let restored = restored.map_err(|error| format!("cannot take up the cluster's log: {error}"))?;
+    let restored = cairn_core::restore_with_report(home, home::GROUP, &mut OsRng, log, shard, engines, image.as_ref());
+    let (restored, replayed) = restored.map_err(|error| format!("cannot take up the cluster's log: {error}"))?;
+    if let Some(torn) = &replayed.wal.torn {
+        tracing::warn!(%torn, "truncated an incomplete record at the end of the WAL");
+    }
+    if restored.is_some() {
+        tracing::info!(
+            wal_records = replayed.wal.replayed,
+            replayed_transactions = replayed.transactions,
+            applied_index = shard.durable_point().index.0,
+            undecided_entries = replayed.undecided,
+            "recovery complete"
+        );
+    }
     home::forget_image(dir).map_err(|error| error.to_string())?;
     Ok(restored)
 }
@@ -471,7 +479,6 @@ async fn drive(
             _ = tick.tick() => replica.tick(),
             () = kick.notified() => {}
         }
-        replica.links.core_lives();
         if let Err(reason) = replica.turn() {
             return reason;
         }
@@ -518,27 +525,9 @@ async fn introduce(
     let _ = dial(&leader, credentials, (Some(identity.cluster.as_str()), own.id), Wish::Describe(newcomer)).await;
 }
 
-/// Lets the running statements end, then somebody else lead, then the engines keep what they have. Clients that had come meanwhile are
-/// led to the next leader; new ones find the door closed and try the next address.
+/// Terminates the sessions, transfers leadership and writes a checkpoint.
 async fn stop(replica: &Rc<Replica>, upkeep: &Rc<Upkeep>) -> Result<(), String> {
-    replica.front.open(None);
-    replica.cancels.end_all();
-    let deadline = Instant::now() + DRAIN;
-    while !replica.cancels.is_empty() && Instant::now() < deadline {
-        sleep(Duration::from_millis(5)).await;
-    }
-    let deadline = Instant::now() + HAND_OVER;
-    let mut hands_over = replica.hand_over();
-    let mut asked = Instant::now();
-    let leads = |hands_over| hands_over && replica.core().is_some();
-    let is_awaited = || !replica.deposed.is_empty() && !replica.cancels.is_empty();
-    while (leads(hands_over) || replica.is_between() || is_awaited()) && Instant::now() < deadline {
-        sleep(Duration::from_millis(5)).await;
-        if leads(hands_over) && asked.elapsed() > HEIR {
-            hands_over = replica.hand_over();
-            asked = Instant::now();
-        }
-    }
+    replica.stop_serving().await;
     upkeep.checkpoint().await?;
     tracing::info!("stopped");
     Ok(())

@@ -91,7 +91,7 @@ impl ReadingRoom {
     pub(super) fn close(&self) {
         self.door.borrow_mut().take();
         if let Some(cancels) = self.cancels.borrow_mut().take() {
-            cancels.end_all();
+            cancels.terminate_all(cairn_sql_session::Termination::LeaderChange);
         }
     }
 }

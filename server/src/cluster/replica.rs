@@ -9,6 +9,8 @@
 //! Engines hold only what a quorum has. So a change of roles throws away what was on its way, and opens another shard over the same
 //! engines.
 
+mod transfer;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,9 +21,9 @@ use cairn_config::Config;
 use cairn_core::{ApplyError, Change, Committed, GroupJournal, Large, Leadership, Proposals, Role};
 use cairn_engine_api::Persisted;
 use cairn_replication::governor::Step;
-use cairn_replication::{Base, Group, Member};
+use cairn_replication::{Base, Group, Member, StepDown};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_session::{Core, LocalFuture};
+use cairn_sql_session::{Core, LocalFuture, Termination};
 use cairn_sql_wire::{Auth, Cancels, Reception};
 use cairn_storage::{Log, LogNote, Noted, Registered};
 use cairn_txn::record::RecordError;
@@ -51,7 +53,7 @@ use crate::tiers::{self, Tiers};
 use crate::upkeep::{Seat, ask};
 
 /// Ticks for which a leader keeps entries for a member that fetches an image.
-const IMAGE_TICKS: usize = 36_000;
+pub(super) const IMAGE_TICKS: usize = 36_000;
 
 /// What the shard is used for.
 enum Stage {
@@ -76,6 +78,10 @@ pub(super) struct Replica {
     leadership: RefCell<Leadership>,
     /// The term in which it serves, if it does.
     serves_in: Cell<u64>,
+    /// A leadership transfer is in progress. The instance does not start to serve clients meanwhile.
+    is_transferring: Cell<bool>,
+    /// The instance is shutting down, and never serves clients again.
+    is_stopping: Cell<bool>,
     /// Those that waited for commits when it stopped.
     pub(super) deposed: Deposed,
     /// Where the engines stood when this instance stopped leading.
@@ -167,6 +173,8 @@ impl Replica {
             reading: RefCell::default(),
             leadership: RefCell::default(),
             serves_in: Cell::default(),
+            is_transferring: Cell::new(false),
+            is_stopping: Cell::new(false),
             deposed: Deposed::default(),
             left_at: Cell::default(),
             shard_number: Cell::default(),
@@ -214,6 +222,11 @@ impl Replica {
     /// Asks the shard something, whoever uses it. `None`: it is between two roles.
     pub(super) fn ask<T>(self: &Rc<Self>, question: impl FnOnce(&mut Shard) -> T) -> Option<T> {
         ask(&ReplicaSeat(self.clone()), question)
+    }
+
+    /// A member's name, for messages.
+    pub(super) fn name_of(&self, member: u64) -> String {
+        name_of(&self.group(), member)
     }
 
     /// Does it know of no leader?
@@ -389,8 +402,12 @@ impl Replica {
             self.leadership.borrow_mut().next(&group, stage, &self.committed.borrow())
         };
         match change {
+            Some(Change::Lead) if self.is_transferring.get() || self.is_stopping.get() => return Ok(false),
             Some(Change::Lead) => self.lead()?,
-            Some(Change::StepDown) => self.step_down(),
+            Some(Change::StepDown) => {
+                let reason = step_down_reason(&mut self.group.borrow_mut());
+                self.step_down(&reason);
+            }
             None => return Ok(false),
         }
         Ok(true)
@@ -430,10 +447,9 @@ impl Replica {
         let inner = Reception { auth: Auth::Trust, keeps_readers: true, ..reception()? };
         let doors = (Rc::new(Door::new(reception()?, most)), Rc::new(Door::new(inner, most)));
         tiers::look_after(&self.tiers, &core)?;
-        let door = doors.0.clone();
-        let way: listener::Way = Rc::new(move |stream| listener::welcome(stream, &door));
-        serve_there(&self.tiers, &core, &way);
+        serve_there(&self.tiers, &core, &doors.0);
         self.stage.replace(Stage::Leader(core));
+        self.cancels.reopen();
         self.front.open(Some(doors));
         tracing::info!(term = self.group.borrow().status().term, "this instance leads the cluster");
         self.kick.notify_one();
@@ -521,15 +537,15 @@ impl Replica {
     }
 
     /// Stops serving clients. Their commits wait until the history tells.
-    fn step_down(self: &Rc<Self>) {
+    fn step_down(&self, reason: &str) {
         let Some(core) = self.core() else { return };
-        tracing::info!("this instance leads the cluster no more");
+        tracing::info!(term = self.serves_in.get(), %reason, "stepped down as leader");
         self.permit.take().iter().for_each(|permit| permit.set(None));
         self.front.open(None);
         self.stage.replace(Stage::Between);
         self.left_at.set(core.with_shard(|shard| shard.durable_point()));
         core.with_shard(|shard| shard.poison("another instance leads the cluster now"));
-        self.cancels.end_all();
+        self.cancels.terminate_all(Termination::LeaderChange);
         self.deposed.add(core, self.serves_in.get());
     }
 
@@ -570,18 +586,17 @@ impl Replica {
         }
     }
 
-    /// Hands the leadership to somebody else, before this instance stops. Clients get no answers from here any more.
-    pub(super) fn hand_over(&self) -> bool {
-        self.leadership.borrow_mut().give_up();
-        let has_heir = self.group_mut().hand_over();
-        // Before the heir hears of it.
-        self.pass_lease_on();
-        has_heir
-    }
-
     /// Time passes for the group.
     pub(super) fn tick(&self) {
-        self.group_mut().tick();
+        let mut group = self.group_mut();
+        let followed = group.leader().filter(|leader| *leader != group.id());
+        group.tick();
+        if let Some(leader) = followed.filter(|_| group.leader().is_none()) {
+            let leader = name_of(&group, leader);
+            tracing::warn!(%leader, "no heartbeat from the leader within the election timeout; starting an election");
+        }
+        drop(group);
+        self.links.core_ticked();
         self.pass_lease_on();
     }
 
@@ -596,6 +611,22 @@ impl Replica {
     pub(super) fn has_lease(&self) -> bool {
         let now = self.clock.monotonic_nanos();
         self.leadership.borrow_mut().may_answer(&self.group.borrow(), now, TICK.as_nanos() as u64)
+    }
+}
+
+fn name_of(group: &Group, member: u64) -> String {
+    group.members().get(member).map_or_else(|| format!("instance {member}"), |member| member.name.clone())
+}
+
+/// Why this instance lost its leadership, for the server log.
+fn step_down_reason(group: &mut Group) -> String {
+    match group.take_step_down() {
+        Some(StepDown::QuorumLost { silent }) => {
+            let silent: Vec<String> = silent.into_iter().map(|member| name_of(group, member)).collect();
+            format!("quorum lost: no response from {} within the election timeout", silent.join(", "))
+        }
+        Some(StepDown::HigherTerm { member, term }) => format!("{} reported term {term}", name_of(group, member)),
+        None => "this instance was removed from the replica set".to_owned(),
     }
 }
 

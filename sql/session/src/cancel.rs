@@ -1,12 +1,38 @@
 //! Stopping a running statement from outside.
 
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use cairn_sql_types::{SqlError, SqlState};
 use futures::task::AtomicWaker;
+
+/// Why the server terminates a session.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Termination {
+    /// A shutdown, `pg_terminate_backend` or `DROP DATABASE`.
+    Administrator,
+    /// Another instance becomes the leader of the replica set.
+    LeaderChange,
+    /// The instance that forwards the client's connection has stopped responding.
+    ForwarderLost,
+}
+
+impl Termination {
+    /// The FATAL error that the client receives. Its SQLSTATE is always 57P01, on which pools reconnect.
+    pub fn error(self) -> SqlError {
+        let terminating = |why: &str| SqlError::new(SqlState::ADMIN_SHUTDOWN, format!("terminating connection {why}"));
+        let mut error = match self {
+            Self::Administrator => terminating("due to administrator command"),
+            Self::LeaderChange => terminating("due to a leader change").hint("Reconnect to any running instance."),
+            Self::ForwarderLost => terminating("because the instance that forwarded it stopped responding")
+                .hint("Reconnect to any running instance."),
+        };
+        error.fields_mut().fatal = true;
+        error
+    }
+}
 
 /// Raised by a cancel request, lowered when a statement begins.
 #[derive(Clone, Debug, Default)]
@@ -15,7 +41,7 @@ pub struct CancelFlag(Arc<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     raised: AtomicBool,
-    ended: AtomicBool,
+    ended: OnceLock<Termination>,
     /// Only the session's own task waits.
     waiting: AtomicWaker,
 }
@@ -29,7 +55,12 @@ impl CancelFlag {
 
     /// Asks the whole session to end (the server shuts down). Any thread.
     pub fn end_session(&self) {
-        self.0.ended.store(true, Ordering::Release);
+        self.terminate(Termination::Administrator);
+    }
+
+    /// Asks the whole session to end. The client is told the first reason that was given. Any thread.
+    pub fn terminate(&self, reason: Termination) {
+        self.0.ended.get_or_init(|| reason);
         self.raise();
     }
 
@@ -45,7 +76,7 @@ impl CancelFlag {
 
     /// Shall the session end?
     pub(crate) fn is_ended(&self) -> bool {
-        self.0.ended.load(Ordering::Acquire)
+        self.0.ended.get().is_some()
     }
 
     /// Waits until somebody asks. Only one task may wait at a time.
@@ -59,11 +90,8 @@ impl CancelFlag {
 
     /// What a statement that was asked to stop answers.
     pub fn error(&self) -> SqlError {
-        if self.is_ended() {
-            let mut error =
-                SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command");
-            error.fields_mut().fatal = true;
-            return error;
+        if let Some(reason) = self.0.ended.get() {
+            return reason.error();
         }
         SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
     }

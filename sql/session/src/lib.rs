@@ -99,7 +99,7 @@ pub use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, InstanceNow};
 pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::Look;
 
-pub use crate::cancel::CancelFlag;
+pub use crate::cancel::{CancelFlag, Termination};
 pub use crate::client::{Client, CopyInput, Format, Formats, Severity};
 pub use crate::core::{Core, CoreConfig, EngineEntry, LocalFuture, Services, from_postgres_micros, to_postgres_micros};
 pub use crate::failure::Failure;

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cairn_sql_session::CancelFlag;
+use cairn_sql_session::{CancelFlag, Termination};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -20,6 +20,8 @@ struct Entries {
     by_process: HashMap<i32, Entry>,
     /// Numbers and secrets of new sessions.
     rng: StdRng,
+    /// Set while the server is terminating its sessions.
+    terminating: Option<Termination>,
 }
 
 #[derive(Debug)]
@@ -52,13 +54,14 @@ impl Cancels {
     }
 
     fn with_rng(sessions_max: usize, rng: StdRng) -> Self {
-        Self { entries: Arc::new(Mutex::new(Entries { by_process: HashMap::new(), rng })), sessions_max }
+        let entries = Entries { by_process: HashMap::new(), rng, terminating: None };
+        Self { entries: Arc::new(Mutex::new(entries)), sessions_max }
     }
 
     /// Enters a new session; `None` when there is no room.
     pub fn register(&self) -> Option<Registration> {
         let mut entries = self.lock();
-        let Entries { by_process, rng } = &mut *entries;
+        let Entries { by_process, rng, terminating } = &mut *entries;
         if by_process.len() >= self.sessions_max {
             return None;
         }
@@ -70,6 +73,9 @@ impl Cancels {
         };
         let secret = rng.random();
         let flag = CancelFlag::default();
+        if let Some(reason) = *terminating {
+            flag.terminate(reason);
+        }
         by_process.insert(process, Entry { secret, flag: flag.clone() });
         Some(Registration { cancels: self.clone(), process, secret, flag })
     }
@@ -84,8 +90,20 @@ impl Cancels {
 
     /// Ends every session (the server shuts down).
     pub fn end_all(&self) {
-        let entries = self.lock();
-        entries.by_process.values().for_each(|entry| entry.flag.end_session());
+        self.terminate_all(Termination::Administrator);
+    }
+
+    /// Terminates every session, including those that register later, until [`Self::reopen`]. A connection that was
+    /// accepted just before this call registers only when its startup packet arrives.
+    pub fn terminate_all(&self, reason: Termination) {
+        let mut entries = self.lock();
+        entries.terminating = Some(reason);
+        entries.by_process.values().for_each(|entry| entry.flag.terminate(reason));
+    }
+
+    /// Stops terminating new sessions.
+    pub fn reopen(&self) {
+        self.lock().terminating = None;
     }
 
     /// Sessions now.
@@ -121,6 +139,15 @@ mod tests {
         drop(one);
         assert_ne!(cancels.register().unwrap().process, two.process);
         assert_eq!(cancels.len(), 1);
+    }
+
+    #[test]
+    fn a_session_that_registers_during_termination_is_terminated() {
+        let cancels = Cancels::new(2);
+        cancels.terminate_all(Termination::LeaderChange);
+        assert!(cancels.register().unwrap().flag.is_raised());
+        cancels.reopen();
+        assert!(!cancels.register().unwrap().flag.is_raised());
     }
 
     #[test]

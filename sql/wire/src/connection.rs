@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cairn_sql_protocol::backend::{self, TransactionStatus};
 use cairn_sql_protocol::frontend::{self, Bind, Fields, Frontend, ProtocolError};
+use cairn_sql_session::{CancelFlag, Termination};
 use cairn_sql_session::{Client, ConnectInfo, Core, Failure, Fared, Format, Formats, LONG_BYTES, Origin, Session};
 use cairn_sql_types::large::is_elsewhere;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
@@ -67,7 +68,17 @@ pub struct Reception {
 
 /// Serves one connection to its end.
 pub async fn serve(stream: Stream, reception: &Reception) -> Result<(), ConnectionError> {
+    serve_and_report(stream, reception, &|_| {}).await
+}
+
+/// Like [`serve`]. Once the client is authenticated, `report` receives the flag that terminates its session.
+pub async fn serve_and_report(
+    stream: Stream,
+    reception: &Reception,
+    report: &dyn Fn(&CancelFlag),
+) -> Result<(), ConnectionError> {
     let Outcome::Session { buffered, hello, registration } = shake(stream, reception).await? else { return Ok(()) };
+    report(&registration.flag);
     let mut buffered = *buffered;
     buffered.standing = reception.standing.clone();
     let origin = buffered.stream().origin();
@@ -482,7 +493,7 @@ impl Connection {
             let message = "another instance has taken over, and the answer to a commit was lost";
             return SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message);
         }
-        SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection: another instance has taken over")
+        Termination::LeaderChange.error()
     }
 
     /// Last words, where there is somebody to hear them.

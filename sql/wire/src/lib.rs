@@ -37,7 +37,7 @@ pub use attention::Attention;
 pub use auth::{Auth, Binding, Verifier};
 pub use buffer::Standing;
 pub use cancel::{Cancels, Registration};
-pub use connection::{ConnectionError, Reception, serve};
+pub use connection::{ConnectionError, Reception, serve, serve_and_report};
 pub use guest::{Guest, Hosts, host};
 pub use handshake::{send_away, turn_away};
 pub use line::Line;

@@ -39,6 +39,7 @@ mod isolation;
 mod large_commits;
 mod large_loads;
 mod late_migrations;
+mod leader_stability;
 mod long_work;
 mod many_with_many;
 mod moves_in_use;
