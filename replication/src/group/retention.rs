@@ -36,8 +36,8 @@ impl Group {
         held.for_each(|hold| hold.bytes_max = hold.bytes_max.saturating_add(2 * bytes));
     }
 
-    /// Records that the transfer of a snapshot has ended. The hold lasts at most `ticks` longer, and the log may at most
-    /// double while the receiver installs the snapshot.
+    /// Records that the transfer of a snapshot has ended. The hold lasts at most `ticks` longer, and the log may at
+    /// most double while the receiver installs the snapshot.
     pub fn hold_for(&mut self, member: u64, ticks: usize) {
         let doubled = 2 * self.raw.store().bytes();
         for hold in self.held.iter_mut().filter(|hold| hold.member == member) {

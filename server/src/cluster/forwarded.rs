@@ -70,7 +70,7 @@ impl Forwarders {
             clients.retain(|client| client.strong_count() > 0);
             if failures >= FAILURES_MAX && !clients.is_empty() {
                 let connections = clients.len();
-                tracing::warn!(%instance, connections, "an instance is not responding; ending its forwarded connections");
+                tracing::warn!(%instance, connections, "instance not responding; ending its forwarded connections");
                 clients.drain(..).filter_map(|client| client.upgrade()).for_each(|client| client.end());
             }
             if clients.is_empty() {

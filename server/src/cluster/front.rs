@@ -176,7 +176,7 @@ impl Front {
             ),
             false => (
                 "no leader elected: a majority of voters must be running and connected",
-                "Run `cairn status` to see which instances are down. If they are permanently lost, see `cairn recover`.",
+                "Run `cairn status` to see which instances are down. If they are lost for good, see `cairn recover`.",
             ),
         };
         send_away(stream, SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).hint(hint)).await;

@@ -154,7 +154,7 @@ impl Links {
 
     fn open(&self, address: String) -> Link {
         let heeded = Arc::new(AtomicU64::new(0));
-        let lane = || {
+        let lane = |logs_failures| {
             let (sender, receiver) = mpsc::channel(WAITING_MAX);
             let lane = Lane {
                 address: address.clone(),
@@ -166,11 +166,12 @@ impl Links {
                 alive: self.alive.clone(),
                 committed: self.committed.clone(),
                 heeded: heeded.clone(),
+                logs_failures,
             };
             drop(self.runtime.spawn(lane.run(receiver)));
             sender
         };
-        let lanes = [lane(), lane()];
+        let lanes = [lane(true), lane(false)];
         Link { address, lanes, heeded }
     }
 
@@ -220,6 +221,8 @@ struct Lane {
     alive: Arc<AtomicU64>,
     committed: Arc<AtomicU64>,
     heeded: Arc<AtomicU64>,
+    /// Only one lane of a link logs that the member is unreachable.
+    logs_failures: bool,
 }
 
 impl Lane {
@@ -239,7 +242,7 @@ impl Lane {
                 Ok(_) => {}
                 Err(error) => {
                     let reason = error.reason();
-                    if reason != known {
+                    if self.logs_failures && reason != known {
                         tracing::warn!(%reason, "cannot reach another instance");
                         known = reason;
                     }
