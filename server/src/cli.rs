@@ -276,6 +276,7 @@ fn check_setting(name: &str, value: &str) -> Result<(), String> {
 /// Parses the command line of this process and carries it out, with `engines` beside the built-in ones; then the process
 /// ends. Exit codes: 0 done, 1 failed (the reason is on standard error), 2 the command line is wrong.
 pub fn main(engines: &[Registration]) -> ! {
+    crate::permissions::create_private_files();
     let outcome = match Cli::parse().command {
         Command::Config { command: ConfigCommand::Default } => {
             print!("{}", config::default_yaml());
@@ -310,6 +311,7 @@ pub fn main(engines: &[Registration]) -> ! {
         }
         Command::Run(run) => run.sources.configure(run.assignments()).and_then(|config| {
             trace::start(&config)?;
+            crate::listener::check(&config)?;
             process::let_large_writes_fail();
             process::open_many_files();
             machine::check(config.vinyl_cache.saturating_add(config.vinyl_write_buffer))?;

@@ -30,6 +30,7 @@
 mod applier;
 mod beat;
 mod busy_poll;
+mod certificates;
 mod checkpoint;
 mod cli;
 mod cluster;
@@ -40,6 +41,7 @@ mod listener;
 mod log;
 mod machine;
 mod node;
+mod permissions;
 mod process;
 mod readers;
 mod relief;

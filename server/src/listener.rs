@@ -14,12 +14,11 @@ use cairn_sql_wire::{
 };
 use tokio::net::{TcpListener, UnixListener};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{ServerConfig, crypto};
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use crate::cluster::ForwardedClient;
-use crate::machine;
+use crate::{certificates, machine};
 
 /// The way in: what receives connections, and how many there are.
 pub(crate) struct Door {
@@ -73,24 +72,41 @@ fn auth(config: &Config) -> Auth {
     }
 }
 
-/// A certificate with those that vouch for it, and its key.
-pub(crate) fn certificate(files: &TlsFiles) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
-    let chain = CertificateDer::pem_file_iter(&files.certificate).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let chain =
-        chain.map_err(|error| format!("cannot read TLS certificate {}: {error}", files.certificate.display()))?;
-    let key = PrivateKeyDer::from_pem_file(&files.key)
-        .map_err(|error| format!("cannot read TLS key {}: {error}", files.key.display()))?;
-    Ok((chain, key))
-}
-
 /// The TLS side, from its files.
 fn tls(files: &TlsFiles) -> Result<TlsAcceptor, String> {
-    let (chain, key) = certificate(files)?;
-    let server = ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+    let certified = SingleCertAndKey::from(certificates::read(files)?);
+    let server = ServerConfig::builder_with_provider(certificates::provider())
         .with_safe_default_protocol_versions()
-        .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
-        .map_err(|error| format!("cannot use the TLS certificate: {error}"))?;
+        .map_err(|error| format!("cannot use the TLS certificate: {error}"))?
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(certified));
     Ok(TlsAcceptor::from(Arc::new(server)))
+}
+
+/// Checks the settings for clients at startup, and logs those that leave the server open. A follower would otherwise
+/// find a bad certificate only when it is elected.
+pub(crate) fn check(config: &Config) -> Result<(), String> {
+    config.pg_tls.as_ref().map(tls).transpose()?;
+    if config.pg_auth != AuthMethod::Trust {
+        return Ok(());
+    }
+    let unless = if config.wants_cluster() { ", unless another instance of the cluster requires passwords" } else { "" };
+    if config.pg_password.is_some() {
+        tracing::warn!(
+            "SECURITY: instance.pg.password is set but has no effect, because instance.pg.auth is trust: \
+             clients log in without a password{unless}. Set instance.pg.auth to scram-sha-256"
+        );
+    }
+    for address in [Some(config.pg_listen), config.pg_read_listen].into_iter().flatten() {
+        if !address.ip().is_loopback() {
+            tracing::warn!(
+                "SECURITY: listening on {address} with instance.pg.auth=trust: any host that reaches this address \
+                 can log in as a superuser without a password{unless}. \
+                 Set instance.pg.auth to scram-sha-256 and set instance.pg.password"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// What binds a client's proof to the encrypted channel.
@@ -192,7 +208,12 @@ impl Drop for Socket {
 
 /// Opens a socket in a directory under PostgreSQL's name for the port.
 pub(crate) fn bind_unix(dir: &Path, port: u16) -> std::io::Result<(UnixListener, Socket)> {
-    std::fs::create_dir_all(dir)?;
+    // Clients of all users must reach the socket, whatever the umask.
+    for missing in dir.ancestors().take_while(|dir| !dir.exists()).collect::<Vec<_>>().into_iter().rev() {
+        if std::fs::create_dir(missing).is_ok() {
+            std::fs::set_permissions(missing, std::fs::Permissions::from_mode(0o755))?;
+        }
+    }
     let path = dir.join(format!(".s.PGSQL.{port}"));
     // Left over from a server that was killed? The TCP port is ours already, so nobody else serves here.
     match std::os::unix::net::UnixStream::connect(&path) {

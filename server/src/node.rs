@@ -109,6 +109,7 @@ impl Ground {
             return Ok((Ground::Memory { _dir: Some(dir) }, home));
         }
         let dir = DataDir::open(Arc::new(RealDisk), &config.data_dir).map_err(|error| error.to_string())?;
+        crate::permissions::make_private(&dir.path);
         let home = Home { disk: dir.disk.clone(), directory: dir.path.clone(), persistent: true };
         Ok((Ground::Disk(dir), home))
     }

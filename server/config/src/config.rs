@@ -51,6 +51,8 @@ pub struct Config {
     pub pg_user: String,
     /// That user's password.
     pub pg_password: Option<String>,
+    /// Under `trust`, is a user name refused that belongs to no role? Otherwise it logs in as the first role.
+    pub pg_refuse_unknown_roles: bool,
     /// Certificate and key; `None`: no TLS.
     pub pg_tls: Option<TlsFiles>,
     /// May SQL read and write files of the server? `None`: [`Config::opens_files`] decides.
@@ -273,6 +275,7 @@ impl Config {
             pg_auth: AuthMethod::Trust,
             pg_user: String::new(),
             pg_password: None,
+            pg_refuse_unknown_roles: false,
             pg_tls: None,
             pg_files: None,
             pg_connections_max: 0,
@@ -472,6 +475,7 @@ fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Result
         let source = format!("environment variable {name}");
         match KEYS.iter().find(|key| key.env == name) {
             Some(key) => assignments.push(Assignment { key: key.path.to_owned(), value, source }),
+            None if is_service_link(&name, &value) => {}
             None => {
                 let names = KEYS.iter().map(|key| key.env);
                 return Err(ConfigError::UnknownKey {
@@ -483,6 +487,18 @@ fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Result
         }
     }
     Ok(assignments)
+}
+
+/// Is this a variable that Kubernetes sets for a service whose name begins with `cairn`?
+fn is_service_link(name: &str, value: &str) -> bool {
+    let is_protocol = |word: &str| ["tcp", "udp", "sctp"].iter().any(|known| known.eq_ignore_ascii_case(word));
+    let words: Vec<&str> = name.split('_').collect();
+    // CAIRN_SERVICE_HOST, CAIRN_SERVICE_PORT_PG
+    words.windows(2).any(|pair| matches!(pair, ["SERVICE", "HOST" | "PORT"]))
+        // CAIRN_PORT_4327_TCP_ADDR
+        || words.windows(3).any(|three| three[0] == "PORT" && three[1].parse::<u16>().is_ok() && is_protocol(three[2]))
+        // CAIRN_PORT=tcp://10.0.0.1:4327
+        || name.ends_with("_PORT") && value.split_once("://").is_some_and(|(scheme, _)| is_protocol(scheme))
 }
 
 fn nearest(key: &str) -> Option<String> {

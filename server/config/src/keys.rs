@@ -354,6 +354,20 @@ pub(crate) const KEYS: &[Key] = &[
         Ok(())
     }),
     key(
+        "instance.pg.unknown_roles",
+        "CAIRN_PG_UNKNOWN_ROLES",
+        "superuser",
+        "What trust does with a user name that is no role: superuser (log it in as the first role) or refuse.",
+        |config, text| {
+            config.pg_refuse_unknown_roles = match text {
+                "superuser" => false,
+                "refuse" => true,
+                _ => return Err("must be superuser or refuse".to_owned()),
+            };
+            Ok(())
+        },
+    ),
+    key(
         "instance.pg.tls_certificate",
         "CAIRN_PG_TLS_CERTIFICATE",
         "",
@@ -553,6 +567,9 @@ pub(crate) const KEYS: &[Key] = &[
         |config, text| {
             config.validation = match text {
                 "full" => Validation::Full,
+                "rows_only" | "none" if !cfg!(debug_assertions) => {
+                    return Err("only a test build, with debug assertions, can disable validation".to_owned());
+                }
                 "rows_only" => Validation::RowsOnly,
                 "none" => Validation::None,
                 _ => return Err("must be full, rows_only or none".to_owned()),

@@ -19,6 +19,7 @@
 mod config;
 mod keys;
 mod size;
+mod spelling;
 mod tier;
 mod yaml;
 

@@ -131,3 +131,29 @@ fn settings_are_checked_by_who_knows_them() {
     let error = configured(&[("settings.no_such_setting", "1")]).unwrap_err().to_string();
     assert_eq!(error, "bad value \"1\" for settings.no_such_setting in the test: unknown to this test");
 }
+
+#[test]
+fn yaml_scalars_keep_their_spelling_where_a_key_takes_text() {
+    let read = |text: &str| Config::from_sources(None, std::iter::empty(), yaml::parse(text, "f").unwrap(), &check);
+    for password in ["1.50", "1e3", "0x1F", "0o17", "+1", "True", "FALSE", ".INF", "1.", "-0", "007"] {
+        let config = read(&format!("instance:\n  pg: {{user: &same {password}, password: *same}}")).unwrap();
+        assert_eq!((config.pg_user.as_str(), config.pg_password.as_deref()), (password, Some(password)));
+    }
+    let config = read("{instance: {cores: 0x10, memory: True}, cluster: {tier: {default: {can_vote: TRUE}}}}").unwrap();
+    assert_eq!((config.cores, config.memory), (16, true));
+    assert!(yaml::parse("instance.pg.password: [a, b]", "f").unwrap_err().contains("in quotes"));
+}
+
+#[test]
+fn service_variables_of_kubernetes_are_ignored() {
+    let accepts = |name: &str, value: &str| {
+        Config::from_sources(None, [(name.to_owned(), value.to_owned())].into_iter(), vec![], &check).is_ok()
+    };
+    for service in ["CAIRN", "CAIRN_PG", "CAIRN_PEER", "CAIRN_0"] {
+        for suffix in ["SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_SQL", "PORT_4327_TCP", "PORT_53_UDP_PROTO"] {
+            assert!(accepts(&format!("{service}_{suffix}"), "x"), "{service}_{suffix}");
+        }
+        assert!(accepts(&format!("{service}_PORT"), "tcp://10.0.0.1:4327"));
+        assert!(!accepts(&format!("{service}_PORT"), "4327"), "a mistaken key");
+    }
+}

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use serde_norway::Value;
 
-use crate::config::{Assignment, ConfigError};
-use crate::keys::Key;
+use crate::config::{Assignment, Config, ConfigError};
+use crate::keys::{KEYS, Key};
+use crate::{spelling, tier};
 
 /// Reads a file into assignments.
 pub(crate) fn read(path: &Path) -> Result<Vec<Assignment>, ConfigError> {
@@ -22,27 +23,34 @@ pub fn parse(text: &str, source: &str) -> Result<Vec<Assignment>, String> {
         Value::Null => {}
         // Below the root an empty mapping is an empty value; the root has no key to have one.
         Value::Mapping(entries) if entries.is_empty() => {}
-        Value::Mapping(_) => flatten("", &value, source, &mut assignments)?,
+        Value::Mapping(_) => {
+            let spelled = spelling::read(text, &value).map_err(|error| error.to_string())?;
+            flatten("", &value, &spelled, source, &mut assignments)?;
+        }
         _ => return Err("must be a mapping of keys to values".to_owned()),
     }
     Ok(assignments)
 }
 
-fn flatten(path: &str, value: &Value, source: &str, out: &mut Vec<Assignment>) -> Result<(), String> {
+/// `spelled` is `value` with its numbers and booleans as they were written.
+fn flatten(path: &str, value: &Value, spelled: &Value, source: &str, out: &mut Vec<Assignment>) -> Result<(), String> {
     let text = match value {
         Value::Mapping(entries) if !entries.is_empty() => {
             for (name, value) in entries {
                 let name = name.as_str().ok_or_else(|| format!("a key under \"{path}\" is not text"))?;
                 let path = if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
-                flatten(&path, value, source, out)?;
+                flatten(&path, value, &spelled[name], source, out)?;
             }
             return Ok(());
         }
         Value::Mapping(_) => String::new(),
         Value::Null => String::new(),
-        Value::Bool(on) => on.to_string(),
-        Value::Number(number) => number.to_string(),
+        Value::Bool(on) => scalar_text(path, spelled, on.to_string()),
+        Value::Number(number) => scalar_text(path, spelled, number.to_string()),
         Value::String(text) => text.clone(),
+        Value::Sequence(_) if path == "instance.pg.password" => {
+            return Err(format!("\"{path}\" is a YAML list: put the password in quotes"));
+        }
         Value::Sequence(items) => {
             let texts: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
             texts.ok_or_else(|| format!("\"{path}\" must be a list of texts"))?.join(",")
@@ -51,6 +59,17 @@ fn flatten(path: &str, value: &Value, source: &str, out: &mut Vec<Assignment>) -
     };
     out.push(Assignment { key: path.to_owned(), value: text, source: source.to_owned() });
     Ok(())
+}
+
+/// Returns the text of a number or boolean: as it was written if its key takes that, so that the password `1.50` stays
+/// `1.50`; otherwise in canonical form, so that `0x10` is still a number and `True` a boolean.
+fn scalar_text(path: &str, spelled: &Value, canonical: String) -> String {
+    let Some(written) = spelled.as_str().filter(|written| *written != canonical) else { return canonical };
+    let is_accepted = match KEYS.iter().find(|key| key.path == path || key.aliases.contains(&path)) {
+        Some(key) => (key.set)(&mut Config::defaults(), written).is_ok(),
+        None => tier::below(path).is_none(),
+    };
+    if is_accepted { written.to_owned() } else { canonical }
 }
 
 /// Writes keys with their defaults and meanings. Keys of one section stand together in the table.

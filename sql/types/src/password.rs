@@ -1,7 +1,10 @@
 //! What a server keeps of a password: `SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey` (RFC 5803), as PostgreSQL writes it.
 
+use std::borrow::Cow;
+
 use md5::Md5;
 use sha2::{Digest, Sha256};
+use stringprep::tables;
 
 use crate::error::SqlError;
 use crate::secret;
@@ -56,9 +59,24 @@ impl Keyed {
     }
 }
 
-/// The verifier of a password under a salt.
-fn scram(password: &str, salt: &[u8]) -> String {
-    let keyed = Keyed::new(password.as_bytes());
+/// Applies SASLprep (RFC 4013) as libpq does before it hashes a password. A password that SASLprep rejects, or maps to
+/// nothing, is used unchanged.
+fn normalize(password: &str) -> Cow<'_, str> {
+    // libpq looks for prohibited characters before normalization, the library after it. Only these characters can
+    // normalize to permitted ones.
+    let is_prohibited = |c| {
+        tables::unassigned_code_point(c)
+            || tables::change_display_properties_or_deprecated(c) && !tables::commonly_mapped_to_nothing(c)
+    };
+    match stringprep::saslprep(password) {
+        Ok(normalized) if !normalized.is_empty() && !password.contains(is_prohibited) => normalized,
+        _ => Cow::Borrowed(password),
+    }
+}
+
+/// Returns the verifier of a password under a salt, in the format of `pg_authid.rolpassword`.
+pub fn scram(password: &str, salt: &[u8]) -> String {
+    let keyed = Keyed::new(normalize(password).as_bytes());
     let mut last = keyed.sign(&[salt, &[0, 0, 0, 1]].concat());
     let mut salted = last;
     for _ in 1..ITERATIONS {

@@ -16,13 +16,14 @@
 //! for skipping to Sync after an error, COPY in both directions.
 //!
 //! **Whose code.** Messages are encoded and decoded by `cairn-sql-protocol`: the decoders of `pgwire` panic on truncated bodies
-//! and allocate for each field (see `docs/decisions/wire-codec.md`). SCRAM is pgwire's.
+//! and allocate for each field (see `docs/decisions/wire-codec.md`). SCRAM is pgwire's, except for channel binding.
 //!
 //! **Missing.** GSSAPI, the function call protocol (0A000), protocol 3.2's long cancel keys.
 
 mod answers;
 mod attention;
 pub mod auth;
+mod binding;
 mod buffer;
 mod cancel;
 mod carrier;

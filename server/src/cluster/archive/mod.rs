@@ -54,6 +54,7 @@ pub(crate) fn archive(keeping: Keeping) -> Result<String, String> {
     if is_other {
         return Err(format!("{} holds something else: an archive gets a directory of its own", path.display()));
     }
+    crate::permissions::make_private(path);
     let lock =
         File::create(path.join("LOCK")).map_err(|error| format!("cannot write to {}: {error}", path.display()))?;
     lock.try_lock().map_err(|_| format!("another process keeps {}", path.display()))?;
