@@ -27,6 +27,7 @@
 //!
 //! **Missing.** Transaction blocks on more than one core, the web page.
 
+mod access;
 mod applier;
 mod beat;
 mod busy_poll;

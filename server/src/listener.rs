@@ -7,22 +7,25 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_config::{AuthMethod, Config, TlsFiles};
-use cairn_sql_session::{CancelFlag, Core};
+use cairn_sql_session::{AccessPolicy, CancelFlag, Core};
 use cairn_sql_wire::{
-    Attention, Auth, Binding, Cancels, ConnectionError, Line, Reception, Standing, Stream, Verifier, serve_and_report,
-    turn_away,
+    Attention, Auth, Binding, Cancels, ConnectionError, Line, Reception, Standing, Stream, Verifier, send_away,
+    serve_and_report, turn_away,
 };
 use tokio::net::{TcpListener, UnixListener};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 
+use crate::access::{self, AccessControl};
 use crate::cluster::ForwardedClient;
 use crate::{certificates, machine};
 
 /// The way in: what receives connections, and how many there are.
 pub(crate) struct Door {
     reception: Reception,
+    /// Decides which clients are admitted. `None`: only coordinators connect, which have admitted their clients.
+    access: Option<Rc<AccessControl>>,
     /// Connections now, those that have not said yet what they want included.
     open: Cell<usize>,
     /// Twice the sessions, as in PostgreSQL: a cancel request must come through when all sessions are taken, and
@@ -31,8 +34,12 @@ pub(crate) struct Door {
 }
 
 impl Door {
-    pub(crate) fn new(reception: Reception, sessions_max: usize) -> Self {
-        Self { reception, open: Cell::new(0), open_max: (2 * sessions_max).min(machine::connections_max()) }
+    pub(crate) fn new(reception: Reception, access: Option<Rc<AccessControl>>, sessions_max: usize) -> Self {
+        Self { reception, access, open: Cell::new(0), open_max: (2 * sessions_max).min(machine::connections_max()) }
+    }
+
+    pub(crate) fn access(&self) -> Option<&Rc<AccessControl>> {
+        self.access.as_ref()
     }
 
     /// Whom its visitors come to.
@@ -90,7 +97,8 @@ pub(crate) fn check(config: &Config) -> Result<(), String> {
     if config.pg_auth != AuthMethod::Trust {
         return Ok(());
     }
-    let unless = if config.wants_cluster() { ", unless another instance of the cluster requires passwords" } else { "" };
+    let unless =
+        if config.wants_cluster() { ", unless another instance of the cluster requires passwords" } else { "" };
     if config.pg_password.is_some() {
         tracing::warn!(
             "SECURITY: instance.pg.password is set but has no effect, because instance.pg.auth is trust: \
@@ -177,16 +185,27 @@ async fn overloaded(error: &std::io::Error) {
 
 /// Serves a client, in a task of its own.
 pub(crate) fn welcome(stream: Stream, door: &Rc<Door>) {
-    welcome_forwarded(stream, door, None);
+    welcome_forwarded(stream, door, None, &[]);
 }
 
 /// Like [`welcome`]. If another instance forwards the client, the session ends when that instance stops responding.
-pub(crate) fn welcome_forwarded(stream: Stream, door: &Rc<Door>, forwarded: Option<Rc<ForwardedClient>>) {
+/// `policies` are those of the instances that forward it.
+pub(crate) fn welcome_forwarded(
+    stream: Stream,
+    door: &Rc<Door>,
+    forwarded: Option<Rc<ForwardedClient>>,
+    policies: &[AccessPolicy],
+) {
+    let policies = door.access().map(|access| access.policies(door.core(), policies)).transpose();
     let visitor = Visitor::enter(door);
     tokio::task::spawn_local(async move {
         let Some(Visitor(door)) = &visitor else { return turn_away(stream).await };
+        let admission = match policies {
+            Ok(policies) => policies.as_deref().map(access::admission),
+            Err(error) => return send_away(stream, error).await,
+        };
         let report = |flag: &CancelFlag| forwarded.iter().for_each(|client| client.set_session(flag));
-        match serve_and_report(stream, &door.reception, &report).await {
+        match serve_and_report(stream, &door.reception, admission.as_ref(), &report).await {
             Ok(()) => {}
             Err(ConnectionError::Io(error)) => tracing::debug!(%error, "connection lost"),
             Err(error) => tracing::warn!(%error, "connection ended"),

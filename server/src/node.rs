@@ -20,6 +20,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 
+use crate::access::AccessControl;
 use crate::applier::{Appliers, Report};
 use crate::cluster::serve_there;
 use crate::cores::Cores;
@@ -187,15 +188,20 @@ impl Node {
 
     /// What takes its sessions in.
     pub(crate) fn way_in(&self, reception: Reception, tasks: &mut JoinSet<()>) -> listener::Way {
-        way_through(self.door(reception, tasks))
+        way_through(self.door(reception, None, tasks))
     }
 
-    fn door(&self, reception: Reception, tasks: &mut JoinSet<()>) -> Rc<listener::Door> {
+    fn door(
+        &self,
+        reception: Reception,
+        access: Option<Rc<AccessControl>>,
+        tasks: &mut JoinSet<()>,
+    ) -> Rc<listener::Door> {
         let patience = busy_poll::patience(self.config.pg_busy_poll);
         if !patience.is_zero() {
             tasks.spawn_local(busy_poll::run(reception.attention.clone(), self.analytics.clone(), patience));
         }
-        Rc::new(listener::Door::new(reception, self.config.pg_connections_max))
+        Rc::new(listener::Door::new(reception, access, self.config.pg_connections_max))
     }
 
     /// Begins to drive the log and to look after the engines. The answer ends when the node cannot go on, with the reason.
@@ -229,7 +235,8 @@ impl Node {
     ) -> Result<(), String> {
         let address = tcp.local_addr().map_err(|error| error.to_string())?;
         let (mut own, mut tasks) = (JoinSet::new(), JoinSet::new());
-        let door = self.door(Reception { hosts, ..self.reception()? }, &mut own);
+        let access = AccessControl::standalone(&self.config);
+        let door = self.door(Reception { hosts, ..self.reception()? }, Some(access), &mut own);
         serve_there(&self.services.tiers, &self.core, &door);
         let way = way_through(door);
         tasks.spawn_local(listener::tcp(tcp, way.clone()));

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_config::Config;
+use cairn_sql_session::AccessPolicy;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_sql_wire::{Stream, send_away};
 use tokio::time::Instant;
@@ -17,6 +18,7 @@ use super::gateway::Gateways;
 use super::greeting::{Answer, Wish, dial};
 use super::home::Identity;
 use super::replica::Replica;
+use crate::access::{AccessControl, Scope};
 use crate::listener::{self, Door};
 
 /// Pause between two looks.
@@ -29,6 +31,8 @@ pub(super) struct Front {
     pub(super) credentials: Credentials,
     pub(super) cluster: String,
     pub(super) id: u64,
+    /// Decides which clients are admitted.
+    pub(super) access: Rc<AccessControl>,
     /// Here, where this instance leads.
     door: RefCell<Option<Rc<Door>>>,
     /// The same for sessions that other clusters vouch for.
@@ -47,7 +51,10 @@ pub(super) struct Front {
 
 impl Front {
     pub(super) fn new(credentials: Credentials, identity: &Identity, tier: &str) -> Rc<Self> {
+        let scope = if identity.sent_to.is_some() { Scope::Tier } else { Scope::Cluster };
+        let source = super::access::source(&identity.cluster, identity.id);
         Rc::new(Self {
+            access: AccessControl::new(credentials.access.clone(), source, scope),
             credentials,
             cluster: identity.cluster.clone(),
             id: identity.id,
@@ -90,11 +97,17 @@ impl Front {
     /// Serves a client, here or by the leader.
     pub(super) fn welcome(self: &Rc<Self>, stream: Stream) {
         let front = self.clone();
-        tokio::task::spawn_local(async move { front.lead_in(stream, None).await });
+        tokio::task::spawn_local(async move { front.lead_in(stream, None, None).await });
     }
 
     /// Serves a client that `member` has forwarded, for as long as that member responds to heartbeats.
-    pub(super) fn welcome_from_member(self: &Rc<Self>, replica: &Rc<Replica>, member: u64, stream: Stream) {
+    pub(super) fn welcome_from_member(
+        self: &Rc<Self>,
+        replica: &Rc<Replica>,
+        member: u64,
+        policy: Option<AccessPolicy>,
+        stream: Stream,
+    ) {
         let (front, replica) = (self.clone(), replica.clone());
         let name = replica.name_of(member);
         let client = self.forwarders.register(name, async move || {
@@ -103,7 +116,7 @@ impl Front {
         });
         tokio::task::spawn_local(async move {
             tokio::select! {
-                () = front.lead_in(stream, Some(client.clone())) => {}
+                () = front.lead_in(stream, Some(client.clone()), policy) => {}
                 () = client.forwarder_lost() => {}
             }
         });
@@ -116,13 +129,16 @@ impl Front {
             let deadline = Instant::now() + PATIENCE;
             while Instant::now() < deadline {
                 // A leader's own data is the newest.
-                if let Some(door) = replica.reading_room.door().or_else(|| replica.front.door()) {
+                if let Some(door) = replica.reading_room.door(&replica).or_else(|| replica.front.door())
+                    && replica.front.access.knows_rule(door.core())
+                {
                     return listener::welcome(stream, &door);
                 }
                 tokio::time::sleep(LOOK).await;
             }
-            let nothing = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "this instance has nothing to read yet")
-                .hint("It joins, or has just changed its role: see cairn status.");
+            let nothing = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "this instance has nothing to read yet").hint(
+                "It is joining, catching up, or waiting for the access rule of its database: see `cairn status`.",
+            );
             send_away(stream, nothing).await;
         });
     }
@@ -135,17 +151,19 @@ impl Front {
         tokio::time::sleep(deposed::PATIENCE).await;
     }
 
-    async fn lead_in(&self, mut stream: Stream, forwarded: Option<Rc<ForwardedClient>>) {
+    /// `policy` is that of the member that forwarded the client.
+    async fn lead_in(&self, mut stream: Stream, forwarded: Option<Rc<ForwardedClient>>, policy: Option<AccessPolicy>) {
         let deadline = Instant::now() + PATIENCE;
         let mut belongs_elsewhere = false;
         while Instant::now() < deadline {
             if let Some(door) = self.door() {
                 let database = self.gateways.owner(door.core()).filter(|_| self.is_tier || self.is_sent);
                 if database.is_none() && !self.is_sent {
-                    return listener::welcome_forwarded(stream, &door, forwarded);
+                    return listener::welcome_forwarded(stream, &door, forwarded, policy.as_slice());
                 }
                 if let Some(database) = database
-                    && let Some(mut server) = self.gateways.next(&database).await
+                    && let Ok(policies) = self.access.policies(door.core(), policy.as_slice())
+                    && let Some(mut server) = self.gateways.next(&database, &policies).await
                 {
                     tokio::select! {
                         _ = tokio::io::copy_bidirectional(&mut stream, &mut server.stream) => return,
@@ -156,10 +174,10 @@ impl Front {
             }
             if let Some(leader) = self.leader() {
                 let identity = (Some(self.cluster.as_str()), self.id);
+                let access = policy.clone().unwrap_or_else(|| self.credentials.access.clone());
+                let credentials = Credentials { access, ..self.credentials.clone() };
                 // Nothing of the client's was read yet: another try is as good as the first.
-                if let Ok((mut onward, Answer::Welcome)) =
-                    dial(&leader, &self.credentials, identity, Wish::Client).await
-                {
+                if let Ok((mut onward, Answer::Welcome)) = dial(&leader, &credentials, identity, Wish::Client).await {
                     // Either side may end it at any time.
                     tokio::select! {
                         _ = tokio::io::copy_bidirectional(&mut stream, &mut onward) => return,

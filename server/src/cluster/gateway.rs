@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use cairn_sql_session::Core;
+use cairn_sql_session::{AccessPolicy, Core};
 use cairn_sql_wire::{Line, Stream};
 use tokio::time::{Instant, timeout};
 
@@ -91,8 +91,8 @@ impl Gateways {
         }
     }
 
-    /// The server of a database, if it waits here.
-    pub(super) async fn next(&self, database: &str) -> Option<Guest> {
+    /// The server of a database, if it waits here. It receives the policies that the client must satisfy.
+    pub(super) async fn next(&self, database: &str, policies: &[AccessPolicy]) -> Option<Guest> {
         loop {
             let newest = {
                 let mut waiting = self.waiting.borrow_mut();
@@ -100,7 +100,8 @@ impl Gateways {
                 waiting.remove(at)
             };
             let Waiting { mut guest, .. } = newest;
-            guest.answer(Answer::Welcome).await;
+            let knows_policies = guest.hello.access.is_some();
+            guest.answer(if knows_policies { Answer::Policies(policies.to_vec()) } else { Answer::Welcome }).await;
             if let Ok(Ok(_)) = timeout(WORD, frames::read_up_to(&mut guest.stream, GREETING_BYTES_MAX)).await {
                 return Some(guest);
             }
@@ -119,6 +120,10 @@ pub(crate) fn serve_there(tiers: &Rc<Tiers>, core: &Rc<Core>, door: &Rc<Door>) {
         while let Some(core) = works(&core) {
             for cluster in tiers.addresses(&core).into_keys() {
                 if served.insert(cluster.clone()) {
+                    if let Some(access) = door.access().cloned() {
+                        let shared = super::access::share(cluster.clone(), tiers.clone(), Rc::downgrade(&core), access);
+                        tokio::task::spawn_local(shared);
+                    }
                     tokio::task::spawn_local(serve_one(cluster, tiers.clone(), Rc::downgrade(&core), door.clone()));
                 }
             }
@@ -128,7 +133,8 @@ pub(crate) fn serve_there(tiers: &Rc<Tiers>, core: &Rc<Core>, door: &Rc<Door>) {
     });
 }
 
-fn works(core: &Weak<Core>) -> Option<Rc<Core>> {
+/// Returns the core unless it has ended or lost the leadership.
+pub(super) fn works(core: &Weak<Core>) -> Option<Rc<Core>> {
     core.upgrade().filter(|core| !core.has_failed())
 }
 
@@ -150,10 +156,10 @@ async fn serve_one(cluster: String, tiers: Rc<Tiers>, core: Weak<Core>, door: Rc
             Err(_) => Ok(None),
         };
         match came {
-            Ok(Some((leader, line))) if works(&core).is_some() => {
+            Ok(Some((leader, line, policies))) if works(&core).is_some() => {
                 let branches = branches.clone();
                 let client = forwarders.register(leader.clone(), async move || branches.responds(&leader).await);
-                listener::welcome_forwarded(Stream::Tcp(line), &door, Some(client));
+                listener::welcome_forwarded(Stream::Tcp(line), &door, Some(client), &policies);
             }
             Ok(_) => tokio::time::sleep(RETRY).await,
             // Nobody came.
@@ -164,14 +170,15 @@ async fn serve_one(cluster: String, tiers: Rc<Tiers>, core: Weak<Core>, door: Rc
 
 impl Branches {
     /// The next client that connects to the replica set at this address, with the address of the leader that forwards
-    /// it. `None`: the replica set cannot be reached.
-    async fn client_from(&self, address: &str, database: &str) -> Option<(String, Line)> {
-        match self.ask_leader(address, || Wish::Gateway(database.to_owned())).await {
-            Ok((leader, mut line, Answer::Welcome)) => {
-                frames::write(&mut line, Kind::Hello, &[]).await.ok()?;
-                Some((leader, line))
-            }
-            _ => None,
-        }
+    /// it and the policies that it must satisfy. `None`: the replica set cannot be reached.
+    async fn client_from(&self, address: &str, database: &str) -> Option<(String, Line, Vec<AccessPolicy>)> {
+        let (leader, mut line, answer) = self.ask_leader(address, || Wish::Gateway(database.to_owned())).await.ok()?;
+        let policies = match answer {
+            Answer::Policies(policies) => policies,
+            Answer::Welcome => Vec::new(),
+            _ => return None,
+        };
+        frames::write(&mut line, Kind::Hello, &[]).await.ok()?;
+        Some((leader, line, policies))
     }
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_replication::Member;
+use cairn_sql_session::AccessPolicy;
 use cairn_sql_wire::Line;
 use serde::{Deserialize, Serialize};
 use socket2::{SockRef, TcpKeepalive};
@@ -43,6 +44,9 @@ pub(super) struct Hello {
     #[serde(default)]
     pub(super) address: String,
     pub(super) wish: Wish,
+    /// The sender's restrictions on clients. Absent if the request needs none, or the sender predates the access rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) access: Option<AccessPolicy>,
     /// Microseconds since 1970.
     clock: u64,
     nonce: String,
@@ -73,6 +77,8 @@ pub(super) enum Wish {
     Branch,
     /// The next client of this cluster, which keeps tables for the database of this name.
     Gateway(String),
+    /// To enforce the access rule of the database of this name, for which this replica set stores a tier.
+    AccessRule(String, AccessPolicy),
     /// To belong to the cluster.
     Join(Newcomer),
     /// To be known by another address.
@@ -161,6 +167,8 @@ pub(super) struct Sent {
 pub(super) enum Answer {
     /// Go on.
     Welcome,
+    /// To `Gateway`: a client follows, which must satisfy these. To `AccessRule`: the replica set's own rule.
+    Policies(Vec<AccessPolicy>),
     /// A new instance: the cluster, its number, its name, and whether it does without rows.
     Joined {
         cluster: String,
@@ -256,6 +264,7 @@ pub(super) async fn dial(
         cluster,
         from,
         address: credentials.address.clone(),
+        access: matches!(wish, Wish::Messages(_) | Wish::Client | Wish::Gateway(_)).then(|| credentials.access.clone()),
         wish,
         clock,
         nonce: nonce.clone(),

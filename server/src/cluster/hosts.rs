@@ -19,7 +19,7 @@ use super::home::Identity;
 use super::links::{Packet, packet};
 use super::replica::Replica;
 use super::status::Status;
-use super::{history, image, marks, tiers};
+use super::{access, history, image, marks, tiers};
 use crate::listener;
 
 /// How long a change of members may take.
@@ -91,6 +91,9 @@ impl Host {
         };
         match wish {
             Wish::Messages(address) => {
+                let source = access::source(&self.identity.cluster, from);
+                let _declared =
+                    guest.hello.access.take().map(|policy| self.replica.front.access.declare(source, policy));
                 guest.answer(Answer::Welcome).await;
                 self.replica.links.hear(from, address);
                 if let Err(error) = self.take_messages(from, &mut guest.stream).await {
@@ -99,12 +102,20 @@ impl Host {
             }
             Wish::Client if self.replica.front.door().is_some() => {
                 guest.answer(Answer::Welcome).await;
-                self.replica.front.welcome_from_member(&self.replica, from, Stream::Tcp(guest.stream));
+                self.replica.front.welcome_from_member(
+                    &self.replica,
+                    from,
+                    guest.hello.access,
+                    Stream::Tcp(guest.stream),
+                );
             }
             Wish::Gateway(database) if self.replica.front.door().is_some() => {
                 self.replica.front.gateways.add(database, guest);
             }
             Wish::Client | Wish::Gateway(_) => guest.answer(self.elsewhere()).await,
+            Wish::AccessRule(database, rule) => {
+                guest.answer(access::inherit(&self.replica, database, rule).await).await
+            }
             Wish::Branch => match self.replica.front.inner_door() {
                 Some(door) => {
                     guest.answer(Answer::Welcome).await;

@@ -17,6 +17,7 @@
 //!
 //! `asking` finds a leader. `branches` and `watched` lead to other clusters, which keep tables of this one.
 
+mod access;
 mod archive;
 mod arrival;
 mod asking;

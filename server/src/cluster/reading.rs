@@ -72,8 +72,9 @@ pub(super) struct ReadingRoom {
 }
 
 impl ReadingRoom {
-    pub(super) fn door(&self) -> Option<Rc<Door>> {
-        self.door.borrow().clone()
+    /// `None` also while the replica is stale: its access rule and its roles may be outdated.
+    pub(super) fn door(&self, replica: &Replica) -> Option<Rc<Door>> {
+        self.door.borrow().clone().filter(|_| is_recent(replica))
     }
 
     /// Readers come in from now on.
@@ -82,7 +83,8 @@ impl ReadingRoom {
         let cancels = Cancels::new(config.pg_connections_max);
         let recent = Rc::new(Recent { replica: replica.clone(), core: core.clone() });
         let reception = listener::reception(config, core, cancels.clone(), Some(recent))?;
-        *self.door.borrow_mut() = Some(Rc::new(Door::new(reception, config.pg_connections_max)));
+        let access = Some(replica.front.access.clone());
+        *self.door.borrow_mut() = Some(Rc::new(Door::new(reception, access, config.pg_connections_max)));
         *self.cancels.borrow_mut() = Some(cancels);
         Ok(())
     }
@@ -94,6 +96,10 @@ impl ReadingRoom {
             cancels.terminate_all(cairn_sql_session::Termination::LeaderChange);
         }
     }
+}
+
+fn is_recent(replica: &Replica) -> bool {
+    replica.freshness.age(replica.now()) <= replica.config().pg_read_age_max
 }
 
 /// What readers ask before their answers leave: is the data recent enough?
@@ -111,8 +117,7 @@ impl std::fmt::Debug for Recent {
 
 impl Standing for Recent {
     fn holds(&self) -> bool {
-        let age = self.replica.freshness.age(self.replica.now());
-        !self.is_over() && age <= self.replica.config().pg_read_age_max
+        !self.is_over() && is_recent(&self.replica)
     }
 
     fn regained(&self) -> LocalFuture<bool> {

@@ -445,7 +445,9 @@ impl Replica {
             Ok::<_, String>(Reception { hosts: hosts.clone(), ..reception })
         };
         let inner = Reception { auth: Auth::Trust, keeps_readers: true, ..reception()? };
-        let doors = (Rc::new(Door::new(reception()?, most)), Rc::new(Door::new(inner, most)));
+        let access = Some(self.front.access.clone());
+        let doors = (Rc::new(Door::new(reception()?, access, most)), Rc::new(Door::new(inner, None, most)));
+        super::access::maintain(self, &core);
         tiers::look_after(&self.tiers, &core)?;
         serve_there(&self.tiers, &core, &doors.0);
         self.stage.replace(Stage::Leader(core));

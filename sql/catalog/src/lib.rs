@@ -21,6 +21,7 @@
 //! Each database has a catalog of its own; [`shared`] is what they have in common, [`role`]s among it. [`rights`] says whose an object is and
 //! who may do what with it; the binder asks.
 
+pub mod access;
 pub mod check_text;
 pub mod collation;
 pub mod comment;

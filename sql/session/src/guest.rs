@@ -239,6 +239,8 @@ impl Session {
         session.presence.role.set(role);
         session.settings = settings;
         session.postcard = Some(postcard);
+        // A statement that reads files is retried on the primary core, which knows whether it may.
+        session.deny_files();
         for (name, text, types) in statements {
             session.parse(&name, &text, &types)?;
         }

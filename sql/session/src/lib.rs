@@ -93,6 +93,7 @@ mod write;
 
 pub use cairn_sql_binder::FarTier;
 pub use cairn_sql_catalog::CatalogError;
+pub use cairn_sql_catalog::access::{AccessPolicy, AccessRule, FirstRolePassword, InheritedRules, Policies};
 pub use cairn_sql_catalog::copied::Copied;
 pub use cairn_sql_catalog::replica_sets::{Applicant, Place, Release, ReplicaSet, SetInstance};
 pub use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, InstanceNow};

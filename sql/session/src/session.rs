@@ -95,6 +95,8 @@ pub struct Session {
     /// Temporary tables, views and sequences.
     pub(crate) own: OwnObjects,
     pub(crate) large_objects: Descriptors,
+    /// The access rule denies this client the server's files.
+    pub(crate) files_denied: bool,
     /// Functions in PL/pgSQL that it has called.
     pub(crate) procedures: FxHashMap<u32, Known>,
     /// How many of them are at work.
@@ -185,6 +187,7 @@ impl Session {
             proof: Proof::default(),
             own: OwnObjects::default(),
             large_objects: Descriptors::default(),
+            files_denied: false,
             procedures: FxHashMap::default(),
             calls: 0,
             told: Vec::new(),
@@ -199,6 +202,11 @@ impl Session {
     /// works here: its clients may have seen these rows, together with rows elsewhere.
     pub fn show_newest(&mut self) {
         self.last_commit = LogIndex::MAX;
+    }
+
+    /// Denies the session the server's files, even if this instance's configuration allows them.
+    pub fn deny_files(&mut self) {
+        self.files_denied = true;
     }
 
     /// The settings that clients follow, with their values.

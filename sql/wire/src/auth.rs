@@ -23,6 +23,17 @@ pub enum Auth {
     Scram(HashMap<String, Verifier>),
 }
 
+/// The conditions on which one client is admitted. They depend on the instance that the client connected to.
+#[derive(Clone, Debug)]
+pub struct Admission {
+    /// Replaces the reception's authentication method.
+    pub auth: Auth,
+    /// Under [`Auth::Trust`], a user name that is no role must equal each of these.
+    pub first_role_names: Vec<String>,
+    /// May the session use the server's files, if the core allows that?
+    pub files: bool,
+}
+
 /// What the server keeps of a password. It can check a client's proof with it, and nobody can log in with it.
 #[derive(Clone)]
 pub struct Verifier(password::Verifier);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cairn_sql_protocol::backend::{self, TransactionStatus};
 use cairn_sql_protocol::frontend::{self, Bind, Fields, Frontend, ProtocolError};
-use cairn_sql_session::{CancelFlag, Termination};
+use cairn_sql_session::{CancelFlag, Severity, Termination};
 use cairn_sql_session::{Client, ConnectInfo, Core, Failure, Fared, Format, Formats, LONG_BYTES, Origin, Session};
 use cairn_sql_types::large::is_elsewhere;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
@@ -15,7 +15,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::answers::{Answers, describe};
 use crate::attention::Attention;
-use crate::auth::{Auth, Binding};
+use crate::auth::{Admission, Auth, Binding};
 use crate::buffer::{Buffered, Standing};
 use crate::cancel::{Cancels, Registration};
 use crate::encoding::{incoming, outgoing};
@@ -68,22 +68,32 @@ pub struct Reception {
 
 /// Serves one connection to its end.
 pub async fn serve(stream: Stream, reception: &Reception) -> Result<(), ConnectionError> {
-    serve_and_report(stream, reception, &|_| {}).await
+    serve_and_report(stream, reception, None, &|_| {}).await
 }
 
 /// Like [`serve`]. Once the client is authenticated, `report` receives the flag that terminates its session.
+/// `admission` is `None` for the sessions that a coordinator opens on a participant.
 pub async fn serve_and_report(
     stream: Stream,
     reception: &Reception,
+    admission: Option<&Admission>,
     report: &dyn Fn(&CancelFlag),
 ) -> Result<(), ConnectionError> {
-    let Outcome::Session { buffered, hello, registration } = shake(stream, reception).await? else { return Ok(()) };
+    let auth = admission.map_or(&reception.auth, |admission| &admission.auth);
+    let Outcome::Session { buffered, hello, registration } = shake(stream, reception, auth).await? else {
+        return Ok(());
+    };
     report(&registration.flag);
     let mut buffered = *buffered;
     buffered.standing = reception.standing.clone();
     let origin = buffered.stream().origin();
-    match open(&reception.core, hello, origin, &registration) {
-        Ok(session) => {
+    match open(&reception.core, hello, admission, origin, &registration) {
+        Ok((session, warning)) => {
+            if let Some(warning) = warning {
+                let start = buffered.output.len();
+                backend::notice(&mut buffered.output, Severity::Warning.as_str(), &warning);
+                outgoing(&mut buffered.output, start, 0, session.encoding());
+            }
             greet(&mut buffered.output, &session, &registration);
             let attention = reception.attention.clone();
             let mut connection = Connection::new(buffered, session, attention);
@@ -106,7 +116,20 @@ pub async fn serve_and_report(
     }
 }
 
-fn open(core: &Rc<Core>, hello: Hello, origin: Origin, registration: &Registration) -> Result<Session, SqlError> {
+/// Opens the session of an authenticated client, and returns it with a warning for the client, if any.
+fn open(
+    core: &Rc<Core>,
+    hello: Hello,
+    admission: Option<&Admission>,
+    origin: Origin,
+    registration: &Registration,
+) -> Result<(Session, Option<SqlError>), SqlError> {
+    let warning = match admission {
+        Some(Admission { auth: Auth::Trust, first_role_names, .. }) => {
+            core.check_trusted_user(&hello.user, first_role_names)?
+        }
+        _ => None,
+    };
     let info = ConnectInfo {
         user: hello.user,
         database: hello.database,
@@ -115,7 +138,12 @@ fn open(core: &Rc<Core>, hello: Hello, origin: Origin, registration: &Registrati
         process: registration.process,
         cancel: registration.flag.clone(),
     };
-    Session::open(core.clone(), info)
+    let mut session = Session::open(core.clone(), info)?;
+    if admission.is_some_and(|admission| !admission.files) {
+        session.deny_files();
+    }
+    let warning = warning.filter(|_| session.min_messages() <= Severity::Warning);
+    Ok((session, warning))
 }
 
 fn greet(out: &mut Vec<u8>, session: &Session, registration: &Registration) {

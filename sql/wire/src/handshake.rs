@@ -45,11 +45,11 @@ enum Opening {
 
 /// Runs the first phase, in the time that it may take. Errors have been told to the client. One that sends no start-up
 /// packet in time is dropped without a word, as in PostgreSQL.
-pub(crate) async fn shake(stream: Stream, reception: &Reception) -> io::Result<Outcome> {
+pub(crate) async fn shake(stream: Stream, reception: &Reception, auth: &Auth) -> io::Result<Outcome> {
     let deadline = Instant::now() + reception.authentication_timeout;
     match timeout_at(deadline, introduce(stream, reception)).await {
         Ok(Ok(Opening::Session { buffered, version, parameters })) => {
-            begin(*buffered, version, parameters, reception, deadline).await
+            begin(*buffered, version, parameters, reception, auth, deadline).await
         }
         Ok(Ok(Opening::Over)) => Ok(Outcome::Over),
         Ok(Err(error)) => Err(error),
@@ -125,6 +125,7 @@ async fn begin(
     version: u32,
     parameters: Vec<(String, String)>,
     reception: &Reception,
+    auth: &Auth,
     deadline: Instant,
 ) -> io::Result<Outcome> {
     if version >> 16 != 3 {
@@ -142,7 +143,7 @@ async fn begin(
     };
     // Before authentication: half-open connections count, too.
     let Some(registration) = reception.cancels.register() else { return refuse(buffered, too_many()).await };
-    if let Auth::Scram(users) = &reception.auth {
+    if let Auth::Scram(users) = auth {
         let binding = reception.binding.as_ref().filter(|_| buffered.stream().is_tls());
         // A role has its own password; the configuration's users are for names that are no role's.
         let role = reception.core.verifier(&hello.user).map(|own| own.map(Verifier::from));

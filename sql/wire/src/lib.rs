@@ -35,7 +35,7 @@ mod line;
 mod stream;
 
 pub use attention::Attention;
-pub use auth::{Auth, Binding, Verifier};
+pub use auth::{Admission, Auth, Binding, Verifier};
 pub use buffer::Standing;
 pub use cancel::{Cancels, Registration};
 pub use connection::{ConnectionError, Reception, serve, serve_and_report};

@@ -2,11 +2,13 @@
 //!
 //! All modules share one test binary, so an edit costs one link. `make test T=MODULE::` runs one of them.
 
+mod access_rule;
 mod alike;
 mod apart;
 mod arrows;
 mod behind_migrations;
 mod between_sessions;
+mod certificates;
 mod change_engine;
 mod changes_elsewhere;
 mod circles;
@@ -26,6 +28,7 @@ mod cores;
 mod crash;
 mod damage;
 mod deferred;
+mod deployment;
 mod drivers;
 mod dumps;
 mod faults;

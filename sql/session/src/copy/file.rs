@@ -84,7 +84,7 @@ impl<'a, C: Client> FileEnd<'a, C> {
 impl Session {
     /// 42501 where SQL has nothing to do with the server's files.
     pub(crate) fn check_files(&self) -> Result<(), SqlError> {
-        match self.core.config.files {
+        match self.core.config.files && !self.files_denied {
             true => Ok(()),
             false => Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied for files of the server")
                 .hint("Anyone can COPY to stdout or from stdin. The server's key instance.pg.files opens its files.")),

@@ -19,6 +19,7 @@
 //! other clusters), `copies`. Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`. From other cores: `errand`,
 //! `clearance`.
 
+mod access;
 mod answer;
 mod balance;
 mod batches;
