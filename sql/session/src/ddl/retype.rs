@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use cairn_sql_binder::Binder;
 use cairn_sql_binder::ddl::NewType;
 use cairn_sql_binder::tree::RelId;
-use cairn_sql_catalog::schema::{Index, Relation, Sequence, Table};
+use cairn_sql_catalog::schema::{Relation, Sequence, Table};
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::{NewValues, Task};
 use cairn_sql_types::resolve::operator;
@@ -23,13 +24,6 @@ impl Work<'_> {
     ) -> Result<(), Stop> {
         for new in columns {
             self.check_no_view_uses(table, new.column)?;
-            let computed = |index: &Arc<Index>| {
-                (index.predicate.is_some() || index.plain_columns().is_none()) && index.uses(table, new.column)
-            };
-            if let Some(index) = table.indexes.iter().find(|index| computed(index)) {
-                let what = format!("another type for a column that index \"{}\" computes with", index.name);
-                return Err(Stop::Error(SqlError::unsupported(what).hint("Drop the index first and create it again.")));
-            }
         }
         let mut changed = (**table).clone();
         for new in columns {
@@ -37,6 +31,7 @@ impl Work<'_> {
             changed.columns[new.column].domain = None;
             changed.columns[new.column].notes = new.notes.clone();
         }
+        self.rebind_indexes(table, &mut changed, columns)?;
         let anew = |name: &str| checks.iter().find(|(own, _)| own == name).map(|(_, text)| text.as_str());
         for check in &mut changed.checks {
             if let Some(text) = anew(&check.name) {
@@ -66,6 +61,19 @@ impl Work<'_> {
         }
         let again = self.check_keys(table, columns)?;
         self.tasks.extend(again);
+        Ok(())
+    }
+
+    /// Binds the expressions and predicates of indexes that use the retyped columns again, with the new types.
+    fn rebind_indexes(&self, old: &Table, changed: &mut Table, columns: &[NewType]) -> Result<(), Stop> {
+        let (catalog, retyped) = (self.catalog(), Arc::new(changed.clone()));
+        for index in &mut changed.indexes {
+            let is_computed = index.predicate.is_some() || index.plain_columns().is_none();
+            if is_computed && columns.iter().any(|new| index.uses(old, new.column)) {
+                let rebound = Binder::new(catalog, self.bind, self.eval, Vec::new()).rebind_index(&retyped, index);
+                *index = Arc::new(rebound.map_err(Stop::Error)?);
+            }
+        }
         Ok(())
     }
 

@@ -149,6 +149,28 @@ impl Binder<'_> {
         Ok(IndexKey::Expression(Arc::new(expression)))
     }
 
+    /// An index with its expressions and predicate bound again, after columns of its table have changed their types.
+    pub fn rebind_index(&mut self, table: &Arc<Table>, index: &Index) -> Result<Index, SqlError> {
+        let parse = |text: &str| crate::parse::parse_expression(text);
+        let mut index = index.clone();
+        let mut rebind = || {
+            for column in &mut index.columns {
+                let IndexKey::Expression(old) = column.key.clone() else { continue };
+                column.key = self.index_expression(table, &parse(&old.text)?)?;
+                if let IndexKey::Expression(new) = &mut column.key {
+                    Arc::make_mut(new).name = old.name.clone();
+                }
+                check_indexable(index.method, column.ty(table).id, column.class)?;
+            }
+            if let Some(predicate) = index.predicate.take() {
+                index.predicate = Some(self.index_predicate(table, &parse(&predicate)?)?);
+            }
+            Ok(())
+        };
+        rebind().map_err(crate::position::without)?;
+        Ok(index)
+    }
+
     /// WHERE of an index, as text.
     pub(super) fn index_predicate(&mut self, table: &Arc<Table>, syntax: &Syntax) -> Result<Arc<str>, SqlError> {
         let rel = self.new_rel();
