@@ -129,8 +129,14 @@ impl Visit for Calls<'_> {
     }
 }
 
-/// The expression with its columns taken from `used`, which stand behind the `visible` ones. An error: it holds more than calls and
-/// columns.
+/// Can the expression be computed as a column of its own? Not if it returns a set, or may use a value that an enclosing
+/// expression provides.
+fn is_self_contained(expr: &Expr) -> bool {
+    !expr.any(|part| matches!(part, Expr::SetCall { .. } | Expr::Element(_) | Expr::Operand(_)))
+}
+
+/// The expression with its columns taken from `used`, which stand behind the `visible` ones. Subqueries become
+/// columns, too. An error: it holds more than calls, columns and subqueries.
 fn over_rows(expr: Expr, visible: usize, used: &mut Vec<Expr>) -> Result<Expr, SqlError> {
     let column = |expr: Expr, ty: Type, used: &mut Vec<Expr>| {
         used.push(expr);
@@ -139,6 +145,10 @@ fn over_rows(expr: Expr, visible: usize, used: &mut Vec<Expr>) -> Result<Expr, S
     match expr {
         Expr::Column(_, _, ty) => column(expr, ty, used),
         Expr::Group(..) | Expr::Aggregate(..) | Expr::GroupingId(_) | Expr::Window(..) => {
+            let ty = expr.ty();
+            column(expr, ty, used)
+        }
+        expr if expr.any(Expr::is_subquery) && !expr.any(needs_core) && is_self_contained(&expr) => {
             let ty = expr.ty();
             column(expr, ty, used)
         }

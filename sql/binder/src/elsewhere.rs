@@ -2,6 +2,7 @@
 
 mod known;
 mod meaning;
+mod sequences;
 mod texts;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -384,6 +384,11 @@ impl<'a> Scanner<'a> {
                 self.type_word = true;
                 Some(())
             }
+            // The setting's name decides whether a shard may run the statement, so it stays in the text like a modifier.
+            b"current_setting" => {
+                self.type_word = true;
+                Some(())
+            }
             _ => Some(()),
         }
     }

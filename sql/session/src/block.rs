@@ -101,6 +101,8 @@ pub(crate) struct Savepoint {
     pub(crate) locks: usize,
     /// References between clusters that were put off before it.
     pub(crate) due: usize,
+    /// How many SET CONSTRAINTS commands for participants preceded it.
+    pub(crate) constraints: usize,
 }
 
 impl State {

@@ -76,7 +76,7 @@ impl Session {
         deadline: Option<Instant>,
         inside: &mut Inside,
     ) -> Result<(), Failure> {
-        match Box::pin(self.run_block(block, 0, deadline, inside)).await? {
+        match Box::pin(self.run_block(block, deadline, inside)).await? {
             Flow::Leaves(None, again) => {
                 let word = if again { "CONTINUE" } else { "EXIT" };
                 let message = format!("{word} cannot be used outside a loop, unless it has a label");
@@ -90,7 +90,6 @@ impl Session {
     async fn run_block(
         &mut self,
         block: &Block,
-        depth: usize,
         deadline: Option<Instant>,
         inside: &mut Inside,
     ) -> Result<Flow, Failure> {
@@ -99,7 +98,7 @@ impl Session {
             let variable = self.declared(declaration, inside).await?;
             inside.scope.declare(variable);
         }
-        let flow = self.run_guarded(block, depth, deadline, inside).await;
+        let flow = self.run_guarded(block, deadline, inside).await;
         inside.scope.leave(mark);
         Ok(match flow? {
             Flow::Leaves(Some(label), false) if block.label.as_ref() == Some(&label) => Flow::On,
@@ -111,17 +110,18 @@ impl Session {
     async fn run_guarded(
         &mut self,
         block: &Block,
-        depth: usize,
         deadline: Option<Instant>,
         inside: &mut Inside,
     ) -> Result<Flow, Failure> {
         if block.handlers.is_empty() {
-            return Box::pin(self.run_steps(&block.steps, depth, deadline, inside)).await;
+            return Box::pin(self.run_steps(&block.steps, deadline, inside)).await;
         }
-        let savepoint = format!("\0block {depth}");
+        // The name must be unique: a called function leaves its savepoint behind when it does not catch an error.
+        let level = self.state.active_ref().map_or(0, |active| active.savepoints.len());
+        let savepoint = format!("\0block {level}");
         self.savepoint(savepoint.clone())?;
         let mark = inside.scope.mark();
-        let error = match Box::pin(self.run_steps(&block.steps, depth + 1, deadline, inside)).await {
+        let error = match Box::pin(self.run_steps(&block.steps, deadline, inside)).await {
             Ok(flow) => {
                 self.release(&savepoint)?;
                 return Ok(flow);
@@ -134,6 +134,7 @@ impl Session {
         };
         self.statement_failed();
         self.rollback_to(&savepoint, inside)?;
+        self.roll_back_participants().await?;
         self.release(&savepoint)?;
         inside.scope.leave(mark);
         let message = self.with_type_names(&error.fields().message).into_owned();
@@ -142,7 +143,7 @@ impl Session {
             inside.scope.declare(Variable::plain(name, TypeId::TEXT, Datum::text(text)));
         }
         inside.caught.push(error);
-        let flow = Box::pin(self.run_steps(&handler.steps, depth, deadline, inside)).await;
+        let flow = Box::pin(self.run_steps(&handler.steps, deadline, inside)).await;
         inside.caught.pop();
         flow
     }
@@ -150,7 +151,6 @@ impl Session {
     async fn run_steps(
         &mut self,
         steps: &[Step],
-        depth: usize,
         deadline: Option<Instant>,
         inside: &mut Inside,
     ) -> Result<Flow, Failure> {
@@ -164,10 +164,10 @@ impl Session {
                             break;
                         }
                     }
-                    Box::pin(self.run_steps(chosen, depth, deadline, inside)).await?
+                    Box::pin(self.run_steps(chosen, deadline, inside)).await?
                 }
                 Step::Loop { label, over, steps } => {
-                    Box::pin(self.run_loop(label.as_ref(), over, steps, depth, deadline, inside)).await?
+                    Box::pin(self.run_loop(label.as_ref(), over, steps, deadline, inside)).await?
                 }
                 Step::Leave { label, when, again } => match when {
                     Some(when) if !self.holds(when, inside).await? => Flow::On,
@@ -178,7 +178,7 @@ impl Session {
                     inside.returned = Some(self.returned(value, inside).await?);
                     Flow::Returned
                 }
-                Step::Block(block) => Box::pin(self.run_block(block, depth, deadline, inside)).await?,
+                Step::Block(block) => Box::pin(self.run_block(block, deadline, inside)).await?,
                 step => {
                     self.run_step(step, inside).await?;
                     Flow::On
@@ -273,7 +273,6 @@ impl Session {
         label: Option<&String>,
         over: &Over,
         steps: &[Step],
-        depth: usize,
         deadline: Option<Instant>,
         inside: &mut Inside,
     ) -> Result<Flow, Failure> {
@@ -286,7 +285,7 @@ impl Session {
             }
             any = true;
             self.breathe(deadline).await?;
-            match Box::pin(self.run_steps(steps, depth, deadline, inside)).await? {
+            match Box::pin(self.run_steps(steps, deadline, inside)).await? {
                 Flow::On => {}
                 Flow::Returned => break Flow::Returned,
                 Flow::Leaves(wanted, again) if wanted.is_none() || wanted.as_ref() == label => {

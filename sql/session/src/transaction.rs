@@ -478,11 +478,12 @@ impl Session {
     /// SAVEPOINT
     pub(crate) fn savepoint(&mut self, name: String) -> Result<(), SqlError> {
         let (settings, talk, locks) = (self.settings.mark(), self.talk.mark(), self.transaction_locks.len());
-        let (core, due) = (self.core.clone(), self.far.count_due());
+        let (core, due, constraints) = (self.core.clone(), self.far.count_due(), self.far.count_constraints());
         let active = self.block("SAVEPOINT")?;
         let id = core.with_shard(|shard| shard.savepoint(&mut active.txn));
         active.savepoints.push(Savepoint {
             due,
+            constraints,
             name,
             id,
             settings,
@@ -512,7 +513,7 @@ impl Session {
         released
     }
 
-    /// ROLLBACK TO: also the way back out of a failed block.
+    /// ROLLBACK TO: also the way back out of a failed block. The caller then awaits [`Self::roll_back_participants`].
     pub(crate) fn rollback_to(&mut self, name: &str, client: &mut impl Client) -> Result<(), SqlError> {
         let mut active = match std::mem::take(&mut self.state) {
             State::Block(active) | State::Failed(Some(active)) => active,
@@ -539,7 +540,7 @@ impl Session {
         let temporary = savepoint.temporary.clone();
         (active.shared, active.access) = (savepoint.shared.clone(), savepoint.access);
         let (talk, locks) = (savepoint.talk, savepoint.locks);
-        self.far.take_back_due(at, savepoint.due);
+        self.far.roll_back_to(at, savepoint);
         let result = self.core.with_shard(|shard| shard.rollback_to(&mut active.txn, id)).map_err(txn_error);
         (active.catalog, active.temporary) = (catalog, temporary);
         active.deferrals = active.savepoints[at].deferrals.clone();

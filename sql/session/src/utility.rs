@@ -56,17 +56,15 @@ impl Session {
             Utility::RollbackPrepared(gid) => self.decide_prepared(gid, Decision::Abort, wish.alone).await?,
             Utility::Savepoint(name) => {
                 self.savepoint(name.clone())?;
-                self.tell_branches("SAVEPOINT", name).await?;
                 "SAVEPOINT"
             }
             Utility::RollbackTo(name) => {
                 self.rollback_to(name, client)?;
-                self.tell_branches("ROLLBACK TO", name).await?;
+                self.roll_back_participants().await?;
                 "ROLLBACK"
             }
             Utility::Release(name) => {
                 self.release(name)?;
-                self.tell_branches("RELEASE", name).await?;
                 "RELEASE"
             }
             Utility::SetTransaction(modes) => {

@@ -53,6 +53,7 @@ mod one_build;
 mod one_moment;
 mod oversized;
 mod pgbench;
+mod placements;
 mod protocol;
 mod psql;
 mod query_memory;

@@ -319,3 +319,38 @@ fn transfers_stay_whole_when_the_server_is_killed() {
         answered = found;
     }
 }
+
+#[test]
+fn the_single_shard_fast_path_follows_schema_privileges() {
+    let server = start(3);
+    let mut admin = server.connect();
+    admin.ok("create role app login; grant all on account to app; create schema closed");
+    admin.ok("create table closed.account (id int primary key, n bigint) distributed by (id) in tier cores");
+    admin.ok("insert into closed.account values (1, -1); grant all on closed.account to app");
+    admin.ok("alter role app set search_path = closed, public");
+    let mut found = None;
+    eventually(60, "a session goes to another core", || {
+        let mut client = Client::connect_as(server.port(), "app", "postgres").expect("a connection");
+        for _ in 0..IN_A_ROW {
+            assert_eq!(client.ok("select n from account where id = 1").value(), "0");
+        }
+        found = is_away(&mut client, &mut admin).then_some(client);
+        found.is_some()
+    });
+    let mut client = found.expect("it was waited for");
+    for (change, expected) in [
+        ("grant usage on schema closed to app", "-1"),
+        ("revoke usage on schema closed from app", "0"),
+        ("create role reader; grant usage on schema closed to reader; grant reader to app", "-1"),
+        ("revoke reader from app", "0"),
+    ] {
+        admin.ok(change);
+        for _ in 0..IN_A_ROW {
+            let (answers, failure) = client.run_extended("select n from account where id = 1", None);
+            assert_eq!((answers[0].value(), failure), (expected, None), "{change}");
+        }
+    }
+    client.ok("update account set n = 5 where id = 1");
+    assert_eq!(admin.ok("select n from closed.account").value(), "-1");
+    assert_eq!(admin.ok("select n from public.account where id = 1").value(), "5");
+}

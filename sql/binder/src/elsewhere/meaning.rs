@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Oid, Relation, Table};
-use cairn_sql_types::TypeId;
 use cairn_sql_types::functions::row_address;
 use cairn_sql_types::kernel::{Body as Kernel, Function};
+use cairn_sql_types::{Datum, TypeId};
 
 use crate::stages::Visit;
 use crate::syntax::lexer::tokenize;
@@ -53,15 +53,27 @@ fn is_of_here(expr: &Expr) -> bool {
     let is_address = |function: &'static Function| {
         [&row_address::ADDRESS, &row_address::VERSION, &row_address::KEY].iter().any(|own| std::ptr::eq(*own, function))
     };
-    // Settings go with the statement, and time passes anywhere.
-    let asks = |function: &'static Function| {
-        matches!(function.body, Kernel::Host) && !matches!(function.name, "current_setting" | "pg_sleep")
+    let asks = |function: &'static Function, args: &[Expr]| match function.name {
+        "pg_sleep" => false,
+        "current_setting" => !matches!(args.first(), Some(Expr::Const(Datum::Text(name), _)) if is_forwarded(name)),
+        _ => matches!(function.body, Kernel::Host),
     };
     let ty = expr.ty().id;
     match expr {
-        Expr::Call { function, .. } | Expr::SetCall { function, .. } if asks(function) || is_address(function) => true,
+        Expr::Call { function, args, .. } | Expr::SetCall { function, args, .. }
+            if asks(function, args) || is_address(function) =>
+        {
+            true
+        }
         _ => ty.element().unwrap_or(ty).is_registered(),
     }
+}
+
+/// Is this the time zone or an application's own setting? Remote sessions have the coordinator's values of these, but
+/// not of others such as `role` or `search_path`.
+fn is_forwarded(setting: &str) -> bool {
+    let setting = setting.to_ascii_lowercase();
+    setting == "timezone" || setting.split_once('.').is_some_and(|(class, _)| class != "cairn")
 }
 
 /// Has a text the name of something that the tables' clusters do not have? `views`: it may read some.

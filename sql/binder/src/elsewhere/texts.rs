@@ -28,6 +28,15 @@ pub struct Writer<'a> {
     pub params: &'a [Datum],
 }
 
+impl Binder<'_> {
+    /// The `search_path` under which a server without roles resolves names as this binder does. The temporary schema
+    /// is left out, because a statement that uses temporary objects is never sent as it is.
+    pub fn remote_search_path(&self) -> String {
+        let path = self.search_path().into_iter().filter(|schema| !schema.is_temporary_schema());
+        list(path.filter_map(|schema| self.catalog.schema_by_oid(schema)).map(|schema| quote_ident(&schema.name)))
+    }
+}
+
 impl Writer<'_> {
     /// Those of a mention's conditions that the clusters of its table can compute. `None`: there is none.
     pub fn conditions(&self, mention: &Mention) -> Option<String> {

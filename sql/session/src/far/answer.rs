@@ -278,7 +278,7 @@ impl Session {
             let width = types.clone().count();
             let row = |row: &RawRow| match row.len() == width {
                 true => row.iter().zip(types.clone()).map(value).collect(),
-                false => Err(SqlError::internal("a table has other columns on the cluster that keeps it")),
+                false => Err(SqlError::internal("a table has different columns on the replica set that stores it")),
             };
             rows.iter().map(row).collect()
         })

@@ -375,11 +375,11 @@ impl Branch {
 
 /// The connection is gone, and the session there with it. A new one may find a new leader.
 fn lost(reason: impl Display) -> SqlError {
-    try_again(format!("the connection to the other tier is lost: {reason}"))
+    try_again(format!("the connection to a replica set was lost: {reason}"))
 }
 
 fn nonsense() -> SqlError {
-    SqlError::new(SqlState::PROTOCOL_VIOLATION, "the other tier sends what is no answer")
+    SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid protocol message from a replica set")
 }
 
 fn row(body: &[u8]) -> Result<RawRow, SqlError> {

@@ -132,6 +132,10 @@ impl Session {
         }
         for ((table, column), _) in fills {
             let (Some(was), Some(is)) = (before.table(*table), catalog.table(*table)) else { continue };
+            if is.clusters.is_empty() {
+                self.rewrite_copies(is, deadline).await?;
+                continue;
+            }
             // Its clusters have lost an old primary key by now, and have no new one yet.
             let key = if was.primary_key() == is.primary_key() { is.key.clone() } else { TableKey::RowId };
             self.fill_column(&Table { key, ..(**is).clone() }, *column, deadline).await?;
@@ -184,11 +188,10 @@ impl Session {
                     let is_of_here =
                         new.sequence.is_some() || new.default_expr.as_ref().is_some_and(|value| value.needs_here());
                     let value = match &new.default {
-                        // Copies get what has changed here.
-                        _ if is_of_here && now.clusters.is_empty() => {
-                            return Err(super::refused(
-                                "a new column with a sequence, in a table with copies everywhere,",
-                            ));
+                        // The replicas' rows are found by their primary key.
+                        _ if is_of_here && now.clusters.is_empty() && now.primary_key() != table.primary_key() => {
+                            let what = "adding a column with a sequence while changing a global table's primary key";
+                            return Err(super::refused(what));
                         }
                         _ if is_of_here => Some(FirstValue::FromHere),
                         default => default.clone().map(FirstValue::Text),
@@ -340,7 +343,7 @@ impl Session {
         if self.with_branch(cluster, true, deadline, ask).await?.is_empty() {
             return Ok(());
         }
-        let message = format!("the cluster of tier \"{cluster}\" has another relation or type {name}");
+        let message = format!("replica set \"{cluster}\" has another relation or type {name}");
         Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
             .hint("Somebody else has made it there. Choose another name, or drop it there.")
             .into())

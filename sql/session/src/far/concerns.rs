@@ -189,7 +189,7 @@ impl<'a> Told<'a> {
 }
 
 fn nonsense() -> SqlError {
-    SqlError::internal("a cluster tells of changes that make no sense")
+    SqlError::internal("malformed row-change report from a replica set")
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

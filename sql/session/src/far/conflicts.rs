@@ -9,10 +9,11 @@ use std::time::Instant;
 use cairn_sql_binder::tree::{ConflictAction, Insert};
 use cairn_sql_catalog::Oid;
 use cairn_sql_short::apart::{UniqueKey, check_rows};
-use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, TypeId};
 
 use super::keys::{Listed, place_of};
 use super::refused;
+use super::row_by_row::affects_row_twice;
 use super::spread::{Placed, set_at, whole_row};
 use crate::failure::{Failure, try_again};
 use crate::session::Session;
@@ -68,10 +69,7 @@ impl Session {
             for keys in &keys {
                 let meets = keys.iter().any(|key| own.contains(key));
                 if meets && updates {
-                    let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
-                    return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message)
-                        .hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
-                        .into());
+                    return Err(affects_row_twice().into());
                 }
                 if !meets && (updates || !keys.iter().any(|key| taken.contains_key(key))) {
                     own.extend(keys);

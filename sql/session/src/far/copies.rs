@@ -174,6 +174,13 @@ impl Session {
         Ok(gone)
     }
 
+    /// Sends all rows of a global table to its replicas again, after the coordinator has filled a new column.
+    pub(super) async fn rewrite_copies(&mut self, table: &Table, deadline: Option<Instant>) -> Result<(), Failure> {
+        let query = format!("SELECT {} FROM {}", names(table, &Load::columns_of(table)), self.full_name(table));
+        let send = async |session: &mut Self, rows: Vec<Vec<Datum>>| session.put_copies(table, &rows, deadline).await;
+        self.in_batches_here(&query, deadline, send).await
+    }
+
     async fn put_copies(
         &mut self,
         table: &Table,

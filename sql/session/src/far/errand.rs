@@ -21,8 +21,8 @@ use cairn_txn::Look;
 
 use super::answer::Answer;
 use super::branch::{Branch, Pace, Portion};
-use super::join::words_to_set;
 use super::moves_rows;
+use super::remote_settings::set_command;
 use super::seat::Place;
 use super::spread::{columns, set_of};
 use crate::client::Client;
@@ -78,6 +78,8 @@ impl Post {
 pub(super) struct Runner {
     shard: Arc<str>,
     branch: Branch,
+    /// The catalog version for which it has received its `search_path`.
+    catalog_version: u64,
 }
 
 impl Core {
@@ -214,19 +216,27 @@ impl Session {
         Ok(answer.end())
     }
 
-    /// Takes the session on a shard. A double's settings never change, so it hears them once.
+    /// Takes the session on a shard. An offloaded session cannot change its settings, but a change of schemas, roles or
+    /// privileges can change how its `search_path` resolves.
     async fn runner(&mut self, shard: &Arc<str>) -> Result<Runner, SqlError> {
         self.far.runners.retain_mut(|runner| runner.shard != *shard || runner.branch.is_open());
-        if let Some(at) = self.far.runners.iter().position(|runner| runner.shard == *shard) {
-            return Ok(self.far.runners.swap_remove(at));
-        }
-        let aside = || self.core.aside(shard);
-        let mut branch = self.core.open_branch(shard, &self.presence.user, self.database.oid, aside).await?;
-        let mut settings = self.followed_settings(&[])?;
+        // Read before any wait, during which the catalog may change.
+        let catalog_version = self.catalog_version();
+        let known = self.far.runners.iter().position(|runner| runner.shard == *shard);
+        let known = match known.map(|at| self.far.runners.swap_remove(at)) {
+            Some(runner) if runner.catalog_version == catalog_version => return Ok(runner),
+            known => known,
+        };
+        let mut settings = self.remote_settings(&[])?;
         settings.retain(|(name, _)| name != "lock_timeout");
         settings.push(("lock_timeout".to_owned(), PATIENCE.to_owned()));
-        branch.command(&words_to_set(&settings)).await?;
-        Ok(Runner { shard: shard.clone(), branch })
+        let aside = || self.core.aside(shard);
+        let mut branch = match known {
+            Some(runner) => runner.branch,
+            None => self.core.open_branch(shard, &self.presence.user, self.database.oid, aside).await?,
+        };
+        branch.command(&set_command(&settings)).await?;
+        Ok(Runner { shard: shard.clone(), branch, catalog_version })
     }
 
     /// Waits for the answer, also after a request to cancel: only the shard knows whether that came in time.

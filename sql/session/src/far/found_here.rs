@@ -19,6 +19,7 @@ use cairn_sql_types::{Datum, SqlError};
 use super::keyed::{Change, Key};
 use super::locking::{TRIES, changed_each_time};
 use super::relocate::check_free;
+use super::row_by_row::changes_referenced_key;
 use super::spread::columns;
 use super::{moves_rows, refused};
 use crate::failure::Failure;
@@ -126,7 +127,7 @@ impl Session {
                 .collect()
         };
         let changed: Vec<_> = changed.iter().map(|(number, row)| (&row[..], others(*number))).collect();
-        Ok(self.written(&returning, &changed, params)?)
+        self.written(&returning, &changed, params, deadline).await
     }
 
     /// [`Self::change_by_key`], unless rows might have to go where foreign keys do not follow them.
@@ -144,6 +145,12 @@ impl Session {
         {
             check_free(table, self)?;
         }
+        if let Change::Update(assigned) = change
+            && (rows.len() > 1 || table.clusters.is_empty())
+            && changes_referenced_key(table, assigned.iter().copied(), &self.catalog())
+        {
+            return Box::pin(self.update_keys_in_order(table, assigned, rows, returns, deadline)).await;
+        }
         self.change_by_key(table, change, rows, returns, deadline).await
     }
 
@@ -159,33 +166,32 @@ impl Session {
     }
 
     /// What a statement makes of the rows that it has written: all columns of each, and what it was joined with. 44000.
-    pub(super) fn written(
+    pub(super) async fn written(
         &mut self,
         returning: &Returning<'_>,
         changed: &[(&[Datum], Others<'_>)],
         params: &[Datum],
-    ) -> Result<Written, SqlError> {
+        deadline: Option<Instant>,
+    ) -> Result<Written, Failure> {
         let (catalog, mut rows) = (self.catalog(), Vec::new());
-        let mut look = |context: &EvalContext<'_>| {
-            for (row, others) in changed.iter().filter(|_| returning.is_wanted()) {
-                let column = |rel: RelId, at: usize| match rel == returning.rel {
-                    true => row.get(at).cloned(),
-                    false => others.iter().find(|(place, _)| *place == (rel, at)).map(|(_, value)| (*value).clone()),
-                };
+        for (row, others) in changed.iter().filter(|_| returning.is_wanted()) {
+            let column = |rel: RelId, at: usize| match rel == returning.rel {
+                true => row.get(at).cloned(),
+                false => others.iter().find(|(place, _)| *place == (rel, at)).map(|(_, value)| (*value).clone()),
+            };
+            let returned = |context: &EvalContext<'_>| {
                 for check in returning.checks.iter().filter(|check| check.view) {
                     if !matches!(value_of(&check.expr, &column, params, context)?, Datum::Bool(true)) {
                         return Err(apart::outside_view(returning.table, &check.name, row, &catalog, context));
                     }
                 }
-                if !returning.targets.is_empty() {
-                    let values =
-                        returning.targets.iter().map(|target| value_of(&target.expr, &column, params, context));
-                    rows.push(values.collect::<Result<_, _>>()?);
-                }
+                returning.targets.iter().map(|target| value_of(&target.expr, &column, params, context)).collect()
+            };
+            let values: Vec<Datum> = self.evaluate_row(params, deadline, returned).await?;
+            if !values.is_empty() {
+                rows.push(values);
             }
-            Ok(())
-        };
-        self.on_core(|_, context| look(context), params)?;
+        }
         Ok(Written { count: changed.len() as u64, rows })
     }
 

@@ -43,6 +43,9 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<Rc<Prepared>, Failure> {
         let Some(mut statement) = prepared.statement().cloned() else { return Ok(prepared) };
+        if prepared.calls_on_core() {
+            self.inline_sequence_values(&mut statement, params)?;
+        }
         self.bring_into(&mut statement, |_| true, params, deadline).await?;
         let rest = self.left_here(part(&prepared, statement)?);
         // Only analytics reads those rows, and only the core makes these calls.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use cairn_sql_binder::elsewhere::{InsertFrame, Writer, insert_frame};
-use cairn_sql_binder::tree::{Expr, Insert, InsertSource, OutputColumn, Statement};
+use cairn_sql_binder::tree::{Insert, InsertSource, OutputColumn, Statement};
 use cairn_sql_catalog::schema::{ForeignKey, Table};
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::functions::quote_ident;
@@ -16,6 +16,7 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use super::answer::{Answer, Value};
 use super::found_here::{Returning, Written};
+use super::row_by_row::coordinator_upsert;
 use super::seat::Seat;
 use super::spread::{Placed, names, new_rows, rows_at_once, whole_row, with_places};
 use crate::client::{Client, Formats};
@@ -84,6 +85,9 @@ impl Session {
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Written, Failure> {
+        if let Some(upsert) = coordinator_upsert(insert) {
+            return Box::pin(self.upsert_rows((insert, upsert), write, rows, params, deadline)).await;
+        }
         let (table, into) = (&insert.table, &insert.columns);
         self.expect_moves(write.statement())?;
         let (catalog, settings) = (self.catalog(), self.bind_settings());
@@ -108,8 +112,8 @@ impl Session {
         let rows: Vec<_> =
             answer.held.rows.iter().map(|row| whole_row(table, &live, row[1..].iter().cloned())).collect();
         let xmax = answer.held.rows.iter().map(|row| proposed.map(|rel| ((rel, 0), &row[0])).into_iter().collect());
-        let written =
-            self.written(&returning, &rows.iter().map(Vec::as_slice).zip(xmax).collect::<Vec<_>>(), params)?;
+        let changed: Vec<_> = rows.iter().map(Vec::as_slice).zip(xmax).collect();
+        let written = self.written(&returning, &changed, params, deadline).await?;
         Ok(Written { count: answer.rows.unwrap_or(0), ..written })
     }
 
@@ -124,42 +128,43 @@ impl Session {
         let rows = match (insert.source.to_query(), &insert.source) {
             (None, InsertSource::Values(rows)) => {
                 let types = || insert.columns.iter().map(|column| insert.table.columns[*column].ty);
-                let computed = |context: &EvalContext<'_>| {
-                    let row = |row: &Vec<Expr>| {
+                let mut computed = Vec::with_capacity(rows.len());
+                for row in rows {
+                    let values = |context: &EvalContext<'_>| {
                         let values = row.iter().zip(types());
                         values.map(|(value, ty)| eval_constant(value, ty, params, context)).collect()
                     };
-                    rows.iter().map(row).collect::<Result<Vec<Vec<Datum>>, SqlError>>()
-                };
-                self.on_core(|_, context| computed(context), params)?
+                    computed.push(self.evaluate_row::<Vec<Datum>>(params, deadline, values).await?);
+                }
+                computed
             }
             (query, _) => {
                 let query = query.ok_or_else(|| SqlError::internal("an INSERT without rows"))?;
                 self.rows_wherever(query, prepared, params, deadline).await?
             }
         };
-        Ok(self.with_defaults(insert, rows, params)?)
+        self.with_defaults(insert, rows, params, deadline).await
     }
 
     /// Adds the values of columns that are not given, for each row anew.
-    fn with_defaults(
+    async fn with_defaults(
         &mut self,
         insert: &Insert,
         mut rows: Vec<Vec<Datum>>,
         params: &[Datum],
-    ) -> Result<(Vec<usize>, Vec<Vec<Datum>>), SqlError> {
+        deadline: Option<Instant>,
+    ) -> Result<(Vec<usize>, Vec<Vec<Datum>>), Failure> {
         let mut into = insert.columns.clone();
         into.extend(insert.defaults.iter().map(|(column, _)| *column));
         let ty = |column: &usize| insert.table.columns[*column].ty;
-        let mut add = |context: &EvalContext<'_>| {
-            rows.iter_mut().try_for_each(|row| {
-                insert.defaults.iter().try_for_each(|(column, value)| {
-                    row.push(eval_constant(value, ty(column), params, context)?);
-                    Ok::<_, SqlError>(())
-                })
-            })
+        let defaults = |context: &EvalContext<'_>| {
+            insert.defaults.iter().map(|(column, value)| eval_constant(value, ty(column), params, context)).collect()
         };
-        self.on_core(|_, context| add(context), params)?;
+        if !insert.defaults.is_empty() {
+            for row in &mut rows {
+                row.extend(self.evaluate_row::<Vec<Datum>>(params, deadline, defaults).await?);
+            }
+        }
         Ok((into, rows))
     }
 
@@ -181,7 +186,7 @@ impl Session {
         let Some(Statement::Insert(insert)) = prepared.statement() else {
             return Err(SqlError::internal("an INSERT is one").into());
         };
-        let (into, rows) = self.with_defaults(insert, rows.to_vec(), &[])?;
+        let (into, rows) = self.with_defaults(insert, rows.to_vec(), &[], deadline).await?;
         self.send_silently(table, &into, rows, deadline).await?;
         let is_own = |key: &ForeignKey| key.target == table.oid;
         if self.far.heard.len() >= MESSAGES_MAX && !table.foreign_keys.iter().any(is_own) {

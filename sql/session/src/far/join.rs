@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::utility::IsolationLevel;
-use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Timestamp};
@@ -20,28 +19,13 @@ use super::errand::{Fared, Runner};
 use super::moment::{self, Names, Shares};
 use super::news::{Glance, Rows};
 use super::references::Due;
-use super::seat::Seat;
+use super::remote_settings::{ResolvedPath, set_command};
+use super::savepoints::{Constrain, RemoteSavepoints};
 use super::sets::Departure;
 use crate::block::isolation_name;
 use crate::failure::{Failure, try_again};
 use crate::session::Session;
 use crate::witness::{FILLS, NAME};
-
-/// Settings that change what a statement means or how long it may take.
-const FOLLOWED: [&str; 12] = [
-    "TimeZone",
-    "DateStyle",
-    "IntervalStyle",
-    "bytea_output",
-    "extra_float_digits",
-    "search_path",
-    "lock_timeout",
-    "statement_timeout",
-    "application_name",
-    "default_transaction_isolation",
-    "default_transaction_read_only",
-    "session_replication_role",
-];
 
 /// The session's branches.
 #[derive(Default)]
@@ -86,6 +70,7 @@ pub(crate) struct Branches {
     /// References to look at before the transaction commits.
     pub(super) due: Vec<Due>,
     pub(super) concerns: Option<Rc<Concerns>>,
+    pub(super) search_path: Option<ResolvedPath>,
     /// Keys that the running statement has put on lists for rows that it is about to write.
     pub(super) claimed: BTreeMap<Oid, BTreeSet<Vec<u8>>>,
     /// Rows that the running transaction may have changed.
@@ -109,18 +94,6 @@ pub(crate) struct Interrupted {
     claimed: BTreeMap<Oid, BTreeSet<Vec<u8>>>,
 }
 
-/// SET CONSTRAINTS, and the clusters that know the constraint; `None`: ALL.
-pub(super) struct Constrain {
-    command: String,
-    clusters: Option<Vec<Arc<str>>>,
-}
-
-impl Constrain {
-    fn is_for(&self, cluster: &Arc<str>) -> bool {
-        self.clusters.as_ref().is_none_or(|known| known.contains(cluster))
-    }
-}
-
 /// A branch, and what the session remembers of it.
 pub(super) struct Joined {
     pub(super) tier: Arc<str>,
@@ -128,6 +101,7 @@ pub(super) struct Joined {
     pub(super) departure: Departure,
     /// The followed settings there, and the session's own.
     settings: Vec<(String, String)>,
+    pub(super) savepoints: RemoteSavepoints,
     /// It takes part in the running transaction.
     pub(super) takes_part: bool,
     /// What had committed here before it began, and is known there.
@@ -145,6 +119,12 @@ impl Joined {
     /// It takes part from now on, and has done nothing yet.
     pub(super) fn begin(&mut self) {
         (self.takes_part, self.works, self.holds) = (true, false, false);
+        self.savepoints = RemoteSavepoints::default();
+    }
+
+    /// Its settings may have changed, so all that it has ever received are sent again.
+    pub(super) fn invalidate_settings(&mut self) {
+        self.settings.iter_mut().for_each(|(_, value)| value.clear());
     }
 }
 
@@ -341,6 +321,7 @@ impl Session {
                     branch,
                     departure,
                     settings: Vec::new(),
+                    savepoints: RemoteSavepoints::default(),
                     takes_part: false,
                     newest: Timestamp::ZERO,
                     works: false,
@@ -350,25 +331,27 @@ impl Session {
                 }
             }
         };
-        let mut settings = self.followed_settings(&joined.settings)?;
-        settings.push((NAME.to_owned(), if self.far.fills { FILLS.to_owned() } else { self.words_for(tier) }));
-        if joined.settings != settings {
-            self.interruptible(deadline, joined.branch.command(&words_to_set(&settings))).await??;
-            joined.settings = settings;
+        if let Err(error) = self.sync_session(&mut joined, deadline).await {
+            self.far.put_back(joined);
+            return Err(error);
         }
         joined.glance = glance;
         Ok(joined)
     }
 
-    /// The session's settings for a branch that has been told these.
-    pub(super) fn followed_settings(&self, told: &[(String, String)]) -> Result<Vec<(String, String)>, SqlError> {
-        let followed = FOLLOWED.iter().map(|name| Ok(((*name).to_owned(), self.settings.get(name)?)));
-        let mut settings = followed.collect::<Result<Vec<_>, SqlError>>()?;
-        // Only superusers may say this, also where it changes nothing.
-        let is_said = |name: &String| told.iter().any(|(said, _)| said == name);
-        settings.retain(|(name, value)| name != "session_replication_role" || value != "origin" || is_said(name));
-        settings.extend(self.settings.custom().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
-        Ok(settings)
+    /// Gives a remote session the coordinator's savepoints and settings.
+    async fn sync_session(&mut self, joined: &mut Joined, deadline: Option<Instant>) -> Result<(), SqlError> {
+        if joined.takes_part {
+            self.sync_savepoints(joined, deadline).await?;
+        }
+        let mut settings = self.remote_settings(&joined.settings)?;
+        let witness = if self.far.fills { FILLS.to_owned() } else { self.words_for(&joined.tier) };
+        settings.push((NAME.to_owned(), witness));
+        if joined.settings != settings {
+            self.interruptible(deadline, joined.branch.command(&set_command(&settings))).await??;
+            joined.settings = settings;
+        }
+        Ok(())
     }
 
     /// Will later statements of the transaction see a cluster as the running one does, because it is the first there?
@@ -398,15 +381,14 @@ impl Session {
             return Ok(());
         }
         if self.far.opened {
-            let message = format!("the transaction began without a snapshot of tier \"{}\"", joined.tier);
+            let message = format!("the transaction began without a snapshot of replica set \"{}\"", joined.tier);
             return Err(try_again(message));
         }
         joined.newest = newest;
         let begin = self.words_to_begin(None)?;
         self.interruptible(deadline, joined.branch.command(&begin)).await??;
-        self.tell_newcomer(joined, deadline).await?;
         joined.begin();
-        Ok(())
+        self.sync_savepoints(joined, deadline).await
     }
 
     /// Is the running transaction READ ONLY, and has always been?
@@ -444,104 +426,11 @@ impl Session {
             isolation_name(isolation)
         ))
     }
-
-    /// Tells a branch what the transaction has said before it came: SET CONSTRAINTS, and its savepoints. Going back to one takes back what was
-    /// done there, but what was read counts to the end.
-    pub(super) async fn tell_newcomer(
-        &mut self,
-        joined: &mut Joined,
-        deadline: Option<Instant>,
-    ) -> Result<(), SqlError> {
-        for constrain in self.far.constraints.iter().filter(|constrain| constrain.is_for(&joined.tier)) {
-            self.interruptible(deadline, joined.branch.command(&constrain.command)).await??;
-        }
-        let savepoints = self.state.active_ref().map_or(&[][..], |active| &active.savepoints);
-        let words: Vec<String> = savepoints.iter().map(|savepoint| about("SAVEPOINT", &savepoint.name)).collect();
-        if !words.is_empty() {
-            self.interruptible(deadline, joined.branch.command(&words.join("; "))).await??;
-        }
-        Ok(())
-    }
-
-    /// SET CONSTRAINTS counts for all branches that know the constraints, those included that are still to come.
-    pub(crate) async fn constrain_branches(
-        &mut self,
-        names: Option<&[Vec<String>]>,
-        deferred: bool,
-    ) -> Result<(), SqlError> {
-        if !self.core.has_far_tiers() || !self.in_block() {
-            return Ok(());
-        }
-        let mode = if deferred { "DEFERRED" } else { "IMMEDIATE" };
-        let new = match names {
-            None => vec![Constrain { command: format!("SET CONSTRAINTS ALL {mode}"), clusters: None }],
-            Some(names) => {
-                let constraints = self.constraints_named(names, deferred)?;
-                constraints.into_iter().filter_map(|constraint| self.constrain(constraint, mode)).collect()
-            }
-        };
-        let deadline = self.deadline();
-        let mut told = Ok(());
-        for mut joined in std::mem::take(&mut self.far.joined) {
-            for constrain in &new {
-                if joined.takes_part && constrain.is_for(&joined.tier) {
-                    told = told.and(self.order(&mut joined, &constrain.command, deadline).await);
-                }
-            }
-            self.far.put_back(joined);
-        }
-        self.far.constraints.extend(new);
-        told
-    }
-
-    /// What to say about a constraint that other clusters look after.
-    fn constrain(&self, constraint: Oid, mode: &str) -> Option<Constrain> {
-        let catalog = self.catalog();
-        let of = |table: &Arc<Table>| {
-            let foreign = table.foreign_keys.iter().find(|key| key.oid == constraint && !key.apart);
-            let unique = table.indexes.iter().find(|index| index.constraint == Some(constraint));
-            let name = foreign.map(|key| &key.name).or(unique.map(|index| &index.name))?;
-            Some((self.name_in(table.schema, name), Seat::of_definition(table)?.sets))
-        };
-        let (name, clusters) = catalog.tables().find_map(of)?;
-        Some(Constrain { command: format!("SET CONSTRAINTS {name} {mode}"), clusters: Some(clusters) })
-    }
-
-    /// Says SAVEPOINT, RELEASE or ROLLBACK TO to the branches that take part.
-    pub(crate) async fn tell_branches(&mut self, command: &str, name: &str) -> Result<(), SqlError> {
-        if !self.far.take_part() {
-            return Ok(());
-        }
-        let (deadline, text) = (self.deadline(), about(command, name));
-        let mut told = Ok(());
-        for mut joined in std::mem::take(&mut self.far.joined) {
-            if joined.takes_part {
-                let said = self.interruptible(deadline, joined.branch.command(&text)).await;
-                told = told.and(said.and_then(|said| said.map(drop)));
-                // What was set there since is taken back, too.
-                joined.settings.clear();
-                joined.holds = true;
-            }
-            self.far.put_back(joined);
-        }
-        told
-    }
-}
-
-/// The command that gives a session these settings.
-pub(super) fn words_to_set(settings: &[(String, String)]) -> String {
-    let set = |(name, value): &(String, String)| format!("set_config({}, {}, false)", quoted(name), quoted(value));
-    format!("SELECT {}", settings.iter().map(set).collect::<Vec<_>>().join(", "))
-}
-
-/// A command about a savepoint.
-fn about(command: &str, name: &str) -> String {
-    format!("{command} \"{}\"", name.replace('"', "\"\""))
 }
 
 /// 08000: nobody leads a cluster, or it lets nobody in.
 pub(super) fn unreachable(tier: &str, reason: &str) -> SqlError {
-    SqlError::new(SqlState::CONNECTION_EXCEPTION, format!("tier \"{tier}\" cannot be reached: {reason}"))
+    SqlError::new(SqlState::CONNECTION_EXCEPTION, format!("replica set \"{tier}\" cannot be reached: {reason}"))
 }
 
 /// A string literal.

@@ -10,6 +10,7 @@ use cairn_sql_binder::tree::{LockStrength, LockWait};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use super::spread::{as_key, columns, parameters, rows_at_once, set_of, types_of, whole_row};
@@ -195,17 +196,14 @@ impl Session {
         let default = self.with_fold(|context| default_of(&catalog, &settings, context, table, column))?;
         let query = format!("SELECT {} FROM {} AS own", key.names().join(", "), self.full_name(table));
         for (set, cluster) in table.clusters.iter().enumerate() {
-            let fill =
-                async |session: &mut Self, mut rows: Vec<Vec<Datum>>| {
-                    for row in &mut rows {
-                        key.take_in(set, row)?;
-                        row.push(session.on_core(
-                            |_, context| eval_constant(&default, table.columns[column].ty, &[], context),
-                            &[],
-                        )?);
-                    }
-                    session.change_by_key(table, Change::Update(&[column]), &rows, false, deadline).await.map(drop)
-                };
+            let value = |context: &EvalContext<'_>| eval_constant(&default, table.columns[column].ty, &[], context);
+            let fill = async |session: &mut Self, mut rows: Vec<Vec<Datum>>| {
+                for row in &mut rows {
+                    key.take_in(set, row)?;
+                    row.push(session.evaluate_row(&[], deadline, value).await?);
+                }
+                session.change_by_key(table, Change::Update(&[column]), &rows, false, deadline).await.map(drop)
+            };
             self.in_batches(cluster, &query, &key.types(), deadline, fill).await?;
         }
         // These rows were only written anew.
@@ -235,10 +233,7 @@ impl Session {
         for (set, rows) in key.by_set(numbered)? {
             for rows in rows.chunks(rows_at_once(types.len())) {
                 let text = change.text(&key, &self.full_name(table), rows.len(), &live);
-                let values = self.binary(types.iter().copied().cycle().zip(rows.iter().flatten()))?;
-                for row in
-                    self.answers_of(&table.clusters[set], (&text, &values), &answers, usize::MAX, deadline).await?
-                {
+                for row in self.answers_at((table, set), &text, (&types, &rows.concat()), &answers, deadline).await? {
                     let mut row = row.into_iter();
                     let Some(Datum::Int8(number)) = row.next() else {
                         return Err(SqlError::internal("a row without its number").into());

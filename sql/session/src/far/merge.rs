@@ -42,7 +42,15 @@ impl Session {
         self.expect_moves(write.statement())?;
         let changes = |row: &[Datum]| !row[0].is_null() && row.last().is_some_and(|what| !what.is_null());
         let found = self.rows_to_change(table, &merge.row_query(), write, params, deadline, changes).await?;
-        let by_clause = self.on_core(|_, context| by_clause(merge, &found, params, context), params)?;
+        let (mut by_clause, mut seen) = (vec![Vec::new(); merge.clauses.len()], BTreeSet::new());
+        for row in &found {
+            let Some((at, inputs)) = clause_of(row)? else { continue };
+            if merge.clauses[at].matched && !seen.insert(Key(table).bytes(row)?) {
+                return Err(apart::merged_twice().into());
+            }
+            let values = |context: &EvalContext<'_>| clause_values(merge, at, row, &inputs, params, context);
+            by_clause[at].push(self.evaluate_row(params, deadline, values).await?);
+        }
         let mut count = 0;
         // Rows that go make room for those that change, and these for new ones.
         let mut clauses: Vec<_> = merge.clauses.iter().zip(by_clause).filter(|(_, rows)| !rows.is_empty()).collect();
@@ -66,35 +74,32 @@ impl Session {
     }
 }
 
-/// For each clause its rows: the key, unless they are new, and the values that it gives. 21000.
-fn by_clause(
+/// The number of the clause that applies to a found row, and the inputs of that clause's expressions.
+fn clause_of(row: &[Datum]) -> Result<Option<(usize, Vec<&Datum>)>, SqlError> {
+    let Some(Datum::Record(what)) = row.last() else { return Ok(None) };
+    let mut fields = what.typed().map(|(_, field)| field);
+    let Some(Datum::Int4(at)) = fields.next() else { return Err(SqlError::internal("no clause of MERGE")) };
+    Ok(Some((*at as usize, fields.collect())))
+}
+
+/// The key of a found row, unless the clause inserts it, followed by the values that the clause assigns.
+fn clause_values(
     merge: &Merge,
-    found: &[Vec<Datum>],
+    clause: usize,
+    row: &[Datum],
+    inputs: &[&Datum],
     params: &[Datum],
     context: &EvalContext<'_>,
-) -> Result<Vec<Vec<Vec<Datum>>>, SqlError> {
-    let key = Key(&merge.table);
-    let (mut all, mut seen) = (vec![Vec::new(); merge.clauses.len()], BTreeSet::new());
-    for row in found {
-        let Some(Datum::Record(what)) = row.last() else { continue };
-        let fields: Vec<&Datum> = what.typed().map(|(_, field)| field).collect();
-        let [Datum::Int4(at), inputs @ ..] = fields.as_slice() else {
-            return Err(SqlError::internal("no clause of MERGE"));
-        };
-        let clause = &merge.clauses[*at as usize];
-        if clause.matched && !seen.insert(key.bytes(row)?) {
-            return Err(apart::merged_twice());
+) -> Result<Vec<Datum>, SqlError> {
+    let clause = &merge.clauses[clause];
+    let mut new = if clause.matched { row[..Key(&merge.table).len()].to_vec() } else { Vec::new() };
+    if let MergeAction::Update(Values { rel, .. }) | MergeAction::Insert { values: Values { rel, .. }, .. } =
+        &clause.action
+    {
+        let input = |of: RelId, at: usize| inputs.get(at).filter(|_| of == *rel).map(|value| (*value).clone());
+        for (_, value) in given(&clause.action) {
+            new.push(value_of(value, &input, params, context)?);
         }
-        let mut new = if clause.matched { row[..key.len()].to_vec() } else { Vec::new() };
-        if let MergeAction::Update(Values { rel, .. }) | MergeAction::Insert { values: Values { rel, .. }, .. } =
-            &clause.action
-        {
-            let input = |of: RelId, at: usize| inputs.get(at).filter(|_| of == *rel).map(|value| (*value).clone());
-            for (_, value) in given(&clause.action) {
-                new.push(value_of(value, &input, params, context)?);
-            }
-        }
-        all[*at as usize].push(new);
     }
-    Ok(all)
+    Ok(new)
 }

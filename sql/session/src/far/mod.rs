@@ -36,6 +36,7 @@ mod deadlock;
 mod doubts;
 mod engine;
 mod errand;
+mod evaluate;
 mod explain;
 mod fetch;
 mod fetched;
@@ -55,8 +56,11 @@ mod news;
 mod partial;
 mod references;
 mod relocate;
+mod remote_settings;
 mod respread;
 mod route;
+mod row_by_row;
+mod savepoints;
 mod seat;
 mod sets;
 mod settle;
@@ -136,6 +140,13 @@ impl Session {
             Box::pin(self.ask_sizes(deadline)).await?;
         }
         if !self.reaches_out(&prepared) {
+            if prepared.statement().is_some_and(|statement| self.updates_referenced_keys(statement, params))
+                && !(prepared.may_have_stages() || self.calls_triggers(&prepared))
+                && prepared.statement().and_then(Statement::returning_apart).is_none()
+            {
+                self.check_writes("UPDATE", prepared.tables())?;
+                return Ok(Ok(Box::pin(self.run_found_write(&prepared, params, wish, deadline, client)).await?));
+            }
             return Ok(Err(prepared));
         }
         Box::pin(self.refresh_copies(deadline)).await?;
@@ -256,9 +267,21 @@ impl Session {
         {
             return Ok(Ok(self.insert_far(insert, &prepared, params, wish, deadline, client).await?));
         }
-        let written = self.write_far(&prepared, params, deadline).await?;
-        wish.describe_to(&prepared, client);
+        Ok(Ok(self.run_found_write(&prepared, params, wish, deadline, client).await?))
+    }
+
+    /// Runs a write whose rows the coordinator finds or computes, and sends its result to the client.
+    async fn run_found_write(
+        &mut self,
+        prepared: &Prepared,
+        params: &[Datum],
+        wish: Wish<'_>,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        let written = self.write_far(prepared, params, deadline).await?;
+        wish.describe_to(prepared, client);
         let held = Held { rows: written.rows.into(), ..Held::default() };
-        Ok(Ok(self.finish_write(&prepared, written.count, held, wish, deadline, client).await?))
+        self.finish_write(prepared, written.count, held, wish, deadline, client).await
     }
 }

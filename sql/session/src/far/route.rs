@@ -162,6 +162,7 @@ impl Session {
             {
                 return Ok(None);
             }
+            statement if self.updates_referenced_keys(statement, params) => return Ok(None),
             _ if seat.sets.len() == 1 => return Ok(Some(seat.sets.clone())),
             _ if prepared.is_staged() => return Ok(None),
             Statement::Insert(_) | Statement::Merge(_) => return Ok(None),

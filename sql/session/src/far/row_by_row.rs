@@ -1,0 +1,171 @@
+//! Writes that the coordinator applies one row at a time, because a shard cannot run them as a batch.
+//!
+//! - A shard reports a changed primary key as one deleted row and one inserted row. The coordinator can pair them for
+//!   ON UPDATE actions only if it changes one key at a time.
+//! - A shard cannot evaluate ON CONFLICT DO UPDATE expressions that need the coordinator, such as `nextval()` or
+//!   `current_user`. The coordinator inserts each row with DO NOTHING, and updates the conflicting row otherwise.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use cairn_sql_binder::Upsert;
+use cairn_sql_binder::tree::{ConflictAction, Expr, Insert, Statement};
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::schema::{ForeignAction, IndexColumn, Table};
+use cairn_sql_types::{Datum, SqlError, SqlState};
+
+use super::found_here::Written;
+use super::keyed::{Change, Key};
+use super::locking::{TRIES, changed_each_time};
+use super::spread::{as_key, whole_row};
+use crate::failure::Failure;
+use crate::prepared::Prepared;
+use crate::session::Session;
+use crate::stages::part;
+
+/// Does assigning these columns change a primary key while a cross-shard foreign key has an ON UPDATE action?
+pub(super) fn changes_referenced_key(
+    table: &Table,
+    mut assigned: impl Iterator<Item = usize>,
+    catalog: &Catalog,
+) -> bool {
+    assigned.any(|column| table.primary_key().contains(&column))
+        && table.referenced_by.iter().any(|(child, key)| {
+            let mut keys = catalog.table(*child).into_iter().flat_map(|child| &child.foreign_keys);
+            keys.any(|own| own.oid == *key && own.apart && own.on_update != ForeignAction::NoAction)
+        })
+}
+
+/// The INSERT and the UPDATE that replace an ON CONFLICT DO UPDATE whose expressions a shard cannot evaluate.
+pub(super) fn coordinator_upsert(insert: &Insert) -> Option<Upsert> {
+    let ConflictAction::Update { assignments, filter, .. } = &insert.on_conflict.as_ref()?.action else { return None };
+    let mut values = assignments.iter().map(|(_, value)| value).chain(filter);
+    let needs_coordinator = values.any(|value| value.needs_here() || value.any(Expr::is_subquery));
+    // `excluded` would lack the generated columns, which shards compute.
+    let has_generated = insert.table.live_columns().any(|(_, column)| column.generated);
+    if needs_coordinator && !has_generated { insert.upsert() } else { None }
+}
+
+/// 21000
+pub(super) fn affects_row_twice() -> SqlError {
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
+        .hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
+}
+
+/// The value of the arbiter index for a proposed row. `None`: the row cannot conflict.
+fn arbiter_key(insert: &Insert, row: &[Datum]) -> Result<Option<Vec<Option<Vec<u8>>>>, SqlError> {
+    let table = &insert.table;
+    let index = insert.on_conflict.as_ref().and_then(|conflict| table.index(conflict.arbiter?));
+    let columns: Vec<usize> = match index {
+        Some(index) => index.columns.iter().filter_map(IndexColumn::column).collect(),
+        None => table.primary_key().to_vec(),
+    };
+    let mut key = Vec::with_capacity(columns.len());
+    for column in columns {
+        key.push(match &row[column] {
+            Datum::Null if index.is_some_and(|index| index.nulls_equal) => None,
+            Datum::Null => return Ok(None),
+            value => Some(as_key(table, &[column], [value])?),
+        });
+    }
+    Ok(Some(key))
+}
+
+impl Session {
+    /// Is this an UPDATE that may change several keys for which [`changes_referenced_key`] holds?
+    pub(super) fn updates_referenced_keys(&self, statement: &Statement, params: &[Datum]) -> bool {
+        let Statement::Update(update) = statement else { return false };
+        let (table, assigned) = (&update.table, update.assignments.iter().map(|(column, _)| *column));
+        if table.referenced_by.is_empty() || !changes_referenced_key(table, assigned, &self.catalog()) {
+            return false;
+        }
+        let mentions = statement.clone().mentions();
+        let keys = mentions.first().and_then(|target| self.keys_named(target, table.primary_key(), params));
+        keys.is_none_or(|keys| keys.len() > 1)
+    }
+
+    /// [`Self::change_by_key`] where [`changes_referenced_key`] holds. Rows whose keys change are updated in key order,
+    /// as on a single node, and the ON UPDATE actions run after each.
+    pub(super) async fn update_keys_in_order(
+        &mut self,
+        table: &Table,
+        assigned: &[usize],
+        rows: &[Vec<Datum>],
+        returns: bool,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<(usize, Vec<Datum>)>, Failure> {
+        let key = table.primary_key();
+        let keeps_key = |row: &[Datum]| {
+            assigned.iter().zip(&row[key.len()..]).all(|(column, new)| {
+                let old = key.iter().position(|own| own == column).map(|at| &row[at]);
+                old.is_none_or(|old| old.same(table.columns[*column].ty.id, new))
+            })
+        };
+        let (unchanged, changing): (Vec<usize>, Vec<usize>) = (0..rows.len()).partition(|at| keeps_key(&rows[*at]));
+        let keyed = changing.into_iter().map(|at| Ok((Key(table).bytes(&rows[at])?, at)));
+        let mut changing = keyed.collect::<Result<Vec<_>, SqlError>>()?;
+        changing.sort();
+        let is_local = table.clusters.is_empty();
+        let mut changed = Vec::with_capacity(rows.len());
+        for numbers in std::iter::once(unchanged).chain(changing.into_iter().map(|(_, at)| vec![at])) {
+            let batch: Vec<Vec<Datum>> = numbers.iter().map(|at| rows[*at].clone()).collect();
+            // The client's statement has passed the privilege checks. The internal one may name more columns.
+            (self.far.about, self.far.as_owner) = (None, is_local);
+            self.far.hears_itself |= is_local;
+            let done = self.change_by_key(table, Change::Update(assigned), &batch, returns, deadline).await;
+            self.far.as_owner = false;
+            changed.extend(done?.into_iter().map(|(at, row)| (numbers[at], row)));
+            Box::pin(self.settle_heard(deadline)).await?;
+        }
+        changed.sort_by_key(|(number, _)| *number);
+        Ok(changed)
+    }
+
+    /// Runs a [`coordinator_upsert`]. The rows have values for all of `insert.columns`.
+    pub(super) async fn upsert_rows(
+        &mut self,
+        (insert, upsert): (&Insert, Upsert),
+        write: &Prepared,
+        rows: Vec<Vec<Datum>>,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Written, Failure> {
+        let (mut written, mut affected) = (Written::default(), BTreeSet::new());
+        for row in rows {
+            let proposed = whole_row(&insert.table, &insert.columns, row.iter().cloned());
+            let key = arbiter_key(insert, &proposed)?;
+            if key.as_ref().is_some_and(|key| affected.contains(key)) {
+                return Err(affects_row_twice().into());
+            }
+            let update = part(write, Statement::Update(Box::new(upsert.update(proposed))))?;
+            let one = self.upsert_row(&upsert, (write, &update), row, params, deadline).await?;
+            affected.extend(key.filter(|_| one.count > 0));
+            written.count += one.count;
+            written.rows.extend(one.rows);
+        }
+        Ok(written)
+    }
+
+    async fn upsert_row(
+        &mut self,
+        upsert: &Upsert,
+        (write, update): (&Prepared, &Prepared),
+        row: Vec<Datum>,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<Written, Failure> {
+        for _ in 0..TRIES {
+            let insert = self.insert_found(&upsert.insert, write, vec![row.clone()], params, deadline);
+            let inserted = Box::pin(insert).await?;
+            if inserted.count > 0 {
+                return Ok(inserted);
+            }
+            let updated = Box::pin(self.write_far(update, params, deadline)).await?;
+            // Without a WHERE clause, the UPDATE misses the row only if another transaction has just deleted it.
+            if updated.count > 0 || upsert.may_keep() {
+                return Ok(updated);
+            }
+        }
+        Err(changed_each_time().into())
+    }
+}
