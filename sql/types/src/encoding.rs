@@ -120,7 +120,8 @@ fn pages() -> &'static FxHashMap<&'static str, Page> {
             let (name, codes) = line.split_once('\t').expect("a name and its codes");
             let letter = |code: &str| u32::from_str_radix(code, 16).ok().and_then(char::from_u32);
             let letters: Vec<Option<char>> = codes.split(' ').map(letter).collect();
-            let bytes = letters.iter().zip(128u8..).filter_map(|(letter, byte)| Some(((*letter)?, byte))).collect();
+            let bytes =
+                letters.iter().zip(128..=u8::MAX).filter_map(|(letter, byte)| Some(((*letter)?, byte))).collect();
             (name, Page { letters, bytes })
         };
         include_str!("encoding/single.tsv").lines().map(page).collect()
