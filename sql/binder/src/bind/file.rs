@@ -77,9 +77,8 @@ impl Binder<'_> {
         let function = format.function();
         let mut asked = FileCall { format, names: Vec::new(), options: Vec::new(), columns: None };
         for (number, arg) in call.args.iter().enumerate() {
-            let value = self.file_argument(function, arg)?;
             match &arg.name {
-                None if number == 0 => asked.names = names_of(&value).unwrap_or_default(),
+                None if number == 0 => asked.names = names_of(&self.file_argument(function, arg)?).unwrap_or_default(),
                 None => {
                     let message = format!("{function} takes one name of a file and named options");
                     let hint = format!("Write {function}('file', option => value).");
@@ -91,7 +90,7 @@ impl Binder<'_> {
                         let message = format!("option \"{name}\" is given more than once");
                         return Err(at(SqlState::SYNTAX_ERROR, message, arg.value.pos));
                     }
-                    asked.options.push(FileOption { name, value });
+                    asked.options.push(FileOption { name, value: self.file_argument(function, arg)? });
                 }
             }
         }

@@ -3,6 +3,7 @@
 
 use super::expr::level;
 use super::{Parsed, Parser};
+use crate::files::FileFormat;
 use crate::syntax::ast::{
     Argument, Call, Expr, ExprKind, Frame, FrameBound, FrameExclusion, FrameUnits, Name, ObjectName, Over, SortBy,
     WindowSpec,
@@ -67,9 +68,11 @@ impl Parser<'_> {
         if !call.distinct {
             self.eat_word("all");
         }
+        // The file functions have options named `null` and `decimal`, which are not valid parameter names.
+        let allow_keywords = matches!(&call.name.parts[..], [name] if FileFormat::of_function(&name.text).is_some());
         loop {
             call.variadic = self.eat_word("variadic");
-            call.args.push(self.argument()?);
+            call.args.push(self.argument(allow_keywords)?);
             if call.variadic || !self.eat(',') {
                 break;
             }
@@ -81,10 +84,10 @@ impl Parser<'_> {
     }
 
     /// `value`, `name => value`, `name := value`
-    fn argument(&mut self) -> Parsed<Argument> {
+    fn argument(&mut self, allow_keywords: bool) -> Parsed<Argument> {
         let mut name = None;
         if matches!(self.ahead(1).kind, TokenKind::Arrow | TokenKind::ColonEquals) {
-            name = Some(self.function_or_type_name()?);
+            name = Some(if allow_keywords { self.label()? } else { self.function_or_type_name()? });
             self.skip(1);
         }
         Ok(Argument { name, value: self.expr()? })
