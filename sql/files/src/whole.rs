@@ -1,13 +1,16 @@
 //! Files that COPY reads and writes from beginning to end. Their formats are the session's business.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use cairn_sql_types::{SqlError, SqlState};
 
 use crate::names::{UNDEFINED_FILE, check_kind, failed, fill, opened};
+
+/// The mode of a file that COPY TO creates. As in PostgreSQL, the server's umask does not apply.
+const NEW_FILE_MODE: u32 = 0o644;
 
 /// COPY FROM.
 #[derive(Debug)]
@@ -67,22 +70,38 @@ impl FileWriter {
         // Who writes to a link means what it leads to.
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let failed = |error| failed(&error, "open", &path, "for writing");
-        if let Ok(about) = std::fs::metadata(&path) {
+        let existing = std::fs::metadata(&path).ok();
+        if let Some(about) = &existing {
             if about.file_type().is_char_device() {
                 let file = OpenOptions::new().write(true).open(&path).map_err(failed)?;
                 return Ok(Self { path, file, temporary: None });
             }
-            check_kind(&path, &about)?;
+            check_kind(&path, about)?;
+            // A rename would replace even a file that the server may not write.
+            OpenOptions::new().write(true).open(&path).map_err(failed)?;
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let mut number = 0;
-        loop {
+        let (file, temporary) = loop {
             let temporary = path.with_file_name(format!(".{name}.{}-{number}.part", std::process::id()));
-            match File::create_new(&temporary) {
+            // The file is private until it has its final permissions.
+            match OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
                 Err(error) => return Err(failed(error)),
-                Ok(file) => return Ok(Self { path, file, temporary: Some(temporary) }),
+                Ok(file) => break (file, temporary),
             }
+        };
+        let writer = Self { path, file, temporary: Some(temporary) };
+        let permitted = match &existing {
+            Some(about) => copy_permissions(about, &writer.file),
+            None => writer.file.set_permissions(Permissions::from_mode(NEW_FILE_MODE)),
+        };
+        match permitted {
+            // File systems without modes, such as FAT, refuse the change.
+            Err(error) if !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported) => {
+                Err(writer.failed(&error))
+            }
+            _ => Ok(writer),
         }
     }
 
@@ -103,6 +122,15 @@ impl FileWriter {
     fn failed(&self, error: &io::Error) -> SqlError {
         failed(error, "write", &self.path, "")
     }
+}
+
+/// Gives `file` the mode of the file that it replaces, and its owner and group where the process may set them.
+fn copy_permissions(replaced: &Metadata, file: &File) -> io::Result<()> {
+    let group = Some(replaced.gid());
+    let has_group = fchown(file, Some(replaced.uid()), group).or_else(|_| fchown(file, None, group)).is_ok();
+    // The group's permissions must not pass to a different group.
+    let mask = if has_group { 0o777 } else { 0o707 };
+    file.set_permissions(Permissions::from_mode(replaced.mode() & mask))
 }
 
 impl Drop for FileWriter {

@@ -1,5 +1,7 @@
 //! COPY with files of the server: whole files or none, and only where SQL may touch files.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use cairn_tests::Server;
@@ -68,5 +70,24 @@ fn files_can_be_closed_to_sql() {
     client.ok("create table t (id int)");
     for text in ["copy t to '/dev/null'", "copy t from '/etc/hostname'", "select * from read_csv('/etc/hostname')"] {
         assert_eq!(client.err(text), "42501", "{text}");
+    }
+}
+
+#[test]
+fn copy_to_keeps_the_mode_of_an_existing_file() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    let place = TempDir::new().expect("a directory");
+    for format in ["csv", "parquet"] {
+        let path = place.path().join(format);
+        let copy = format!("copy (select 1 as n) to '{}' (format {format})", path.display());
+        let mode = || std::fs::metadata(&path).expect("the file exists").permissions().mode() & 0o777;
+        client.ok(&copy);
+        assert_eq!(mode(), 0o644, "a new file");
+        for existing in [0o600, 0o640, 0o666] {
+            std::fs::set_permissions(&path, Permissions::from_mode(existing)).expect("set the mode");
+            client.ok(&copy);
+            assert_eq!(mode(), existing, "{format}");
+        }
     }
 }
