@@ -21,12 +21,15 @@
 //!
 //! **Missing on purpose.** Compressed CSV, addresses on the network, the formats of COPY (they are in `cairn-sql-protocol`).
 
+mod column_names;
 mod csv;
 mod names;
 mod options;
 mod parquet;
+mod partition;
 mod whole;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use cairn_sql_binder::files::{FileCall, FileFormat, FileRelation, Files};
@@ -63,7 +66,18 @@ impl Files for NoFiles {
 /// Tells of a column that not all files have.
 pub(crate) fn is_in_some(name: &str) -> Notice {
     let message = format!("only some of the files have a column \"{name}\"; it is NULL in the others");
+    notice(message)
+}
+
+pub(crate) fn notice(message: String) -> Notice {
     Notice { state: SqlState::SUCCESSFUL_COMPLETION, message }
+}
+
+/// Removes repeated notices: the files of one pattern usually cause the same ones.
+pub(crate) fn distinct(mut notices: Vec<Notice>) -> Vec<Notice> {
+    let mut seen = HashSet::new();
+    notices.retain(|notice| seen.insert(notice.message.clone()));
+    notices
 }
 
 /// The columns of files have changed since the statement was bound.

@@ -1,8 +1,9 @@
 //! Names of files: patterns, and what can be wrong with a file before anything of it is read.
 
+use std::collections::BTreeSet;
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -86,6 +87,10 @@ pub(crate) fn files_of(names: &[Arc<str>]) -> Result<Vec<PathBuf>, SqlError> {
     let mut files = Vec::new();
     for name in names {
         let path = Path::new(&**name);
+        if path.is_dir() {
+            let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is a directory"));
+            return Err(error.hint("Name its files with a pattern, such as 'dir/*.csv' or 'dir/**/*.parquet'."));
+        }
         // A name can have a star in it.
         if !name.contains(['*', '?', '[']) || path.exists() {
             files.push(path.to_owned());
@@ -102,13 +107,20 @@ pub(crate) fn files_of(names: &[Arc<str>]) -> Result<Vec<PathBuf>, SqlError> {
 
 fn expand(pattern: &Path, files: &mut Vec<PathBuf>) -> Result<(), SqlError> {
     let mut found = vec![PathBuf::new()];
-    let parts: Vec<_> = pattern.components().collect();
+    let mut parts: Vec<_> = pattern.components().collect();
+    if pattern.ends_with("**") {
+        parts.push(Component::Normal("*".as_ref()));
+    }
     for (number, part) in parts.iter().enumerate() {
         let last = number + 1 == parts.len();
         let text = part.as_os_str().to_string_lossy();
         if !text.contains(['*', '?', '[']) {
             found.iter_mut().for_each(|path| path.push(part));
             found.retain(|path| if last { path.is_file() } else { path.is_dir() });
+            continue;
+        }
+        if text == "**" {
+            found = with_subdirectories(found, pattern)?;
             continue;
         }
         let mut next = Vec::new();
@@ -132,6 +144,29 @@ fn expand(pattern: &Path, files: &mut Vec<PathBuf>) -> Result<(), SqlError> {
     }
     files.append(&mut found);
     Ok(())
+}
+
+/// Expands `**`: the directories and all below them, except hidden ones and symbolic links, which could form a cycle.
+fn with_subdirectories(mut pending: Vec<PathBuf>, pattern: &Path) -> Result<Vec<PathBuf>, SqlError> {
+    let mut all = BTreeSet::new();
+    while let Some(directory) = pending.pop() {
+        if !all.insert(directory.clone()) {
+            continue;
+        }
+        if all.len() > FILES_MAX {
+            let message = format!("\"{}\" matches more than {FILES_MAX} directories", pattern.display());
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        let place = if directory.as_os_str().is_empty() { Path::new(".") } else { &directory };
+        for entry in std::fs::read_dir(place).map_err(|error| failed(&error, "open", place, "for reading"))? {
+            let entry = entry.map_err(|error| failed(&error, "read", place, ""))?;
+            let name = entry.file_name();
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) && matches("*", &name.to_string_lossy()) {
+                pending.push(directory.join(name));
+            }
+        }
+    }
+    Ok(all.into_iter().collect())
 }
 
 /// Does a name match a pattern of `*`, `?` and `[a-z]`? Names that begin with a point want it written.

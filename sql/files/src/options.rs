@@ -19,10 +19,12 @@ pub(crate) struct CsvOptions {
     pub(crate) decimal: Option<u8>,
     pub(crate) dates: Option<Order>,
     pub(crate) all_text: bool,
+    pub(crate) hive_partitioning: Option<bool>,
 }
 
 /// Their names, as a hint lists them.
-const NAMES: &str = "delimiter, quote, escape, null, header, encoding, skip, decimal, dates, all_text";
+const NAMES: &str =
+    "delimiter, quote, escape, null, header, encoding, skip, decimal, dates, all_text, hive_partitioning";
 
 impl CsvOptions {
     pub(crate) fn new(call: &FileCall) -> Result<Self, SqlError> {
@@ -53,6 +55,7 @@ impl CsvOptions {
                     });
                 }
                 "all_text" => options.all_text = truth(option)?,
+                "hive_partitioning" => options.hive_partitioning = Some(truth(option)?),
                 name => return Err(unknown(name, call, NAMES)),
             }
         }
@@ -60,10 +63,29 @@ impl CsvOptions {
     }
 }
 
+/// The options of `read_parquet`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ParquetOptions {
+    pub(crate) hive_partitioning: bool,
+}
+
+impl ParquetOptions {
+    pub(crate) fn new(call: &FileCall) -> Result<Self, SqlError> {
+        let mut options = Self { hive_partitioning: true };
+        for option in &call.options {
+            match &*option.name {
+                "hive_partitioning" => options.hive_partitioning = truth(option)?,
+                name => return Err(unknown(name, call, "hive_partitioning")),
+            }
+        }
+        Ok(options)
+    }
+}
+
 /// 42601, as COPY says it.
-pub(crate) fn unknown(name: &str, call: &FileCall, known: &str) -> SqlError {
+fn unknown(name: &str, call: &FileCall, known: &str) -> SqlError {
     let message = format!("option \"{name}\" not recognized");
-    let hint = format!("Options of {} are {known}.", call.format.function());
+    let hint = format!("Valid options of {}: {known}.", call.format.function());
     SqlError::new(SqlState::SYNTAX_ERROR, message).hint(hint)
 }
 

@@ -308,3 +308,95 @@ fn what_is_no_parquet_file_is_named() {
         assert_eq!(world.client.err(&text), code, "{text}");
     }
 }
+
+#[test]
+fn arrow_durations_are_intervals() {
+    let mut world = World::new();
+    let path = fixture("durations");
+    let text = format!("select s, ms, us, ns, list, plain from read_parquet('{path}')");
+    let expected = "01:30:00,01:30:00,01:30:00,01:30:00,{01:30:00},5400;\
+                    -50:00:00,-50:00:00,-50:00:00,-50:00:00,{-50:00:00},-180000";
+    assert_eq!(world.client.ok(&text).text(), expected);
+    assert!(world.client.notices[0].message.contains("\"month\" holds pandas periods"));
+    world.client.ok("create table t (us interval, plain interval)");
+    world.client.ok(&format!("copy t (us) from '{path}' (format parquet)"));
+    assert_eq!(world.client.ok("select us from t order by 1").text(), "-50:00:00;01:30:00");
+    assert_eq!(world.client.err(&format!("copy t (plain) from '{path}' (format parquet)")), "42804");
+}
+
+#[test]
+fn infinite_timestamps_are_read_in_every_unit() {
+    let mut world = World::new();
+    let text = format!("select * from read_parquet('{}')", fixture("infinity"));
+    assert_eq!(world.client.ok(&text).text(), "infinity,infinity;-infinity,-infinity");
+}
+
+#[test]
+fn page_checksums_are_verified() {
+    let mut world = World::new();
+    let path = fixture("checksum");
+    assert_eq!(world.client.ok(&format!("select n from read_parquet('{path}')")).text(), "1000;2000");
+    let mut bytes = std::fs::read(path).expect("a file");
+    let value = bytes.windows(8).position(|value| value == 2000_i64.to_le_bytes()).expect("the value");
+    bytes[value + 2] ^= 1;
+    let damaged = world.path("damaged.parquet").display().to_string();
+    std::fs::write(&damaged, bytes).expect("write a file");
+    world.client.ok("create table t (n int8)");
+    for text in
+        [format!("select n from read_parquet('{damaged}')"), format!("copy t from '{damaged}' (format parquet)")]
+    {
+        let failure = world.client.query(&text).expect_err(&text);
+        assert!(failure.code == "22P04" && failure.detail.contains("checksum"), "{failure:?}");
+    }
+}
+
+#[test]
+fn files_of_old_writers_are_read() {
+    let mut world = World::new();
+    for name in ["dictionary-offset-zero", "short-chunk", "lz4-raw-block"] {
+        let text = format!("select word from read_parquet('{}')", fixture(name));
+        assert_eq!(world.client.ok(&text).text(), "one;two;one", "{name}");
+        let text = format!("select count(*) from read_parquet('{}')", fixture(name));
+        assert_eq!(world.client.ok(&text).value(), "3", "{name}");
+    }
+}
+
+#[test]
+fn column_names_are_valid_identifiers() {
+    let mut world = World::new();
+    let path = fixture("names");
+    world.client.ok(&format!("create table t as select * from read_parquet('{path}')"));
+    assert_eq!(world.client.notices.iter().filter(|notice| notice.code == "42622").count(), 2);
+    let (first, second) = ("é".repeat(31), "é".repeat(30) + "_1");
+    let text = format!("select \"{first}\", \"{second}\", column3, a_b from t");
+    assert_eq!(world.client.ok(&text).text(), "1,2,3,4");
+    assert_eq!(world.client.ok(&format!("copy t from '{path}' (format parquet)")).tag, "COPY 1");
+}
+
+#[test]
+fn partition_directories_become_columns() {
+    let mut world = World::new();
+    for (n, directory) in [
+        (1, "year=2025/city=K%C3%B6ln%2FRhein/day=2025-12-31/n=7"),
+        (2, "year=2026/city=Rome/day=2026-01-01/n=7"),
+        (3, "year=__HIVE_DEFAULT_PARTITION__/city=Rome/day=2026-01-02/n=7"),
+    ] {
+        let directory = world.path(directory);
+        std::fs::create_dir_all(&directory).expect("create a directory");
+        world.client.ok(&format!("copy (select {n} as n) to '{}/0.parquet' (format parquet)", directory.display()));
+    }
+    let place = world.place.path().display().to_string();
+    for pattern in ["*/*/*/*/*.parquet", "**/*.parquet", "**"] {
+        let text = format!("select *, year + 1, day + 1 from read_parquet('{place}/{pattern}') order by n");
+        assert_eq!(
+            world.client.ok(&text).text(),
+            "1,2025,Köln/Rhein,2025-12-31,2026,2026-01-01;2,2026,Rome,2026-01-01,2027,2026-01-02;\
+             3,null,Rome,2026-01-02,null,2026-01-03",
+            "{pattern}"
+        );
+    }
+    let text = format!("select count(*) from read_parquet('{place}/**') where city = 'Rome'");
+    assert_eq!(world.client.ok(&text).value(), "2");
+    let text = format!("select * from read_parquet('{place}/**', hive_partitioning => false) order by n");
+    assert_eq!(world.client.ok(&text).text(), "1;2;3");
+}

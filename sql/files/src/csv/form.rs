@@ -6,15 +6,17 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::numeric::Numeric;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
-use super::value::{Moment, Order, moment, number};
+use super::excerpt;
+use super::value::{Moment, Order, fits_float, is_ipv4, is_large_integer, is_null_marker, moment, number};
 
 /// How a column's values are read.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Form {
     Text,
     Bool,
+    /// With the decimal separator if one is known. Otherwise `1,234` is ambiguous, and only digits are accepted.
+    Int8(Option<char>),
     /// With this decimal separator.
-    Int8(char),
     Numeric(char),
     Float8(char),
     Date(Order),
@@ -39,6 +41,22 @@ impl Form {
         })
     }
 
+    /// The form that reads this column as `ty`, its type in the union of several files.
+    pub(super) fn widened(self, ty: Type) -> Self {
+        let decimal = match self {
+            Form::Int8(decimal) => Some(decimal.unwrap_or('.')),
+            Form::Numeric(decimal) | Form::Float8(decimal) => Some(decimal),
+            _ => None,
+        };
+        match (self, decimal, ty.id) {
+            (_, _, TypeId::TEXT) => Form::Text,
+            (_, Some(decimal), TypeId::NUMERIC) => Form::Numeric(decimal),
+            (_, Some(decimal), TypeId::FLOAT8) => Form::Float8(decimal),
+            (Form::Date(order), _, TypeId::TIMESTAMP) => Form::Timestamp(order),
+            _ => self,
+        }
+    }
+
     /// A field as a value. `scratch` saves allocations.
     pub(super) fn read(self, bytes: &[u8], context: &EvalContext<'_>, scratch: &mut String) -> Result<Datum, SqlError> {
         let text = utf8(bytes)?;
@@ -53,18 +71,28 @@ impl Form {
             Form::Text => Datum::text(text),
             Form::Bool => Datum::Bool(truth(text).ok_or_else(|| wrong("boolean"))?),
             Form::Int8(decimal) => {
-                number(text, decimal, scratch).ok_or_else(|| wrong("bigint"))?;
+                let parts = number(text, decimal.unwrap_or('.'), scratch);
+                parts.filter(|parts| decimal.is_some() || !parts.grouped).ok_or_else(|| wrong("bigint"))?;
                 Datum::Int8(scratch.parse().map_err(|_| wrong("bigint"))?)
             }
-            Form::Numeric(decimal) => {
-                number(text, decimal, scratch).ok_or_else(|| wrong("numeric"))?;
-                Datum::Numeric(Numeric::parse(scratch)?)
-            }
+            Form::Numeric(decimal) => Datum::Numeric(match number(text, decimal, scratch) {
+                Some(_) => Numeric::parse(scratch)?,
+                None => match special(text).ok_or_else(|| wrong("numeric"))? {
+                    f64::INFINITY => Numeric::Infinity,
+                    f64::NEG_INFINITY => Numeric::NegInfinity,
+                    _ => Numeric::NaN,
+                },
+            }),
             Form::Float8(decimal) => match special(text) {
                 Some(value) => Datum::Float8(value),
                 None => {
-                    number(text, decimal, scratch).ok_or_else(|| wrong("double precision"))?;
-                    Datum::Float8(scratch.parse().map_err(|_| wrong("double precision"))?)
+                    let parts = number(text, decimal, scratch).ok_or_else(|| wrong("double precision"))?;
+                    let value: f64 = scratch.parse().map_err(|_| wrong("double precision"))?;
+                    if is_large_integer(scratch, parts) || !value.is_normal() && !fits_float(scratch, parts) {
+                        let message = format!("\"{text}\" is out of range for type double precision");
+                        return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
+                    }
+                    Datum::Float8(value)
                 }
             },
             Form::Date(order) => match time("date", order)? {
@@ -113,11 +141,21 @@ struct Numbers {
     exponent: bool,
     /// Integers of more than 64 bits.
     large: bool,
+    /// Values that `float8` would round.
+    needs_numeric: bool,
 }
 
 impl Numbers {
     const fn new(decimal: char) -> Self {
-        Self { decimal, possible: true, separated: false, fraction: false, exponent: false, large: false }
+        Self {
+            decimal,
+            possible: true,
+            separated: false,
+            fraction: false,
+            exponent: false,
+            large: false,
+            needs_numeric: false,
+        }
     }
 
     fn see(&mut self, text: &str, scratch: &mut String) {
@@ -133,13 +171,17 @@ impl Numbers {
         self.fraction |= parts.fraction;
         self.exponent |= parts.exponent;
         self.large |= !parts.fraction && !parts.exponent && scratch.parse::<i64>().is_err();
+        self.needs_numeric = self.needs_numeric || !fits_float(scratch, parts);
     }
 
-    fn form(&self) -> Form {
-        match (self.exponent, self.fraction || self.large) {
-            (true, _) => Form::Float8(self.decimal),
-            (false, true) => Form::Numeric(self.decimal),
-            (false, false) => Form::Int8(self.decimal),
+    /// `is_known`: an option or another column has determined the decimal separator.
+    fn form(&self, is_known: bool) -> Form {
+        if self.exponent && !self.needs_numeric {
+            Form::Float8(self.decimal)
+        } else if self.exponent || self.fraction || self.large {
+            Form::Numeric(self.decimal)
+        } else {
+            Form::Int8((is_known || self.separated).then_some(self.decimal))
         }
     }
 }
@@ -156,8 +198,11 @@ pub(super) struct Evidence {
     /// With a time of day, and without.
     times: (bool, bool),
     zones: (bool, bool),
-    /// A value that can be read in two ways.
+    /// Every value is an IPv4 address.
+    addresses: bool,
+    /// The first number with a point or a comma, or else the first with another separator.
     number: Option<String>,
+    /// A date that can be read in two ways.
     date: Option<String>,
     /// In a column of text: values that are numbers or dates, others, and the first of those.
     typed: u64,
@@ -178,6 +223,7 @@ impl Default for Evidence {
             orders: [(Order::Ymd, true), (Order::Dmy, true), (Order::Mdy, true)],
             times: (false, false),
             zones: (false, false),
+            addresses: true,
             number: None,
             date: None,
             typed: 0,
@@ -192,6 +238,19 @@ impl Default for Evidence {
 pub(super) struct Habits {
     pub(super) decimal: Option<char>,
     pub(super) order: Option<Order>,
+    /// `decimal` comes from the option, so no column may use the other separator.
+    pub(super) decimal_is_option: bool,
+    /// `order` comes from the option.
+    pub(super) order_is_option: bool,
+}
+
+/// The broad type of a column, for comparing the first line with the rest.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Kind {
+    Text,
+    Bool,
+    Number,
+    Date,
 }
 
 /// A value that can be read in two ways, and the option that decides it.
@@ -205,7 +264,8 @@ pub(super) struct Doubt {
 impl Evidence {
     /// A value, which is not missing.
     pub(super) fn see(&mut self, text: &str, scratch: &mut String) {
-        let was_text = self.values > 0 && self.is_text();
+        // A column that has had only `NaN` so far is text, but becomes numeric with its first number.
+        let was_text = self.values > 0 && self.is_text() && !self.numbers.iter().any(|numbers| numbers.possible);
         self.values += 1;
         if !was_text {
             self.narrow(text, scratch);
@@ -224,25 +284,29 @@ impl Evidence {
             self.typed += 1;
             return;
         }
+        // A marker such as `NA` counts once, however many values are missing.
+        if self.odd.as_deref() == Some(text) && is_null_marker(text) {
+            return;
+        }
         // Codes with zeros in front are text, and no exception.
         self.others += if text.starts_with('0') { ODD_MAX + 1 } else { 1 };
         self.odd.get_or_insert_with(|| text.to_owned());
     }
 
     /// The value that makes a column text which would be something else without a few such values.
-    pub(super) fn odd(&self) -> Option<&str> {
-        let few = self.others <= ODD_MAX && self.typed >= 4 * self.others;
+    fn odd(&self) -> Option<&str> {
+        let few = self.others <= ODD_MAX && self.typed >= 2 * self.others;
         self.odd.as_deref().filter(|_| self.is_text() && few)
     }
 
     fn narrow(&mut self, text: &str, scratch: &mut String) {
         self.digits |= text.bytes().any(|byte| byte.is_ascii_digit());
         self.truth = self.truth && truth(text).is_some();
-        let before = self.numbers.map(|numbers| numbers.separated);
+        self.addresses = self.addresses && is_ipv4(text);
         self.numbers.iter_mut().for_each(|numbers| numbers.see(text, scratch));
-        let [point, comma] = &self.numbers;
-        let news = point.separated && comma.separated && before != [true, true];
-        if news && point.possible && comma.possible {
+        let is_separated = self.numbers.iter().any(|numbers| numbers.possible && numbers.separated);
+        let has_mark = |text: &str| text.contains(['.', ',']);
+        if is_separated && self.number.as_deref().is_none_or(|known| !has_mark(known) && has_mark(text)) {
             self.number = Some(text.to_owned());
         }
         let mut readings = [None; 3];
@@ -264,16 +328,35 @@ impl Evidence {
     }
 
     /// Can the values be nothing but text?
-    pub(super) fn is_text(&self) -> bool {
+    fn is_text(&self) -> bool {
         let numbers = self.digits && self.numbers.iter().any(|numbers| numbers.possible);
         self.values == 0 || !numbers && !self.truth && !self.orders.iter().any(|(_, possible)| *possible)
     }
 
-    /// The decimal separator, if this column decides it.
-    pub(super) fn decimal(&self) -> Option<char> {
+    pub(super) fn kind(&self) -> Kind {
+        if self.is_text() || self.addresses {
+            Kind::Text
+        } else if self.truth {
+            Kind::Bool
+        } else if self.digits && self.numbers.iter().any(|numbers| numbers.possible) {
+            Kind::Number
+        } else {
+            Kind::Date
+        }
+    }
+
+    /// Whether the column has numbers that `float8` would round.
+    pub(super) fn needs_numeric(&self) -> bool {
+        self.numbers.iter().any(|numbers| numbers.possible && numbers.needs_numeric)
+    }
+
+    /// The decimal separator of the whole file, if this column decides it.
+    pub(super) fn decimal(&self, delimiter: Option<u8>) -> Option<char> {
         let [point, comma] = &self.numbers;
         match (point.possible, comma.possible) {
-            _ if self.values == 0 || !self.digits => None,
+            _ if self.kind() != Kind::Number => None,
+            // In a comma-separated file, `123.456.789` is more likely an identifier than a sign of decimal commas.
+            (false, true) if !comma.fraction && delimiter == Some(b',') => None,
             (true, false) if point.separated => Some('.'),
             (false, true) if comma.separated => Some(','),
             _ => None,
@@ -291,38 +374,78 @@ impl Evidence {
 
     /// The form that all values have. `delimiter` tells where a file comes from: with `;` commas are decimal.
     pub(super) fn form(&self, habits: Habits, delimiter: Option<u8>) -> Result<Form, Doubt> {
-        if self.is_text() {
-            return Ok(Form::Text);
+        match self.kind() {
+            Kind::Text => Ok(Form::Text),
+            Kind::Bool => Ok(Form::Bool),
+            Kind::Number => self.number_form(habits, delimiter),
+            Kind::Date => self.date_form(habits),
         }
-        if self.truth {
-            return Ok(Form::Bool);
+    }
+
+    /// The rest of a notice that begins with the column's name, if `form` is not the only plausible reading.
+    pub(super) fn assumption(&self, form: Form, habits: Habits, delimiter: Option<u8>) -> Option<String> {
+        if let Some(odd) = self.odd() {
+            return Some(format!("is text because of values like \"{}\"", excerpt(odd)));
         }
-        let possible = |numbers: &&Numbers| numbers.possible;
-        let both = self.numbers.iter().all(|numbers| numbers.possible);
-        if self.digits && both && self.numbers[0].separated {
-            let value = self.number.clone().unwrap_or_default();
-            let usual = if value.contains('.') { delimiter != Some(b';') } else { delimiter == Some(b',') };
-            // Blanks and apostrophes mean the same either way.
-            let plain = !value.contains(['.', ',']);
-            let decimal = habits.decimal.or((usual || plain).then_some('.'));
-            let found = self.numbers.iter().find(|numbers| Some(numbers.decimal) == decimal);
-            return found.map(Numbers::form).ok_or(Doubt {
-                value,
+        if let Form::Date(order) | Form::Timestamp(order) | Form::Timestamptz(order) = form {
+            let first = if order == Order::Dmy { "day" } else { "month" };
+            let differs = habits.order_is_option && order != Order::Ymd && habits.order != Some(order);
+            return differs.then(|| format!("does not match the option \"dates\" and is read with the {first} first"));
+        }
+        let value = excerpt(self.number.as_deref().filter(|_| self.kind() == Kind::Number)?);
+        let decimal = match form {
+            Form::Int8(Some(decimal)) | Form::Numeric(decimal) | Form::Float8(decimal) => decimal,
+            _ => return Some(format!("is text because values like \"{value}\" do not match the option \"decimal\"")),
+        };
+        let reading = match self.with_decimal(decimal).fraction {
+            _ if habits.decimal_is_option && value.contains(['.', ',']) => return None,
+            // Telephone numbers, identifiers and lists of numbers look the same.
+            false => "integers with thousands separators",
+            true if decimal == ',' && (delimiter == Some(b',') || habits.decimal != Some(',')) => {
+                "numbers with a decimal comma"
+            }
+            true => return None,
+        };
+        Some(format!("has values like \"{value}\", which are read as {reading}; all_text => true keeps the text"))
+    }
+
+    fn with_decimal(&self, decimal: char) -> &Numbers {
+        &self.numbers[usize::from(decimal == ',')]
+    }
+
+    fn number_form(&self, habits: Habits, delimiter: Option<u8>) -> Result<Form, Doubt> {
+        match habits.decimal.map(|decimal| self.with_decimal(decimal)) {
+            Some(numbers) if numbers.possible => return Ok(numbers.form(true)),
+            Some(_) if habits.decimal_is_option => return Ok(Form::Text),
+            _ => {}
+        }
+        let [point, comma] = &self.numbers;
+        if !point.possible {
+            return Ok(comma.form(false));
+        }
+        let value = self.number.as_deref().unwrap_or_default();
+        // Spaces and apostrophes mean the same with either decimal separator.
+        let is_ambiguous = match value.contains('.') {
+            true => delimiter == Some(b';'),
+            false => value.contains(',') && delimiter != Some(b','),
+        };
+        match comma.possible && is_ambiguous {
+            false => Ok(point.form(false)),
+            true => Err(Doubt {
+                value: value.to_owned(),
                 readings: "with a decimal separator or one of thousands",
                 hint: "Say which is the decimal separator: decimal => ',' or decimal => '.'.",
-            });
+            }),
         }
-        if self.digits
-            && let Some(numbers) = self.numbers.iter().find(possible)
-        {
-            return Ok(numbers.form());
-        }
+    }
+
+    fn date_form(&self, habits: Habits) -> Result<Form, Doubt> {
         let mut orders = self.orders.iter().filter(|(_, possible)| *possible).map(|(order, _)| *order);
         let order = match (orders.next(), orders.next()) {
             (Some(order), None) => order,
-            (Some(order), _) => match (&self.date, habits.order) {
-                (None, _) => order,
+            (Some(order), _) => match (&self.date, habits.order.filter(|order| *order != Order::Ymd)) {
                 (_, Some(order)) => order,
+                (None, None) => order,
                 (Some(value), None) => {
                     return Err(Doubt {
                         value: value.clone(),
@@ -357,13 +480,14 @@ mod tests {
     fn all_values_decide_the_form() {
         for (values, expected) in [
             (vec![], Form::Text),
-            (vec!["1", "-20"], Form::Int8('.')),
+            (vec!["1", "-20"], Form::Int8(None)),
             (vec!["1", "99999999999999999999"], Form::Numeric('.')),
             (vec!["1", "2.50"], Form::Numeric('.')),
             (vec!["1", "2,50"], Form::Numeric(',')),
             (vec!["1.234", "2,5"], Form::Numeric(',')),
             (vec!["1", "2e5"], Form::Float8('.')),
             (vec!["1.5", "NaN"], Form::Float8('.')),
+            (vec!["NaN", "1.5"], Form::Float8('.')),
             (vec!["nan", "inf"], Form::Text),
             (vec!["01067", "80331"], Form::Text),
             (vec!["true", "FALSE"], Form::Bool),
@@ -401,8 +525,8 @@ mod tests {
         assert_eq!(form(&["05/05/2026"], b','), Ok(Form::Date(Order::Dmy)));
         assert_eq!(form(&["1", "1.234"], b';'), Err("1.234".to_owned()));
         assert_eq!(form(&["1", "1.234"], b','), Ok(Form::Numeric('.')));
-        assert_eq!(form(&["1,234"], b','), Ok(Form::Int8('.')));
+        assert_eq!(form(&["1,234"], b','), Ok(Form::Int8(Some('.'))));
         assert_eq!(form(&["1,234"], b'\t'), Err("1,234".to_owned()));
-        assert_eq!(form(&["1 234"], b';'), Ok(Form::Int8('.')));
+        assert_eq!(form(&["1 234"], b';'), Ok(Form::Int8(Some('.'))));
     }
 }

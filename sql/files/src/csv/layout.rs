@@ -5,8 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use super::form::{Evidence, Habits};
-use super::record::{Dialect, Record, line_length};
+use cairn_sql_binder::notice::Notice;
+
+use super::header::Header;
+use super::record::{Dialect, Record, skip_lines};
+use super::value::number;
+use crate::column_names::identifiers;
 use crate::options::CsvOptions;
 
 /// Separators that are tried.
@@ -22,22 +26,29 @@ const TITLE_LINES_MAX: usize = 30;
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     pub(super) dialect: Dialect,
+    /// Another delimiter that may be the right one.
+    pub(super) other_delimiter: Option<u8>,
     /// Lines before the header, or before the first row where there is none.
     pub(super) lines_above: u64,
     /// Some of them say something.
     pub(super) has_title: bool,
     pub(super) header: bool,
-    /// Nothing but its place says that the first line is the header, or is none.
+    /// `header` may be wrong.
     pub(super) is_guess: bool,
+    /// The comma may be a decimal comma in a single column, as in `1,50` below `Amount, EUR`.
+    pub(super) may_be_one_column: bool,
+    /// The header has no field for the first column.
+    pub(super) has_row_names: bool,
     /// Names of the columns, as many as there are.
     pub(super) names: Vec<String>,
+    pub(super) truncated_names: Vec<Notice>,
 }
 
 /// A line's fields; `quoted` ones may be empty without being missing.
-struct Line {
+pub(super) struct Line {
     /// Lines before it.
     above: u64,
-    fields: Vec<(String, bool)>,
+    pub(super) fields: Vec<(String, bool)>,
 }
 
 impl Line {
@@ -45,8 +56,13 @@ impl Line {
         self.fields.get(field).is_some_and(|(text, quoted)| *quoted || !text.trim().is_empty())
     }
 
+    /// The field's text, unless it is blank.
+    pub(super) fn text(&self, field: usize) -> Option<&str> {
+        self.fields.get(field).map(|(text, _)| text.as_str()).filter(|text| !text.trim().is_empty())
+    }
+
     /// Fields that say something.
-    fn filled(&self) -> usize {
+    pub(super) fn filled(&self) -> usize {
         (0..self.fields.len()).filter(|field| self.has(*field)).count()
     }
 
@@ -56,114 +72,137 @@ impl Line {
     }
 }
 
-/// Is the first line a header?
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Header {
-    Yes,
-    /// All is text, and it could be one.
-    Perhaps,
-    /// All is text, and names are missing or stand there twice.
-    Hardly,
-    No,
-}
-
-impl Header {
-    fn is_one(self) -> bool {
-        matches!(self, Header::Yes | Header::Perhaps)
-    }
+/// The layout that one delimiter yields, and how well it fits.
+struct Candidate {
+    layout: Layout,
+    score: f64,
+    /// The share of the lines that have the usual number of fields; 0 if the first lines do not.
+    share: f64,
+    /// See [`stray_delimiters`].
+    stray: usize,
+    /// The delimiter occurs in the first line.
+    splits_first: bool,
 }
 
 impl Layout {
     /// Of a file that begins with `text`; `whole`: there is no more.
     pub(super) fn find(text: &str, whole: bool, options: &CsvOptions) -> Self {
-        let mut rest = text;
-        let mut above = 0;
-        let skip = |rest: &mut &str, above: &mut u64| {
-            *rest = &rest[line_length(rest.as_bytes(), true).unwrap_or(rest.len())..];
-            *above += 1;
-        };
-        (0..options.skip.unwrap_or(0)).for_each(|_| skip(&mut rest, &mut above));
+        let mut above = options.skip.unwrap_or(0);
+        let mut rest = skip_lines(text, above);
         let mut delimiter = options.delimiter;
         // Excel reads and writes `sep=;` as the first line.
         if let Some([b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', separator, b'\r' | b'\n', ..]) =
             rest.as_bytes().get(..7.min(rest.len()))
         {
             delimiter = delimiter.or(Some(*separator));
-            skip(&mut rest, &mut above);
+            rest = skip_lines(rest, 1);
+            above += 1;
         }
-        let tried = match &delimiter {
-            Some(one) => std::slice::from_ref(one),
-            None => DELIMITERS.as_slice(),
-        };
         let quote = options.quote.unwrap_or(Some(b'"'));
         let dialect = |delimiter| Dialect { delimiter, quote, escape: options.escape, spaced: false };
-        let mut best: Option<(f64, Self)> = None;
-        for one in tried {
-            let lines = lines(rest, whole, &dialect(Some(*one)));
-            let Some((score, mut found)) = Self::judge(&lines, dialect(Some(*one)), options) else { continue };
-            if delimiter.is_none() && (found.names.len() < 2 || score < 0.5) {
-                continue;
-            }
-            found.lines_above += above;
-            if best.as_ref().is_none_or(|(other, _)| score > *other) {
-                best = Some((score, found));
-            }
-        }
-        if let Some((_, found)) = best {
-            return found;
-        }
-        // One column: separators belong to its values.
-        let dialect = dialect(None);
-        let judged = Self::judge(&lines(rest, whole, &dialect), dialect, options);
-        let mut found = judged.map_or_else(|| Self::empty(dialect), |(_, found)| found);
+        let judge = |delimiter| Self::judge(&lines(rest, whole, &dialect(delimiter)), dialect(delimiter), options);
+        let mut found = match delimiter {
+            Some(_) => judge(delimiter).map_or_else(|| Self::empty(dialect(delimiter)), |found| found.layout),
+            None => Self::detect(judge).unwrap_or_else(|| Self::empty(dialect(None))),
+        };
         found.lines_above += above;
         found
     }
 
+    /// Tries each delimiter with `judge` and chooses one.
+    fn detect(judge: impl Fn(Option<u8>) -> Option<Candidate>) -> Option<Self> {
+        let candidates = DELIMITERS.iter().filter_map(|delimiter| judge(Some(*delimiter)));
+        let (mut fitting, poor): (Vec<_>, Vec<_>) =
+            candidates.filter(|one| one.layout.names.len() > 1).partition(|one| one.score >= 0.5);
+        fitting.sort_by(|one, other| other.score.total_cmp(&one.score));
+        let Some(best) = fitting.first() else {
+            // One column: the delimiters are part of its values. If even that fails, spaces may separate quoted fields.
+            let mut found = judge(None).or_else(|| judge(Some(b' ')))?.layout;
+            found.other_delimiter =
+                poor.iter().find(|one| one.splits_first).and_then(|one| one.layout.dialect.delimiter);
+            return Some(found);
+        };
+        // Among delimiters that split the lines about as evenly, the field count and the header prove nothing.
+        let (share, above) = (best.share, best.layout.lines_above);
+        let mut others = fitting.split_off(1);
+        others.retain(|one| one.share > 0.0 && one.share >= share - 0.1 && one.layout.lines_above <= above);
+        fitting.append(&mut others);
+        fitting.sort_by_key(|one| (one.layout.lines_above, one.stray));
+        let mut layouts = fitting.into_iter().map(|one| one.layout);
+        let mut found = layouts.next()?;
+        let rival = layouts.next().filter(|rival| rival.lines_above == found.lines_above);
+        found.other_delimiter = rival.and_then(|rival| rival.dialect.delimiter);
+        Some(found)
+    }
+
     fn empty(dialect: Dialect) -> Self {
-        Self { dialect, lines_above: 0, has_title: false, header: false, is_guess: false, names: Vec::new() }
+        Self {
+            dialect,
+            other_delimiter: None,
+            lines_above: 0,
+            has_title: false,
+            header: false,
+            is_guess: false,
+            may_be_one_column: false,
+            has_row_names: false,
+            names: Vec::new(),
+            truncated_names: Vec::new(),
+        }
     }
 
     /// How well a separator fits, and what the file is with it.
-    fn judge(lines: &[Line], dialect: Dialect, options: &CsvOptions) -> Option<(f64, Self)> {
+    fn judge(lines: &[Line], dialect: Dialect, options: &CsvOptions) -> Option<Candidate> {
         let filled: Vec<&Line> = lines.iter().filter(|line| line.filled() > 0).collect();
         let width = usual_width(&filled)?;
         if width > COLUMNS_MAX {
             // No need to know more: it is refused.
-            return Some((1.0, Self { names: vec![String::new(); width], ..Self::empty(dialect) }));
+            let layout = Self { names: vec![String::new(); width], ..Self::empty(dialect) };
+            return Some(Candidate { layout, score: 1.0, share: 0.0, stray: 0, splits_first: true });
         }
+        let null = options.null.as_deref();
         let fits = |line: &Line| line.fields.len() == width || line.width_without_last() == width;
         let unlike = filled.iter().position(|line| fits(line))?;
-        let mut first = unlike;
-        if options.header != Some(false) {
-            first += padded_titles(&filled[first..], width);
+        let has_row_names = options.header != Some(false) && has_row_names(&filled, width, null);
+        let mut first = if has_row_names { 0 } else { unlike };
+        if options.header != Some(false) && !has_row_names {
+            first += padded_titles(&filled[first..], width, null);
         }
         let mut header = match options.header {
+            _ if has_row_names => Header::Yes,
             Some(true) => Header::Yes,
             Some(false) => Header::No,
-            None => header_of(&filled[first..], width),
+            None => Header::detect(&filled[first..], width, null),
         };
         let mut doubt = 0.0;
-        if unlike > 0 && !(unlike <= TITLE_LINES_MAX && is_title(&filled[..first], &filled[first..], header)) {
+        if unlike > 0
+            && !has_row_names
+            && !(unlike <= TITLE_LINES_MAX && is_title(&filled[..first], &filled[first..], header))
+        {
             // They are rows, though faulty ones; or this is not the separator.
             doubt = if filled[..unlike].iter().all(|line| line.fields.len() == 1) { 1.0 } else { 0.2 };
             first = 0;
             header = if options.header == Some(true) { Header::Yes } else { Header::No };
         }
         let rows = &filled[first..];
-        let share = rows.iter().filter(|line| fits(line)).count() as f64 / rows.len() as f64;
-        let sure = if header == Header::Yes { 0.2 } else { 0.0 };
+        let fitting = rows.iter().filter(|line| fits(line)).count() + usize::from(has_row_names);
+        let share = fitting as f64 / rows.len() as f64;
+        let sure = if header.has_evidence() { 0.2 } else { 0.0 };
         let score = share + sure + width.min(20) as f64 / 100.0 - doubt;
-        let header_line = header.is_one().then(|| rows[0]);
-        let found = Self {
+        let (names, truncated_names) = names(header.is_one().then(|| rows[0]), usize::from(has_row_names), width);
+        let layout = Self {
             dialect: Dialect { spaced: is_spaced(rows), ..dialect },
+            other_delimiter: None,
             lines_above: rows[0].above,
             has_title: first > 0,
             header: header.is_one(),
-            is_guess: matches!(header, Header::Perhaps | Header::Hardly),
-            names: names(header_line, width),
+            is_guess: options.header.is_none() && header != Header::Yes,
+            may_be_one_column: options.delimiter.is_none() && dialect.delimiter == Some(b',') && is_one_column(rows),
+            has_row_names,
+            names,
+            truncated_names,
         };
-        Some((score, found))
+        let share = if doubt > 0.0 { 0.0 } else { share };
+        Some(Candidate { layout, score, share, stray: stray_delimiters(rows), splits_first: rows[0].fields.len() > 1 })
     }
 }
 
@@ -194,17 +233,17 @@ fn usual_width(lines: &[&Line]) -> Option<usize> {
 }
 
 /// Lines above the header that a spreadsheet has filled up with separators: a title, or names of groups of columns.
-fn padded_titles(lines: &[&Line], width: usize) -> usize {
+fn padded_titles(lines: &[&Line], width: usize, null: Option<&str>) -> usize {
     let count = lines.iter().take(TITLE_LINES_MAX).take_while(|line| line.filled() < width).count();
     let (titles, rest) = lines.split_at(count);
     if count == 0 || rest.first().is_none_or(|line| line.filled() < width) {
         return 0;
     }
-    let below = header_of(rest, width);
+    let below = Header::detect(rest, width, null);
     let groups = titles.iter().filter(|line| line.filled() > 1 || !line.has(0)).count();
     let is_title = match groups {
-        0 => below == Header::Yes || below == Header::Perhaps && width > 2,
-        1 => below == Header::Yes && header_of(lines, width) != Header::Yes,
+        0 => below.has_evidence() || below == Header::Perhaps && width > 2,
+        1 => below.has_evidence() && !Header::detect(lines, width, null).has_evidence(),
         _ => false,
     };
     if is_title { count } else { 0 }
@@ -216,9 +255,9 @@ fn is_title(lines: &[&Line], rows: &[&Line], header: Header) -> bool {
     // `Doe, John` below `name` is one field.
     let is_prose = |line: &&Line| line.fields.iter().skip(1).all(|(text, _)| text.starts_with(' '));
     match header {
-        Header::Yes => true,
+        Header::Yes | Header::Likely => true,
         Header::Perhaps => lines.iter().all(|line| line.fields.len() == 1) && (parted || !rows.iter().all(is_prose)),
-        Header::Hardly | Header::No => false,
+        Header::No => false,
     }
 }
 
@@ -230,80 +269,56 @@ fn is_spaced(rows: &[&Line]) -> bool {
     values().next().is_some() && values().all(|(text, _)| text.starts_with(' '))
 }
 
-/// Does the first line name what stands below it?
-fn header_of(lines: &[&Line], width: usize) -> Header {
-    let Some((first, rest)) = lines.split_first() else { return Header::No };
-    let (mut yes, mut no, mut again, mut scratch) = (0, 0, false, String::new());
-    let mut years: Vec<i64> = Vec::new();
-    for column in 0..width {
-        let Some((name, _)) = first.fields.get(column).filter(|_| first.has(column)) else { continue };
-        let mut own = Evidence::default();
-        own.see(name, &mut scratch);
-        let mut below = Evidence::default();
-        for (value, _) in rest.iter().filter(|line| line.has(column)).filter_map(|line| line.fields.get(column)) {
-            below.see(value, &mut scratch);
-            again |= value == name;
+/// Whether the file is from R's `write.table`: each row starts with a quoted row name that has no header field.
+fn has_row_names(lines: &[&Line], width: usize, null: Option<&str>) -> bool {
+    let Some((first, rows)) = lines.split_first() else { return false };
+    let is_candidate = first.fields.len() + 1 == width
+        && first.fields.iter().all(|(_, quoted)| *quoted)
+        && rows.iter().all(|line| line.fields.len() == width && line.fields[0].1);
+    // The first line may also be a title above a header.
+    is_candidate
+        && match Header::detect(rows, width, null) {
+            Header::Yes => false,
+            Header::Likely | Header::Perhaps => width > 2,
+            Header::No => true,
         }
-        match (own.is_text(), below.is_text()) {
-            (true, false) => yes += 1,
-            (false, false) => {
-                no += 1;
-                years.extend(name.trim().parse::<i64>().ok().filter(|year| (1900..2100).contains(year)));
-            }
-            (false, true) => no += usize::from(own.form(Habits::default(), None).is_ok()),
-            (true, true) => {}
-        }
-    }
-    // A table may have a column for each year.
-    let ascending = years.windows(2).all(|pair| pair[0] < pair[1]);
-    if no > 0 && years.len() == no && no > 1 && ascending && first.filled() > no {
-        return Header::Yes;
-    }
-    match (yes, no) {
-        (0, 0) if !again && first.filled() == width && is_set(first) => Header::Perhaps,
-        (yes, no) if yes > no => Header::Yes,
-        (0, 0) if !again => Header::Hardly,
-        _ => Header::No,
-    }
 }
 
-/// Are all fields different?
-fn is_set(line: &Line) -> bool {
-    let mut names: Vec<&str> = line.fields.iter().map(|(name, _)| name.trim()).collect();
-    names.sort_unstable();
-    names.windows(2).all(|pair| pair[0] != pair[1])
+/// Whether the first line has a space after its only comma, and every other line is digits, a comma and digits.
+fn is_one_column(lines: &[&Line]) -> bool {
+    let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_number = |line: &&Line| match &line.fields[..] {
+        [(whole, false), (fraction, false)] => is_digits(whole.trim_start_matches('-')) && is_digits(fraction),
+        _ => false,
+    };
+    let [first, rows @ ..] = lines else { return false };
+    let is_prose = matches!(&first.fields[..], [_, (text, false)] if text.starts_with(' '));
+    is_prose && !rows.is_empty() && rows.iter().all(is_number)
 }
 
-/// Names as they are written; where there is none, `column` and a number, and a number behind the second of a name.
-fn names(header: Option<&Line>, width: usize) -> Vec<String> {
-    let mut names: Vec<String> = Vec::with_capacity(width);
-    for column in 0..width {
-        let written = header.and_then(|line| line.fields.get(column));
-        let name = match written {
-            Some((name, true)) if !name.is_empty() => name.as_str(),
-            Some((name, _)) => name.trim(),
-            None => "",
-        };
-        let name = match name {
-            "" => format!("column{}", column + 1),
-            name => cairn_sql_types::io::truncate_name(name).to_owned(),
-        };
-        names.push(name);
-    }
-    for column in 1..width {
-        let (before, rest) = names.split_at(column);
-        let own = &rest[0];
-        let mut number = 1;
-        let mut name = own.clone();
-        while before.contains(&name) || number > 1 && rest[1..].contains(&name) {
-            let end = format!("_{number}");
-            let room = cairn_sql_types::io::NAME_BYTES_MAX - end.len();
-            name = format!("{}{end}", &own[..own.floor_char_boundary(room.min(own.len()))]);
-            number += 1;
+/// Counts the other delimiters in unquoted fields, except those in a number or followed by a space, as in prose.
+fn stray_delimiters(rows: &[&Line]) -> usize {
+    let mut scratch = String::new();
+    let fields = rows.iter().flat_map(|line| &line.fields).filter(|(_, quoted)| !*quoted);
+    let count = |(text, _): &(String, bool)| {
+        let bytes = text.as_bytes();
+        let is_stray = |at: &usize| DELIMITERS.contains(&bytes[*at]) && bytes.get(at + 1) != Some(&b' ');
+        match (0..bytes.len()).filter(is_stray).count() {
+            0 => 0,
+            _ if [',', '.'].iter().any(|decimal| number(text, *decimal, &mut scratch).is_some()) => 0,
+            stray => stray,
         }
-        names[column] = name;
-    }
-    names
+    };
+    fields.map(count).sum()
+}
+
+/// The column names, and notices for those that were truncated. `unnamed` leading columns have no header field.
+fn names(header: Option<&Line>, unnamed: usize, width: usize) -> (Vec<String>, Vec<Notice>) {
+    identifiers((0..width).map(|column| match header.and_then(|line| line.fields.get(column.checked_sub(unnamed)?)) {
+        Some((name, true)) => name.as_str(),
+        Some((name, false)) => name.trim(),
+        None => "",
+    }))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 //! All three are found on a sample: the beginning of each file, and pieces from all over it where it is long.
 
 mod form;
+mod header;
 mod layout;
 mod record;
 mod rows;
@@ -26,12 +27,13 @@ use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use self::form::{Evidence, Form, Habits};
 use self::layout::{COLUMNS_MAX, Layout};
-use self::record::{Record, line_length};
+use self::record::{Record, bad, line_length, skip_lines};
 use self::text::Charset;
-pub(crate) use self::value::Order;
-use crate::is_in_some;
+pub(crate) use self::value::{Order, moment};
 use crate::names::{Stamp, are_current, failed, files_of, fill, opened};
 use crate::options::CsvOptions;
+use crate::partition::Partitions;
+use crate::{distinct, is_in_some, notice};
 
 /// Bytes of a file's beginning that are looked at. Most files are shorter.
 const HEAD_BYTES: usize = 4 << 20;
@@ -50,6 +52,7 @@ pub(crate) struct Relation {
     call: FileCall,
     options: CsvOptions,
     files: Vec<CsvFile>,
+    partitions: Partitions,
     columns: Vec<(Arc<str>, Type)>,
     rows_about: usize,
     notices: Vec<Notice>,
@@ -64,6 +67,8 @@ struct CsvFile {
     layout: Layout,
     /// Of its own columns.
     forms: Vec<Form>,
+    /// For each of them, whether it has numbers that `float8` would round.
+    needs_numeric: Vec<bool>,
     /// The relation's columns that these are.
     places: Vec<usize>,
     rows_about: usize,
@@ -79,17 +84,29 @@ impl Relation {
         for path in paths {
             files.push(CsvFile::look(path, head_bytes, &options, call, &mut notices)?);
         }
-        let columns = match &call.columns {
+        let mut columns = match &call.columns {
             Some(columns) => columns.clone(),
             None => unite(&mut files, &mut notices),
         };
         if columns.is_empty() {
-            let message = format!("file \"{}\" is empty, so it has no columns", files[0].path.display());
+            let shown = files[0].path.display();
+            let message = match options.skip {
+                Some(skip @ 1..) => format!("file \"{shown}\" has no rows after line {skip}, so it has no columns"),
+                _ => format!("file \"{shown}\" is empty, so it has no columns"),
+            };
             let hint = "Say what they are: FROM read_csv('file') AS t(id int8, name text).";
             return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).hint(hint));
         }
+        let paths = files.iter().map(|file| file.path.as_path());
+        let partitions = match (options.hive_partitioning, &call.columns) {
+            (Some(true), Some(_)) => {
+                return Err(SqlError::unsupported("hive_partitioning with a column definition list"));
+            }
+            (Some(false), _) | (None, Some(_)) => Partitions::default(),
+            (_, None) => Partitions::append_columns(paths, options.all_text, &mut columns, &mut notices),
+        };
         let rows_about = files.iter().map(|file| file.rows_about).sum();
-        Ok(Self { call: call.clone(), options, files, columns, rows_about, notices })
+        Ok(Self { call: call.clone(), options, files, partitions, columns, rows_about, notices: distinct(notices) })
     }
 }
 
@@ -145,9 +162,11 @@ impl CsvFile {
             let message = format!("file \"{}\" has {columns} columns, more than {COLUMNS_MAX}", path.display());
             return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
         }
+        if columns == 0 && call.columns.is_none() {
+            check_empty(&path, &text, whole, &layout)?;
+        }
         let mut evidence = vec![Evidence::default(); columns];
-        let seen = sample(&text, whole, &layout, options, &mut evidence);
-        notices.extend(assumptions(&path, &charset, &layout, &seen, call, options).into_iter().map(notice));
+        let mut seen = sample(&text, whole, &layout, options, &mut evidence);
         let forms = match &call.columns {
             Some(given) => {
                 if given.len() != columns && columns > 0 {
@@ -162,43 +181,73 @@ impl CsvFile {
             None => {
                 if !whole {
                     let rest = read as u64..stamp.bytes;
-                    look_into(&mut file, rest, &charset, &layout, options, &mut evidence)
+                    seen.total = look_into(&mut file, rest, &charset, &layout, options, &mut evidence)
                         .map_err(|error| failed(&error, "read", &path, ""))?;
                 }
-                let odd =
-                    evidence.iter().zip(&layout.names).filter_map(|(evidence, name)| Some((evidence.odd()?, name)));
-                notices.extend(odd.map(|(odd, name)| {
-                    notice(format!("column \"{name}\" is text because of values like \"{}\"", excerpt(odd)))
-                }));
                 let within = || format!("file \"{}\"", path.display());
-                forms(&evidence, &layout, options).map_err(|error| error.within(within))?
+                forms(&evidence, &layout, options, notices).map_err(|error| error.within(within))?
             }
         };
+        notices.extend(assumptions(&path, &charset, &layout, &seen, call).into_iter().map(notice));
+        if call.columns.is_none() {
+            notices.append(&mut layout.truncated_names);
+        }
+        let needs_numeric = evidence.iter().map(Evidence::needs_numeric).collect();
         let places = (0..forms.len()).collect();
         let rows_about = stamp.bytes.saturating_mul(seen.rows) / text.len().max(1) as u64;
         let rows_about = usize::try_from(rows_about).unwrap_or(usize::MAX).max(1);
-        Ok(Self { path, stamp, charset, layout, forms, places, rows_about })
+        Ok(Self { path, stamp, charset, layout, forms, needs_numeric, places, rows_about })
     }
 }
 
+/// For a file in which no columns were found: reports the cause, unless the file is empty.
+fn check_empty(path: &Path, text: &str, whole: bool, layout: &Layout) -> Result<(), SqlError> {
+    let mut rest = skip_lines(text, layout.lines_above).as_bytes();
+    let (mut record, mut line) = (Record::default(), layout.lines_above + 1);
+    while !rest.is_empty() {
+        let taken = record.take(rest, whole, &layout.dialect).map_err(|error| error.within(|| place(path, line)))?;
+        let Some(taken) = taken else { break };
+        rest = &rest[taken.bytes..];
+        line += taken.lines;
+    }
+    if whole {
+        return Ok(());
+    }
+    let message = format!("file \"{}\" has no complete row in its first {} bytes", path.display(), text.len());
+    Err(bad(message).hint("Check for an unterminated quote, or give the delimiter and a column definition list."))
+}
+
 /// What was taken for granted, for notices.
-fn assumptions(
-    path: &Path,
-    charset: &Charset,
-    layout: &Layout,
-    seen: &Seen,
-    call: &FileCall,
-    options: &CsvOptions,
-) -> Vec<String> {
+fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &Seen, call: &FileCall) -> Vec<String> {
     let file = format!("file \"{}\"", path.display());
     let mut told = Vec::new();
     if charset.is_guess {
         told.push(format!("{file} is not UTF-8 and is read as {}", charset.encoding.name()));
     }
+    if let Some(other) = layout.other_delimiter {
+        let quoted = |delimiter: u8| match delimiter {
+            b'\t' => "'\\t'".to_owned(),
+            _ => format!("'{}'", char::from(delimiter)),
+        };
+        let read = match layout.dialect.delimiter {
+            Some(delimiter) => format!("is split at {}", quoted(delimiter)),
+            None => "is read as one column because its lines have different numbers of fields".to_owned(),
+        };
+        told.push(format!("{file} {read}; delimiter => {0} splits it at {0}", quoted(other)));
+    }
+    if layout.may_be_one_column {
+        told.push(format!("{file} is split at ','; delimiter => ';' reads it as one column with decimal commas"));
+    }
+    if layout.has_row_names {
+        told.push(format!("the header of {file} lacks one field; the first column is read as row names"));
+    }
     if layout.has_title {
         told.push(format!("{file} has a title above its header, which is skipped"));
     }
-    if layout.is_guess && options.header.is_none() && call.columns.is_none() {
+    let names_match = call.columns.as_ref().is_some_and(|columns| {
+        layout.header && columns.iter().zip(&layout.names).all(|((given, _), name)| given.eq_ignore_ascii_case(name))
+    });
+    if layout.is_guess && !names_match {
         let (taken, option) = match layout.header {
             true => ("its header", "header => false makes it a row"),
             false => ("a row", "header => true makes it the header"),
@@ -208,10 +257,16 @@ fn assumptions(
     if seen.empty > 0 {
         told.push(format!("{file} has rows without any value; they are kept"));
     }
+    if seen.headers > 0 {
+        told.push(format!("{file} repeats its header; the repetitions are kept as rows"));
+    }
+    if let Some(label) = &seen.total {
+        told.push(format!("the last row of {file} begins with \"{label}\" and may hold totals; it is kept"));
+    }
     told
 }
 
-/// Looks at pieces from all over the rest of a file.
+/// Looks at pieces from all over the rest of a file. Returns [`Seen::total`] of the last piece.
 fn look_into(
     file: &mut File,
     rest: Range<u64>,
@@ -219,7 +274,8 @@ fn look_into(
     layout: &Layout,
     options: &CsvOptions,
     evidence: &mut Vec<Evidence>,
-) -> std::io::Result<()> {
+) -> std::io::Result<Option<String>> {
+    let mut total = None;
     let inside = Layout { lines_above: 0, header: false, ..layout.clone() };
     // The last piece ends where the file does.
     let room = rest.end.saturating_sub(rest.start + PIECE_BYTES as u64);
@@ -231,13 +287,10 @@ fn look_into(
         let seen = sample(&text[start..], piece + 1 == PIECES, &inside, options, &mut more);
         if seen.odd * 10 <= seen.rows {
             *evidence = more;
+            total = seen.total;
         }
     }
-    Ok(())
-}
-
-fn notice(message: String) -> Notice {
-    Notice { state: SqlState::SUCCESSFUL_COMPLETION, message }
+    Ok(total)
 }
 
 /// Rows of a sample.
@@ -248,14 +301,23 @@ struct Seen {
     empty: u64,
     /// Records that are no rows.
     odd: u64,
+    /// Rows that repeat the header.
+    headers: u64,
+    /// The label of the file's last row, if it is one that spreadsheets give to a row of totals.
+    total: Option<String>,
+}
+
+/// The first value of a record, if it is the label of a row of totals.
+fn total_label(record: &Record) -> Option<&str> {
+    const LABELS: [&str; 7] = ["total", "totals", "grand total", "sum", "summe", "gesamt", "totale"];
+    let first = (0..record.len()).map(|field| record.get(field).0).find(|value| !value.is_empty())?;
+    let label = std::str::from_utf8(first).ok()?.trim().trim_end_matches(':');
+    LABELS.iter().any(|known| label.eq_ignore_ascii_case(known)).then_some(label)
 }
 
 /// Shows the values of a piece of text to their columns.
 fn sample(text: &str, whole: bool, layout: &Layout, options: &CsvOptions, evidence: &mut [Evidence]) -> Seen {
-    let mut rest = text.as_bytes();
-    for _ in 0..layout.lines_above {
-        rest = &rest[line_length(rest, true).unwrap_or(rest.len())..];
-    }
+    let mut rest = skip_lines(text, layout.lines_above).as_bytes();
     let (mut record, mut scratch, mut seen) = (Record::default(), String::new(), Seen::default());
     let mut header = layout.header;
     while !rest.is_empty() {
@@ -270,7 +332,13 @@ fn sample(text: &str, whole: bool, layout: &Layout, options: &CsvOptions, eviden
             continue;
         }
         seen.rows += 1;
-        seen.empty += u64::from((0..record.len()).all(|field| record.is_missing(field)));
+        let is_empty = (0..record.len()).all(|field| record.is_missing(field));
+        seen.empty += u64::from(is_empty);
+        if whole && !is_empty && evidence.len() > 1 {
+            seen.total = total_label(&record).map(str::to_owned);
+        }
+        let is_name = |(field, name): (usize, &String)| record.get(field).0.trim_ascii() == name.as_bytes();
+        seen.headers += u64::from(layout.header && layout.names.iter().enumerate().all(is_name));
         for (column, evidence) in evidence.iter_mut().enumerate() {
             let (value, _) = record.get(column);
             let is_null = value.is_empty() || options.null.as_deref().is_some_and(|null| null.as_bytes() == value);
@@ -283,18 +351,30 @@ fn sample(text: &str, whole: bool, layout: &Layout, options: &CsvOptions, eviden
 }
 
 /// The forms of all columns. What one leaves open, the others may decide: a file is written in one country.
-fn forms(evidence: &[Evidence], layout: &Layout, options: &CsvOptions) -> Result<Vec<Form>, SqlError> {
+fn forms(
+    evidence: &[Evidence],
+    layout: &Layout,
+    options: &CsvOptions,
+    notices: &mut Vec<Notice>,
+) -> Result<Vec<Form>, SqlError> {
+    let delimiter = layout.dialect.delimiter;
+    let decimals = evidence.iter().filter_map(|evidence| evidence.decimal(delimiter));
     let habits = Habits {
-        decimal: options.decimal.map(char::from).or_else(|| one_of(evidence.iter().filter_map(Evidence::decimal))),
+        decimal: options.decimal.map(char::from).or_else(|| one_of(decimals)),
+        decimal_is_option: options.decimal.is_some(),
+        order_is_option: options.dates.is_some(),
         order: options.dates.or_else(|| one_of(evidence.iter().filter_map(Evidence::order))),
     };
-    let form = |(evidence, name): (&Evidence, &String)| {
-        evidence.form(habits, layout.dialect.delimiter).map_err(|doubt| {
+    let form = |(evidence, name): (&Evidence, &String)| -> Result<Form, SqlError> {
+        let form = evidence.form(habits, delimiter).map_err(|doubt| {
             let message = format!("\"{}\" in column \"{name}\" can be read {}", doubt.value, doubt.readings);
             SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
                 .detail("No value in the sample decides it.")
                 .hint(doubt.hint)
-        })
+        })?;
+        let assumption = evidence.assumption(form, habits, delimiter);
+        notices.extend(assumption.map(|assumption| notice(format!("column \"{name}\" {assumption}"))));
+        Ok(form)
     };
     evidence.iter().zip(&layout.names).map(form).collect()
 }
@@ -320,6 +400,18 @@ fn unite(files: &mut [CsvFile], notices: &mut Vec<Notice>) -> Vec<(Arc<str>, Typ
                 Some(known) => columns[known].1 = common(columns[known].1, ty),
                 None => columns.push((Arc::from(&**name), ty)),
             }
+        }
+    }
+    for file in &*files {
+        for (place, needs_numeric) in file.places.iter().zip(&file.needs_numeric) {
+            if *needs_numeric && columns[*place].1.id == TypeId::FLOAT8 {
+                columns[*place].1 = Type::plain(TypeId::NUMERIC);
+            }
+        }
+    }
+    for file in &mut *files {
+        for (form, place) in file.forms.iter_mut().zip(&file.places) {
+            *form = form.widened(columns[*place].1);
         }
     }
     for (at, (name, _)) in columns.iter().enumerate() {

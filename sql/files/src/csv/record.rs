@@ -14,6 +14,13 @@ pub(super) struct Dialect {
     pub(super) spaced: bool,
 }
 
+impl Dialect {
+    /// The number of leading spaces that only pad a field: none if the space is the delimiter.
+    fn padding(&self, bytes: &[u8]) -> usize {
+        bytes.iter().take_while(|byte| **byte == b' ' && self.delimiter != Some(b' ')).count()
+    }
+}
+
 /// One record; filled again and again.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Record {
@@ -63,7 +70,7 @@ impl Record {
         self.fields.clear();
         let (mut at, mut lines) = (0, 0);
         loop {
-            let blanks = bytes[at..].iter().take_while(|byte| **byte == b' ').count();
+            let blanks = dialect.padding(&bytes[at..]);
             let quoted = dialect.quote.is_some() && bytes.get(at + blanks).copied() == dialect.quote;
             if quoted {
                 let Some(end) = self.quoted(bytes, at + blanks + 1, last, dialect)? else { return Ok(None) };
@@ -124,7 +131,7 @@ impl Record {
             }
         }
         at += 1;
-        at += bytes[at..].iter().take_while(|byte| **byte == b' ').count();
+        at += dialect.padding(&bytes[at..]);
         match bytes.get(at) {
             Some(byte) if !matches!(byte, b'\n' | b'\r') && Some(*byte) != dialect.delimiter => {
                 let hint = "A quote within quotes has to be doubled.";
@@ -152,6 +159,17 @@ pub(super) fn line_length(bytes: &[u8], last: bool) -> Option<usize> {
         Some(end) => Some(end + 1),
         None => last.then_some(bytes.len()),
     }
+}
+
+/// The text after the first `count` lines.
+pub(super) fn skip_lines(mut text: &str, count: u64) -> &str {
+    for _ in 0..count {
+        if text.is_empty() {
+            break;
+        }
+        text = &text[line_length(text.as_bytes(), true).unwrap_or(text.len())..];
+    }
+    text
 }
 
 pub(super) fn bad(message: impl Into<String>) -> SqlError {

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use cairn_sql_binder::files::FileRows;
-use cairn_sql_types::datetime::DAY;
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::numeric::Numeric;
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::form::Form;
 use super::record::{Record, bad, line_length};
@@ -53,12 +51,13 @@ impl Rows {
     fn row(&mut self, file: &CsvFile, line: u64, context: &EvalContext<'_>) -> Result<Vec<Datum>, SqlError> {
         let Some(Reading { record, .. }) = &self.reading else { return Err(SqlError::internal("no file is open")) };
         let width = file.forms.len();
-        if record.len() < width {
-            let name = &self.relation.columns[file.places[record.len()]].0;
-            return Err(bad(format!("missing data for column \"{name}\"")).context(|| place(&file.path, line)));
-        }
         if !record.has_width(width) {
-            return Err(bad("extra data after last expected column").context(|| place(&file.path, line)));
+            let error = match file.places.get(record.len()) {
+                Some(column) => bad(format!("missing data for column \"{}\"", self.relation.columns[*column].0)),
+                None => bad("extra data after last expected column"),
+            };
+            let detail = format!("Expected {width} fields, but the line has {}.", record.len());
+            return Err(error.detail(detail).context(|| place(&file.path, line)));
         }
         let mut row = vec![Datum::Null; self.relation.columns.len()];
         for (field, (form, column)) in file.forms.iter().zip(&file.places).enumerate() {
@@ -73,10 +72,7 @@ impl Rows {
             if value == null.as_bytes() && (!quoted || !is_text) || value.is_empty() && !is_text {
                 continue;
             }
-            // Files may agree on nothing but text.
-            let form = if *ty == Type::plain(TypeId::TEXT) { Form::Text } else { *form };
-            let read = form.read(value, context, &mut self.scratch).and_then(|value| widened(value, ty.id));
-            row[*column] = read.map_err(|error| {
+            row[*column] = form.read(value, context, &mut self.scratch).map_err(|error| {
                 let shown = String::from_utf8_lossy(value);
                 let error = match form {
                     _ if error.state() == SqlState::CHARACTER_NOT_IN_REPERTOIRE => error.hint(ENCODING_HINT),
@@ -86,6 +82,7 @@ impl Rows {
                 error.within(|| format!("{}, column {name}: \"{}\"", place(&file.path, line), excerpt(&shown)))
             })?;
         }
+        self.relation.partitions.fill(self.file, &mut row);
         Ok(row)
     }
 }
@@ -181,19 +178,4 @@ impl Reading {
         self.last = !self.text.read(bytes, &mut self.buffer)?;
         Ok(())
     }
-}
-
-/// A value of one file in the type that it has in all of them.
-fn widened(value: Datum, ty: TypeId) -> Result<Datum, SqlError> {
-    Ok(match (value, ty) {
-        (Datum::Int8(value), TypeId::NUMERIC) => Datum::Numeric(Numeric::new(value.into(), 0)?),
-        (Datum::Int8(value), TypeId::FLOAT8) => Datum::Float8(value as f64),
-        (Datum::Numeric(value), TypeId::FLOAT8) => Datum::Float8(value.to_f64()),
-        (Datum::Date(days), TypeId::TIMESTAMP) => {
-            let micros = i64::from(days).checked_mul(DAY);
-            let out = || SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range");
-            Datum::Timestamp(micros.ok_or_else(out)?)
-        }
-        (value, _) => value,
-    })
 }

@@ -70,7 +70,8 @@ pub(super) fn number(text: &str, decimal: char, out: &mut String) -> Option<Part
     }
     if let Some(exponent) = rest.strip_prefix(['e', 'E']).filter(|_| !parts.grouped) {
         let unsigned = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
-        if unsigned.is_empty() || digits(unsigned) != unsigned.len() {
+        // A longer exponent is part of a hexadecimal identifier, such as `123e4567`.
+        if !(1..=3).contains(&unsigned.len()) || digits(unsigned) != unsigned.len() {
             return None;
         }
         out.push('e');
@@ -81,26 +82,71 @@ pub(super) fn number(text: &str, decimal: char, out: &mut String) -> Option<Part
     rest.is_empty().then_some(parts)
 }
 
+/// Every integer up to this one is a `float8`.
+const FLOAT_INTEGER_MAX: u64 = 1 << f64::MANTISSA_DIGITS;
+
+/// Whether the output of [`number`] is an integer that `float8` may round.
+pub(super) fn is_large_integer(number: &str, parts: Parts) -> bool {
+    let is_small = || number.parse::<i64>().is_ok_and(|value| value.unsigned_abs() <= FLOAT_INTEGER_MAX);
+    !parts.fraction && !parts.exponent && !is_small()
+}
+
+/// Whether `float8` preserves every digit of the output of [`number`].
+pub(super) fn fits_float(number: &str, parts: Parts) -> bool {
+    const SAFE_DIGITS: usize = f64::DIGITS as usize;
+    if !parts.exponent && number.len() <= SAFE_DIGITS {
+        return true;
+    }
+    let significant = |text: &str| {
+        let digits: String = text.chars().take_while(|letter| *letter != 'e').filter(char::is_ascii_digit).collect();
+        digits.trim_matches('0').to_owned()
+    };
+    let (written, Ok(value)) = (significant(number), number.parse::<f64>()) else { return false };
+    match written.len() {
+        0 => true,
+        _ if !value.is_finite() || is_large_integer(number, parts) => false,
+        ..=SAFE_DIGITS if value.is_normal() => true,
+        // Programs print a float with the fewest digits that identify it, or with a fixed number of digits.
+        length @ ..=64 => {
+            significant(&format!("{value:e}")) == written
+                || significant(&format!("{value:.precision$e}", precision = length - 1)) == written
+        }
+        _ => false,
+    }
+}
+
+/// Whether the text is an IPv4 address, which may also be a valid number with thousands separators.
+pub(super) fn is_ipv4(text: &str) -> bool {
+    let is_octet = |part: &str| digits(part, 3).is_some_and(|octet| octet <= 255);
+    text.split('.').count() == 4 && text.trim().split('.').all(is_octet)
+}
+
+/// Whether the text is a common marker for a missing value.
+pub(super) fn is_null_marker(text: &str) -> bool {
+    const MARKERS: [&str; 9] = ["NA", "NaN", "N/A", "#N/A", "NULL", "None", "\\N", "-", "?"];
+    MARKERS.iter().any(|marker| text.trim().eq_ignore_ascii_case(marker))
+}
+
 /// A date, perhaps with a time of day and a zone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Moment {
+pub(crate) struct Moment {
     /// Days since 2000-01-01.
-    pub(super) days: i32,
+    pub(crate) days: i32,
     /// Microseconds since midnight.
-    pub(super) time: Option<i64>,
+    pub(crate) time: Option<i64>,
     /// Microseconds east of Greenwich.
-    pub(super) zone: Option<i64>,
+    pub(crate) zone: Option<i64>,
 }
 
 impl Moment {
     /// Microseconds since 2000-01-01, there or, with a zone, in UTC.
-    pub(super) fn micros(&self) -> i64 {
+    pub(crate) fn micros(&self) -> i64 {
         i64::from(self.days) * DAY + self.time.unwrap_or(0) - self.zone.unwrap_or(0)
     }
 }
 
 /// Reads a date of this order.
-pub(super) fn moment(text: &str, order: Order) -> Option<Moment> {
+pub(crate) fn moment(text: &str, order: Order) -> Option<Moment> {
     let text = text.trim();
     let end = text.find(['T', ' ']).unwrap_or(text.len());
     let days = date(&text[..end], order)?;

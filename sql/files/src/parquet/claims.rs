@@ -156,6 +156,20 @@ impl PageClaims {
     }
 }
 
+/// The stored length of the page that starts with these bytes, including its header.
+pub(super) fn page_length(page: &[u8]) -> Option<u64> {
+    let mut header = Bytes(page);
+    let mut last = 0;
+    let mut compressed: Option<u64> = None;
+    loop {
+        match header.field(&mut last)? {
+            (_, 0) => return compressed?.checked_add((page.len() - header.0.len()) as u64),
+            (3, I32) => compressed = Some(header.count()?),
+            (_, ty) => header.skip(ty, SKIP_DEPTH_MAX)?,
+        }
+    }
+}
+
 /// Is the schema in a file's footer one that can be taken apart?
 pub(super) fn is_shallow(footer: &[u8]) -> bool {
     schema_is_shallow(&mut Bytes(footer)) == Some(true)

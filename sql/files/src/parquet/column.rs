@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use cairn_sql_types::datum::Array;
 use cairn_sql_types::{Datum, TypeId};
-use parquet::basic::Compression;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
 use parquet::data_type::DataType;
 use parquet::errors::{ParquetError, Result};
@@ -41,12 +40,11 @@ pub(super) fn column(
         Shape::Nested(what) => return Err(ParquetError::NYI(what.to_owned())),
     };
     let about = group.column(at);
-    let is_gzip = matches!(about.compression(), Compression::GZIP(_));
-    let opened = Arc::new(Opened::new(list.is_some(), is_gzip));
+    let opened = Arc::new(Opened::new(list.is_some(), about.compression()));
     let pages = Arc::new(Pages { source: source.clone(), opened: opened.clone() });
     let rows = usize::try_from(group.num_rows())?;
-    // The oldest kinds of LZ4, from before 2020, would be decoded without a limit.
-    let properties = ReaderProperties::builder().set_backward_compatible_lz4(false).build();
+    // Writers have used the codec LZ4 for three formats: Hadoop's framing, raw blocks and LZ4 frames.
+    let properties = ReaderProperties::builder().set_backward_compatible_lz4(true).build();
     let pages = SerializedPageReader::new_with_properties(pages, about, rows, None, properties.into())?;
     let levels = about.column_descr().max_def_level();
     let part = Part { levels, leaf, list, opened };

@@ -6,6 +6,8 @@
 //! ```
 //! Of each column that is read, one page is in memory at a time.
 
+mod arrow_types;
+mod chunk;
 mod claims;
 mod column;
 mod reader;
@@ -28,13 +30,17 @@ use self::schema::{FileColumn, Leaf, Shape};
 use self::source::Source;
 pub use self::write::{ParquetColumns, ParquetWriter};
 use crate::names::{Stamp, are_current, files_of};
-use crate::{is_in_some, options};
+use crate::options::ParquetOptions;
+use crate::partition::Partitions;
+use crate::{distinct, is_in_some};
 
 /// Parquet files as they were when they were looked at.
 #[derive(Debug)]
 pub(crate) struct Relation {
     names: Vec<Arc<str>>,
+    options: ParquetOptions,
     files: Vec<ParquetFile>,
+    partitions: Partitions,
     columns: Vec<(Arc<str>, Type)>,
     rows_about: usize,
     notices: Vec<Notice>,
@@ -52,34 +58,40 @@ struct ParquetFile {
 
 impl Relation {
     pub(crate) fn look(call: &FileCall) -> Result<Self, SqlError> {
-        if let Some(option) = call.options.first() {
-            return Err(options::unknown(&option.name, call, "none"));
-        }
+        let options = ParquetOptions::new(call)?;
         if call.columns.is_some() {
             let message = "a column definition list is redundant for read_parquet";
             let hint = "The file says what its columns are. Rename them: AS t(a, b).";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).hint(hint));
         }
-        Self::of(call.names.clone(), files_of(&call.names)?)
+        Self::of(call.names.clone(), files_of(&call.names)?, options)
     }
 
-    fn of(names: Vec<Arc<str>>, paths: Vec<PathBuf>) -> Result<Self, SqlError> {
+    fn of(names: Vec<Arc<str>>, paths: Vec<PathBuf>, options: ParquetOptions) -> Result<Self, SqlError> {
+        let mut notices = Vec::new();
         let mut files = Vec::with_capacity(paths.len());
         let mut rows = 0u64;
         for path in paths {
             let (source, stamp) = Source::open(&path)?;
             let metadata = source.metadata()?;
-            let columns = source.guard(|| Ok(schema::columns(metadata.file_metadata().schema_descr())))?;
+            let about = metadata.file_metadata();
+            let mut columns = source.guard(|| Ok(schema::columns(about.schema_descr(), &mut notices)))?;
+            arrow_types::apply(&source, about, &mut columns, &mut notices);
             if columns.is_empty() {
                 let message = format!("file \"{}\" has no columns", path.display());
                 return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message));
             }
-            rows = rows.saturating_add(u64::try_from(metadata.file_metadata().num_rows()).unwrap_or(0));
+            rows = rows.saturating_add(u64::try_from(about.num_rows()).unwrap_or(0));
             files.push(ParquetFile { path, stamp, columns, places: Vec::new() });
         }
-        let mut notices = Vec::new();
-        let columns = unite(&mut files, &mut notices)?;
-        Ok(Self { names, files, columns, rows_about: usize::try_from(rows).unwrap_or(usize::MAX), notices })
+        let mut columns = unite(&mut files, &mut notices)?;
+        let paths = files.iter().map(|file| file.path.as_path());
+        let partitions = match options.hive_partitioning {
+            true => Partitions::append_columns(paths, false, &mut columns, &mut notices),
+            false => Partitions::default(),
+        };
+        let rows_about = usize::try_from(rows).unwrap_or(usize::MAX);
+        Ok(Self { names, options, files, partitions, columns, rows_about, notices: distinct(notices) })
     }
 
     /// 0A000 for a column whose values have no type here.
@@ -123,7 +135,7 @@ impl FileRelation for Relation {
         if are_current(&self.names, self.files.iter().map(|file| (&file.path, file.stamp))) {
             return Ok(Box::new(self.rows(columns)?));
         }
-        let now = Self::of(self.names.clone(), files_of(&self.names)?)?;
+        let now = Self::of(self.names.clone(), files_of(&self.names)?, self.options)?;
         match now.columns == self.columns {
             true => Ok(Box::new(Arc::new(now).rows(columns)?)),
             false => Err(crate::changed()),

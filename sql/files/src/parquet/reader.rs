@@ -7,6 +7,7 @@ use cairn_sql_types::{Datum, SqlError, Type};
 
 use super::Relation;
 use super::rows::Rows;
+use crate::options::ParquetOptions;
 use crate::whole::elsewhere;
 
 /// COPY FROM with FORMAT parquet.
@@ -18,7 +19,8 @@ pub struct ParquetReader {
 impl ParquetReader {
     /// Looks into the file. Errors: see [`crate`].
     pub fn open(path: &str) -> Result<Self, SqlError> {
-        let relation = Relation::of(vec![Arc::from(path)], vec![PathBuf::from(path)]);
+        let relation =
+            Relation::of(vec![Arc::from(path)], vec![PathBuf::from(path)], ParquetOptions { hive_partitioning: false });
         let relation = relation.map_err(|error| elsewhere(error, "COPY FROM", "read"))?;
         Ok(Self { relation: Arc::new(relation), rows: None })
     }

@@ -9,6 +9,7 @@ use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 
+use super::chunk::correct_byte_ranges;
 use super::column::{Column, column};
 use super::schema::Shape;
 use super::source::Source;
@@ -61,6 +62,7 @@ impl Rows {
             };
             if reading.left > 0 {
                 reading.rows(&relation, &mut rows)?;
+                rows.iter_mut().for_each(|row| relation.partitions.fill(self.file, row));
             } else if !reading.next_group(file, &relation, &self.wanted)? {
                 self.reading = None;
                 self.file += 1;
@@ -83,6 +85,7 @@ impl Reading {
             return Err(crate::changed());
         }
         let metadata = source.metadata()?;
+        let metadata = source.guard(|| correct_byte_ranges(&source, metadata))?;
         Ok(Self { source, metadata, group: 0, left: 0, row: 0, columns: Vec::new() })
     }
 

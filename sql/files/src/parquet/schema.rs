@@ -1,11 +1,12 @@
 //! Parquet's types as PostgreSQL's.
 
-use std::collections::HashSet;
-
+use cairn_sql_binder::notice::Notice;
 use cairn_sql_types::numeric::numeric_modifier;
 use cairn_sql_types::{Type, TypeId};
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::schema::types::{SchemaDescriptor, Type as Node};
+
+use crate::column_names::identifiers;
 
 /// One column of a file's table.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,43 +53,46 @@ pub(super) enum Leaf {
     Bytea,
     Uuid,
     Interval,
+    /// Arrow's duration: a count of this unit.
+    Duration(Unit),
+    /// Arrow's 64-bit date: milliseconds since 1970.
+    DateMillis,
 }
 
-/// Parts of a second.
+/// The unit of a time, timestamp or duration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Unit {
+    Second,
     Milli,
     Micro,
     Nano,
 }
 
 /// The columns of a file.
-pub(super) fn columns(schema: &SchemaDescriptor) -> Vec<FileColumn> {
+pub(super) fn columns(schema: &SchemaDescriptor, notices: &mut Vec<Notice>) -> Vec<FileColumn> {
     let mut leaf = 0;
     let column = |node: &std::sync::Arc<Node>| {
         let first = leaf;
         leaf += leaves(node);
         let shape = shape(node, first);
-        let ty = match &shape {
-            Shape::Plain(_, leaf) => leaf_type(*leaf, node),
-            Shape::List(_, leaf, _) => Type::plain(leaf_type(*leaf, node).id.array().unwrap_or(TypeId::TEXT)),
-            Shape::Nested(_) => Type::plain(TypeId::JSONB),
-        };
-        FileColumn { name: node.name().to_owned(), ty, shape }
+        FileColumn { name: node.name().to_owned(), ty: column_type(shape, node), shape }
     };
     let mut columns: Vec<FileColumn> = schema.root_schema().get_fields().iter().map(column).collect();
-    // Nothing forbids two columns of one name. They are called as read_csv calls them.
-    let mut names = HashSet::with_capacity(columns.len());
-    for column in &mut columns {
-        let name = column.name.clone();
-        for number in 1.. {
-            if names.insert(column.name.clone()) {
-                break;
-            }
-            column.name = format!("{name}_{number}");
-        }
+    let (names, truncated) = identifiers(columns.iter().map(|column| column.name.as_str()));
+    notices.extend(truncated);
+    for (column, name) in columns.iter_mut().zip(names) {
+        column.name = name;
     }
     columns
+}
+
+/// The SQL type of a top-level field.
+pub(super) fn column_type(shape: Shape, node: &Node) -> Type {
+    match shape {
+        Shape::Plain(_, leaf) => leaf_type(leaf, node),
+        Shape::List(_, leaf, _) => Type::plain(leaf_type(leaf, node).id.array().unwrap_or(TypeId::TEXT)),
+        Shape::Nested(_) => Type::plain(TypeId::JSONB),
+    }
 }
 
 fn leaves(node: &Node) -> usize {
@@ -207,13 +211,13 @@ fn leaf_type(leaf: Leaf, node: &Node) -> Type {
             let modifier = numeric_modifier(precision, scale.into()).unwrap_or(-1);
             return Type::new(TypeId::NUMERIC, modifier);
         }
-        Leaf::Date => TypeId::DATE,
+        Leaf::Date | Leaf::DateMillis => TypeId::DATE,
         Leaf::Time(_) => TypeId::TIME,
         Leaf::Timestamp(_, false) => TypeId::TIMESTAMP,
         Leaf::Timestamp(_, true) => TypeId::TIMESTAMPTZ,
         Leaf::Json => TypeId::JSON,
         Leaf::Bytea => TypeId::BYTEA,
         Leaf::Uuid => TypeId::UUID,
-        Leaf::Interval => TypeId::INTERVAL,
+        Leaf::Interval | Leaf::Duration(_) => TypeId::INTERVAL,
     })
 }

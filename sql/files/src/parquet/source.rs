@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use cairn_sql_types::{SqlError, SqlState};
 use flate2::read::MultiGzDecoder;
+use lz4_flex::frame::FrameDecoder;
+use parquet::basic::Compression;
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{FooterTail, ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::{ChunkReader, Length};
@@ -24,8 +26,8 @@ const FOOTER_BYTES_MAX: usize = 64 << 20;
 const PAGE_BYTES_MAX: u64 = 256 << 20;
 /// Elements of one list, and NULLs. A few bytes of a page may stand for all of them.
 const ELEMENTS_MAX: u64 = 16 << 20;
-/// Bytes of a page in gzip that are believed to become as many as the page says. Deflate makes at most 1032 out of one.
-const GZIP_BYTES_BELIEVED: usize = 1 << 20;
+/// The largest gzip or LZ4 page whose decompressed size is not verified first. One byte expands to at most 1032.
+const UNVERIFIED_BYTES_MAX: usize = 1 << 20;
 /// Bytes of a page that are read to learn what it is.
 const HEAD_BYTES: usize = 512;
 
@@ -83,6 +85,14 @@ impl Source {
         })
     }
 
+    /// Reads the first bytes of the page at `offset`; fewer at the end of the file.
+    pub(super) fn page_header(&self, offset: u64) -> io::Result<Vec<u8>> {
+        let mut header = vec![0; HEAD_BYTES];
+        let length = fill(&mut At { file: &self.file, at: offset }, &mut header)?;
+        header.truncate(length);
+        Ok(header)
+    }
+
     /// Does something with the library, and says what is wrong with the file.
     ///
     /// The library has assertions where a file contradicts itself: `ColumnChunkMetaData::byte_range`, pages whose levels are
@@ -119,16 +129,15 @@ pub(super) struct Opened {
     pub(super) all: AtomicU64,
     /// One row may take all of them.
     is_list: bool,
-    /// The library's decoder stops where the data does, not where the page should end.
-    is_gzip: bool,
+    compression: Option<Compression>,
     /// Of the last page: how many bytes it becomes, and how many of them are not compressed.
     bytes: AtomicU64,
     plain: AtomicU64,
 }
 
 impl Opened {
-    pub(super) fn new(is_list: bool, is_gzip: bool) -> Self {
-        Self { is_list, is_gzip, ..Self::default() }
+    pub(super) fn new(is_list: bool, compression: Compression) -> Self {
+        Self { is_list, compression: Some(compression), ..Self::default() }
     }
 }
 
@@ -160,10 +169,16 @@ impl ChunkReader for Pages {
         let mut bytes = vec![0; length];
         let read = self.source.file.read_exact_at(&mut bytes, start);
         read.map_err(|error| external(failed(&error, "read", &self.source.path, "")))?;
-        if self.opened.is_gzip && length > GZIP_BYTES_BELIEVED {
+        if length > UNVERIFIED_BYTES_MAX {
             let most = self.opened.bytes.load(Ordering::Relaxed);
             let plain = usize::try_from(self.opened.plain.load(Ordering::Relaxed))?.min(length);
-            if is_longer(&bytes[plain..], most) {
+            // The library decodes gzip and LZ4 frames to the end of the data, whatever size the page declares.
+            let exceeds = match self.opened.compression {
+                Some(Compression::GZIP(_)) => is_longer(MultiGzDecoder::new(&bytes[plain..]), most),
+                Some(Compression::LZ4) => is_longer(FrameDecoder::new(&bytes[plain..]), most),
+                _ => false,
+            };
+            if exceeds {
                 return Err(ParquetError::General("a page is longer than it says".to_owned()));
             }
         }
@@ -214,9 +229,9 @@ fn check(head: &[u8], opened: &Opened, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Does data in gzip become more than so many bytes?
-fn is_longer(data: &[u8], most: u64) -> bool {
-    let mut plain = MultiGzDecoder::new(data).take(most.saturating_add(1));
+/// Whether the decoder produces more than `most` bytes.
+fn is_longer(decoder: impl Read, most: u64) -> bool {
+    let mut plain = decoder.take(most.saturating_add(1));
     // What is wrong with the data, the library will say.
     io::copy(&mut plain, &mut io::sink()).is_ok_and(|length| length > most)
 }
@@ -264,6 +279,7 @@ mod tests {
         let mut data = GzEncoder::new(Vec::new(), Compression::fast());
         data.write_all(&[0; 100_000]).unwrap();
         let data = data.finish().unwrap();
+        let is_longer = |data: &[u8], most| is_longer(MultiGzDecoder::new(data), most);
         assert!(is_longer(&data, 99_999) && !is_longer(&data, 100_000));
         // A second stream behind the first.
         assert!(is_longer(&[&*data, &*data].concat(), 100_000));

@@ -32,7 +32,7 @@ impl Stored for i32 {
             Leaf::Unsigned4 => Datum::Int8((*self as u32).into()),
             Leaf::Decimal(scale) => Datum::Numeric(Numeric::new((*self).into(), scale)?),
             Leaf::Date => Datum::Date(date(*self)?),
-            Leaf::Time(_) => Datum::Time(time(i64::from(*self) * 1000)?),
+            Leaf::Time(_) | Leaf::Timestamp(..) => i64::from(*self).datum(leaf)?,
             _ => Datum::Int4(*self),
         })
     }
@@ -43,8 +43,16 @@ impl Stored for i64 {
         Ok(match leaf {
             Leaf::Unsigned8 => Datum::Numeric(Numeric::new((*self as u64).into(), 0)?),
             Leaf::Decimal(scale) => Datum::Numeric(Numeric::new((*self).into(), scale)?),
-            Leaf::Time(Unit::Nano) => Datum::Time(time(self.div_euclid(1000))?),
-            Leaf::Time(_) => Datum::Time(time(*self)?),
+            Leaf::Time(unit) => Datum::Time(time(micros(*self, unit).ok_or_else(|| overflow("time"))?)?),
+            Leaf::Duration(unit) => {
+                // Truncated toward zero, so that a duration and its negation have the same length.
+                let micros = if unit == Unit::Nano { Some(self / 1000) } else { micros(*self, unit) };
+                Datum::Interval(Interval { months: 0, days: 0, micros: micros.ok_or_else(|| overflow("interval"))? })
+            }
+            Leaf::DateMillis => {
+                let days = i32::try_from(self.div_euclid(DAY / 1000)).map_err(|_| overflow("date"))?;
+                Datum::Date(date(days)?)
+            }
             Leaf::Timestamp(unit, false) => Datum::Timestamp(timestamp(*self, unit)?),
             Leaf::Timestamp(unit, true) => Datum::Timestamptz(timestamp(*self, unit)?),
             _ => Datum::Int8(*self),
@@ -143,19 +151,30 @@ fn time(micros: i64) -> Result<i64, SqlError> {
     fits.then_some(micros).ok_or_else(|| SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "time out of range"))
 }
 
-/// Time since 1970; what is less than a microsecond is cut off.
-fn timestamp(value: i64, unit: Unit) -> Result<i64, SqlError> {
-    let micros = match unit {
+/// Converts to microseconds, rounding down. `None` on overflow.
+fn micros(value: i64, unit: Unit) -> Option<i64> {
+    match unit {
+        Unit::Second => value.checked_mul(1_000_000),
         Unit::Milli => value.checked_mul(1000),
-        Unit::Micro if value == i64::MAX => return Ok(TIMESTAMP_INFINITY),
-        Unit::Micro if value <= -i64::MAX => return Ok(TIMESTAMP_NEG_INFINITY),
         Unit::Micro => Some(value),
         Unit::Nano => Some(value.div_euclid(1000)),
-    };
-    micros
-        .and_then(|micros| micros.checked_sub(UNIX_EPOCH_SECONDS * 1_000_000))
-        .filter(|micros| (TIMESTAMP_MIN..TIMESTAMP_END).contains(micros))
-        .ok_or_else(|| SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range"))
+    }
+}
+
+/// Converts a time since 1970. DuckDB and Cairn write infinity as the end of the integer range, in every unit.
+fn timestamp(value: i64, unit: Unit) -> Result<i64, SqlError> {
+    match value {
+        i64::MAX => Ok(TIMESTAMP_INFINITY),
+        _ if value <= -i64::MAX => Ok(TIMESTAMP_NEG_INFINITY),
+        _ => micros(value, unit)
+            .and_then(|micros| micros.checked_sub(UNIX_EPOCH_SECONDS * 1_000_000))
+            .filter(|micros| (TIMESTAMP_MIN..TIMESTAMP_END).contains(micros))
+            .ok_or_else(|| overflow("timestamp")),
+    }
+}
+
+fn overflow(ty: &str) -> SqlError {
+    SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{ty} out of range"))
 }
 
 fn out_of_range(ty: &str) -> SqlError {
@@ -200,7 +219,8 @@ mod tests {
         assert_eq!(timestamp(1999, Unit::Nano).unwrap(), 1 - epoch);
         assert_eq!(timestamp(-1, Unit::Nano).unwrap(), -1 - epoch);
         assert_eq!(timestamp(i64::MAX, Unit::Micro).unwrap(), TIMESTAMP_INFINITY);
-        assert!(timestamp(i64::MAX, Unit::Milli).is_err());
+        assert_eq!(timestamp(-i64::MAX, Unit::Nano).unwrap(), TIMESTAMP_NEG_INFINITY);
+        assert!(timestamp(i64::MAX - 1, Unit::Milli).is_err());
         assert!(timestamp(i64::MIN + 5, Unit::Micro).is_err());
     }
 }

@@ -11,7 +11,7 @@ use cairn_sql_files::{ParquetColumns, ParquetReader, ParquetWriter};
 use cairn_sql_types::casts::coerce_length;
 use cairn_sql_types::io::output_string;
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, SqlState, Type};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use super::batch::Batch;
 use super::{BATCH_ROWS, Target, excerpt, given};
@@ -96,6 +96,7 @@ impl Session {
         let types: Vec<Type> = places.iter().map(|place| reader.columns()[*place].1).collect();
         reader.want(&places)?;
         let mut target = self.copy_target(table, &columns, copy.filter.as_ref())?;
+        check_intervals(&types, &target, path)?;
         let (mut read, mut copied) = (0, 0);
         loop {
             let next = analytics.compute(move || {
@@ -165,6 +166,20 @@ fn matched(
         }
         None => Ok(found),
     }
+}
+
+/// Rejects integers for an `interval` column. Their text would be read as seconds, but the file names no unit.
+fn check_intervals(types: &[Type], target: &Target, path: &str) -> Result<(), SqlError> {
+    let scalar = |ty: &Type| ty.id.element().unwrap_or(ty.id);
+    let lacks_unit = |(from, to): (&Type, &Type)| {
+        matches!(scalar(from), TypeId::INT2 | TypeId::INT4 | TypeId::INT8) && scalar(to) == TypeId::INTERVAL
+    };
+    let Some(at) = types.iter().zip(&target.types).position(lacks_unit) else { return Ok(()) };
+    let (name, from, to) = (target.name(at), types[at].name(), target.types[at].name());
+    let message = format!("column \"{name}\" is of type {to} but file \"{path}\" has type {from}");
+    Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+        .detail("The file does not record the unit of the values.")
+        .hint("Multiply by the unit: INSERT INTO t SELECT n * interval '1 second' FROM read_parquet('file')."))
 }
 
 /// A row as the table takes it; `None`: WHERE does not want it. A value of another type is read from its text.
