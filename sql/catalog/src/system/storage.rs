@@ -4,6 +4,8 @@
 //! `SET default_table_access_method`. So it is told everything there, in the words that follow USING, and Cairn's setting takes
 //! them back. PostgreSQL refuses that one setting and makes the table all the same (`pg_dump --no-table-access-method` leaves it
 //! out). Tables of the usual kind are `heap` in a dump, so that it loads anywhere.
+//!
+//! psql's `\d+` prints the access method, too. Its query gets the same clauses for a table that is really distributed.
 
 use std::collections::BTreeMap;
 
@@ -25,16 +27,33 @@ const FIRST: u32 = 12001;
 /// Access methods by name with their numbers.
 pub(super) struct Methods {
     by_name: BTreeMap<String, Oid>,
-    /// Are they for a dump?
-    whole: bool,
+    audience: Audience,
+}
+
+/// The start of the query with which psql describes a table.
+const DESCRIBE: &str = "SELECT c.relchecks, c.relkind, c.relhasindex,";
+
+/// Who reads the names of access methods.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audience {
+    /// `pg_dump`.
+    Dump,
+    /// psql's `\d+`.
+    Describe,
+    /// Any other query, which gets the names of engines.
+    Other,
 }
 
 impl Methods {
     /// Those of tables, as this session is to see them.
     pub(super) fn new(catalog: &Catalog, facts: &Facts) -> Self {
-        let whole = facts.is_dump();
+        let audience = match &facts.query {
+            _ if facts.is_dump() => Audience::Dump,
+            Some(query) if query.starts_with(DESCRIBE) => Audience::Describe,
+            _ => Audience::Other,
+        };
         let table = |relation: &Relation| match relation {
-            Relation::Table(table) => Some(name(table, whole)),
+            Relation::Table(table) => Some(name(table, audience)),
             _ => None,
         };
         // The numbers must be the same in pg_class and pg_am, whatever a query is about.
@@ -42,27 +61,29 @@ impl Methods {
         names.sort_unstable();
         names.dedup();
         let mut by_name: BTreeMap<String, Oid> = BTreeMap::new();
-        let own = if whole { vec!["heap", "vinyl"] } else { vec!["memtx", "vinyl"] };
+        let own = if audience == Audience::Dump { vec!["heap", "vinyl"] } else { vec!["memtx", "vinyl"] };
         for name in own.into_iter().map(str::to_owned).chain(names) {
             let next = Oid(FIRST + by_name.len() as u32);
             by_name.entry(name).or_insert(next);
         }
         by_name.entry("heap".to_owned()).and_modify(|oid| *oid = HEAP);
-        Self { by_name, whole }
+        Self { by_name, audience }
     }
 
     /// `pg_class.relam` of a table.
     pub(super) fn of(&self, table: &Table) -> Oid {
-        self.by_name.get(&name(table, self.whole)).copied().unwrap_or_default()
+        self.by_name.get(&name(table, self.audience)).copied().unwrap_or_default()
     }
 }
 
-/// The engine; for a dump everything that may follow USING.
-fn name(table: &Table, whole: bool) -> String {
-    if !whole {
-        return table.engine.to_string();
-    }
-    let clauses = clauses(table);
+/// The engine, followed by the clauses that the audience needs.
+fn name(table: &Table, audience: Audience) -> String {
+    let is_distributed = !table.clusters.is_empty() || table.distribution == Distribution::Globally;
+    let clauses = match audience {
+        Audience::Dump => clauses(table),
+        Audience::Describe if is_distributed => clauses(table),
+        Audience::Describe | Audience::Other => return table.engine.to_string(),
+    };
     match &*table.engine {
         "memtx" if clauses.is_empty() => "heap".to_owned(),
         engine => format!("{}{clauses}", quote_ident(engine)),

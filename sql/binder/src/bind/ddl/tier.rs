@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::schema::{Distribution, Table};
+use cairn_sql_catalog::schema::{Distribution, Oid, Table};
 use cairn_sql_catalog::spread::{Shares, Spread, can_spread_by};
+use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use crate::bind::{Binder, at};
@@ -13,8 +14,60 @@ use crate::syntax::ast::Name;
 use crate::syntax::ddl::{CreateTable as Syntax, Distribution as Written};
 
 impl Binder<'_> {
-    /// Says which other clusters will have the rows of a new table.
-    pub(super) fn place(&self, syntax: &Syntax, table: &mut CreateTable) -> Result<(), SqlError> {
+    /// Chooses the replica sets for the rows of a new table.
+    pub(super) fn place(&mut self, syntax: &Syntax, table: &mut CreateTable) -> Result<(), SqlError> {
+        self.choose_sets(syntax, table)?;
+        if table.exists || table.spread.is_some() || !asks_for_shards(syntax.distribution.as_ref()) {
+            return Ok(());
+        }
+        // A default for all tables is expected to meet some that it does not apply to.
+        let default = self.default_storage()?.and_then(|default| default.distribution);
+        if table.schema.is_temporary_schema() {
+            if default.is_none() {
+                self.notice(format!("DISTRIBUTED BY has no effect on temporary table \"{}\"", table.name));
+            }
+        } else if table.clusters.is_empty() || !matches!(default, Some(Written::ByPrimaryKey)) {
+            self.notice_unsharded(table.schema, &table.name, table.tier.as_deref(), syntax.distribution.as_ref());
+        }
+        Ok(())
+    }
+
+    /// Sends the NOTICE for a `DISTRIBUTED BY` clause that leaves all rows on one replica set.
+    fn notice_unsharded(&mut self, schema: Oid, table: &str, tier: Option<&str>, written: Option<&Written>) {
+        let key = match written {
+            Some(Written::By(names)) => {
+                format!("({})", names.iter().map(|name| quote_ident(&name.text)).collect::<Vec<_>>().join(", "))
+            }
+            _ => "PRIMARY KEY".to_owned(),
+        };
+        let name = match self.catalog.schema_by_oid(schema).filter(|_| schema != Oid::PUBLIC) {
+            Some(schema) => format!("{}.{}", quote_ident(&schema.name), quote_ident(table)),
+            None => quote_ident(table),
+        };
+        let alter = |tier: &str| format!("ALTER TABLE {name} SET TIER {} DISTRIBUTED BY {key}", quote_ident(tier));
+        let usable = self.settings.far_tiers.iter().filter(|far| far.keeps_rows && !far.clusters.is_empty());
+        let largest = usable.rev().max_by_key(|far| far.clusters.len());
+        let remedy = match (tier.filter(|tier| self.is_far(tier)), largest) {
+            (Some(tier), _) => format!(
+                "it has no primary key that can serve as the distribution key. Name the columns in DISTRIBUTED BY, \
+                 or add such a key and run {}",
+                alter(tier)
+            ),
+            (None, Some(far)) => format!(
+                "it is not in a sharded tier. To shard it, create it with IN TIER {}, or run {}",
+                quote_ident(&far.name),
+                alter(&far.name)
+            ),
+            (None, None) => format!(
+                "the database has no sharded tier. To shard it, start the server with --shard-per-core (tier cores), \
+                 or create a tier with \"cairn tier hot\" and start instances with --tier hot; then run {}",
+                alter("hot")
+            ),
+        };
+        self.notice(format!("DISTRIBUTED BY does not shard table \"{table}\": {remedy}"));
+    }
+
+    fn choose_sets(&self, syntax: &Syntax, table: &mut CreateTable) -> Result<(), SqlError> {
         let Some(tier) = table.tier.as_deref().filter(|tier| self.is_far(tier)) else { return Ok(()) };
         for column in &table.columns {
             self.check_travels(&column.name, column.domain.unwrap_or(column.ty.id))?;
@@ -46,7 +99,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn set_tier(
-        &self,
+        &mut self,
         table: &Arc<Table>,
         tier: &Name,
         distribution: Option<&Written>,
@@ -77,6 +130,9 @@ impl Binder<'_> {
             Some(Written::Globally) => (Vec::new(), None),
             _ => self.clusters_for(&known, types.as_deref()),
         };
+        if shares.is_none() && asks_for_shards(distribution) {
+            self.notice_unsharded(table.schema, &table.name, Some(&known), distribution);
+        }
         let distribution = match distribution {
             Some(Written::Globally) => Distribution::Globally,
             _ => spread.unwrap_or_else(|| table.distribution.clone()),
@@ -119,6 +175,10 @@ impl Binder<'_> {
         let weights: Vec<u32> = used.iter().map(|(_, weight)| *weight).collect();
         (used.iter().map(|(cluster, _)| cluster.clone()).collect(), Some(Spread::at_rest(Shares::new(&weights))))
     }
+}
+
+fn asks_for_shards(written: Option<&Written>) -> bool {
+    matches!(written, Some(Written::By(_) | Written::ByPrimaryKey))
 }
 
 fn distributed_by(table: &Table, names: &[Name]) -> Result<Vec<usize>, SqlError> {
