@@ -1,18 +1,21 @@
 //! What decides where a table's rows are has changed: a column of DISTRIBUTED BY has another type, or has gone. So all rows leave
 //! their clusters and go where they belong now, in the transaction that has changed it.
+//!
+//! The same happens when a table `DISTRIBUTED BY PRIMARY KEY` gets its key after it was loaded, as in `pgbench -i`.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::ddl::{AlterTable, Ddl};
 use cairn_sql_catalog::schema::{Distribution, Table};
-use cairn_sql_catalog::spread::Spread;
+use cairn_sql_catalog::spread::{Shares, Spread};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::TypeId;
 
 use super::change::FirstValues;
 use super::fetched::Pile;
 use super::moved::Load;
+use super::seat::Seat;
 use super::spread::{columns, names, types_of};
 use crate::ddl::Work;
 use crate::failure::Failure;
@@ -44,9 +47,32 @@ impl Session {
                 let left = columns(table).iter().copied().filter(|at| !table.columns[*at].dropped).collect();
                 self.distribute(table, Distribution::By(left), deadline).await?;
                 misplaced.push(table.oid);
+            } else if was.spread.is_none() && self.first_placement(table).is_some() {
+                misplaced.push(table.oid);
             }
         }
         Ok(misplaced)
+    }
+
+    /// A table that has just become sharded, placed like a new table with its key. `None` if its rows need not move, or
+    /// if the transaction has no snapshot of a replica set that it would need: then the rebalancer moves them later.
+    fn first_placement(&self, table: &Table) -> Option<Table> {
+        let (catalog, key) = (self.catalog(), types_of(table, columns(table)));
+        let mut sharded = catalog.tables().filter(|other| other.spread.is_some() && other.oid != table.oid);
+        let alike = sharded.find(|other| other.tier == table.tier && types_of(other, columns(other)) == key);
+        let (clusters, spread) = match alike {
+            Some(other) => (other.clusters.clone(), other.spread.clone()),
+            None => {
+                let tiers = self.core.far_tiers();
+                let tier = tiers.iter().find(|tier| Some(tier.name.as_str()) == table.tier.as_deref())?;
+                let (sets, weights): (Vec<Arc<str>>, Vec<u32>) =
+                    tier.clusters.iter().filter(|set| set.1 > 0).cloned().unzip();
+                (sets, Some(Spread::at_rest(Shares::new(&weights))))
+            }
+        };
+        let can_write = !self.far.opened || clusters.iter().all(|set| self.far.takes_part_on(set));
+        let moves = !clusters.is_empty() && clusters != table.clusters;
+        (moves && can_write).then(|| Table { clusters, spread, ..table.clone() })
     }
 
     /// Says in the catalog what decides from now on. Rows that were on their way will be at its end.
@@ -82,11 +108,22 @@ impl Session {
             true => ("true".to_owned(), vec![TypeId::BOOL]),
             false => (names(&table, &all), types_of(&table, &all)),
         };
-        let text = format!("DELETE FROM {} RETURNING {returned}", self.full_name(&table));
+        let was = self.far.before.as_ref().and_then(|before| before.table(table.oid));
+        let placed = was.filter(|was| was.spread.is_none()).and_then(|_| self.first_placement(&table));
+        let text = match placed {
+            // The table is created again, which is cheaper than deleting its rows.
+            Some(_) => format!("SELECT {returned} FROM {}", self.full_name(&table)),
+            None => format!("DELETE FROM {} RETURNING {returned}", self.full_name(&table)),
+        };
         let (mut pile, from) = (Pile::default(), table.clusters.clone());
         let keep = async |session: &mut Self, _, rows| pile.add(rows, session, deadline).await;
         self.each_answer(&from, (&text, &[]), &types, deadline, keep).await?;
-        if columns(&table).is_empty() {
+        if let Some(placed) = placed {
+            self.put_apart(&placed, deadline).await?;
+            table = self.catalog().table(placed.oid).cloned().unwrap_or(table);
+            self.follow(&before, &FirstValues::new(), Some(table.oid), deadline).await?;
+            self.make_there(std::slice::from_ref(&table), &Seat::beside(&table, placed.clusters), deadline).await?;
+        } else if columns(&table).is_empty() {
             table = Arc::new(Table { clusters: from[..1].to_vec(), spread: None, ..(*table).clone() });
             self.put_apart(&table, deadline).await?;
             self.follow(&before, &FirstValues::new(), None, deadline).await?;
