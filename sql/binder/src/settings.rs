@@ -180,6 +180,10 @@ pub struct Flags {
     pub clusters: bool,
     /// Shows what sessions have locked.
     pub locks: bool,
+    /// Shows which locks sessions wait for.
+    pub waits: bool,
+    /// Reads `cairn_share`.
+    pub shares: bool,
     /// Holds constants that were read under this session's settings, or now: `timestamptz '2020-01-01'`, `date 'today'`. The
     /// plan must not be shared with other sessions, nor outlive a SET.
     pub session: bool,

@@ -289,6 +289,14 @@ impl<'a> Edit<'a> {
     /// Notes that the rows of this table are not those of older snapshots any more. The time is set when the catalog is
     /// published, see [`Catalog::stamp_rewrites`].
     pub fn mark_rewritten(&mut self, table: &mut Table) {
+        self.catalog.before_rebalancing.remove(&table.oid);
+        table.rewritten_at = Timestamp::MAX;
+    }
+
+    /// The same for a step of the rebalancer: an older snapshot can still read the rows at their old placement.
+    pub fn mark_rebalanced(&mut self, table: &mut Table) {
+        let before = self.catalog.rewritten_by_ddl_at(table);
+        self.catalog.before_rebalancing.insert(table.oid, before);
         table.rewritten_at = Timestamp::MAX;
     }
 

@@ -38,6 +38,8 @@ pub struct Catalog {
     views: SharedMap<Oid, Arc<View>>,
     /// Tables marked by [`crate::Edit::mark_rewritten`] whose time is not known yet.
     rewritten: Vec<Oid>,
+    /// For tables that were last rewritten by the rebalancer: their `rewritten_at` before it began.
+    pub(crate) before_rebalancing: SharedMap<Oid, Timestamp>,
     pub(crate) extensions: Vec<Arc<Extension>>,
     /// Those that users have made.
     pub(crate) own_collations: Vec<Arc<Collation>>,
@@ -163,6 +165,11 @@ impl Catalog {
         }
     }
 
+    /// Like [`Table::rewritten_at`], but not counting the rebalancer, which moves rows without changing them.
+    pub fn rewritten_by_ddl_at(&self, table: &Table) -> Timestamp {
+        self.before_rebalancing.get(&table.oid).copied().unwrap_or(table.rewritten_at)
+    }
+
     pub(crate) fn add_schema(&mut self, schema: Schema) {
         self.remove_schema(schema.oid);
         self.schema_names.insert(schema.name.clone(), schema.oid);
@@ -276,6 +283,7 @@ impl Catalog {
     /// Removes a table that other tables do not refer to any more.
     pub(crate) fn remove_table(&mut self, table: &Table) {
         self.remove(table.oid);
+        self.before_rebalancing.remove(&table.oid);
         for key in &table.foreign_keys {
             self.change_references(key.target, |list| list.retain(|known| *known != (table.oid, key.oid)));
         }

@@ -79,6 +79,8 @@ pub(crate) struct Asked {
     pub(crate) scene: Option<Arc<Scene>>,
     /// How other clusters were then.
     pub(crate) clusters: Vec<cairn_sql_catalog::system::cluster::ClusterNow>,
+    /// The lock waits on other replica sets at that time.
+    pub(crate) remote_waits: Vec<crate::far::RemoteWait>,
     any: Arc<AtomicBool>,
     ledger: Arc<Mutex<Ledger>>,
 }
@@ -88,7 +90,8 @@ type Answer = Result<Datum, SqlError>;
 impl Asked {
     pub(crate) fn new(process: i32, database: Oid, advisory: Advisory, backends: Backends) -> Self {
         let (any, ledger) = (Arc::default(), Arc::default());
-        Self { process, database, advisory, backends, scene: None, clusters: Vec::new(), any, ledger }
+        let (clusters, remote_waits) = (Vec::new(), Vec::new());
+        Self { process, database, advisory, backends, scene: None, clusters, remote_waits, any, ledger }
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {

@@ -96,7 +96,7 @@ pub use cairn_sql_catalog::CatalogError;
 pub use cairn_sql_catalog::access::{AccessPolicy, AccessRule, FirstRolePassword, InheritedRules, Policies};
 pub use cairn_sql_catalog::copied::Copied;
 pub use cairn_sql_catalog::replica_sets::{Applicant, Place, Release, ReplicaSet, SetInstance};
-pub use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, InstanceNow};
+pub use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, InstanceNow, Rebalancing};
 pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::Look;
 

@@ -318,11 +318,16 @@ impl Session {
     pub(crate) fn try_claim(&mut self, prepared: &Prepared) -> Result<Option<Ticket>, SqlError> {
         let (core, objects) = (self.core.clone(), self.database.home.objects);
         let followers = prepared.followers(|| self.catalog()).iter().copied();
+        let placement = self.snapshot_placement();
         let active = self.state.active().expect("a transaction was begun");
         core.with_shard(|shard| {
             for table in prepared.tables().iter().map(|used| used.table).chain(followers) {
                 let key = table_lock_key(table);
-                match shard.lock(&mut active.txn, objects, &key, LockMode::KeyShare, Wait::Wait).map_err(txn_error)? {
+                let lock = match placement.as_ref().is_some_and(|placement| placement.covers(table)) {
+                    true => shard.lock_constraint(&mut active.txn, objects, &key, LockMode::KeyShare, Wait::Wait),
+                    false => shard.lock(&mut active.txn, objects, &key, LockMode::KeyShare, Wait::Wait),
+                };
+                match lock.map_err(txn_error)? {
                     Lock::Granted | Lock::Skipped => {}
                     Lock::Queued(ticket) => return Ok(Some(ticket)),
                 }

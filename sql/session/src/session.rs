@@ -332,6 +332,7 @@ impl Session {
     /// Does the next statement see a catalog that nobody else sees?
     pub(crate) fn has_private_catalog(&self) -> bool {
         self.state.active_ref().is_some_and(|active| active.catalog.is_some() || active.temporary.is_some())
+            || self.snapshot_placement().is_some()
     }
 
     /// Modes of the running transaction, or of the next.

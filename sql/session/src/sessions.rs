@@ -14,7 +14,7 @@ use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{self, Activity, CursorNow, HeldLock, Locked};
-use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, rows_stored};
+use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, SHARES, rows_stored, shares};
 use cairn_sql_types::functions::row_address::CURSOR_PLACES;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use cairn_txn::{LockMode, SeenLock, SpaceId, TxnId};
@@ -24,6 +24,7 @@ use std::time::Instant;
 use crate::cancel::CancelFlag;
 use crate::core::Core;
 use crate::database::Database;
+use crate::far::RemoteWait;
 use crate::guest::Postcard;
 use crate::prepared::Prepared;
 use crate::session::Session;
@@ -195,7 +196,7 @@ impl Sessions {
         self.0.borrow().values().filter(|other| other.role.get() == role).count()
     }
 
-    fn all(&self) -> Vec<Rc<Presence>> {
+    pub(crate) fn all(&self) -> Vec<Rc<Presence>> {
         self.0.borrow().values().cloned().collect()
     }
 }
@@ -263,6 +264,22 @@ impl Scene {
     /// For whom a session waits.
     pub(crate) fn blockers(&self, process: i32) -> &[i32] {
         self.blockers.get(&process).map_or(&[], Vec::as_slice)
+    }
+
+    /// Shows a lock wait on another replica set like a local one.
+    fn add_remote_wait(&mut self, wait: &RemoteWait, sessions: &Sessions) {
+        self.blockers.insert(wait.process, wait.blockers.clone());
+        for row in self.rows.get_mut(activity::ACTIVITY).into_iter().flatten() {
+            activity::show_lock_wait(row, wait.process, wait.event);
+        }
+        if let Some(rows) = self.rows.get_mut(activity::LOCKS) {
+            for lock in wait.locks(&sessions.all()) {
+                let is_shown = |row: &Vec<Datum>| activity::is_own_transaction_lock(row, lock.process);
+                if lock.waits_since.is_some() || !rows.iter().any(is_shown) {
+                    rows.push(lock.row());
+                }
+            }
+        }
     }
 }
 
@@ -451,6 +468,13 @@ impl Session {
             activity::statement(name, &text, it.made, &types, it.from_sql.is_some())
         });
         scene.rows.insert(activity::STATEMENTS, prepared.collect());
+        if flags.waits {
+            self.asked.remote_waits.iter().for_each(|wait| scene.add_remote_wait(wait, &self.core.sessions));
+        }
+        if flags.shares {
+            let catalog = self.catalog();
+            scene.rows.insert(SHARES, shares(&catalog, &self.core.table_moves(self.database.oid, &catalog)));
+        }
         self.asked.scene = Some(Arc::new(scene));
     }
 

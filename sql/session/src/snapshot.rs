@@ -32,7 +32,7 @@ impl Session {
         let snapshot: ExportedSnapshot =
             own.parse().map_err(|()| invalid(&format!("invalid snapshot identifier: \"{name}\"")))?;
         let others = process.map(|process| core.undertakings.shared.borrow().get(&process).cloned());
-        let is_there = others != Some(None)
+        let is_there = !matches!(others, Some(None))
             && core.with_shard(|shard| shard.import_snapshot(&mut active.txn, snapshot)).map_err(txn_error)?;
         self.far.imports = others.flatten();
         match is_there {

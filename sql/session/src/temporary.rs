@@ -66,7 +66,7 @@ impl Session {
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         let base = match self.state.active_ref().and_then(|active| active.catalog.clone()) {
             Some(private) => private,
-            None => self.database.catalog(),
+            None => self.snapshot_placement().map_or_else(|| self.database.catalog(), |old| old.catalog.clone()),
         };
         match self.own_objects() {
             None => base,

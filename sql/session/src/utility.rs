@@ -8,7 +8,6 @@ use cairn_sql_binder::utility::{Discard, TableLock, TransactionModes, Utility};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::role::CHECKPOINT;
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_short::RowView;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
@@ -449,12 +448,8 @@ impl Session {
         deadline: Option<Instant>,
         begin_again: impl Fn(&mut Self) -> Result<(), SqlError>,
     ) -> Result<(), Failure> {
-        let (key, objects) = (table_lock_key(table), self.database.home.objects);
         loop {
-            let core = self.core.clone();
-            let active = self.state.active().expect("a transaction is running");
-            let lock = core.with_shard(|shard| shard.lock(&mut active.txn, objects, &key, mode, wait));
-            match lock.map_err(txn_error)? {
+            match self.request_table_lock(table, mode, wait).map_err(txn_error)? {
                 Lock::Granted if mode == LockMode::Update => return Ok(self.shut_out_errands(table, deadline).await?),
                 Lock::Granted | Lock::Skipped => return Ok(()),
                 Lock::Queued(ticket) => {

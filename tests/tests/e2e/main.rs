@@ -60,6 +60,7 @@ mod query_memory;
 mod random_queries;
 mod read_csv;
 mod read_parquet;
+mod rebalancing;
 mod reindex;
 mod restarts;
 mod shards;

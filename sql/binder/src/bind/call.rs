@@ -225,6 +225,7 @@ impl Binder<'_> {
                 self.flags.acts |= super::effects::acts(found.name);
                 self.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(found.name);
                 self.flags.sessions |= found.name == "pg_blocking_pids";
+                self.flags.waits |= found.name == "pg_blocking_pids";
                 Ok(self.call_or_constant(found, args, ty))
             }
         }

@@ -234,6 +234,8 @@ impl Binder<'_> {
         self.flags.clusters |= cairn_sql_catalog::system::cluster::ASKED.contains(&relation.name);
         self.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(relation.name);
         self.flags.locks |= relation.name == LOCKS;
+        self.flags.waits |= [LOCKS, cairn_sql_catalog::system::activity::ACTIVITY].contains(&relation.name);
+        self.flags.shares |= relation.name == cairn_sql_catalog::system::cluster::SHARES;
         let rel = self.new_rel();
         let columns = relation.columns.iter().enumerate();
         let columns = columns

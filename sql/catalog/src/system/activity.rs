@@ -157,6 +157,26 @@ pub fn gss(process: i32) -> Vec<Datum> {
     Row::of(&PG_STAT_GSSAPI).set("pid", process).done()
 }
 
+/// Sets the wait event in a row of `pg_stat_activity`, if it is the row of this process and shows its state.
+pub fn show_lock_wait(row: &mut [Datum], process: i32, event: &str) {
+    let at = |name: &str| position(&PG_STAT_ACTIVITY, name);
+    if matches!(row[at("pid")], Datum::Int4(own) if own == process) && !row[at("state")].is_null() {
+        row[at("wait_event_type")] = Datum::text("Lock");
+        row[at("wait_event")] = Datum::text(event);
+    }
+}
+
+/// Is this row of `pg_locks` the lock that a process holds on its own transaction?
+pub fn is_own_transaction_lock(row: &[Datum], process: i32) -> bool {
+    let value = |name: &str| &row[position(&PG_LOCKS, name)];
+    matches!((value("pid"), value("granted")), (Datum::Int4(own), Datum::Bool(true)) if *own == process)
+        && !value("transactionid").is_null()
+}
+
+fn position(relation: &super::columns::Definition, column: &str) -> usize {
+    relation.columns.iter().position(|(own, _)| *own == column).expect("a column of this relation")
+}
+
 /// What one row of `pg_locks` is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Locked {

@@ -1,5 +1,6 @@
 //! The instances that keep the data, and how far each of them is. The server knows them; the form of the rows is defined here.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use crate::functions::OWNER;
 use crate::functions::size::space_stats;
 use crate::schema::{Distribution, Oid, SystemRelation, SystemRows, Table};
 use crate::snapshot::Catalog;
+use crate::spread::LISTS;
 
 /// Name of the relation of instances.
 pub const INSTANCES: &str = CAIRN_INSTANCE.name;
@@ -28,6 +30,8 @@ pub const RAFT: &str = CAIRN_RAFT.name;
 pub const REPLICATION: &str = PG_STAT_REPLICATION.name;
 /// Name of the relation of transactions that any cluster has promised to commit.
 pub const PREPARED: &str = CAIRN_PREPARED.name;
+/// Name of the relation that shows buckets and rebalancing.
+pub const SHARES: &str = CAIRN_SHARE.name;
 /// Those for which other clusters are asked.
 pub const ASKED: [&str; 4] = [INSTANCES, REPLICASETS, RAFT, PREPARED];
 
@@ -39,7 +43,7 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     made_by(CAIRN_PREPARED, SystemRows::Session),
     made_by(PG_STAT_REPLICATION, SystemRows::Session),
     made_by(CAIRN_TABLE, SystemRows::Catalog(tables)),
-    made_by(CAIRN_SHARE, SystemRows::Catalog(shares)),
+    made_by(CAIRN_SHARE, SystemRows::Session),
 ];
 
 /// Where each table is.
@@ -62,21 +66,112 @@ fn tables(catalog: &Catalog) -> Vec<Vec<Datum>> {
     catalog.tables().filter(|table| table.schema != Oid::PG_CATALOG).map(row).collect()
 }
 
-/// Which clusters have which part of a table's rows, now and when everything has moved.
-fn shares(catalog: &Catalog) -> Vec<Vec<Datum>> {
+/// The state of a move, ordered by how much attention it needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MoveState {
+    /// Rows are due to move.
+    Pending,
+    /// Rows are moving.
+    Moving,
+    /// The move waits for open transactions.
+    Blocked,
+    /// The last step failed. The rebalancer retries it.
+    Failed,
+}
+
+impl MoveState {
+    /// Its name in `cairn_share` and `cairn status --json`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Moving => "moving",
+            Self::Blocked => "blocked",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// A table whose rows are moving or due to move.
+#[derive(Clone, Debug, Default)]
+pub struct TableMove {
+    /// The rebalancer has begun.
+    pub has_started: bool,
+    /// It only remains to drop the table from replica sets that have no buckets.
+    pub has_moved_all_rows: bool,
+    /// The buckets of each replica set after the move, the table's own sets first. Empty if they stay the same.
+    pub buckets_wanted: Vec<(Arc<str>, u16)>,
+    /// The rows that the rebalancer has scanned, and an estimate of all rows.
+    pub rows: Option<(u64, u64)>,
+    /// The sessions that the move waits for.
+    pub blocking_pids: Vec<i32>,
+    /// Why the last step failed.
+    pub error: Option<String>,
+}
+
+impl TableMove {
+    /// Its state.
+    pub fn state(&self) -> MoveState {
+        match self.has_started {
+            _ if self.error.is_some() => MoveState::Failed,
+            _ if !self.blocking_pids.is_empty() => MoveState::Blocked,
+            true => MoveState::Moving,
+            false => MoveState::Pending,
+        }
+    }
+
+    /// How far it is. Only a finished move is at 100.
+    pub fn percent(&self) -> u8 {
+        match self.rows {
+            _ if self.has_moved_all_rows => 99,
+            Some((scanned, expected)) => (scanned.saturating_mul(100) / expected.max(1)).min(99) as u8,
+            None => 0,
+        }
+    }
+}
+
+/// A tier whose rows are moving or due to move.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rebalancing {
+    /// The name of the tier.
+    pub tier: String,
+    /// The [name](MoveState::name) of the most urgent state among its tables.
+    pub state: String,
+    /// The tables that are not finished.
+    pub tables: usize,
+    /// How far the tables in progress are.
+    pub percent: u8,
+    /// The sessions that the move waits for.
+    pub blocking_pids: Vec<i32>,
+    /// Why the last step failed.
+    pub error: Option<String>,
+}
+
+/// The rows of `cairn_share`: the buckets of each table on each replica set, now and after the table's move.
+pub fn shares(catalog: &Catalog, moves: &BTreeMap<Oid, TableMove>) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     for table in catalog.tables() {
         let Some(spread) = &table.spread else { continue };
-        let count = table.clusters.len();
-        let now = spread.shares.sizes(count);
-        let wanted = spread.moving.as_ref().map_or_else(|| now.clone(), |moving| moving.shares.sizes(count));
-        for ((cluster, now), wanted) in table.clusters.iter().zip(now).zip(wanted) {
+        let (now, moving) = (spread.shares.sizes(table.clusters.len()), moves.get(&table.oid));
+        let wanted = match moving.filter(|moving| !moving.buckets_wanted.is_empty()) {
+            Some(moving) => moving.buckets_wanted.clone(),
+            None => table.clusters.iter().cloned().zip(now.iter().copied()).collect(),
+        };
+        let counts = moving.and_then(|moving| moving.rows);
+        let blockers = moving.iter().flat_map(|moving| &moving.blocking_pids).map(|process| Datum::Int4(*process));
+        let blockers = array(TypeId::INT4, 1, blockers.collect());
+        for (at, (set, wanted)) in wanted.iter().enumerate() {
             let row = Row::of(&CAIRN_SHARE)
                 .set("schemaname", catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name))
                 .set("tablename", &*table.name)
-                .set("cluster", &**cluster)
-                .set("buckets", i32::from(now))
-                .set("buckets_wanted", i32::from(wanted));
+                .set("cluster", &**set)
+                .set("buckets", i32::from(now.get(at).copied().unwrap_or(0)))
+                .set("buckets_wanted", i32::from(*wanted))
+                .set("state", moving.map_or("balanced", |moving| moving.state().name()))
+                .set("rows_scanned", counts.map_or(Datum::Null, |(scanned, _)| Datum::Int8(scanned as i64)))
+                .set("rows_expected", counts.map_or(Datum::Null, |(_, expected)| Datum::Int8(expected as i64)))
+                .set("percent", i32::from(moving.map_or(100, TableMove::percent)))
+                .set("blocking_pids", blockers.clone());
             rows.push(row.done());
         }
     }
@@ -114,9 +209,10 @@ pub struct Holdings {
     pub prepared: Vec<(String, i64)>,
 }
 
-/// Rows that are stored here of all tables of a database.
+/// The rows that this replica set stores for a database, not counting the entries of global unique indexes.
 pub fn rows_stored(catalog: &Catalog, engines: &Engines) -> u64 {
-    let is_here = |table: &&Arc<Table>| table.schema != Oid::PG_CATALOG && table.clusters.is_empty();
+    let hidden = [Some(Oid::PG_CATALOG), catalog.schema(LISTS).map(|schema| schema.oid)];
+    let is_here = |table: &&Arc<Table>| !hidden.contains(&Some(table.schema)) && table.clusters.is_empty();
     catalog.tables().filter(is_here).map(|table| space_stats(engines, table.space).rows).sum()
 }
 

@@ -20,6 +20,7 @@ const TEXT_ARRAY: TypeId = TypeId(1009);
 const CHAR_ARRAY: TypeId = TypeId(1002);
 const OID_ARRAY: TypeId = TypeId(1028);
 const INT2_ARRAY: TypeId = TypeId(1005);
+const INT4_ARRAY: TypeId = TypeId(1007);
 
 /// Identity and columns of one system relation.
 pub(crate) struct Definition {

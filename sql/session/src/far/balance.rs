@@ -25,15 +25,18 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::{decode_key, encode_key};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
+use super::answer::Value;
 use super::copies::wants_copies;
 use super::gather::ROWS_MAX;
-use super::join::Joined;
+use super::join::{Joined, quoted};
 use super::moved::Load;
+use super::placement::{ClosedGate, outlast_snapshots};
+use super::progress::Scan;
 use super::seat::Seat;
 use super::spread::{columns, names, parameters, set_of};
 use crate::cancel::CancelFlag;
 use crate::core::Core;
-use crate::ddl::Work;
+use crate::ddl::{Work, stop};
 use crate::failure::Failure;
 use crate::own_statement::Nobody;
 use crate::session::{ConnectInfo, Session};
@@ -46,6 +49,8 @@ const PAUSE: Duration = Duration::from_millis(5);
 const TRIES: &str = "5s";
 /// A cluster that does not drop tables within this time keeps them: nobody can reach them.
 const DROPS: Duration = Duration::from_secs(5);
+/// How long a step waits for READ ONLY transactions that need a table on the replica set that it is about to leave.
+const SNAPSHOT_WAIT: Duration = Duration::from_secs(1);
 
 /// What tables have in common that move together: tier, clusters, and the types of their keys.
 type Family<'a> = (&'a str, &'a Vec<Arc<str>>, Vec<u32>);
@@ -137,17 +142,11 @@ impl Step {
         if let Some(Table { clusters: others, spread: Some(Spread { shares, moving: None }), .. }) = there {
             return Some(Self::Begin(tables, [clusters, others].concat(), shares.behind(clusters.len())));
         }
-        let mut all = clusters.to_vec();
-        let others = tier.clusters.iter().filter(|(one, weight)| *weight > 0 && !clusters.contains(one));
-        all.extend(others.map(|(one, _)| one.clone()));
-        let weights: Vec<u32> = all.iter().map(|cluster| tier.weight(cluster)).collect();
-        let shares = spread.shares.toward(&weights);
+        let (all, shares) = wanted_shares(spread, clusters, tier);
         if shares != spread.shares {
             return Some(Self::Begin(tables, all, shares));
         }
-        let sizes = shares.sizes(clusters.len());
-        let left = (0..clusters.len()).find(|at| clusters.len() > 1 && sizes[*at] == 0 && weights[*at] == 0);
-        left.map(|left| Self::Leave(tables, left))
+        emptied_set(spread, clusters, tier).map(|left| Self::Leave(tables, left))
     }
 
     fn copies_of(table: &Arc<Table>, catalog: &Catalog, tiers: &[FarTier]) -> Option<Self> {
@@ -169,6 +168,21 @@ impl Step {
         }
         all().find(|cluster| !table.copies.contains(cluster)).map(|cluster| Self::Copy(table.clone(), cluster.clone()))
     }
+}
+
+/// The replica sets and shares that a table should have under its tier's weights. Its current sets come first.
+pub(super) fn wanted_shares(spread: &Spread, sets: &[Arc<str>], tier: &FarTier) -> (Vec<Arc<str>>, Shares) {
+    let mut all = sets.to_vec();
+    let others = tier.clusters.iter().filter(|(one, weight)| *weight > 0 && !sets.contains(one));
+    all.extend(others.map(|(one, _)| one.clone()));
+    let weights: Vec<u32> = all.iter().map(|set| tier.weight(set)).collect();
+    (all, spread.shares.toward(&weights))
+}
+
+/// The position of a replica set that has neither buckets nor weight, so that the table can be dropped from it.
+pub(super) fn emptied_set(spread: &Spread, sets: &[Arc<str>], tier: &FarTier) -> Option<usize> {
+    let sizes = spread.shares.sizes(sets.len());
+    (0..sets.len()).find(|at| sets.len() > 1 && sizes[*at] == 0 && tier.weight(&sets[*at]) == 0)
 }
 
 impl Core {
@@ -195,28 +209,6 @@ impl Core {
         }
     }
 
-    /// What whoever asks how things are should know: rows are on their way, or do not get where they belong.
-    pub fn notes_on_tiers(&self) -> Vec<String> {
-        let mut moving: BTreeMap<String, usize> = BTreeMap::new();
-        for database in self.databases_now() {
-            let is_moving = |table: &&Arc<Table>| table.spread.as_ref().is_some_and(|spread| spread.moving.is_some());
-            for table in database.catalog.tables().filter(is_moving) {
-                *moving.entry(table.tier.as_deref().unwrap_or_default().to_owned()).or_default() += 1;
-            }
-        }
-        let mut notes: Vec<String> = moving
-            .into_iter()
-            .map(|(tier, tables)| {
-                format!("Rows of tier {tier} are moving to their clusters, tables: {tables} (view cairn_share).")
-            })
-            .collect();
-        let trouble = self.undertakings.misplaced.borrow();
-        if !trouble.is_empty() {
-            notes.push(format!("Some rows of other tiers do not get to their clusters: {trouble}"));
-        }
-        notes
-    }
-
     /// Does everything that can be done in one database. Tables that others hold have another turn as long as somebody `waits`.
     pub(super) async fn balance(self: &Rc<Self>, database: &str, waits: impl Fn() -> bool) -> Result<(), SqlError> {
         loop {
@@ -235,20 +227,32 @@ impl Core {
         let mut stuck = BTreeSet::new();
         let mut done = Ok(());
         let mut session: Option<Session> = None;
+        let rebalancer = &self.undertakings.rebalancer;
         while !self.has_failed() {
-            let catalog = self.find_database(database, &self.config.owner)?.catalog();
+            let (oid, catalog) = self.find_database(database, &self.config.owner).map(|it| (it.oid, it.catalog()))?;
             let except = &stuck | &*held;
-            let Some(step) = Step::next(&catalog, &self.far_tiers(), &except) else { break };
+            let Some(step) = Step::next(&catalog, &self.far_tiers(), &except) else {
+                rebalancer.retain(oid, &except);
+                break;
+            };
             let session = match &mut session {
                 Some(session) => session,
                 none => none.insert(self.session_of_its_own("cairn moves rows", database)?),
             };
             let began = self.moment();
-            if let Err(failure) = session.next_step(&except).await {
+            let outcome = tokio::select! {
+                biased;
+                outcome = session.next_step(&except) => outcome,
+                never = self.watch_blockers(oid, step.tables()) => match never {},
+            };
+            rebalancer.txn.set(None);
+            if let Err(failure) = outcome {
                 let error = SqlError::from(failure);
                 let meets_others =
                     [SqlState::LOCK_NOT_AVAILABLE, SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED]
                         .contains(&error.fields().state);
+                let message = (!meets_others).then_some(error.fields().message.as_str());
+                rebalancer.record_failure(oid, step.tables(), message);
                 let tables = step.tables().iter().map(|table| table.oid);
                 match step {
                     _ if !meets_others => {
@@ -259,6 +263,8 @@ impl Core {
                     Step::Copy(..) => {}
                     _ => held.extend(tables),
                 }
+            } else {
+                rebalancer.record_success(oid, step.tables());
             }
             self.pause(self.moment().duration_since(began).max(PAUSE)).await;
         }
@@ -292,7 +298,9 @@ impl Core {
 
 impl Session {
     async fn next_step(&mut self, except: &BTreeSet<Oid>) -> Result<(), Failure> {
-        let left = self.with_catalog(async |session| session.take_step(except).await).await?;
+        let mut gate = None;
+        let left = self.with_catalog(async |session| session.take_step(except, &mut gate).await).await?;
+        drop(gate);
         if let Some(Left { clusters, names }) = left {
             for cluster in &clusters {
                 let _ = self.with_catalog(async |session| session.drop_left(cluster, &names).await).await;
@@ -305,6 +313,7 @@ impl Session {
     async fn with_catalog<T>(&mut self, work: impl AsyncFnOnce(&mut Self) -> Result<T, Failure>) -> Result<T, Failure> {
         self.note_time();
         self.ensure_transaction(None)?;
+        self.core.undertakings.rebalancer.txn.set(Some(self.presence.txn.get()));
         let done = async {
             self.begin_statement()?;
             self.lock_catalog(None).await?;
@@ -329,12 +338,19 @@ impl Session {
         self.command_on(cluster, &commands, Some(self.core.moment() + DROPS)).await
     }
 
-    /// Answers what is to go on clusters when it has committed.
-    async fn take_step(&mut self, except: &BTreeSet<Oid>) -> Result<Option<Left>, Failure> {
+    /// Returns the tables to drop after the commit. A step that closes the snapshot gate stores it in `gate`, which the
+    /// caller keeps until then.
+    async fn take_step(
+        &mut self,
+        except: &BTreeSet<Oid>,
+        gate: &mut Option<ClosedGate>,
+    ) -> Result<Option<Left>, Failure> {
+        let (core, database) = (self.core.clone(), self.database.oid);
         let Some(step) = Step::next(&self.catalog(), &self.core.far_tiers(), except) else { return Ok(None) };
         match step {
             Step::Move(tables) => {
                 self.until_answered(&tables[0].clusters).await?;
+                self.estimate_rows(&tables).await?;
                 self.shut_out_users(&tables).await?;
                 self.outlast_commits(&tables, None).await?;
                 self.move_some(&tables).await?;
@@ -355,11 +371,16 @@ impl Session {
             Step::Leave(tables, left) => {
                 let mut clusters = tables[0].clusters.clone();
                 let leaves = vec![clusters.remove(left)];
+                outlast_snapshots(&core, database, &tables, &leaves[0], SNAPSHOT_WAIT).await?;
                 let without = |spread: &Spread| Spread::at_rest(spread.shares.without(left));
                 let change = async |session: &mut Self| session.change_places(&tables, without, &clusters).await;
                 return self.take_from(leaves, &tables, change).await.map(Some);
             }
             Step::Whole(table, cluster) => {
+                // The commit drops the table from its old replica set, so no snapshot may need it by then.
+                let (tables, old) = ([table.clone()], table.clusters[0].clone());
+                outlast_snapshots(&core, database, &tables, &old, SNAPSHOT_WAIT).await?;
+                core.undertakings.rebalancer.record_copying(database, &tables);
                 let new = SetTier {
                     tier: table.tier.as_deref().unwrap_or_default().to_owned(),
                     clusters: vec![cluster],
@@ -370,6 +391,8 @@ impl Session {
                 let users = self.tables_of(&Ddl::SetTier(new.clone()));
                 self.settings.set("lock_timeout", Some(TRIES), true)?;
                 self.set_tier(&new, &users, None, &mut Nobody).await?;
+                *gate = Some(ClosedGate::new(&core, database));
+                outlast_snapshots(&core, database, &tables, &old, SNAPSHOT_WAIT).await?;
             }
             Step::Copy(table, cluster) => {
                 let (tables, seat) = (std::slice::from_ref(&table), Seat::beside(&table, vec![cluster.clone()]));
@@ -443,20 +466,56 @@ impl Session {
 
     async fn put_tables(&mut self, tables: &[Table]) -> Result<(), Failure> {
         let change = |work: &mut Work<'_>| {
-            tables.iter().try_for_each(|table| work.set_tier(table, false).map(drop))?;
+            for mut table in tables.iter().cloned() {
+                work.edit.mark_rebalanced(&mut table);
+                work.edit.put_table(table).map_err(stop)?;
+            }
             Ok(String::new())
         };
         self.change_catalog(None, &mut Nobody, false, &[change]).await.map(drop)
+    }
+
+    /// Records row counts for the tables that have none: at the start of a move, and after a restart.
+    async fn estimate_rows(&mut self, tables: &[Arc<Table>]) -> Result<(), Failure> {
+        let (core, database) = (self.core.clone(), self.database.oid);
+        for table in tables {
+            let Some(Spread { moving: Some(moving), .. }) = &table.spread else { continue };
+            if core.undertakings.rebalancer.scan(database, table.oid, moving).is_some() {
+                continue;
+            }
+            let (name, (column, ty)) = (self.full_name(table), first(table));
+            let all = format!("SELECT pg_stat_get_live_tuples({}::regclass::oid)", quoted(&name));
+            let rows_expected = self.sum_over_sets(table, (&all, &[])).await?;
+            let mut rows_scanned = 0;
+            if let Some(last) = last_moved(ty, moving)? {
+                let (filter, values) = self.between(&column, ty, (None, Some(&last)))?;
+                rows_scanned =
+                    self.sum_over_sets(table, (&format!("SELECT count(*) FROM {name}{filter}"), &values)).await?;
+            }
+            let scan = Scan { position: moving.clone(), rows_scanned, rows_expected };
+            core.undertakings.rebalancer.record_scan(database, table.oid, Some(scan));
+        }
+        Ok(())
+    }
+
+    /// Adds up the `bigint` that a query returns on each replica set of a table.
+    async fn sum_over_sets(&mut self, table: &Table, query: (&str, &[Value])) -> Result<u64, Failure> {
+        let mut sum = 0;
+        for set in &table.clusters {
+            for value in self.answers_of(set, query, &[TypeId::INT8], 1, None).await?.into_iter().flatten() {
+                if let Datum::Int8(count) = value {
+                    sum += count.unsigned_abs();
+                }
+            }
+        }
+        Ok(sum)
     }
 
     /// Moves the rows of the next keys.
     async fn move_some(&mut self, tables: &[Arc<Table>]) -> Result<(), Failure> {
         let Some(Spread { moving: Some(moving), .. }) = &tables[0].spread else { return Ok(()) };
         let ty = tables[0].columns[columns(&tables[0])[0]].ty.id;
-        let after = match moving.upto.as_slice() {
-            [] => None,
-            key => Some(decode_key(ty, KeyOrder::ASC, &mut KeyReader::new(key))?),
-        };
+        let after = last_moved(ty, moving)?;
         let mut upto: Option<(Vec<u8>, Datum)> = None;
         for table in tables {
             for set in &table.clusters {
@@ -480,14 +539,19 @@ impl Session {
             let moved = Arc::new(Table { spread: Some(spread.clone()), ..(**table).clone() });
             let range = (after.as_ref(), upto.as_ref().map(|(_, value)| value));
             // First everything goes, then it comes: a row that has come is not to be taken for one that was there.
-            let mut rows = Vec::new();
+            let (mut rows, mut scanned) = (Vec::new(), 0);
             for (at, set) in table.clusters.iter().enumerate() {
-                rows.extend(self.take_away(&moved, at, set, range).await?);
+                rows.extend(self.take_away(&moved, at, set, range, &mut scanned).await?);
             }
             let load = Load::of(moved);
             for rows in rows.chunks(ROWS_AT_ONCE) {
                 self.load(&load, rows.to_vec(), None).await?;
             }
+            let (rebalancer, database) = (&self.core.undertakings.rebalancer, self.database.oid);
+            let scan = rebalancer.scan(database, table.oid, moving).zip(spread.moving.clone());
+            let scan =
+                scan.map(|(scan, position)| Scan { position, rows_scanned: scan.rows_scanned + scanned, ..scan });
+            rebalancer.record_scan(database, table.oid, scan);
         }
         self.change_places(tables, |_| spread.clone(), &tables[0].clusters).await
     }
@@ -510,13 +574,14 @@ impl Session {
         Ok(found.into_iter().flatten().next())
     }
 
-    /// Takes rows from a cluster that belong to others now.
+    /// Deletes and returns the rows in a key range that now belong elsewhere. Counts the range's rows in `scanned`.
     async fn take_away(
         &mut self,
         table: &Table,
         at: usize,
         set: &Arc<str>,
         range: (Option<&Datum>, Option<&Datum>),
+        scanned: &mut u64,
     ) -> Result<Vec<Vec<Datum>>, Failure> {
         let (column, ty) = first(table);
         let (filter, values) = self.between(&column, ty, range)?;
@@ -526,6 +591,7 @@ impl Session {
         let text = format!("SELECT {} FROM {name}{filter}", names(table, key));
         let mut leave: BTreeMap<Vec<u8>, Vec<Datum>> = BTreeMap::new();
         for row in self.answers_of(set, (&text, &values), &types(key), ROWS_MAX, None).await? {
+            *scanned += 1;
             if set_of(table, &row)? != at {
                 let bytes = row.iter().zip(types(key)).map(|(value, ty)| key_of(ty, value));
                 leave.insert(bytes.collect::<Result<Vec<_>, _>>()?.concat(), row);
@@ -557,7 +623,7 @@ impl Session {
         column: &str,
         ty: TypeId,
         (after, upto): (Option<&Datum>, Option<&Datum>),
-    ) -> Result<(String, Vec<super::answer::Value>), SqlError> {
+    ) -> Result<(String, Vec<Value>), SqlError> {
         let bounds = [(">", after), ("<=", upto)];
         let given: Vec<(&str, &Datum)> = bounds.into_iter().filter_map(|(sign, value)| Some((sign, value?))).collect();
         let text = given.iter().zip(1..).map(|((sign, _), at)| format!("{column} {sign} ${at}"));
@@ -571,6 +637,14 @@ impl Session {
 fn first(table: &Table) -> (String, TypeId) {
     let column = &table.columns[columns(table)[0]];
     (quote_ident(&column.name), column.ty.id)
+}
+
+/// The greatest value of that column whose rows have moved.
+fn last_moved(ty: TypeId, moving: &Moving) -> Result<Option<Datum>, SqlError> {
+    match moving.upto.as_slice() {
+        [] => Ok(None),
+        key => Ok(Some(decode_key(ty, KeyOrder::ASC, &mut KeyReader::new(key))?)),
+    }
 }
 
 fn key_of(ty: TypeId, value: &Datum) -> Result<Vec<u8>, SqlError> {

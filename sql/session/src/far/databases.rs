@@ -119,7 +119,7 @@ impl Session {
 }
 
 fn warn_that_it_stays(name: &str, cluster: &str, reason: &SqlError, client: &mut impl Client) {
-    let stays = format!("database {name} stays on cluster \"{cluster}\": {}", reason.fields().message);
+    let stays = format!("database {name} stays on replica set \"{cluster}\": {}", reason.fields().message);
     client.notice(Severity::Warning, &SqlError::new(reason.state(), stays));
 }
 

@@ -97,7 +97,7 @@ impl Session {
         let deadline = Some(core.moment() + PATIENCE);
         let names = self.at_one_moment(&clusters, ASK, deadline, |_| ()).await?;
         if names.len() < clusters.len() {
-            return Err(SqlError::new(SqlState::CONNECTION_EXCEPTION, "a cluster has just gone").into());
+            return Err(SqlError::new(SqlState::CONNECTION_EXCEPTION, "a replica set has just disconnected").into());
         }
         let own = self.state.active_ref().and_then(|active| active.txn.exported());
         let home = own.ok_or_else(|| SqlError::internal("a statement without a snapshot"))?.newest();
@@ -105,7 +105,8 @@ impl Session {
             // A cluster that has clusters of its own says more.
             let own = name.match_indices('-').nth(2).map_or(&**name, |(end, _)| &name[..end]);
             let snapshot: Result<ExportedSnapshot, ()> = own.parse();
-            let snapshot = snapshot.map_err(|()| SqlError::internal("a cluster does not say where it stands"))?;
+            let snapshot =
+                snapshot.map_err(|()| SqlError::internal("a replica set has sent an invalid snapshot name"))?;
             Ok((cluster.clone(), snapshot.newest()))
         };
         Ok(Some(Mark { home, others: names.iter().map(place).collect::<Result<_, SqlError>>()? }))

@@ -24,9 +24,12 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Timestamp};
 use futures::future::join_all;
+use tokio::sync::RwLockReadGuard;
 
 use super::join::Joined;
+use super::lock_waits::remote_waits;
 use super::news::Rows;
+use super::placement::DistributedSnapshot;
 use crate::core::Core;
 use crate::failure::{Failure, try_again, txn_error};
 use crate::prepared::Prepared;
@@ -50,16 +53,17 @@ impl Core {
     }
 }
 
-/// Names of the snapshots that a transaction has on other clusters.
-pub(crate) type Names = Rc<Vec<(Arc<str>, String)>>;
+/// A transaction's snapshot, with the names of its parts on the replica sets.
+pub(crate) type Names = Rc<DistributedSnapshot>;
 
-/// Those that others may have, too, by the process id of whoever has opened them: see `pg_export_snapshot()`.
+/// The open snapshots, by the process id of the session that uses them: see `pg_export_snapshot()`.
 pub(crate) type Shared = Rc<RefCell<BTreeMap<i32, Names>>>;
 
-/// As long as this is there, they are open.
+/// A session's entry in [`Shared`].
 pub(super) struct Shares {
     shared: Shared,
     process: i32,
+    pub(super) snapshot: Names,
 }
 
 impl Drop for Shares {
@@ -70,7 +74,7 @@ impl Drop for Shares {
 
 /// 40001: a statement looks for rows where they were, or will be.
 pub(crate) fn has_moved(prepared: &Prepared) -> SqlError {
-    let message = format!("rows moved to another cluster while the transaction ran: {}", prepared.text);
+    let message = format!("rows moved to another replica set while the transaction ran: {}", prepared.text);
     try_again(message)
 }
 
@@ -99,7 +103,12 @@ impl Session {
         if others_follow || self.reaches_out(prepared) {
             Box::pin(self.open_moment(deadline)).await?;
         }
-        Ok(self.look_where_rows_are(prepared)?)
+        self.look_where_rows_are(prepared)?;
+        if prepared.bound.as_ref().is_some_and(|bound| bound.flags.waits) {
+            let waits = Box::pin(remote_waits(&self.core, self.process));
+            self.asked.remote_waits = self.interruptible(deadline, waits).await?;
+        }
+        Ok(())
     }
 
     /// The catalog says where rows are now. A snapshot that is older than their last move has them somewhere else: it is renewed, or the
@@ -137,8 +146,38 @@ impl Session {
         if self.far.opened || !self.lasts() {
             return Ok(());
         }
-        self.far.opened = true;
-        let clusters: BTreeSet<Arc<str>> = self.catalog().tables().flat_map(|table| table.clusters.clone()).collect();
+        (self.far.opened, self.far.shares) = (true, None);
+        let mut tried = BTreeSet::new();
+        let mut reached = self.connect_to_sets(&mut tried, deadline).await?;
+        if reached.is_empty() {
+            // The rebalancer may still make replicas of global tables.
+            if self.in_block() && self.only_reads() {
+                self.register_snapshot();
+            }
+            return Ok(());
+        }
+        let done = self.open_on(&mut tried, &mut reached, deadline).await;
+        if let Some(active) = self.state.active() {
+            // Whatever it waits for, the rows here are those of this moment, too.
+            self.core.with_shard(|shard| shard.begin_part(&mut active.txn)).map_err(txn_error)?;
+            active.txn.keep_snapshot();
+        }
+        done
+    }
+
+    /// The replica sets that store tables of this database.
+    fn sets_in_use(&self) -> BTreeSet<Arc<str>> {
+        self.catalog().tables().flat_map(|table| table.clusters.clone()).collect()
+    }
+
+    /// Connects to the replica sets in use that were not `tried` yet. Returns those that have answered.
+    async fn connect_to_sets(
+        &mut self,
+        tried: &mut BTreeSet<Arc<str>>,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<Arc<str>>, Failure> {
+        let clusters = &self.sets_in_use() - &*tried;
+        tried.extend(clusters.iter().cloned());
         let about = self.far.about.replace((Rows::default(), false));
         let (core, mut reached) = (self.core.clone(), Vec::new());
         for cluster in clusters {
@@ -152,27 +191,63 @@ impl Session {
             }
         }
         self.far.about = about;
-        if reached.is_empty() {
-            return Ok(());
-        }
-        let done = self.open_on(&reached, deadline).await;
-        if let Some(active) = self.state.active() {
-            // Whatever it waits for, the rows here are those of this moment, too.
-            core.with_shard(|shard| shard.begin_part(&mut active.txn)).map_err(txn_error)?;
-            active.txn.keep_snapshot();
-        }
-        done
+        Ok(reached)
     }
 
-    async fn open_on(&mut self, reached: &[Arc<str>], deadline: Option<Instant>) -> Result<(), Failure> {
-        match self.far.imports.take() {
-            Some(names) => self.see_others_moment(&names, reached, deadline).await?,
-            None => {
-                let begin = self.words_to_begin(None)? + "; SELECT pg_export_snapshot()";
-                let names = self.at_one_moment(reached, &begin, deadline, |part| part.begin()).await?;
-                let (shared, process) = (self.core.undertakings.shared.clone(), self.process);
-                shared.borrow_mut().insert(process, names);
-                self.far.shares = Some(Shares { shared, process });
+    /// Registers the transaction's snapshot: the imported one, or a new one with the current placement of rows.
+    fn register_snapshot(&mut self) -> Names {
+        let imported = self.far.imports.take();
+        let snapshot =
+            imported.unwrap_or_else(|| Rc::new(DistributedSnapshot::new(self.database.oid, self.database.catalog())));
+        snapshot.has_reader.set(snapshot.has_reader.get() || self.only_reads());
+        let (shared, process) = (self.core.undertakings.shared.clone(), self.process);
+        shared.borrow_mut().insert(process, snapshot.clone());
+        self.far.shares = Some(Shares { shared, process, snapshot: snapshot.clone() });
+        snapshot
+    }
+
+    /// Takes a new snapshot on all reachable replica sets that store tables at that instant.
+    async fn take_snapshot(
+        &mut self,
+        tried: &mut BTreeSet<Arc<str>>,
+        reached: &mut Vec<Arc<str>>,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        let (core, database) = (self.core.clone(), self.database.oid);
+        let gate = self.only_reads().then_some(&core.undertakings.rebalancer.gate);
+        let paused = loop {
+            let paused = self.pause_commits(&core, reached, deadline).await?;
+            // The rebalancer may have added or removed a replica set while this session waited.
+            let in_use = self.sets_in_use();
+            reached.retain(|set| in_use.contains(set));
+            tried.retain(|set| in_use.contains(set));
+            if *tried == in_use && gate.is_none_or(|gate| gate.is_open(database)) {
+                break paused;
+            }
+            drop(paused);
+            if let Some(gate) = gate {
+                self.interruptible(deadline, gate.until_open(database)).await?;
+            }
+            reached.extend(self.connect_to_sets(tried, deadline).await?);
+        };
+        let begin = self.words_to_begin(None)? + "; SELECT pg_export_snapshot()";
+        let snapshot = self.register_snapshot();
+        let names = self.while_paused(paused, reached, &begin, deadline, |part| part.begin()).await?;
+        snapshot.names.replace(names);
+        Ok(())
+    }
+
+    async fn open_on(
+        &mut self,
+        tried: &mut BTreeSet<Arc<str>>,
+        reached: &mut Vec<Arc<str>>,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        match self.far.imports {
+            None => self.take_snapshot(tried, reached, deadline).await?,
+            Some(_) => {
+                let names = self.register_snapshot().names.borrow().clone();
+                self.see_others_moment(&names, reached, deadline).await?;
             }
         }
         let has_savepoints = self.state.active_ref().is_some_and(|active| !active.savepoints.is_empty());
@@ -188,7 +263,7 @@ impl Session {
     /// Opens the snapshots that another transaction has.
     async fn see_others_moment(
         &mut self,
-        names: &Names,
+        names: &[(Arc<str>, String)],
         clusters: &[Arc<str>],
         deadline: Option<Instant>,
     ) -> Result<(), SqlError> {
@@ -234,8 +309,19 @@ impl Session {
         command: &str,
         deadline: Option<Instant>,
         opened: impl Fn(&mut Joined),
-    ) -> Result<Names, Failure> {
+    ) -> Result<Vec<(Arc<str>, String)>, Failure> {
         let core = self.core.clone();
+        let paused = self.pause_commits(&core, clusters, deadline).await?;
+        self.while_paused(paused, clusters, command, deadline, opened).await
+    }
+
+    /// Waits until these replica sets have received all commit decisions. The guard delays new decisions.
+    async fn pause_commits<'c>(
+        &self,
+        core: &'c Rc<Core>,
+        clusters: &[Arc<str>],
+        deadline: Option<Instant>,
+    ) -> Result<RwLockReadGuard<'c, ()>, SqlError> {
         let rows = self.far.about.as_ref().map_or_else(Rows::any, |(rows, _)| rows.clone());
         let hear = async || {
             for cluster in clusters {
@@ -243,15 +329,27 @@ impl Session {
             }
             Ok::<_, SqlError>(())
         };
-        let others_wait = loop {
+        loop {
             self.interruptible(deadline, hear()).await??;
             let others_wait = self.interruptible(deadline, core.undertakings.moments.read()).await?;
             // What was decided meanwhile, too.
             if let Ok(heard) = self.interruptible(deadline, core.within(NEWS, hear())).await? {
                 heard?;
-                break others_wait;
+                return Ok(others_wait);
             }
-        };
+        }
+    }
+
+    /// The second half of [`Self::at_one_moment`].
+    async fn while_paused(
+        &mut self,
+        others_wait: RwLockReadGuard<'_, ()>,
+        clusters: &[Arc<str>],
+        command: &str,
+        deadline: Option<Instant>,
+        opened: impl Fn(&mut Joined),
+    ) -> Result<Vec<(Arc<str>, String)>, Failure> {
+        let core = self.core.clone();
         core.clearance().withdraw();
         let lasts = self.lasts();
         if let Some(active) = self.state.active() {
@@ -261,7 +359,7 @@ impl Session {
             });
             if lasts && active.txn.snapshot() < at {
                 // It has seen an older moment here.
-                return Ok(Names::default());
+                return Ok(Vec::new());
             }
             core.undertakings.seen.set(index);
         }
@@ -277,7 +375,7 @@ impl Session {
             opened(&mut part);
             self.far.put_back(part);
         }
-        let silent = |_| try_again(format!("not all of these clusters answer in time: {}", clusters.join(", ")));
-        Ok(Rc::new(said?.map_err(silent)?.into_iter().collect::<Result<_, _>>()?))
+        let silent = |_| try_again(format!("not all of these replica sets answered in time: {}", clusters.join(", ")));
+        Ok(said?.map_err(silent)?.into_iter().collect::<Result<_, _>>()?)
     }
 }

@@ -86,9 +86,9 @@ impl Session {
         client: &mut impl Client,
     ) -> Result<(), Failure> {
         if old.clusters.iter().any(|cluster| moved.clusters.contains(cluster)) {
-            let message = format!("cannot move table \"{}\" among clusters that have it already", old.name);
+            let message = format!("cannot move table \"{}\" among replica sets that already store it", old.name);
             let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
-            return Err(error.hint("Move it to another tier first, such as this cluster's own.").into());
+            return Err(error.hint("Move it to another tier first, such as that of the primary replica set.").into());
         }
         let new = self.make_room(moved, deadline, client).await?;
         self.transport((old, &new), users, deadline).await?;

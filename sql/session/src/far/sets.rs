@@ -13,6 +13,7 @@ use cairn_txn::{Access, Isolation, Lock, Shard, Txn, TxnError};
 use tokio::io::AsyncWriteExt;
 
 use super::branch::{Aside, Line};
+use super::placement::snapshot_readers;
 use crate::core::{Core, CoreConfig, LocalFuture};
 use crate::failure::{catalog_error, try_again};
 
@@ -75,7 +76,7 @@ impl Departure {
     /// 40001 if it has.
     pub(super) fn check(&self, cluster: &str) -> Result<(), SqlError> {
         match self.has_happened() {
-            true => Err(try_again(format!("cluster \"{cluster}\" has left while the transaction ran"))),
+            true => Err(try_again(format!("replica set \"{cluster}\" was removed while the transaction ran"))),
             false => Ok(()),
         }
     }
@@ -151,7 +152,7 @@ impl Core {
         let formed = self.replica_sets();
         let set = formed.iter().find(|set| set.name() == cluster);
         if set.is_some_and(ReplicaSet::is_awaited) {
-            let missing = "this database is a copy, and no instance has brought the rows of that cluster yet";
+            let missing = "this database is a copy, and no instance has brought the rows of that replica set yet";
             return Box::pin(std::future::ready(Err(missing.to_owned())));
         }
         // A cluster that is no formed set has its addresses in the configuration.
@@ -190,11 +191,11 @@ impl Core {
         .await
     }
 
-    /// Replica sets that had to leave and have no rows any more are forgotten.
+    /// Removes the expelled replica sets that have no rows and no READ ONLY snapshots any more.
     pub(super) async fn forget_sets(self: &Rc<Self>) -> Result<(), SqlError> {
         for set in self.replica_sets().iter().filter(|set| set.leaves) {
             let name = set.name();
-            if !self.is_used(&name) {
+            if !self.is_used(&name) && snapshot_readers(self, |snapshot| snapshot.is_open_on(&name)).is_empty() {
                 // It may have promised something, or wait to hear what has become of that.
                 self.settle_cluster(&name.as_str().into(), true).await?;
                 match self.forget_set(&name).await {

@@ -29,6 +29,7 @@ use super::doubts::Doubts;
 use super::join::unreachable;
 use super::moment::Shared;
 use super::news::{Knows, News, Rows};
+use super::progress::Rebalancer;
 use super::sets::Departure;
 use crate::core::Core;
 use crate::failure::{catalog_error, txn_error};
@@ -68,6 +69,7 @@ pub(crate) struct Undertakings {
     looked: Cell<Option<Instant>>,
     /// Whoever moves rows has it.
     pub(super) balances: tokio::sync::Mutex<()>,
+    pub(super) rebalancer: Rebalancer,
     /// The table whose clusters move it to another engine now.
     pub(super) changes_engine: RefCell<Option<Arc<Table>>>,
     /// Why rows do not get to where they belong.
@@ -94,6 +96,7 @@ impl Default for Undertakings {
             shared: Shared::default(),
             looked: Cell::default(),
             balances: tokio::sync::Mutex::default(),
+            rebalancer: Rebalancer::default(),
             changes_engine: RefCell::default(),
             misplaced: RefCell::default(),
             departures: RefCell::default(),
@@ -309,7 +312,7 @@ impl Core {
         let marks = asked.command(&query).await?;
         let marks: Vec<String> = marks.into_iter().flatten().flatten().filter(|text| is_mark(text)).collect();
         if !marks.is_empty() && !marks.iter().any(|mark| mark == name) {
-            let message = format!("cluster \"{cluster}\" has the rows of another database");
+            let message = format!("replica set \"{cluster}\" has the rows of another database");
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(
                 "Is one of them a copy? Then it has clusters of its own: see cluster.tiers, and the other directories of the backup.",
             ));

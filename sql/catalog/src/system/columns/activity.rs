@@ -61,6 +61,8 @@ definitions! {
     ];
     CAIRN_SHARE = 16005, PG_CATALOG, "cairn_share", true => [
         ("schemaname", NAME), ("tablename", NAME), ("cluster", TEXT), ("buckets", INT4), ("buckets_wanted", INT4),
+        ("state", TEXT), ("rows_scanned", INT8), ("rows_expected", INT8), ("percent", INT4),
+        ("blocking_pids", INT4_ARRAY),
     ];
     CAIRN_PROGRESS = 16004, PG_CATALOG, "cairn_progress", true => [
         ("pid", INT4), ("rows_read", INT8), ("rows_expected", INT8), ("percent", INT4), ("query", TEXT),

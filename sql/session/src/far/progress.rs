@@ -1,0 +1,258 @@
+//! Rebalancing progress, for `cairn status` and the view `cairn_share`.
+//!
+//! Which tables are due to move follows from the catalog and the weights, so a report shows a change of weight at once.
+//! Row counts, blocking sessions and errors are recorded by the rebalancer, in memory only.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cairn_sql_binder::FarTier;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::spread::{Moving, Spread};
+use cairn_sql_catalog::system::cluster::{MoveState, Rebalancing, TableMove};
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_txn::TxnId;
+
+use super::balance::{emptied_set, wanted_shares};
+use super::placement::{SnapshotGate, snapshot_readers};
+use crate::core::Core;
+use crate::sessions::{Doing, Presence};
+
+/// A transaction counts as a blocker if the rebalancer waits for it in two consecutive samples this far apart.
+const SAMPLE: Duration = Duration::from_millis(100);
+
+/// The part of the rebalancer's state that other sessions read.
+#[derive(Default)]
+pub(super) struct Rebalancer {
+    /// The transaction of the running step.
+    pub(super) txn: Cell<Option<TxnId>>,
+    pub(super) gate: SnapshotGate,
+    /// By database and table.
+    records: RefCell<BTreeMap<(Oid, Oid), Record>>,
+}
+
+/// What the rebalancer has recorded about one table.
+#[derive(Clone, Default)]
+struct Record {
+    scan: Option<Scan>,
+    /// The running step copies the whole table.
+    is_copying: bool,
+    /// Sessions that the last step waited for, with their transactions at that time.
+    blockers: Vec<(i32, TxnId)>,
+    /// Why the last step failed.
+    error: Option<String>,
+}
+
+/// How far the rebalancer has come through the rows of a table.
+#[derive(Clone)]
+pub(super) struct Scan {
+    /// The position that the counts belong to.
+    pub(super) position: Moving,
+    pub(super) rows_scanned: u64,
+    /// An estimate from the start of the move.
+    pub(super) rows_expected: u64,
+}
+
+impl Rebalancer {
+    /// The counts for a table, unless they belong to another position, as after a failed commit.
+    pub(super) fn scan(&self, database: Oid, table: Oid, position: &Moving) -> Option<Scan> {
+        let scan = self.records.borrow().get(&(database, table))?.scan.clone();
+        scan.filter(|scan| scan.position == *position)
+    }
+
+    pub(super) fn record_scan(&self, database: Oid, table: Oid, scan: Option<Scan>) {
+        self.records.borrow_mut().entry((database, table)).or_default().scan = scan;
+    }
+
+    pub(super) fn record_copying(&self, database: Oid, tables: &[Arc<Table>]) {
+        self.update(database, tables, |record| record.is_copying = true);
+    }
+
+    pub(super) fn record_success(&self, database: Oid, tables: &[Arc<Table>]) {
+        self.update(database, tables, |record| *record = Record { scan: record.scan.take(), ..Record::default() });
+    }
+
+    /// `error` is `None` if the step only lost against other transactions.
+    pub(super) fn record_failure(&self, database: Oid, tables: &[Arc<Table>], error: Option<&str>) {
+        self.update(database, tables, |record| (record.is_copying, record.error) = (false, error.map(str::to_owned)));
+    }
+
+    /// Discards the records of a database, except for the tables that still have to move.
+    pub(super) fn retain(&self, database: Oid, unfinished: &BTreeSet<Oid>) {
+        self.records.borrow_mut().retain(|(own, table), _| *own != database || unfinished.contains(table));
+    }
+
+    fn update(&self, database: Oid, tables: &[Arc<Table>], change: impl Fn(&mut Record)) {
+        let mut records = self.records.borrow_mut();
+        for table in tables {
+            change(records.entry((database, table.oid)).or_default());
+        }
+    }
+}
+
+impl Core {
+    /// Records the sessions that satisfy a condition as the blockers of these tables.
+    pub(super) fn record_blockers(&self, database: Oid, tables: &[Arc<Table>], blocks: impl Fn(&Presence) -> bool) {
+        let sessions = self.sessions.all();
+        let blockers = sessions.iter().filter(|session| blocks(session));
+        let blockers: Vec<_> = blockers.map(|session| (session.process, session.txn.get())).collect();
+        self.undertakings.rebalancer.update(database, tables, |record| record.blockers.clone_from(&blockers));
+    }
+
+    /// Runs beside a step, and records whose locks it waits for.
+    pub(super) async fn watch_blockers(&self, database: Oid, tables: &[Arc<Table>]) -> Infallible {
+        let mut previous: Vec<TxnId> = Vec::new();
+        loop {
+            self.pause(SAMPLE).await;
+            let txn = self.undertakings.rebalancer.txn.get();
+            let current = txn.map(|txn| self.with_shard(|shard| shard.blockers(txn))).unwrap_or_default();
+            previous.retain(|txn| current.contains(txn));
+            if !previous.is_empty() {
+                self.record_blockers(database, tables, |session| previous.contains(&session.txn.get()));
+            }
+            previous = current;
+        }
+    }
+
+    /// The tables of a database whose rows are moving or due to move.
+    pub(crate) fn table_moves(&self, database: Oid, catalog: &Catalog) -> BTreeMap<Oid, TableMove> {
+        let (tiers, sessions) = (self.far_tiers(), self.sessions.all());
+        let records = self.undertakings.rebalancer.records.borrow();
+        let running: BTreeSet<(i32, TxnId)> = sessions
+            .iter()
+            .filter(|session| session.doing.get() != Doing::Idle)
+            .map(|session| (session.process, session.txn.get()))
+            .collect();
+        let blockers_of = |table: &Table| -> Vec<i32> {
+            let recorded = records.get(&(database, table.oid)).into_iter().flat_map(|record| &record.blockers);
+            recorded.filter(|blocker| running.contains(*blocker)).map(|(process, _)| *process).collect()
+        };
+        // No rows move until every replica set has its replicas of the global tables.
+        let global = catalog.tables().filter(|table| table.clusters.is_empty());
+        let common: Vec<i32> = global.flat_map(|table| blockers_of(table)).collect();
+        let describe = |table: &Arc<Table>| {
+            let tier = tiers.iter().find(|tier| Some(tier.name.as_str()) == table.tier.as_deref())?;
+            let record = records.get(&(database, table.oid)).cloned().unwrap_or_default();
+            let mut found = planned_move(table, tier, &record)?;
+            let blockers: BTreeSet<i32> = blockers_of(table).into_iter().chain(common.iter().copied()).collect();
+            (found.blocking_pids, found.error) = (blockers.into_iter().collect(), record.error);
+            Some((table.oid, found))
+        };
+        catalog.tables().filter_map(describe).collect()
+    }
+
+    /// The tiers whose rows are moving or due to move.
+    pub fn rebalancing(&self) -> Vec<Rebalancing> {
+        self.moves_by_tier().into_iter().map(|(tier, moves)| summarize(tier, &moves)).collect()
+    }
+
+    /// The lines of `cairn status` about rebalancing.
+    pub fn notes_on_tiers(&self) -> Vec<String> {
+        let (mut notes, mut has_error) = (Vec::new(), false);
+        for (tier, moves) in self.moves_by_tier() {
+            let Rebalancing { tier, tables, percent, blocking_pids, error, .. } = summarize(tier, &moves);
+            let started = moves.iter().filter(|one| one.has_started).count();
+            notes.push(match started {
+                0 => format!("Rows of tier {tier} are due to move, tables: {tables} (view cairn_share)."),
+                _ => format!(
+                    "Rows of tier {tier} are moving, tables in progress: {started} ({percent}% done), \
+                     tables due: {} (view cairn_share).",
+                    tables - started
+                ),
+            });
+            notes.extend(self.describe_blockers(&format!("The move in tier {tier}"), &blocking_pids));
+            has_error |= error.is_some();
+            notes.extend(error.map(|error| format!("The move in tier {tier} has failed and is retried: {error}")));
+        }
+        for set in self.replica_sets().iter().filter(|set| set.leaves && !self.is_used(&set.name())) {
+            let name = set.name();
+            let readers = snapshot_readers(self, |snapshot| snapshot.is_open_on(&name));
+            notes.extend(self.describe_blockers(&format!("The removal of replica set {name}"), &readers));
+        }
+        let error = self.undertakings.misplaced.borrow();
+        if !has_error && !error.is_empty() {
+            notes.push(format!("Rebalancing has failed and is retried: {error}"));
+        }
+        notes
+    }
+
+    fn moves_by_tier(&self) -> BTreeMap<String, Vec<TableMove>> {
+        let mut by_tier: BTreeMap<String, Vec<TableMove>> = BTreeMap::new();
+        for database in self.databases.borrow().values() {
+            let catalog = database.catalog();
+            for (table, found) in self.table_moves(database.oid, &catalog) {
+                let tier = catalog.table(table).and_then(|table| table.tier.as_deref());
+                by_tier.entry(tier.unwrap_or_default().to_owned()).or_default().push(found);
+            }
+        }
+        by_tier
+    }
+
+    /// One line for each of these sessions.
+    fn describe_blockers(&self, subject: &str, processes: &[i32]) -> Vec<String> {
+        let line = |session: &Presence| {
+            let seconds = (self.now() - session.transaction_began.get()).max(0) / 1_000_000;
+            format!(
+                "{subject} waits for the transaction of process {} (user {:?}, database {:?}, application {:?}), \
+                 open for {seconds} s.",
+                session.process,
+                session.user,
+                session.database_name,
+                session.application.borrow().as_str()
+            )
+        };
+        let sessions = self.sessions.all();
+        sessions.iter().filter(|session| processes.contains(&session.process)).map(|session| line(session)).collect()
+    }
+}
+
+/// What remains to be done for a table under the current weights.
+fn planned_move(table: &Table, tier: &FarTier, record: &Record) -> Option<TableMove> {
+    let buckets = |sets: &[Arc<str>], sizes: Vec<u16>| -> Vec<_> { sets.iter().cloned().zip(sizes).collect() };
+    match &table.spread {
+        None => {
+            let must_move = tier.weight(table.clusters.first()?) == 0 && tier.clusters.iter().any(|set| set.1 > 0);
+            must_move.then(|| TableMove { has_started: record.is_copying, ..TableMove::default() })
+        }
+        Some(Spread { moving: Some(moving), .. }) => {
+            let scan = record.scan.as_ref().filter(|scan| scan.position.shares == moving.shares);
+            Some(TableMove {
+                has_started: true,
+                buckets_wanted: buckets(&table.clusters, moving.shares.sizes(table.clusters.len())),
+                rows: scan.map(|scan| (scan.rows_scanned, scan.rows_expected.max(scan.rows_scanned))),
+                ..TableMove::default()
+            })
+        }
+        Some(spread) => {
+            let (sets, shares) = wanted_shares(spread, &table.clusters, tier);
+            if shares != spread.shares {
+                let buckets_wanted = buckets(&sets, shares.sizes(sets.len()));
+                return Some(TableMove { buckets_wanted, ..TableMove::default() });
+            }
+            emptied_set(spread, &table.clusters, tier)?;
+            Some(TableMove { has_started: true, has_moved_all_rows: true, ..TableMove::default() })
+        }
+    }
+}
+
+/// The moves of one tier's tables, taken together.
+fn summarize(tier: String, moves: &[TableMove]) -> Rebalancing {
+    let blockers: BTreeSet<i32> = moves.iter().flat_map(|one| one.blocking_pids.iter().copied()).collect();
+    let total = TableMove {
+        has_moved_all_rows: moves.iter().any(|one| one.has_moved_all_rows)
+            && moves.iter().all(|one| one.has_moved_all_rows || !one.has_started),
+        rows: moves.iter().filter_map(|one| one.rows).reduce(|sum, rows| (sum.0 + rows.0, sum.1 + rows.1)),
+        ..TableMove::default()
+    };
+    Rebalancing {
+        tier,
+        state: moves.iter().map(TableMove::state).max().unwrap_or(MoveState::Pending).name().to_owned(),
+        tables: moves.len(),
+        percent: total.percent(),
+        blocking_pids: blockers.into_iter().collect(),
+        error: moves.iter().find_map(|one| one.error.clone()),
+    }
+}
