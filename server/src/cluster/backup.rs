@@ -5,8 +5,7 @@
 //!   several             an archive, until it has one moment of all -- restore -> monday, monday/tiers/hot-1, ...
 //! ```
 
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +16,10 @@ use cairn_storage::DataDir;
 
 use super::archive::{Keeping, Together, follow_all, run, take, until_restorable};
 use super::greeting::{Answer, Wish};
-use super::home::sync_parent;
 use super::image::{self, Received};
 use super::marks::has_others;
 use super::recover::wall_time;
+use super::staging::{Staging, cannot_write};
 use super::{Credentials, ask};
 use crate::engines::{Home, Registration, open_all};
 
@@ -31,17 +30,16 @@ pub(crate) fn backup(
     peer: &str,
     into: &Path,
 ) -> Result<String, String> {
-    let half = half(into)?;
-    std::fs::create_dir_all(&half).map_err(cannot_write(into))?;
-    let data = half.join("data");
+    let staging = Staging::new(into)?;
+    std::fs::create_dir_all(staging.path()).map_err(|error| cannot_write(into, error))?;
+    let data = staging.path().join("data");
     let held = run(async {
         match of_one(config, registrations, peer, &data).await? {
             Some(held) => Ok(held),
-            None => of_several(config, registrations, peer, &half.join("archive"), &data).await,
+            None => of_several(config, registrations, peer, &staging.path().join("archive"), &data).await,
         }
     })?;
-    let done = std::fs::rename(&data, into).and_then(|()| sync_parent(into));
-    done.and_then(|()| std::fs::remove_dir_all(&half)).map_err(cannot_write(into))?;
+    staging.publish(&data)?;
     Ok(format!("{} holds {held}. Open it with cairn run --data-dir.", into.display()))
 }
 
@@ -63,7 +61,7 @@ async fn of_one(
     let leader = status.leads_at().unwrap_or(peer);
     let received = fetch(config, registrations, &credentials, leader, into).await?;
     if received.whole > received.base.index || has_others(peer, &credentials).await? {
-        std::fs::remove_dir_all(into).map_err(cannot_write(into))?;
+        std::fs::remove_dir_all(into).map_err(|error| cannot_write(into, error))?;
         return Ok(None);
     }
     let at = wall_time(received.at);
@@ -102,46 +100,20 @@ pub(super) async fn fetch(
     peer: &str,
     into: &Path,
 ) -> Result<Received, String> {
-    let half = half(into)?;
+    let staging = Staging::new(into)?;
     let (mut stream, answer) = ask(peer, credentials, || Wish::Image).await?;
     let Answer::Welcome = answer else { return Err(format!("{peer} sends no data")) };
-    let dir = DataDir::open(Arc::new(RealDisk), &half).map_err(|error| error.to_string())?;
+    let dir = DataDir::open(Arc::new(RealDisk), staging.path()).map_err(|error| error.to_string())?;
     let home = Home { disk: dir.disk.clone(), directory: dir.path.clone(), persistent: true };
     let engines = open_all(config, &home, registrations)?;
-    let received = image::receive(&mut stream, &half, engines).await?;
+    let received = image::receive(&mut stream, staging.path(), engines).await?;
     drop(dir);
-    whole(&half, into)?;
+    unlock(staging.path())?;
+    staging.publish(staging.path())?;
     Ok(received)
-}
-
-/// Where a data directory is made that gets its name when it is whole: half of one must not look like one.
-pub(super) fn half(into: &Path) -> Result<PathBuf, String> {
-    match std::fs::read_dir(into).map(|mut files| files.next().is_none()) {
-        Ok(true) => {}
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Ok(false) => return Err(format!("{} is not empty: it gets a directory of its own", into.display())),
-        Err(error) => return Err(cannot_write(into)(error)),
-    }
-    let mut half = into.as_os_str().to_owned();
-    half.push(".half");
-    let half = PathBuf::from(half);
-    if half.exists() {
-        std::fs::remove_dir_all(&half).map_err(cannot_write(into))?;
-    }
-    Ok(half)
-}
-
-/// It is whole.
-pub(super) fn whole(half: &Path, into: &Path) -> Result<(), String> {
-    unlock(half)?;
-    std::fs::rename(half, into).and_then(|()| sync_parent(into)).map_err(cannot_write(into))
 }
 
 /// A directory that nobody has opened yet has no file for its lock.
 pub(super) fn unlock(dir: &Path) -> Result<(), String> {
-    std::fs::remove_file(dir.join("LOCK")).map_err(cannot_write(dir))
-}
-
-fn cannot_write(into: &Path) -> impl FnOnce(io::Error) -> String {
-    move |error| format!("cannot write {}: {error}", into.display())
+    std::fs::remove_file(dir.join("LOCK")).map_err(|error| cannot_write(dir, error))
 }

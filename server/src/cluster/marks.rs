@@ -39,6 +39,13 @@ pub(super) struct Mark {
     pub(super) others: BTreeMap<String, Stand>,
 }
 
+impl Mark {
+    /// Whether no replica set committed anything between the two backup points.
+    pub(super) fn has_same_state(&self, other: &Self) -> bool {
+        self.home == other.home && self.others == other.others
+    }
+}
+
 /// A commit of one cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Stand {

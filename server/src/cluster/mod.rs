@@ -41,6 +41,7 @@ mod reading;
 mod recover;
 mod replica;
 mod secret;
+mod staging;
 mod status;
 mod tiers;
 mod tls;

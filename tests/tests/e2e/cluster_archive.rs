@@ -128,7 +128,7 @@ fn any_moment_comes_back() {
     let no_archive = restore(directory.path(), &directory.path().join("none"), None).expect_err("refused");
     assert!(no_archive.contains("is no archive"), "{no_archive}");
 
-    assert!(restore(&archive, &directory.path().join("now"), Some("now")).expect("everything").contains("ends"));
+    assert!(refused("now").contains("the last reachable time is 20"));
     // Damage is told from the end.
     let last = files::files(&part.join("log"), "log").pop().expect("a file");
     let mut bytes = std::fs::read(&last).expect("it can be read");
@@ -170,7 +170,7 @@ fn any_moment_of_several_clusters_comes_back() {
         tries += 1;
         let then = directory.path().join(format!("then-{tries}"));
         match restore(&archive, &then, Some(&moment)) {
-            Ok(told) if !told.contains("where this part of the archive ends") => {
+            Ok(told) => {
                 assert!(told.contains("on all clusters (in tiers: hot/1, hot/2)"), "{told}");
                 break then;
             }

@@ -63,6 +63,7 @@ mod read_parquet;
 mod rebalancing;
 mod reindex;
 mod restarts;
+mod restore_targets;
 mod shards;
 mod spread;
 mod sql;

@@ -5,6 +5,7 @@
 //!                                   /data/...            all rows of that moment, as `cairn backup` writes them
 //!                                   /log/...4711.log     frames: what was committed since, in pieces as leaders give them away
 //!                                   /MARKS               where other clusters stood at some moments (JSON, a line each)
+//!                                   /LATEST              the newest backup point, also if nothing changed (JSON)
 //!          /2026-12-29T02-11-30.456Z/...                 the next chapter
 //! ```
 //! A chapter is there whole or not at all: it gets its name last. The end of its log may be half a frame.
@@ -84,6 +85,7 @@ pub(super) fn chapters(archive: &Path) -> Result<Vec<Chapter>, String> {
 /// Where a chapter is called before it is whole.
 const NEW: &str = "new";
 const MARKS: &str = "MARKS";
+const LATEST: &str = "LATEST";
 
 impl Chapter {
     /// A place for the next chapter's data. What is there is half a chapter.
@@ -185,6 +187,19 @@ impl Chapter {
             text => text.map_err(failed("read", &path))?,
         };
         Ok(text.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect())
+    }
+
+    /// Records the newest backup point. The file is not synced: its loss only makes the last idle period unreachable.
+    pub(super) fn set_latest_mark(&self, mark: &Mark) -> Result<(), String> {
+        let path = self.directory.join(LATEST);
+        let text = serde_json::to_vec(mark).map_err(|error| error.to_string())?;
+        let new = path.with_extension("new");
+        std::fs::write(&new, text).and_then(|()| std::fs::rename(&new, &path)).map_err(failed("write", &path))
+    }
+
+    /// The newest backup point that the archiver has received, if it is recorded and readable.
+    pub(super) fn latest_mark(&self) -> Option<Mark> {
+        serde_json::from_slice(&std::fs::read(self.directory.join(LATEST)).ok()?).ok()
     }
 
     /// Opens the log to go on with it. Half a frame at its end goes.

@@ -32,8 +32,6 @@ pub(super) struct Choice {
     pub(super) others: BTreeMap<String, Share>,
     /// Where all of them stood. `None`: the database had no others.
     pub(super) mark: Option<Mark>,
-    /// There is no later mark.
-    pub(super) is_last: bool,
 }
 
 /// Finds the last state of a database by `until`; `None`: the last one there is. Where several clusters have rows, these are the moments of
@@ -49,19 +47,17 @@ pub(super) fn choose(archive: &Path, until: Option<Timestamp>) -> Result<Choice,
     let mut missing = None;
     for chapter in all.into_iter().rev() {
         let mut marks = chapter.marks()?;
-        let last = marks.last().cloned();
         marks.retain(|mark| is_before(Timestamp::from_micros(mark.at)));
         if marks.last().map_or(!chapter.start.is_part, |last| last.others.is_empty()) {
             let home = Share { chapter, upto: Upto::Moment(until) };
-            return Ok(Choice { home, others: BTreeMap::new(), mark: None, is_last: false });
+            return Ok(Choice { home, others: BTreeMap::new(), mark: None });
         }
         let end = chapter.end()?.index;
         for mark in marks.into_iter().rev().filter(|mark| has(&chapter, end, mark.home)) {
             match others(archive, &mark)? {
                 Ok(others) => {
                     let home = Share { chapter, upto: Upto::Stand(mark.home) };
-                    let is_last = last.as_ref() == Some(&mark);
-                    return Ok(Choice { home, others, mark: Some(mark), is_last });
+                    return Ok(Choice { home, others, mark: Some(mark) });
                 }
                 Err(cluster) => missing = missing.or(Some(cluster)),
             }
@@ -69,6 +65,11 @@ pub(super) fn choose(archive: &Path, until: Option<Timestamp>) -> Result<Choice,
     }
     let missing = missing.map_or_else(String::new, |cluster| format!(": rows of {cluster} are missing"));
     Err(format!("the archive has no moment of all clusters by then{missing}"))
+}
+
+/// Whether the archive has the WAL of every replica set up to `mark`, a backup point of `chapter`.
+pub(super) fn is_restorable(archive: &Path, chapter: &Chapter, mark: &Mark) -> Result<bool, String> {
+    Ok(has(chapter, chapter.end()?.index, mark.home) && others(archive, mark)?.is_ok())
 }
 
 /// Can a chapter, whose log ends there, bring back this state?

@@ -34,7 +34,7 @@ const SILENCE: Duration = Duration::from_secs(10 * BEAT.as_secs());
 /// After so long without a mark somebody should know why.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// A mark like the one before it is written when that is so old.
-const DULL: Duration = Duration::from_secs(60);
+pub(super) const DULL: Duration = Duration::from_secs(60);
 
 /// What those who follow the clusters of one database know of each other.
 #[derive(Default)]
@@ -364,16 +364,22 @@ impl Keeper {
         while let Some(mark) = marks.pop_front_if(|mark| self.cluster.is_empty() && mark.home.index <= upto) {
             let (is_news, had_others) = match &self.marked {
                 Some((last, when)) => {
-                    let is_same = (&last.home, &last.others) == (&mark.home, &mark.others);
-                    (!is_same || when.elapsed() > DULL, !last.others.is_empty())
+                    (!mark.has_same_state(last) || when.elapsed() > DULL, !last.others.is_empty())
                 }
                 None => (true, chapter.start.is_part),
             };
             // Where there are no others, the log says it all.
             if is_news && (had_others || !mark.others.is_empty()) {
+                // The end of an idle period distinguishes that period from an outage of the archiver.
+                if let Some((last, _)) = self.marked.as_ref().filter(|(last, _)| !mark.has_same_state(last))
+                    && let Some(idle) = chapter.latest_mark().filter(|idle| idle.at > last.at && idle.has_same_state(last))
+                {
+                    chapter.add(&idle)?;
+                }
                 chapter.add(&mark)?;
                 self.marked = Some((mark.clone(), Instant::now()));
             }
+            chapter.set_latest_mark(&mark)?;
             together.noted.replace(Some(mark));
         }
         Ok(())

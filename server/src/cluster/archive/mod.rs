@@ -9,13 +9,15 @@
 //! It is a process of its own, on any machine. When a leader changes, it goes on with the next one. When it was away for longer than
 //! instances remember what was committed, it begins a new chapter with all rows; nothing in between can be brought back.
 //!
-//! Reading order: `chapter` (files), `follow`, `choose` and `restore`, `detach` (what becomes of transactions between clusters).
+//! Reading order: `chapter` (files), `follow`, `choose`, `restore`, `target` (is `--until` reachable?),
+//! `detach` (what becomes of transactions between clusters).
 
 mod chapter;
 mod choose;
 mod detach;
 mod follow;
 mod restore;
+mod target;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -17,13 +17,15 @@ use cairn_txn::record::RecordView;
 
 use super::chapter::Chapter;
 use super::choose::{Choice, Share, Upto, choose};
+use super::target::{self, Reached};
 use super::{TIERS, detach, place_of};
-use crate::cluster::backup::{half, unlock, whole};
+use crate::cluster::backup::unlock;
 use crate::cluster::home::Part;
 use crate::cluster::recover::wall_time;
+use crate::cluster::staging::Staging;
 use crate::engines::{Home, Registration, apply_to_all, keep_all, open_all};
 
-/// Brings back everything that was committed up to `until`; `None`: everything there is.
+/// Restores everything that was committed up to `until`, which must be reachable, or up to the end of the archive.
 pub(crate) fn restore(
     config: &Config,
     registrations: &[Registration],
@@ -36,19 +38,17 @@ pub(crate) fn restore(
     loop {
         let choice = choose(archive, limit)?;
         let bringing = Bringing { config, registrations, moves: false };
-        let half = half(into)?;
-        match bringing.all(&choice, &half) {
+        let staging = Staging::new(into)?;
+        match bringing.all(&choice, staging.path()) {
             Ok(reached) => {
-                whole(&half, into)?;
                 let mut text = format!("{} holds {}", into.display(), words(&choice, &reached));
-                if until.is_some() && !reached.is_proven {
-                    text += ", where this part of the archive ends";
-                }
-                if !reached.is_proven
-                    && let Some(damage) = choice.home.chapter.damage()?
-                {
+                if let Some(until) = until {
+                    target::check(archive, &choice, &reached, until)?;
+                } else if let Some(damage) = choice.home.chapter.damage()? {
                     text += &format!(". What came later is lost: {damage}");
                 }
+                unlock(staging.path())?;
+                staging.publish(staging.path())?;
                 return Ok(text + ". Open it with cairn run --data-dir.");
             }
             // The one before it is as good.
@@ -94,12 +94,6 @@ impl From<String> for Failed {
     }
 }
 
-struct Reached {
-    at: Timestamp,
-    /// Something newer is there: nothing is missing before it.
-    is_proven: bool,
-}
-
 /// How directories are made.
 struct Bringing<'a> {
     config: &'a Config,
@@ -134,7 +128,7 @@ impl Bringing<'_> {
             Part { database: copied.name.clone(), cluster: cluster.clone() }.write(&place)?;
             unlock(&place)?;
         }
-        Ok(Reached { is_proven: !choice.is_last, ..reached })
+        Ok(reached)
     }
 
     /// Makes one directory, whose engines have still to keep everything.
@@ -148,13 +142,13 @@ impl Bringing<'_> {
         let dir = DataDir::open(Arc::new(RealDisk), into).map_err(|error| error.to_string())?;
         let home = Home { disk: dir.disk.clone(), directory: dir.path.clone(), persistent: true };
         let engines = open_all(self.config, &home, self.registrations)?;
-        let (last, is_proven) = replay(&share.chapter, &engines, share.upto)?;
+        let (last, has_later_commit) = replay(&share.chapter, &engines, share.upto)?;
         if let Upto::Stand(stand) = share.upto
             && stand.point() != last
         {
             return Err(Failed::NoMoment);
         }
-        Ok((engines, last, Reached { at: last.at, is_proven }))
+        Ok((engines, last, Reached { at: last.at, has_later_commit }))
     }
 }
 
