@@ -7,9 +7,14 @@ use cairn_config::{self as config, Assignment, Config};
 use cairn_sql_session::settings::Settings;
 use clap::{Args, Parser, Subcommand};
 
-use crate::cluster::Keeping;
+use crate::cluster::{Health, Keeping};
 use crate::engines::Registration;
 use crate::{cluster, machine, node, process, trace};
+
+/// Exit code of `cairn status --check` when all data is served but the cluster needs attention.
+const EXIT_DEGRADED: libc::c_int = 3;
+/// Exit code of `cairn status --check` when some data is not served.
+const EXIT_UNAVAILABLE: libc::c_int = 4;
 
 /// A PostgreSQL-compatible, in-memory-first SQL database.
 #[derive(Parser)]
@@ -23,9 +28,28 @@ struct Cli {
 enum Command {
     /// Runs a node.
     Run(Box<Run>),
-    /// Shows the instances of a cluster, and whether all is well.
-    Status(Peer),
-    /// Sends an instance away for good.
+    /// Shows the instances and the health of a cluster.
+    Status {
+        #[command(flatten)]
+        peer: Peer,
+        /// Print a JSON document instead of the table.
+        #[arg(long)]
+        json: bool,
+        /// Exit with 3 if the cluster is degraded, and with 4 if some data is unavailable.
+        #[arg(long)]
+        check: bool,
+    },
+    /// Makes another instance the leader of its replica set.
+    TransferLeadership {
+        #[command(flatten)]
+        peer: Peer,
+        /// The new leader, in any replica set. By default the current leader chooses a follower.
+        instance: Option<String>,
+        /// The replica set whose leader changes, such as hot/1. By default that of INSTANCE, or the primary one.
+        #[arg(long, value_name = "NAME")]
+        replicaset: Option<String>,
+    },
+    /// Permanently removes an instance from the cluster. A leader transfers its leadership first.
     Expel {
         #[command(flatten)]
         peer: Peer,
@@ -86,7 +110,8 @@ enum Command {
         archive: PathBuf,
         /// It must not exist, or be empty.
         directory: PathBuf,
-        /// The moment, as PostgreSQL reads it; without a time zone in UTC. Without it: the last one.
+        /// The point in time, as a timestamptz (UTC by default). The restore fails if the archive does not reach it.
+        /// By default, the end of the archive.
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
         #[command(flatten)]
@@ -134,7 +159,31 @@ impl Peer {
     }
 
     fn ask(&self, command: &cluster::Command) -> Result<(), String> {
-        cluster::command(&self.configure()?, &self.peer, command).map(|answer| println!("{answer}"))
+        let answer = cluster::command(&self.configure()?, &self.peer, command).map_err(|error| self.explain(error))?;
+        for line in answer.lines() {
+            if line.starts_with(cluster::WARNING) { process::tell(line) } else { process::announce(line) }
+        }
+        Ok(())
+    }
+
+    fn status(&self, json: bool, check: bool) -> Result<(), String> {
+        let report =
+            cluster::status_report(&self.configure()?, &self.peer, json).map_err(|error| self.explain(error))?;
+        process::announce(&report.output);
+        match report.health {
+            Health::Degraded if check => process::leave(EXIT_DEGRADED),
+            Health::Unavailable if check => process::leave(EXIT_UNAVAILABLE),
+            _ if report.has_leader => Ok(()),
+            _ => Err(cluster::NO_LEADER.to_owned()),
+        }
+    }
+
+    /// Adds a remedy to the errors that have one.
+    fn explain(&self, error: String) -> String {
+        match error == cluster::NO_LEADER {
+            true => error + ". See `cairn status`; if the majority is permanently lost, see `cairn recover`",
+            false => cluster::with_peer_hint(error, &self.peer),
+        }
     }
 }
 
@@ -275,6 +324,7 @@ fn check_setting(name: &str, value: &str) -> Result<(), String> {
 
 /// Parses the command line of this process and carries it out, with `engines` beside the built-in ones; then the process
 /// ends. Exit codes: 0 done, 1 failed (the reason is on standard error), 2 the command line is wrong.
+/// `cairn status --check` also uses 3 (degraded) and 4 (unavailable).
 pub fn main(engines: &[Registration]) -> ! {
     crate::permissions::create_private_files();
     let outcome = match Cli::parse().command {
@@ -282,7 +332,10 @@ pub fn main(engines: &[Registration]) -> ! {
             print!("{}", config::default_yaml());
             Ok(())
         }
-        Command::Status(peer) => peer.ask(&cluster::Command::Status),
+        Command::Status { peer, json, check } => peer.status(json, check),
+        Command::TransferLeadership { peer, instance, replicaset } => {
+            peer.ask(&cluster::Command::TransferLeadership(cluster::Transfer { instance, replicaset }))
+        }
         Command::Expel { peer, instance } => peer.ask(&cluster::Command::Expel(instance)),
         Command::Copies { peer, copies } => peer.ask(&cluster::Command::Copies(copies)),
         Command::Tier { peer, name, copies, rows } => {
@@ -292,6 +345,7 @@ pub fn main(engines: &[Registration]) -> ! {
         Command::Backup { peer, directory } => peer
             .configure()
             .and_then(|config| cluster::backup(&config, engines, &peer.peer, &directory))
+            .map_err(|error| peer.explain(error))
             .map(|text| println!("{text}")),
         Command::Archive { peer, directory, days } => peer
             .configure()

@@ -53,9 +53,17 @@ pub(crate) struct Tiers {
 impl Tiers {
     /// As the configuration says.
     pub(crate) fn of(config: &Config, shards: Shards) -> Result<Rc<Self>, String> {
+        Self::new(config, shards, !config.tiers.is_empty() || config.wants_cluster())
+    }
+
+    /// For an instance of a cluster, whose catalog may have tiers that its configuration does not name.
+    pub(crate) fn of_cluster(config: &Config) -> Result<Rc<Self>, String> {
+        Self::new(config, Shards::default(), true)
+    }
+
+    fn new(config: &Config, shards: Shards, has_peers: bool) -> Result<Rc<Self>, String> {
         let known = config.tiers.clone();
-        let nowhere = known.is_empty() && !config.wants_cluster();
-        let way = if nowhere { None } else { Some(Rc::new(Branches::new(config)?)) };
+        let way = if has_peers { Some(Rc::new(Branches::new(config)?)) } else { None };
         let weighty = known.iter().map(|(name, _)| name.clone()).filter(|name| config.weight_of(name) > 0).collect();
         Ok(Rc::new(Self { known, weighty, core: RefCell::default(), way, shards }))
     }
@@ -107,31 +115,33 @@ impl Tiers {
 /// Does what nobody waits for, as long as this core works: tells clusters what they have not heard, and moves rows to where they belong.
 pub(crate) fn look_after(tiers: &Tiers, core: &Rc<Core>) -> Result<(), String> {
     tiers.core.replace(Rc::downgrade(core));
+    let reported = Rc::new(RefCell::new(BTreeMap::new()));
     let unsettled = "transactions over several tiers are not settled; trying again";
-    repeat(core, unsettled, async |core| core.settle_tiers().await)?;
+    repeat(core, unsettled, reported.clone(), async |core| core.settle_tiers().await)?;
     let misplaced = "some rows do not get to where they belong; trying again";
-    repeat(core, misplaced, async |core| core.balance_tiers().await)
+    repeat(core, misplaced, reported, async |core| core.balance_tiers().await)
 }
 
+/// Runs `work` periodically. `reported` holds each task's current error, so that a common cause is logged once.
 fn repeat(
     core: &Rc<Core>,
     trouble: &'static str,
+    reported: Rc<RefCell<BTreeMap<&'static str, String>>>,
     work: impl AsyncFn(&Rc<Core>) -> Result<(), SqlError> + 'static,
 ) -> Result<(), String> {
     let core = Rc::downgrade(core);
     let beat = Beat::start(LOOK, || {}).map_err(|error| format!("cannot start a thread for other tiers: {error}"))?;
     tokio::task::spawn_local(async move {
-        let mut told = String::new();
         loop {
             beat.next().await;
             let Some(core) = core.upgrade().filter(|core| !core.has_failed()) else { return };
             let has_others = core.has_far_tiers() || !core.replica_sets().is_empty();
             let done = if has_others { work(&core).await } else { Ok(()) };
             let reason = done.err().map(|error| error.fields().message.clone()).unwrap_or_default();
-            if reason != told && !reason.is_empty() {
+            if !reason.is_empty() && !reported.borrow().values().any(|known| *known == reason) {
                 tracing::warn!(%reason, "{trouble}");
             }
-            told = reason;
+            reported.borrow_mut().insert(trouble, reason);
         }
     });
     Ok(())

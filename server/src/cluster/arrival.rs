@@ -7,9 +7,9 @@ use cairn_storage::DataDir;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
-use super::asking::ask;
+use super::asking::{NO_LEADER, ask};
 use super::credentials::Credentials;
-use super::greeting::{Answer, Guest, Newcomer, NoGreeting, Sent, Wish, dial, random};
+use super::greeting::{Answer, Guest, Newcomer, NoGreeting, Sent, Wish, dial, random, with_peer_hint};
 use super::home::{self, Identity, image_dir};
 use super::image::{self, Received};
 use crate::engines::{Home, Registration};
@@ -95,7 +95,8 @@ pub(super) async fn join(
                     peers.insert(0, leader);
                     continue;
                 }
-                Ok(_) => format!("{peer}: nobody leads the cluster"),
+                Ok(_) => format!("{peer}: {NO_LEADER}"),
+                Err(NoGreeting::Lost(reason)) if sent_to.is_none() => with_peer_hint(reason, &peer),
                 Err(NoGreeting::Lost(reason)) => reason,
                 Err(NoGreeting::Refused(reason)) => return Err(format!("{peer} refuses: {reason}")),
             };
@@ -149,7 +150,7 @@ pub(super) async fn fetch_image(
     let mut stream = match dial(peer, credentials, whose, Wish::Image).await {
         Ok((stream, Answer::Welcome)) => stream,
         Ok((_, Answer::Elsewhere(Some(leader)))) => return Err(NoImage::Elsewhere(leader)),
-        Ok(_) => return Err(NoImage::Failed("nobody leads the cluster".to_owned())),
+        Ok(_) => return Err(NoImage::Failed(NO_LEADER.to_owned())),
         Err(error) => return Err(NoImage::Failed(error.reason())),
     };
     let directory = image_dir(dir);

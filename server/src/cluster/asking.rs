@@ -14,8 +14,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(100);
 /// The longest way: a follower of a tier, its leader, a follower of the database, its leader.
 const STEPS_MAX: usize = 4;
-const NOBODY_LEADS: &str =
-    "nobody leads the cluster: more than half of the voting instances must run and reach each other";
+pub(crate) const NO_LEADER: &str = "no leader elected: a majority of voters must be running and connected";
 
 /// Asks the cluster that `peer` belongs to, wherever its leader is.
 pub(super) async fn ask(
@@ -34,7 +33,7 @@ pub(super) async fn ask_leader(
 ) -> Result<(String, Line, Answer), String> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let (mut asked, mut trouble) = (peer.to_owned(), NOBODY_LEADS.to_owned());
+        let (mut asked, mut trouble) = (peer.to_owned(), NO_LEADER.to_owned());
         for step in 0..STEPS_MAX {
             match dial(&asked, credentials, (None, 0), wish()).await {
                 Ok((_, Answer::Elsewhere(Some(next)))) => asked = next,

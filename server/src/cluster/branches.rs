@@ -42,6 +42,10 @@ impl Branches {
         Ok(Self { credentials: Credentials::read(config)?, leaders: RefCell::default() })
     }
 
+    pub(super) fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
     /// Asks whoever leads the cluster at this address.
     pub(super) async fn ask(&self, address: &str, wish: impl Fn() -> Wish) -> Result<(Line, Answer), String> {
         ask(address, &self.credentials, wish).await

@@ -83,6 +83,12 @@ impl Gateways {
         Some(server.address.clone()).filter(|address| !address.is_empty())
     }
 
+    /// The addresses of the coordinators that last asked for clients, whether or not they still run.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        let servers = self.servers.borrow();
+        servers.values().map(|server| server.address.clone()).filter(|address| !address.is_empty()).collect()
+    }
+
     /// Ends when another server speaks for a database, and this one has long ceased to ask: a machine without power closes no connection.
     pub(super) async fn until_replaced(&self, database: &str, address: &str) {
         let is_another = |server: &Server| server.address != address && server.since.elapsed() > 2 * WAIT;

@@ -18,7 +18,7 @@ use cairn_sql_wire::Line;
 use serde::{Deserialize, Serialize};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::credentials::Credentials;
 use super::frames::{self, GREETING_BYTES_MAX, Kind};
@@ -101,6 +101,10 @@ pub(super) enum Wish {
     Tier(TierWish),
     /// That a replica set gets so much of its tier's rows.
     Weight(String, u32),
+    /// The Raft state of the receiving instance, whether or not it leads.
+    LocalStatus,
+    /// To make another instance the leader of its replica set.
+    TransferLeadership(Transfer),
 }
 
 impl Wish {
@@ -123,6 +127,15 @@ pub(crate) struct TierWish {
     pub(crate) copies: Option<u32>,
     /// `None`: as before, or yes.
     pub(crate) keeps_rows: Option<bool>,
+}
+
+/// The arguments of `cairn transfer-leadership`. Without either, the primary replica set chooses a follower.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Transfer {
+    /// The new leader.
+    pub(crate) instance: Option<String>,
+    /// The replica set whose leader changes.
+    pub(crate) replicaset: Option<String>,
 }
 
 /// An instance as it describes itself.
@@ -220,6 +233,25 @@ pub(super) fn tune(tcp: &TcpStream) -> std::io::Result<()> {
     SockRef::from(tcp).set_tcp_keepalive(&asks.with_retries(5))
 }
 
+fn not_listening(address: &str) -> String {
+    format!("no instance listens at {address}")
+}
+
+/// Adds a remedy to `error` if it says that the `--peer` given by the operator refuses connections.
+pub(crate) fn with_peer_hint(error: String, peer: &str) -> String {
+    if error != not_listening(peer) {
+        return error;
+    }
+    error
+        + ". Start it, or give another instance as --peer. A standalone server accepts this request only if it was \
+           started with its own address as --peer"
+}
+
+fn is_disconnect(error: &std::io::Error) -> bool {
+    use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
+}
+
 /// Connects to an instance and says what for.
 pub(super) async fn dial(
     address: &str,
@@ -229,9 +261,8 @@ pub(super) async fn dial(
 ) -> Result<(Line, Answer), NoGreeting> {
     let lost = |reason: std::io::Error| {
         NoGreeting::Lost(match reason.kind() {
-            std::io::ErrorKind::ConnectionRefused => format!(
-                "no instance listens at {address}: start it, or, if it is a node that is alone, give it its own address as --peer"
-            ),
+            std::io::ErrorKind::ConnectionRefused => not_listening(address),
+            _ if is_disconnect(&reason) => format!("the instance at {address} closed the connection"),
             _ => format!("{address}: {reason}"),
         })
     };
@@ -250,8 +281,14 @@ pub(super) async fn dial(
             })?
         }
     };
+    let began = Instant::now();
     let heard = timeout(PATIENCE, frames::read_up_to(&mut stream, GREETING_BYTES_MAX)).await.map_err(|_| silent())?;
-    let (kind, challenge) = heard.map_err(|_| strange())?;
+    let (kind, challenge) = heard.map_err(|error| match is_disconnect(&error) {
+        // An instance that requires TLS waits for the client's first message before it closes the connection.
+        true if began.elapsed() > PATIENCE / 2 => silent(),
+        true => lost(error),
+        false => strange(),
+    })?;
     if kind != Kind::Challenge as u8 {
         return Err(strange());
     }

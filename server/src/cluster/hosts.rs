@@ -17,6 +17,7 @@ use super::frames::{self, Kind};
 use super::greeting::{Answer, Guest, Hello, Newcomer, Wish};
 use super::home::Identity;
 use super::links::{Packet, packet};
+use super::operations::would_lose_majority;
 use super::replica::Replica;
 use super::status::Status;
 use super::{access, history, image, marks, tiers};
@@ -78,11 +79,18 @@ impl Host {
             return guest.answer(Answer::Refused(reason.to_owned())).await;
         }
         let knows = self.knows(&guest.hello);
+        let is_forwarded = matches!(guest.hello.wish, Wish::Itself(_));
         let wish = match (std::mem::replace(&mut guest.hello.wish, Wish::Status), &self.database) {
             (Wish::Itself(wish), _) => *wish,
             // Whoever asks an instance means the whole database.
             (
-                Wish::Join(_) | Wish::Status | Wish::Expel(_) | Wish::Marks | Wish::Tier(_) | Wish::Weight(..),
+                Wish::Join(_)
+                | Wish::Status
+                | Wish::Expel(_)
+                | Wish::Marks
+                | Wish::Tier(_)
+                | Wish::Weight(..)
+                | Wish::TransferLeadership(_),
                 Some(database),
             ) if !knows => {
                 return guest.answer(self.towards_database(database)).await;
@@ -132,6 +140,7 @@ impl Host {
             }
             Wish::Image => guest.answer(self.elsewhere()).await,
             Wish::Itself(_) => guest.answer(Answer::Refused("this makes no sense".to_owned())).await,
+            Wish::LocalStatus => guest.answer(Answer::Status(self.local_status())).await,
             wish if !self.replica.leads() && !self.can_tell(&wish) => {
                 drop(wish);
                 guest.answer(self.elsewhere()).await;
@@ -162,7 +171,10 @@ impl Host {
                 }
                 guest.answer(Answer::Welcome).await;
             }
-            Wish::Status => guest.answer(Answer::Status(self.status().await)).await,
+            Wish::Status => guest.answer(Answer::Status(self.status(!is_forwarded).await)).await,
+            Wish::TransferLeadership(transfer) => {
+                guest.answer(self.transfer_leadership(transfer).await.unwrap_or_else(Answer::Refused)).await;
+            }
             Wish::Expel(name) => {
                 let answer = self.send_away(&name).await;
                 guest.answer(answer.unwrap_or_else(Answer::Refused)).await;
@@ -252,14 +264,34 @@ impl Host {
         matches!(wish, Wish::Status) && self.replica.group().is_leader()
     }
 
-    async fn status(&self) -> Status {
+    /// This instance's own Raft state. It needs no leader and contacts no other instance.
+    pub(super) fn local_status(&self) -> Status {
         let mut status = Status::of(&self.replica.group(), &self.identity.cluster_name);
-        status.number = self.identity.cluster.clone();
+        status.number.clone_from(&self.identity.cluster);
+        status.reporter.clone_from(&self.identity.name);
         status.is_closed = self.replica.core().is_none();
+        status.join_addresses = self.database.as_ref().map(|known| {
+            let coordinators = self.replica.front.gateways.addresses();
+            coordinators.into_iter().chain(known.iter().cloned()).collect()
+        });
+        status
+    }
+
+    /// The leader's status. `with_tiers` is false when another cluster asks, because clusters may name each other in
+    /// `cluster.tiers`.
+    async fn status(&self, with_tiers: bool) -> Status {
+        let mut status = self.local_status();
         if let Some(core) = self.replica.core() {
             status.notes.extend(core.notes_on_tiers());
+            status.rebalancing = core.rebalancing();
             status.holdings = Some(core.holdings());
-            status.sets = tiers::statuses(&self.replica.tiers, &core, false).await;
+            if with_tiers {
+                let is_retired = |set: &Status| {
+                    set.is_external && set.holds_no_rows && self.replica.config.weight_of(&set.cluster) == 0
+                };
+                status.sets = tiers::statuses(&self.replica.tiers, &core).await;
+                status.sets.retain(|set| !is_retired(set));
+            }
         }
         status
     }
@@ -299,12 +331,10 @@ impl Host {
             let member = group.members().named(name).cloned();
             let member = member.ok_or_else(|| format!("there is no instance called {name}"))?;
             if member.id == group.id() {
-                return Err(format!("{name} leads the cluster: stop it first, so that another instance does"));
+                return Err(format!("{name} is the leader and cannot expel itself"));
             }
             if !group.can_spare(member.id) {
-                return Err(format!(
-                    "without {name} the cluster would stop: others do not answer. Start those again, or expel them first"
-                ));
+                return Err(would_lose_majority(name));
             }
             group.expel(&member).map(|()| member).map_err(|error| error.to_string())
         });
@@ -342,7 +372,7 @@ impl Host {
     }
 }
 
-async fn holds_within(patience: Duration, holds: impl Fn() -> bool) -> bool {
+pub(super) async fn holds_within(patience: Duration, holds: impl Fn() -> bool) -> bool {
     let deadline = Instant::now() + patience;
     while !holds() {
         if Instant::now() > deadline {

@@ -15,6 +15,7 @@
 //! (a commit's fate when the leader changes), `image` (for who lacks too much), `front` and `gateway` (clients), `status`, `archive` (any
 //! moment of the past), `marks` (one moment of several clusters), `backup`, `recover` (a quorum lost for good).
 //!
+//! `command` and `operations` are the two ends of the administrative commands.
 //! `asking` finds a leader. `branches` and `watched` lead to other clusters, which keep tables of this one.
 
 mod access;
@@ -23,6 +24,7 @@ mod arrival;
 mod asking;
 mod backup;
 mod branches;
+mod command;
 mod credentials;
 mod deposed;
 mod forwarded;
@@ -37,6 +39,7 @@ mod image;
 mod lease;
 mod links;
 mod marks;
+mod operations;
 mod reading;
 mod recover;
 mod replica;
@@ -66,26 +69,28 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 pub(crate) use self::archive::{Keeping, archive, restore as restore_from_archive};
 use self::arrival::{Found, fetch_image, first_image, found, join, missed_by};
+pub(crate) use self::asking::NO_LEADER;
 use self::asking::ask;
 pub(crate) use self::backup::backup;
 pub(crate) use self::branches::{Branches, Sought};
+pub(crate) use self::command::{Command, WARNING, command, status_report};
 use self::credentials::Credentials;
 pub(crate) use self::forwarded::ForwardedClient;
 use self::front::Front;
 pub(crate) use self::gateway::serve_there;
-pub(crate) use self::greeting::TierWish;
-use self::greeting::{Answer, Newcomer, NoGreeting, Sent, Wish, dial};
+use self::greeting::{Newcomer, NoGreeting, Sent, Wish, dial};
+pub(crate) use self::greeting::{TierWish, Transfer, with_peer_hint};
 use self::home::Identity;
 use self::hosts::Host;
 use self::links::{Links, Packet};
 pub(crate) use self::recover::recover;
 use self::replica::{Parts, Replica, ReplicaSeat, open_shard};
+pub(crate) use self::status::Health;
 pub(crate) use self::tiers::clusters_now;
 use crate::applier::Appliers;
 use crate::engines::{Home, Registration};
 use crate::node::{READERS, analytics, log_options, take_reports};
 use crate::readers::Readers;
-use crate::shards::Shards;
 use crate::tiers::Tiers;
 use crate::upkeep::{Seat, Upkeep};
 use crate::{listener, log, process, shutdown};
@@ -343,7 +348,7 @@ impl Instance {
             kick: kick.clone(),
             config: config.clone(),
             note: LogNote::of_cluster(&dir),
-            tiers: Tiers::of(&config, Shards::default())?,
+            tiers: Tiers::of_cluster(&config)?,
         });
         replica.links.follow(replica.group().members().present());
         let wanted = replica.group().members().copies();
@@ -542,41 +547,4 @@ fn begin_anew() -> String {
     let Some(program) = program else { return "cannot find the program".to_owned() };
     let error = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
     format!("cannot begin anew with an image: {error}")
-}
-
-/// What a command asks of a running cluster.
-pub(crate) enum Command {
-    /// How things are.
-    Status,
-    /// Send this instance away.
-    Expel(String),
-    /// Keep so many copies.
-    Copies(u32),
-    /// Have this tier.
-    Tier(TierWish),
-    /// Give a replica set so much of its tier's rows.
-    Weight(String, u32),
-}
-
-/// Carries out a command, and answers what to print.
-pub(crate) fn command(config: &Config, peer: &str, command: &Command) -> Result<String, String> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
-    let credentials = Credentials::read(config)?;
-    let wish = || match command {
-        Command::Status => Wish::Status,
-        Command::Expel(name) => Wish::Expel(name.clone()),
-        Command::Copies(copies) => Wish::Copies(*copies),
-        Command::Tier(tier) => Wish::Tier(tier.clone()),
-        Command::Weight(set, weight) => Wish::Weight(set.clone(), *weight),
-    };
-    match (runtime.block_on(ask(peer, &credentials, wish))?.1, command) {
-        (Answer::Status(status), _) => Ok(status.to_text()),
-        (Answer::Done(text), _) => Ok(text),
-        (_, Command::Copies(number)) => Ok(format!(
-            "The cluster keeps {} from now on; cairn status shows how far it is.",
-            status::copies(*number as usize)
-        )),
-        _ => Ok("done".to_owned()),
-    }
 }

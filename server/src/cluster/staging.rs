@@ -46,7 +46,9 @@ impl Staging {
         };
         let path = match target_exists {
             true => target.join(SUFFIX),
-            false => target.with_file_name(OsString::from_iter([target.file_name().unwrap_or_default(), SUFFIX.as_ref()])),
+            false => {
+                target.with_file_name(OsString::from_iter([target.file_name().unwrap_or_default(), SUFFIX.as_ref()]))
+            }
         };
         if path.exists() {
             std::fs::remove_dir_all(&path).map_err(|error| cannot_write(&path, error))?;

@@ -1,25 +1,28 @@
-//! What the database's leader does about instances of other tiers: it places them, sends them away, and asks how they are.
+//! What the database's leader does about instances of other tiers: it places them and collects their status.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cairn_config::{COPIES_MAX, WEIGHT_MAX, checked_name};
-use cairn_sql_session::{Applicant, ClusterNow, Core, Place, Release, ReplicaSet};
+use cairn_config::{COPIES_MAX, Config, WEIGHT_MAX, checked_name};
+use cairn_sql_session::{Applicant, ClusterNow, Core, Place, ReplicaSet};
 use cairn_sql_types::SqlError;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::Branches;
 use super::greeting::{Answer, Newcomer, Sent, TierWish, Wish};
 use super::home::Part;
 use super::hosts::Host;
-use super::status::{Status, copies};
+use super::status::{Status, copies, probe};
 use crate::tiers::Tiers;
 
 /// Longest time for an instance of another tier to say how it is.
 const ANSWER: Duration = Duration::from_secs(2);
-/// The same for sending one of its instances away, which may be its leader.
-const EXPEL: Duration = Duration::from_secs(60);
+/// Time limit for a replica set to replace a leader that has just failed.
+const ELECTION: Duration = Duration::from_secs(5);
 
-fn said(error: SqlError) -> String {
+pub(super) fn said(error: SqlError) -> String {
     let fields = error.fields();
     [Some(&fields.message), fields.hint.as_ref()].into_iter().flatten().cloned().collect::<Vec<_>>().join(". ")
 }
@@ -29,44 +32,73 @@ fn are_here(set: &str) -> String {
 }
 
 /// Nobody leads, or not yet with a catalog. Commands and new instances ask again.
-const TOO_EARLY: Answer = Answer::Elsewhere(None);
+pub(super) const TOO_EARLY: Answer = Answer::Elsewhere(None);
 
 impl Host {
     /// The database. A leader that has only begun to lead does not have it open yet, which is waited for.
-    async fn open_core(&self) -> Option<Rc<Core>> {
+    pub(super) async fn open_core(&self) -> Option<Rc<Core>> {
         self.until(|| self.replica.core().is_some() || !self.replica.leads()).await.ok()?;
         self.replica.core()
     }
 
-    /// A new instance becomes one of this cluster, or of a tier.
+    /// Adds a new instance to this replica set, or places it in a replica set of its tier. An unknown tier is refused.
     pub(super) async fn admit(&self, newcomer: Newcomer) -> Result<Answer, String> {
-        let tier = &newcomer.tier;
-        if self.replica.config.has_arbiters_in(tier) && !newcomer.arbiter {
+        let (tier, config) = (&newcomer.tier, &self.replica.config);
+        let has_member = |arbiter: bool| {
+            self.replica.group().members().present().any(|member| member.tier == *tier && member.arbiter == arbiter)
+        };
+        if (config.has_arbiters_in(tier) || has_member(true)) && !newcomer.arbiter {
             return Err(format!("instances of tier {tier} are arbiters: your configuration must say so, too"));
         }
-        if *tier != self.replica.config.tier && !newcomer.arbiter || self.configured_copies(tier).is_some() {
-            // Only the catalog knows all tiers.
-            let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
-            if let Some(copies) = self.copies_of(&core, tier) {
-                return self.place(&core, &newcomer, copies).await;
-            }
+        // Only the catalog knows all tiers. A leader may need a new member of its own tier to open it.
+        let core = match *tier != config.tier && !newcomer.arbiter || self.configured_copies(tier).is_some() {
+            true => match self.open_core().await {
+                None => return Ok(TOO_EARLY),
+                core => core,
+            },
+            false => self.replica.core(),
+        };
+        if let Some(core) = &core
+            && let Some(copies) = self.copies_of(core, tier)
+        {
+            return self.place(core, &newcomer, copies).await;
         }
-        match &newcomer.brings {
-            None => self.join(newcomer).await,
-            Some(part) => Err(format!(
+        if let Some(part) = &newcomer.brings {
+            return Err(format!(
                 "you have the rows of {}, but the configuration here names no tier {tier} in cluster.tier",
                 part.cluster
-            )),
+            ));
         }
+        if newcomer.arbiter || *tier == config.tier || *tier == Config::defaults().tier || has_member(false) {
+            return self.join(newcomer).await;
+        }
+        self.check_name(&newcomer)?;
+        Err(self.unknown_tier(core.as_deref(), tier))
+    }
+
+    fn unknown_tier(&self, core: Option<&Core>, tier: &str) -> String {
+        let config = &self.replica.config;
+        if config.tiers.iter().any(|(set, _)| set.split('/').next() == Some(tier)) {
+            return format!("tier \"{tier}\" is listed in cluster.tiers: give an instance of that tier as --peer");
+        }
+        let mut known = BTreeSet::from([config.tier.clone()]);
+        known.extend(core.into_iter().flat_map(Core::tier_names));
+        format!(
+            "tier \"{tier}\" does not exist (known tiers: {}). Correct --tier, or create the tier with \
+             `cairn tier {tier}`",
+            Vec::from_iter(known).join(", ")
+        )
     }
 
     fn configured_copies(&self, tier: &str) -> Option<u32> {
         self.replica.config.other_tiers().find(|(name, _)| *name == tier).map(|(_, copies)| copies)
     }
 
-    /// `None`: there is no such tier beside this cluster's own.
+    /// A tier's replication factor: from `cairn tier`, else the configuration, else its newest replica set.
+    /// `None` if there is no such tier besides that of the primary replica set.
     fn copies_of(&self, core: &Core, tier: &str) -> Option<u32> {
-        core.copies_of_tier(tier).or_else(|| self.configured_copies(tier))
+        let of_newest_set = || core.replica_sets().iter().rfind(|set| set.tier == tier).map(|set| set.copies);
+        core.copies_of_tier(tier).or_else(|| self.configured_copies(tier)).or_else(of_newest_set)
     }
 
     /// A new instance of another tier hears whose rows it will keep.
@@ -78,7 +110,10 @@ impl Host {
         }
         let new = Applicant { address: &newcomer.peer, failure_domain: &newcomer.failure_domain };
         let placed = match &newcomer.brings {
-            None => core.place_instance(&newcomer.tier, copies, new).await.map_err(said)?,
+            None => {
+                let down = self.replaceable_instances(core, &newcomer.tier).await?;
+                core.place_instance_replacing(&newcomer.tier, copies, new, &down).await.map_err(said)?
+            }
             Some(Part { database, cluster }) => {
                 if *database != core.name_for_others().await.map_err(said)? {
                     return Err("you have rows of another database, or of another copy of this one".to_owned());
@@ -92,6 +127,36 @@ impl Host {
         tracing::info!(instance = %name, at = %newcomer.peer, "a new instance has its place in another tier");
         let cluster_name = format!("{}.{}", self.identity.cluster_name, set.replace('/', "."));
         Ok(Answer::Placed(Sent { cluster_name, name, copies, others }))
+    }
+
+    /// The addresses of a tier's instances that are down and whose replica sets have a leader to admit a replacement.
+    ///
+    /// The test is whether an address accepts connections. An instance that is still starting or copying data does,
+    /// although its leader reports it as offline.
+    async fn replaceable_instances(&self, core: &Core, tier: &str) -> Result<Vec<String>, String> {
+        let sets = core.replica_sets();
+        let check = |address: String| {
+            tokio::task::spawn_local(async move {
+                let connected = timeout(ANSWER, TcpStream::connect(address.as_str())).await;
+                (!matches!(connected, Ok(Ok(_)))).then_some(address)
+            })
+        };
+        let candidates = sets.iter().filter(|set| set.tier == tier && set.instances.len() > 1 && !set.leaves);
+        let checks: Vec<(&ReplicaSet, Vec<_>)> =
+            candidates.map(|set| (set, set.addresses().into_iter().map(check).collect())).collect();
+        let mut replaceable = Vec::new();
+        for (set, checks) in checks {
+            let mut down = Vec::new();
+            for check in checks {
+                down.extend(check.await.ok().flatten());
+            }
+            let mut running = set.addresses();
+            running.retain(|address| !down.contains(address));
+            if !down.is_empty() && ask_any(self.way()?, &running, ELECTION, || Wish::Status).await.is_ok() {
+                replaceable.append(&mut down);
+            }
+        }
+        Ok(replaceable)
     }
 
     /// A set gets its second instance only when the first has founded it. So one that has several exists.
@@ -131,7 +196,7 @@ impl Host {
         Ok(others)
     }
 
-    fn way(&self) -> Result<&Branches, String> {
+    pub(super) fn way(&self) -> Result<&Branches, String> {
         self.replica.tiers.way().map(Rc::as_ref).ok_or_else(|| "there is no way to other clusters".to_owned())
     }
 
@@ -172,42 +237,10 @@ impl Host {
         core.weigh_set(set, weight).await.map_err(said)?;
         Ok(Answer::Done(format!("{set} weighs {weight} from now on; cairn status shows when its rows have moved.")))
     }
-
-    /// Sends an instance away, of this cluster or of another tier.
-    pub(super) async fn send_away(&self, name: &str) -> Result<Answer, String> {
-        // One of its own may be what keeps a leader from opening the database.
-        if self.replica.group().members().named(name).is_some() {
-            return self.expel(name).await.map(|()| Answer::Welcome);
-        }
-        let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
-        let is_it = |set: &&ReplicaSet| set.instances.iter().any(|instance| instance.name == name);
-        let Some(set) = core.replica_sets().iter().find(is_it).cloned() else {
-            return Err(format!("there is no instance called {name}"));
-        };
-        if set.instances.len() > 1 {
-            let way = self.way()?;
-            let others = set.instances.iter().filter(|instance| instance.name != name);
-            let others: Vec<String> = others.map(|instance| instance.address.clone()).collect();
-            if let Err(reason) = ask_any(way, &others, EXPEL, || Wish::Expel(name.to_owned())).await {
-                // It may never have arrived there, or an earlier try has got this far.
-                let status = ask_any(way, &others, ANSWER, || Wish::Status).await;
-                if !matches!(status, Ok(Answer::Status(status)) if !status.has(name)) {
-                    return Err(reason);
-                }
-            }
-        }
-        let released = core.release_instance(name).await.map_err(said)?;
-        match released {
-            Some(Release::Last) => Ok(Answer::Done(format!(
-                "{name} gives its rows to others. When `cairn status` does not name it any more, it can be stopped."
-            ))),
-            _ => Ok(Answer::Welcome),
-        }
-    }
 }
 
 /// Asks a cluster about itself, by the first of its instances that answers in time.
-async fn ask_any(
+pub(super) async fn ask_any(
     way: &Branches,
     addresses: &[String],
     within: Duration,
@@ -215,7 +248,7 @@ async fn ask_any(
 ) -> Result<Answer, String> {
     let mut trouble = "nobody is left to ask".to_owned();
     for address in addresses {
-        match tokio::time::timeout(within, way.ask(address, || Wish::Itself(Box::new(wish())))).await {
+        match timeout(within, way.ask(address, || Wish::Itself(Box::new(wish())))).await {
             Ok(Ok((_, answer))) => return Ok(answer),
             Ok(Err(reason)) => trouble = reason,
             Err(_) => trouble = format!("{address} does not answer"),
@@ -224,23 +257,32 @@ async fn ask_any(
     Err(trouble)
 }
 
-/// How the clusters are that instances of other tiers have formed; `all`: and those that the configuration names.
-pub(super) fn statuses(tiers: &Rc<Tiers>, core: &Core, all: bool) -> impl Future<Output = Vec<Status>> + use<> {
+/// The status of a replica set from its leader, or else from its running instances. `None` if no instance answers.
+pub(super) async fn status_of(way: &Branches, addresses: &[String]) -> Option<Status> {
+    match ask_any(way, addresses, ANSWER, || Wish::Status).await {
+        Ok(Answer::Status(status)) => Some(status),
+        _ => probe::replica_set(way.credentials(), addresses).await,
+    }
+}
+
+/// The status of the replica sets of all tiers, including those in `cluster.tiers`.
+pub(super) fn statuses(tiers: &Rc<Tiers>, core: &Core) -> impl Future<Output = Vec<Status>> + use<> {
     let formed = core.replica_sets();
-    let mut asked: Vec<(String, Vec<String>, Status)> =
-        formed.iter().map(|set| (set.name(), set.addresses(), Status::silent(set))).collect();
-    for (name, addresses) in tiers.addresses(core).into_iter().filter(|_| all) {
+    let mut asked: Vec<(Vec<String>, Status)> =
+        formed.iter().map(|set| (set.addresses(), Status::silent(set))).collect();
+    for (name, addresses) in tiers.addresses(core) {
         if formed.iter().all(|set| set.name() != name) {
-            asked.push((name.clone(), addresses, Status::unknown(name)));
+            asked.push((addresses, Status::external(name)));
         }
     }
-    let ask = |(name, addresses, silent): (String, Vec<String>, Status)| {
+    let ask = |(addresses, mut silent): (Vec<String>, Status)| {
         let tiers = tiers.clone();
+        silent.holds_no_rows = !core.is_used(&silent.cluster);
         tokio::task::spawn_local(async move {
-            match ask_any(tiers.way()?, &addresses, ANSWER, || Wish::Status).await {
-                Ok(Answer::Status(status)) => Some(status.called(name).with_missing(silent)),
-                _ => Some(silent),
-            }
+            Some(match status_of(tiers.way()?, &addresses).await {
+                Some(status) => status.with_catalog(silent),
+                None => silent,
+            })
         })
     };
     let asked: Vec<_> = asked.into_iter().map(ask).collect();
@@ -255,7 +297,7 @@ pub(super) fn statuses(tiers: &Rc<Tiers>, core: &Core, all: bool) -> impl Future
 
 /// The same for SQL.
 pub(crate) fn clusters_now(tiers: &Rc<Tiers>, core: &Core) -> impl Future<Output = Vec<ClusterNow>> + use<> {
-    let asked = statuses(tiers, core, true);
+    let asked = statuses(tiers, core);
     let now = |status: Status| ClusterNow { name: Some(status.cluster.clone()), ..status.now() };
     async move { asked.await.into_iter().map(now).collect() }
 }

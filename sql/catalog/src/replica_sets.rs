@@ -146,13 +146,29 @@ impl ReplicaSet {
 /// Gives an instance its place in a tier: with those that are farthest from it, and never beside one that stands where it does. One that
 /// asks again, because it has not come up, gets the same.
 pub fn place(sets: &mut Vec<ReplicaSet>, tier: &str, copies: u32, new: Applicant<'_>) -> Place {
+    place_replacing(sets, tier, copies, new, &[])
+}
+
+/// Like [`place`], but the instances at the addresses in `down` do not count. A replica set that needs a replacement for
+/// one of them takes precedence.
+pub fn place_replacing(
+    sets: &mut Vec<ReplicaSet>,
+    tier: &str,
+    copies: u32,
+    new: Applicant<'_>,
+    down: &[String],
+) -> Place {
     if let Some(place) = sets.iter().filter(|set| set.tier == tier).find_map(|set| set.place(new.address)) {
         return place;
     }
-    let lacks = |set: &ReplicaSet| set.tier == tier && !set.leaves && !set.is_awaited() && !set.is_complete();
-    let open = sets.iter().enumerate().filter(|(_, set)| lacks(set));
-    let farthest = open.filter_map(|(at, set)| Some((set.nearness(new)?, at))).min();
-    let at = farthest.map(|(_, at)| at).unwrap_or_else(|| {
+    let open = sets.iter().enumerate().filter(|(_, set)| set.tier == tier && !set.leaves && !set.is_awaited());
+    let ranked = open.filter_map(|(at, set)| {
+        let mut running = set.clone();
+        running.instances.retain(|instance| !down.contains(&instance.address));
+        let all_run = running.instances.len() == set.instances.len();
+        (!running.is_complete()).then_some((all_run, running.nearness(new)?, at))
+    });
+    let at = ranked.min().map(|(_, _, at)| at).unwrap_or_else(|| {
         let number = sets.iter().filter(|set| set.tier == tier).map(|set| set.number).max().unwrap_or(0) + 1;
         sets.push(ReplicaSet {
             tier: tier.to_owned(),
@@ -193,6 +209,8 @@ pub fn release(sets: &mut [ReplicaSet], name: &str) -> Option<Release> {
 /// The row of sets, and that of tiers.
 const SETS: Oid = Oid(0);
 const TIERS: Oid = Oid(1);
+/// The row that names the tiers configured with `bucket_count: 0`. Rows 2 and 3 belong to the access rule.
+const TIERS_WITHOUT_ROWS: Oid = Oid(4);
 
 /// All of them.
 pub fn read(shard: &Shard, txn: &Txn) -> Result<Vec<ReplicaSet>, CatalogError> {
@@ -218,6 +236,23 @@ pub fn put_tier(shard: &Shard, txn: &mut Txn, tier: NamedTier) -> Result<(), Cat
     tiers.retain(|other| other.name != tier.name);
     tiers.push(tier);
     write_row(shard, txn, TIERS, &tiers)
+}
+
+/// The tiers that were configured without rows when their last instance joined. A leader whose configuration lacks such
+/// a tier must not store rows in it.
+pub fn read_tiers_without_rows(shard: &Shard, txn: &Txn) -> Result<Vec<String>, CatalogError> {
+    read_row(shard, txn, TIERS_WITHOUT_ROWS)
+}
+
+/// Records whether a configured tier stores rows. Writes nothing if that is unchanged.
+pub fn set_keeps_rows(shard: &Shard, txn: &mut Txn, tier: &str, keeps_rows: bool) -> Result<(), CatalogError> {
+    let mut tiers = read_tiers_without_rows(shard, txn)?;
+    match (tiers.iter().position(|name| name == tier), keeps_rows) {
+        (Some(at), true) => drop(tiers.remove(at)),
+        (None, false) => tiers.push(tier.to_owned()),
+        _ => return Ok(()),
+    }
+    write_row(shard, txn, TIERS_WITHOUT_ROWS, &tiers)
 }
 
 fn read_row<T: DeserializeOwned>(shard: &Shard, txn: &Txn, which: Oid) -> Result<Vec<T>, CatalogError> {
@@ -268,6 +303,15 @@ mod tests {
         assert_eq!(set_of("c:1", "north", "n2"), "hot/1", "another rack is better than nothing");
         assert_eq!(set_of("d:1", "south", "s1"), "hot/2");
         assert_eq!([set_of("e:1", "north", "n1"), set_of("f:1", "north", "n1")], ["hot/3", "hot/4"]);
+    }
+
+    #[test]
+    fn a_new_instance_replaces_one_that_is_down() {
+        let mut sets = Vec::new();
+        ["a:1", "b:1", "c:1", "d:1"].iter().for_each(|address| drop(placed(&mut sets, 3, address)));
+        let down = ["b:1".to_owned()];
+        assert_eq!(place_replacing(&mut sets, "hot", 3, at("e:1"), &down).name, "hot_1_4");
+        assert_eq!(place_replacing(&mut sets, "hot", 3, at("f:1"), &down).name, "hot_2_2", "one replacement suffices");
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod cluster;
 mod cluster_arbiter;
 mod cluster_archive;
 mod cluster_backup;
+mod cluster_commands;
 mod cluster_network;
 mod cluster_readers;
 mod cluster_tls;

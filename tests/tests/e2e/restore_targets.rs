@@ -91,14 +91,9 @@ fn a_target_directory_is_accepted_in_any_spelling() {
         symlink("nowhere", base.join("dangling")).expect("it can be created");
         let inode = |name: &str| base.join(name).metadata().expect("it exists").ino();
         let before = inode("current");
-        for (within, target) in [
-            ("", "slash/"),
-            ("", "./deep//er/."),
-            ("", "empty/"),
-            ("", "link"),
-            ("", "interrupted"),
-            ("current", "."),
-        ] {
+        for (within, target) in
+            [("", "slash/"), ("", "./deep//er/."), ("", "empty/"), ("", "link"), ("", "interrupted"), ("current", ".")]
+        {
             let result = run(&base.join(within), &[command, &[target]].concat());
             assert!(result.is_ok(), "{command:?} {target}: {result:?}");
             let written = base.join(within).join(target);
@@ -106,7 +101,9 @@ fn a_target_directory_is_accepted_in_any_spelling() {
         }
         assert_eq!(inode("current"), before, "an existing directory is filled, not replaced");
         assert_eq!([rows_in(&base.join("slash")), rows_in(&base.join("link"))], ["1", "1"]);
-        for (target, reason) in [("slash/", "is not empty"), ("dangling", "symbolic link"), ("slash/FORMAT", "cannot write")] {
+        for (target, reason) in
+            [("slash/", "is not empty"), ("dangling", "symbolic link"), ("slash/FORMAT", "cannot write")]
+        {
             let refused = run(&base, &[command, &[target]].concat()).expect_err("it cannot be a target");
             assert!(refused.contains(reason), "{command:?} {target}: {refused}");
         }

@@ -363,16 +363,15 @@ impl Keeper {
         let mut marks = together.marks.borrow_mut();
         while let Some(mark) = marks.pop_front_if(|mark| self.cluster.is_empty() && mark.home.index <= upto) {
             let (is_news, had_others) = match &self.marked {
-                Some((last, when)) => {
-                    (!mark.has_same_state(last) || when.elapsed() > DULL, !last.others.is_empty())
-                }
+                Some((last, when)) => (!mark.has_same_state(last) || when.elapsed() > DULL, !last.others.is_empty()),
                 None => (true, chapter.start.is_part),
             };
             // Where there are no others, the log says it all.
             if is_news && (had_others || !mark.others.is_empty()) {
                 // The end of an idle period distinguishes that period from an outage of the archiver.
                 if let Some((last, _)) = self.marked.as_ref().filter(|(last, _)| !mark.has_same_state(last))
-                    && let Some(idle) = chapter.latest_mark().filter(|idle| idle.at > last.at && idle.has_same_state(last))
+                    && let Some(idle) =
+                        chapter.latest_mark().filter(|idle| idle.at > last.at && idle.has_same_state(last))
                 {
                     chapter.add(&idle)?;
                 }

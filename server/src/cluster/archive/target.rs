@@ -73,6 +73,8 @@ pub(super) fn check(archive: &Path, choice: &Choice, reached: &Reached, target: 
         Some(resumes) => {
             format!("{error}. The archive has a gap until {}. Specify a time outside it with --until.", time(resumes))
         }
-        None => format!("{error}. Specify that time with --until, or omit --until to restore to the end of the archive."),
+        None => {
+            format!("{error}. Specify that time with --until, or omit --until to restore to the end of the archive.")
+        }
     })
 }

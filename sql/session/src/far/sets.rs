@@ -38,6 +38,12 @@ impl Sets {
     ) -> Result<Self, CatalogError> {
         let (formed, named) = (replica_sets::read(shard, txn)?, replica_sets::read_tiers(shard, txn)?);
         let mut tiers = config.far_tiers.clone();
+        // The catalog stands in for a configuration that lacks a tier.
+        for name in replica_sets::read_tiers_without_rows(shard, txn)? {
+            if tiers.iter().all(|tier| tier.name != name) && formed.iter().any(|set| set.tier == name) {
+                FarTier::among(&mut tiers, &name).keeps_rows = false;
+            }
+        }
         for tier in &named {
             FarTier::among(&mut tiers, &tier.name).keeps_rows = tier.keeps_rows;
         }
@@ -161,7 +167,29 @@ impl Core {
 
     /// Gives a new instance of another tier its place.
     pub async fn place_instance(&self, tier: &str, copies: u32, new: Applicant<'_>) -> Result<Place, SqlError> {
-        self.change_sets(|sets| Ok(replica_sets::place(sets, tier, copies, new))).await
+        self.place_instance_replacing(tier, copies, new, &[]).await
+    }
+
+    /// Places a new instance, preferably in a replica set that has an instance at one of the addresses in `down`.
+    pub async fn place_instance_replacing(
+        &self,
+        tier: &str,
+        copies: u32,
+        new: Applicant<'_>,
+        down: &[String],
+    ) -> Result<Place, SqlError> {
+        if let Some(configured) = self.config.far_tiers.iter().find(|configured| configured.name == tier) {
+            self.in_transaction(|shard, txn| replica_sets::set_keeps_rows(shard, txn, tier, configured.keeps_rows))
+                .await?;
+        }
+        self.change_sets(|sets| Ok(replica_sets::place_replacing(sets, tier, copies, new, down))).await
+    }
+
+    /// The names of all tiers besides that of the primary replica set.
+    pub fn tier_names(&self) -> Vec<String> {
+        let (tiers, sets) = (self.far_tiers(), self.replica_sets());
+        let names = tiers.iter().map(|tier| &tier.name).chain(sets.iter().map(|set| &set.tier));
+        names.cloned().collect::<std::collections::BTreeSet<_>>().into_iter().collect()
     }
 
     /// An instance has the rows of a set of the database that this one is a copy of.

@@ -1,15 +1,24 @@
-//! How things are: for `cairn status`, and for views.
+//! Status of replica sets, as instances send it to each other and to `cairn status`. New fields need serde defaults.
+//!
+//! `probe` collects it when no leader is elected, `health` assesses it, and `report` formats it.
 
-use std::fmt::Write;
+mod health;
+pub(super) mod probe;
+mod report;
 
 use cairn_replication::{Group, Role};
-use cairn_sql_session::{ClusterNow, Holdings, InstanceNow, ReplicaSet, SetInstance};
+use cairn_sql_session::{ClusterNow, Holdings, InstanceNow, Rebalancing, ReplicaSet, SetInstance};
 use serde::{Deserialize, Serialize};
+
+pub(crate) use self::health::Health;
+
+/// Stands for a value that only an unreachable instance could report.
+const UNKNOWN: &str = "?";
 
 /// An arbiter leads, and cannot help.
 const NOBODY_HAS_ALL: &str = "The copies that are here lack more than the arbiter keeps. Start the others again; if they are lost for good, see `cairn recover`.";
 
-/// A cluster as its leader sees it.
+/// A replica set as its leader sees it, or as its running instances do if it has no leader.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Status {
     pub(super) cluster: String,
@@ -18,6 +27,7 @@ pub(super) struct Status {
     pub(super) number: String,
     pub(super) term: u64,
     last: u64,
+    /// Empty if no leader is elected.
     pub(super) leader: String,
     pub(super) copies_wanted: usize,
     pub(super) instances: Vec<Instance>,
@@ -33,6 +43,33 @@ pub(super) struct Status {
     /// The leader cannot serve clients yet.
     #[serde(default)]
     pub(super) is_closed: bool,
+    /// The name of the instance that reported this.
+    #[serde(default)]
+    pub(super) reporter: String,
+    /// The term of entry `last`.
+    #[serde(default)]
+    last_term: u64,
+    /// Set if the reporter belongs to a tier: addresses that lead towards the primary replica set.
+    #[serde(default)]
+    pub(super) join_addresses: Option<Vec<String>>,
+    /// Without a leader: the running replica with the newest log, which `cairn recover` should use.
+    #[serde(default)]
+    most_advanced: Option<String>,
+    /// No table has rows on this replica set of a tier.
+    #[serde(default)]
+    pub(super) holds_no_rows: bool,
+    /// The replica set is named in `cluster.tiers` and administered separately.
+    #[serde(default)]
+    pub(super) is_external: bool,
+    /// The replica set is removed once its rows have moved.
+    #[serde(default)]
+    is_leaving: bool,
+    /// The cluster was started from a backup, and no instance has brought this replica set's directory yet.
+    #[serde(default)]
+    is_awaited: bool,
+    /// Tiers whose rows are due to move.
+    #[serde(default)]
+    pub(super) rebalancing: Vec<Rebalancing>,
 }
 
 /// One of its instances.
@@ -87,16 +124,14 @@ impl Status {
         };
         Self {
             cluster: cluster.to_owned(),
-            number: String::new(),
             term: status.term,
             last: status.last,
+            last_term: status.last_term,
             leader: group.members().get(status.leader).map(|leader| leader.name.clone()).unwrap_or_default(),
             copies_wanted,
             instances: group.members().present().map(instance).collect(),
             notes: group.is_stuck().then(|| NOBODY_HAS_ALL.to_owned()).into_iter().collect(),
-            sets: Vec::new(),
-            holdings: None,
-            is_closed: false,
+            ..Self::default()
         }
     }
 
@@ -105,35 +140,44 @@ impl Status {
         let instance = |instance: &SetInstance| Instance {
             number: 0,
             name: instance.name.clone(),
-            role: "?".to_owned(),
+            role: UNKNOWN.to_owned(),
             votes: true,
             arbiter: false,
             address: instance.address.clone(),
-            clients: "?".to_owned(),
+            clients: UNKNOWN.to_owned(),
             tier: set.tier.clone(),
             failure_domain: place(&instance.failure_domain),
             online: false,
             matched: None,
         };
         let instances = set.instances.iter().map(instance).collect();
-        Self { copies_wanted: set.copies as usize, instances, ..Self::unknown(set.name()) }
+        let (is_leaving, is_awaited) = (set.leaves, set.is_awaited());
+        Self { copies_wanted: set.copies as usize, instances, is_leaving, is_awaited, ..Self::unknown(set.name()) }
+    }
+
+    /// A replica set in `cluster.tiers` of which no instance answers.
+    pub(super) fn external(name: String) -> Self {
+        Self { is_external: true, ..Self::unknown(name) }
     }
 
     /// One of which nothing is known but its name.
-    pub(super) fn unknown(cluster: String) -> Self {
+    fn unknown(cluster: String) -> Self {
         Self::default().called(cluster)
     }
 
     /// By the name that the database has for it.
-    pub(super) fn called(self, cluster: String) -> Self {
+    fn called(self, cluster: String) -> Self {
         Self { cluster, ..self }
     }
 
-    /// With the instances that only the database knows of: they keep others from their places.
-    pub(super) fn with_missing(mut self, expected: Self) -> Self {
-        let missing: Vec<Instance> = expected.instances.into_iter().filter(|one| !self.has(&one.name)).collect();
+    /// Adds what only the catalog knows: the replica set's name and purpose, and instances that were placed in it but
+    /// have not joined its Raft group.
+    pub(super) fn with_catalog(mut self, expected: Self) -> Self {
+        let Self { cluster, instances, holds_no_rows, is_external, is_leaving, .. } = expected;
+        let missing = instances.into_iter().filter(|one| !self.has(&one.name));
+        let missing: Vec<Instance> = missing.map(|one| Instance { votes: false, ..one }).collect();
         self.instances.extend(missing);
-        self
+        Self { cluster, holds_no_rows, is_external, is_leaving, ..self }
     }
 
     /// Is an instance called so?
@@ -167,76 +211,39 @@ impl Status {
         ClusterNow { term: Some(term), copies_wanted, last, instances, holdings, ..ClusterNow::default() }
     }
 
-    /// One screen: a table, and whether all is well.
-    pub(super) fn to_text(&self) -> String {
-        let mut rows = vec![["instance", "role", "state", "behind", "instances at", "clients at"].map(str::to_owned)];
-        let all = std::iter::once(self).chain(&self.sets);
-        for (status, instance) in all.flat_map(|status| status.instances.iter().map(move |one| (status, one))) {
-            rows.push([
-                instance.name.clone(),
-                instance.role.clone(),
-                if instance.online { "online" } else { "offline" }.to_owned(),
-                instance
-                    .matched
-                    .map_or_else(|| "?".to_owned(), |matched| status.last.saturating_sub(matched).to_string()),
-                instance.address.clone(),
-                instance.clients.clone(),
-            ]);
-        }
-        let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..6).map(width).collect();
-        let mut text = format!("cluster {}, led by {} in term {}\n\n", self.cluster, self.leader, self.term);
-        for row in &rows {
-            let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-            let line = cells.collect::<Vec<_>>().join("  ");
-            let _ = writeln!(text, "{}", line.trim_end());
-        }
-        for note in &self.notes {
-            let _ = write!(text, "\n{note}");
-        }
-        let separator = if self.notes.is_empty() { "" } else { "\n" };
-        let _ = write!(text, "{separator}\n{}", self.verdict());
-        text
+    /// Whether a follower could take over from the leader.
+    pub(super) fn has_online_follower(&self) -> bool {
+        self.instances.iter().any(|instance| instance.role == "follower" && instance.online)
     }
 
-    fn verdict(&self) -> String {
-        let troubles = self.trouble().into_iter();
-        let of_sets = self.sets.iter().filter_map(|set| Some(format!("{}: {}", set.cluster, set.trouble()?)));
-        let troubles: Vec<String> = troubles.chain(of_sets).collect();
-        if !troubles.is_empty() {
-            return troubles.join("\n");
-        }
-        let of_sets = self.sets.iter().map(|set| format!("; {}: {}", set.cluster, copies(set.online())));
-        let arbiter = if self.instances.iter().any(|one| one.arbiter && one.votes) { " and an arbiter" } else { "" };
-        format!("All is well: {}{arbiter}{}.", copies(self.online()), of_sets.collect::<String>())
+    /// The name of this replica set if it is the primary one, as in the view `cairn_replicaset`.
+    pub(super) fn primary_name(&self) -> String {
+        format!("{}_1", self.tier())
     }
 
-    /// Copies that are there.
-    fn online(&self) -> usize {
-        let votes = |instance: &&Instance| instance.role == "leader" || instance.role == "follower";
-        self.instances.iter().filter(votes).filter(|instance| instance.online).count()
+    fn tier(&self) -> &str {
+        if self.is_external || self.cluster.contains('/') {
+            return self.cluster.split('/').next().unwrap_or_default();
+        }
+        let with_rows = || self.instances.iter().filter(|instance| !instance.arbiter);
+        let instance = with_rows().find(|instance| instance.name == self.leader).or_else(|| with_rows().next());
+        instance.map_or("default", |instance| &instance.tier)
     }
 
-    fn trouble(&self) -> Option<String> {
-        let offline: Vec<&str> =
-            self.instances.iter().filter(|instance| !instance.online).map(|instance| instance.name.as_str()).collect();
-        match self.online() {
-            _ if self.instances.is_empty() => Some(
-                "nobody has brought its rows back: start an instance with its directory of the backup, --tier and --peer."
-                    .to_owned(),
-            ),
-            _ if !offline.is_empty() => Some(format!(
-                "Not reached: {}. Start them again, or let `cairn expel` send away what will not come back.",
-                offline.join(", ")
-            )),
-            _ if self.is_closed => Some(format!("{} leads, but the database is not open yet: ask again in a moment.", self.leader)),
-            online if online < self.copies_wanted => {
-                let is_placed = self.instances.iter().any(|instance| !instance.failure_domain.is_empty());
-                let apart = if is_placed { ", in other failure domains" } else { "" };
-                Some(format!("{online} of {} copies: start more instances with --peer{apart}.", self.copies_wanted))
-            }
-            _ => None,
-        }
+    /// This replica set and those of its tiers.
+    fn replica_sets(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.sets)
+    }
+
+    /// The number of online voters that store rows.
+    fn replicas_online(&self) -> usize {
+        self.instances.iter().filter(|instance| instance.votes && !instance.arbiter && instance.online).count()
+    }
+
+    /// The addresses of the members, and those through which the reporter reaches the primary replica set.
+    fn known_addresses(&self) -> Vec<String> {
+        let members = self.instances.iter().map(|instance| &instance.address);
+        self.join_addresses.iter().flatten().chain(members).cloned().collect()
     }
 }
 
@@ -248,20 +255,4 @@ fn place(failure_domain: &[(String, String)]) -> String {
 /// So many copies, in words.
 pub(super) fn copies(number: usize) -> String {
     format!("{number} {}", if number == 1 { "copy" } else { "copies" })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn all_is_not_well_before_the_database_is_open() {
-        let leader = r#"{"number": 1, "name": "one", "role": "leader", "votes": true, "address": "", "clients": "",
-            "tier": "", "failure_domain": "", "online": true, "matched": 1}"#;
-        let instances = vec![serde_json::from_str(leader).expect("an instance")];
-        let mut status = Status { leader: "one".to_owned(), copies_wanted: 1, instances, ..Status::default() };
-        assert_eq!(status.verdict(), "All is well: 1 copy.");
-        status.is_closed = true;
-        assert_eq!(status.verdict(), "one leads, but the database is not open yet: ask again in a moment.");
-    }
 }
