@@ -34,6 +34,7 @@ mod drivers;
 mod dumps;
 mod faults;
 mod fixture;
+mod fixture_objects;
 mod found_elsewhere;
 mod full_disk;
 mod full_memory;

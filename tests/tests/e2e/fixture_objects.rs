@@ -1,0 +1,315 @@
+//! Fixtures of released versions with catalog objects (`objects-N`) and with sharded clusters (`tiers-N`).
+//!
+//! The expected answers follow from `fixtures/objects.sql` and `fixtures/tiers.sql`, not from what the writing release printed.
+//! `tests/fixtures/README.md` describes the contents.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use cairn_tests::files::files;
+use cairn_tests::{Client, Cluster, Server, corpus, eventually, server};
+
+const SMALL_FILES: [&str; 2] = ["instance.wal.segment_bytes=1M", "instance.vinyl.write_buffer=1M"];
+
+/// The committed archives whose names start with this prefix.
+fn fixtures(prefix: &str) -> Vec<PathBuf> {
+    let mut found = files(Path::new("fixtures"), "gz");
+    found.retain(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix)));
+    assert!(!found.is_empty(), "no fixture starts with {prefix}");
+    found
+}
+
+fn unpack(fixture: &Path, directory: &Path) {
+    std::fs::create_dir_all(directory).expect("a directory");
+    let status = Command::new("tar").arg("-xzf").arg(fixture).arg("-C").arg(directory).status();
+    assert!(status.expect("tar").success());
+}
+
+fn pack(directory: &Path, name: &str) {
+    let fixture = format!("fixtures/{name}.tar.gz");
+    assert!(!Path::new(&fixture).exists(), "{fixture} exists, and a fixture never changes");
+    let mut tar = Command::new("tar");
+    tar.args(["--exclude=vinyl/LOG*", "--exclude=LOCK", "--owner=0", "--group=0", "--sort=name", "-czf", &fixture]);
+    assert!(tar.arg("-C").arg(directory).arg(".").status().expect("tar").success());
+}
+
+fn run_script(client: &mut Client, name: &str) {
+    for statement in corpus::statements(&Path::new("fixtures").join(name)) {
+        client.ok(&statement.text);
+    }
+}
+
+fn assert_answers(client: &mut Client, answers: &[(&str, &str)]) {
+    for (query, expected) in answers {
+        assert_eq!(client.ok(query).text(), *expected, "{query}");
+    }
+}
+
+fn assert_errors(client: &mut Client, errors: &[(&str, &str)]) {
+    for (statement, sqlstate) in errors {
+        assert_eq!(client.err(statement), *sqlstate, "{statement}");
+    }
+}
+
+const OBJECTS: [(&str, &str); 17] = [
+    (
+        "select rolname, rolcanlogin, rolcreatedb, rolcreaterole, rolinherit, rolconnlimit from pg_roles
+         where rolname in ('app', 'late', 'maintainer', 'readers') order by 1",
+        "app,t,f,f,t,20;late,t,f,f,t,-1;maintainer,f,t,t,f,-1;readers,f,f,f,t,-1",
+    ),
+    (
+        "select left(rolpassword, 13), extract(year from rolvaliduntil) from pg_authid where rolname = 'app'",
+        "SCRAM-SHA-256,2999",
+    ),
+    (
+        "select member::regrole::text, admin_option from pg_auth_members where roleid = 'readers'::regrole order by 1",
+        "app,f;maintainer,t",
+    ),
+    (
+        "select has_table_privilege('late', 'shop.secret', 'select'), has_schema_privilege('late', 'shop', 'usage')",
+        "t,f",
+    ),
+    ("select has_table_privilege('app', 'shop.job', 'update with grant option')", "t"),
+    ("select pg_get_userbyid(datdba) from pg_database where datname = 'second'", "maintainer"),
+    ("select enum_range(null::shop.phase)", "{new,running,done}"),
+    ("select id, phase, price from shop.job order by phase desc", "3,done,30.00;2,running,20.00;1,new,10.00"),
+    ("select id from shop.job where name = 'SECOND'", "2"),
+    ("select * from shop.trail order by 1, 2", "1,INSERT,new;2,INSERT,new;3,INSERT,new;3,UPDATE,done"),
+    ("select * from shop.open_job", "1,First,12.50"),
+    ("select * from shop.total", "3,60.00"),
+    ("select shop.triangle(10), shop.gross(100, rate => 0.1)", "55,110.00"),
+    (
+        "select tgname, tgenabled from pg_trigger where not tgisinternal order by 1",
+        "finished,O;frozen,O;inserted,O;unused,D",
+    ),
+    (
+        "select obj_description('shop.job'::regclass, 'pg_class'), col_description('shop.job'::regclass, 2)",
+        "Jobs,Progress",
+    ),
+    ("select convert_from(lo_get(4711), 'UTF8')", "large object"),
+    ("select count(*) from bulk where body = repeat(chr(97 + id % 26), 100000)", "60"),
+];
+
+#[test]
+fn roles_functions_triggers_enums_and_large_records_of_released_versions_open() {
+    for fixture in fixtures("objects-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        assert_eq!(files(&server.data().join("log"), "large").len(), 1, "the log refers to a large record");
+        server.restart().unwrap_or_else(|error| panic!("{} does not open: {error}", fixture.display()));
+        let mut client = server.connect();
+        assert_answers(&mut client, &OBJECTS);
+
+        // The same after this version has written its own checkpoint.
+        client.ok("commit prepared 'undecided'");
+        client.ok("checkpoint");
+        server.restart().expect("the directory opens again");
+        let mut client = server.connect();
+        assert_answers(&mut client, &OBJECTS);
+        assert_answers(&mut client, &[("select note from shop.secret", "prepared")]);
+        assert_errors(&mut client, &[("delete from shop.job", "P0001"), ("update shop.job set price = -1", "23514")]);
+        client.ok("create table shop.later (id int)");
+        Client::connect_to(server.port(), "second").expect("the second database").ok("create table t (id int)");
+
+        let mut app = Client::connect_as(server.port(), "app", "postgres").expect("the role logs in");
+        app.ok("insert into shop.job (name) values ('Fourth')");
+        assert_answers(
+            &mut app,
+            &[
+                ("show statement_timeout", "77s"),
+                ("select count(*) from shop.trail", "5"),
+                ("select count(*) from shop.later", "0"),
+            ],
+        );
+        assert_errors(&mut app, &[("select from shop.secret", "42501"), ("select shop.triangle(1)", "42501")]);
+    }
+}
+
+/// The instances of a `tiers-N` fixture, by directory and tier.
+const INSTANCES: [(&str, &str); 5] =
+    [("first", "default"), ("second", "default"), ("arbiter", "arbiter"), ("hot-1", "hot"), ("hot-2", "hot")];
+
+/// Instances store each other's addresses, so a fixture cannot use free ports. It has loopback addresses of its own instead.
+fn address(instance: usize) -> String {
+    format!("127.83.0.{}:9301", instance + 1)
+}
+
+/// The processes of a `tiers-N` fixture. Dropping it kills them.
+struct Deployment {
+    directory: PathBuf,
+    processes: Vec<Child>,
+    client_ports: Vec<u16>,
+    /// Keeps another test run on this machine away from the fixed addresses.
+    _lock: File,
+}
+
+impl Deployment {
+    fn new(directory: &Path) -> Self {
+        let path = std::env::temp_dir().join("cairn-tiers-fixture.lock");
+        let lock = File::open(&path).or_else(|_| File::create(&path)).expect("the lock file");
+        lock.lock().expect("the lock");
+        Self { directory: directory.to_owned(), processes: Vec::new(), client_ports: Vec::new(), _lock: lock }
+    }
+
+    fn start_instance(&mut self, instance: usize) {
+        let (name, tier) = INSTANCES[instance];
+        let port = server::free_port();
+        let mut command = server::command(&server::binary());
+        command.arg("run").arg("--data-dir").arg(self.directory.join(name));
+        command.args(["--pg-listen", &format!("127.0.0.1:{port}"), "--iproto-listen", &address(instance)]);
+        command.args(["--tier", tier]);
+        match instance {
+            0 => command.args(["--init-replication-factor", "2"]),
+            _ => command.args(["--peer", &address(0)]),
+        };
+        for parameter in
+            SMALL_FILES.iter().chain(&["instance.pg.socket_dirs=", "cluster.tier.hot.replication_factor=1"])
+        {
+            command.args(["-c", parameter]);
+        }
+        self.processes.push(command.stdout(Stdio::null()).spawn().expect("the server starts"));
+        self.client_ports.push(port);
+    }
+
+    fn wait_for_status(&self, expected: &str) {
+        eventually(90, expected, || {
+            cairn(&["status", "--peer", &address(0)]).is_ok_and(|text| text.contains(expected))
+        });
+    }
+
+    fn connect(&self) -> Client {
+        eventually(60, "the cluster accepts clients", || Client::connect(self.client_ports[0]).is_ok());
+        Client::connect(self.client_ports[0]).expect("a connection")
+    }
+}
+
+impl Drop for Deployment {
+    fn drop(&mut self) {
+        for process in &mut self.processes {
+            // An error means that the process has already ended.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+}
+
+/// Runs a command and returns its standard output, or its standard error if it fails.
+fn cairn(arguments: &[&str]) -> Result<String, String> {
+    let output = server::command(&server::binary()).args(arguments).output().expect("the command starts");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("a UTF-8 path")
+}
+
+/// Reads everything that `tiers.sql` stored, then writes across the replica sets.
+fn assert_sharded_data(client: &mut Client) {
+    assert_answers(
+        client,
+        &[
+            ("select count(*), sum(id), count(*) filter (where size = 'large') from customer", "190,18145,19"),
+            ("select count(*), sum(amount)::numeric(10, 2) from purchase", "380,36432.50"),
+            ("select id from customer where email = 'changed@example.com'", "7"),
+            (
+                "select name, count(*) from customer c join country o on o.id = c.country group by 1 order by 1",
+                "Norway,95;Portugal,95",
+            ),
+            ("select * from local order by 1", "1,one;2,two;3,three"),
+            ("select has_table_privilege('app', 'customer', 'select')", "t"),
+            (
+                "select cluster, buckets from cairn_share where tablename = 'customer' order by 1",
+                "hot/1,1500;hot/2,1500",
+            ),
+        ],
+    );
+    for id in 1001..1005 {
+        assert_eq!(client.err(&format!("insert into customer values ({id}, 'c1@example.com')")), "23505");
+    }
+    assert_eq!(client.err("insert into customer values (1001, 'new@example.com', 3)"), "23503");
+    client.ok("delete from customer where id <= 10");
+    assert_eq!(client.ok("select count(*) from purchase").value(), "360");
+}
+
+#[test]
+fn a_released_cluster_with_tiers_and_an_arbiter_opens() {
+    for fixture in fixtures("tiers-") {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        unpack(&fixture, directory.path());
+        let mut deployment = Deployment::new(directory.path());
+        (0..INSTANCES.len()).for_each(|instance| deployment.start_instance(instance));
+        deployment.wait_for_status("All is well: 2 copies and an arbiter");
+        assert_sharded_data(&mut deployment.connect());
+    }
+}
+
+#[test]
+fn a_released_backup_of_a_sharded_cluster_opens() {
+    for fixture in fixtures("tiers-") {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        unpack(&fixture, directory.path());
+        let backup = directory.path().join("backup");
+        assert!(backup.join("tiers/hot-1/PART").exists());
+        assert_sharded_data(&mut Cluster::of_copy(&backup, 2).connect(0));
+    }
+}
+
+#[test]
+fn a_released_archive_of_a_sharded_cluster_is_restored() {
+    for fixture in fixtures("tiers-") {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        unpack(&fixture, directory.path());
+        let (archive, restored) = (directory.path().join("archive"), directory.path().join("restored"));
+        cairn(&["restore", text(&archive), text(&restored)]).expect("the archive is restored");
+        assert_sharded_data(&mut Cluster::of_copy(&restored, 2).connect(0));
+    }
+}
+
+#[test]
+#[ignore = "run by `make fixture`"]
+fn write_a_fixture() {
+    let name = std::env::var("CAIRN_FIXTURE").expect("CAIRN_FIXTURE names the new fixture");
+    if name.starts_with("tiers-") { write_tiers(&name) } else { write_objects(&name) }
+}
+
+fn write_objects(name: &str) {
+    let mut server = Server::start(&SMALL_FILES);
+    run_script(&mut server.connect(), "objects.sql");
+    server.kill();
+    pack(&server.data(), name);
+}
+
+fn write_tiers(name: &str) {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut deployment = Deployment::new(directory.path());
+    let joined = ["default_1_1", "2 copies", "an arbiter", "hot/1: 1 copy", "hot/2: 1 copy"];
+    for (instance, status) in joined.iter().enumerate() {
+        deployment.start_instance(instance);
+        deployment.wait_for_status(status);
+    }
+    let (archive, backup) = (directory.path().join("archive"), directory.path().join("backup"));
+    let mut archiver = server::command(&server::binary());
+    archiver.args(["archive", text(&archive), "--peer", &address(0)]);
+    deployment.processes.push(archiver.stdout(Stdio::null()).spawn().expect("the archiver starts"));
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let mut attempt = 0;
+    let mut restore = |until: &[&str]| {
+        attempt += 1;
+        let into = scratch.path().join(attempt.to_string());
+        cairn(&[&["restore", text(&archive), text(&into)], until].concat())
+    };
+    // The archive starts before the tables exist, so that a restore has to replay their creation.
+    eventually(60, "the archive has started", || restore(&[]).is_ok());
+    let mut client = deployment.connect();
+    run_script(&mut client, "tiers.sql");
+    cairn(&["backup", text(&backup), "--peer", &address(0)]).expect("a backup");
+    let until = format!("--until={}", client.ok("select clock_timestamp() at time zone 'utc'").value());
+    eventually(60, "the archive has every commit", || {
+        client.ok("update local set note = note");
+        restore(&[&until]).is_ok_and(|text| text.contains("hot/1, hot/2") && !text.contains("archive ends"))
+    });
+    drop(deployment);
+    pack(directory.path(), name);
+}
