@@ -14,6 +14,7 @@ use cairn_sql_types::io::send_built_in;
 use cairn_sql_types::{Datum, Type};
 
 use crate::bind::equality;
+use crate::core_calls::needs_core;
 use crate::key_query::KeyQuery;
 use crate::stages::LATER;
 use crate::tree::{
@@ -97,26 +98,36 @@ impl Statement {
 }
 
 impl Insert {
+    /// A value for each of `columns`: `given(position in the source, column type)`, or else the column's default.
+    fn whole_row(&self, columns: &[usize], given: impl Fn(usize, Type) -> Expr) -> Vec<Expr> {
+        let value = |column: &usize| {
+            let ty = self.table.columns[*column].ty;
+            let default = self.defaults.iter().find(|(own, _)| own == column);
+            match (self.columns.iter().position(|own| own == column), default) {
+                (Some(at), _) => given(at, ty),
+                (None, Some((_, default))) => default.clone(),
+                (None, None) => Expr::Const(Datum::Null, ty),
+            }
+        };
+        columns.iter().map(value).collect()
+    }
+
     fn triggered(&self) -> Triggered {
         let new = writable(&self.table);
         let source = match &self.source {
             InsertSource::Values(rows) => Query::of_values(rows.clone()),
             InsertSource::Query(query) => (**query).clone(),
         };
-        let value = |column: &usize| {
-            let ty = self.table.columns[*column].ty;
-            let given = self.columns.iter().position(|own| own == column);
-            let default = self.defaults.iter().find(|(own, _)| own == column);
-            match (given, default) {
-                (Some(at), _) => Expr::Column(SOURCE, at, source.columns.get(at).map_or(ty, |own| own.ty)),
-                (None, Some((_, default))) => default.clone(),
-                (None, None) => Expr::Const(Datum::Null, ty),
-            }
-        };
-        let values: Vec<Expr> = new.iter().map(value).collect();
+        let values = self.whole_row(&new, |at, ty| Expr::Column(SOURCE, at, source.columns.get(at).map_or(ty, |own| own.ty)));
         let columns = outputs(&values);
-        let rows =
-            Query::around(Subquery { query: source, outer: Vec::new() }, SOURCE, targets(values), columns.clone());
+        let rows = match &self.source {
+            // VALUES in a subquery would go to the analytics executor, which cannot call `nextval`.
+            InsertSource::Values(rows) if uses_sequences_directly(rows) => {
+                let whole = rows.iter().map(|row| self.whole_row(&new, |at, _| row[at].clone()));
+                Query::of(Body::Values(whole.collect()), columns.clone())
+            }
+            _ => Query::around(Subquery { query: source, outer: Vec::new() }, SOURCE, targets(values), columns.clone()),
+        };
         let mut write = self.clone();
         let returned = with_row(&self.table, self.rel, &mut write.returning, &mut write.returning_columns);
         write.source = InsertSource::Query(Box::new(Query::without_rows(columns)));
@@ -126,6 +137,12 @@ impl Insert {
         let (event, table) = (Event::Insert, self.table.clone());
         Triggered { event, table, rows, key: 0, new, old: Vec::new(), assigned: Vec::new(), write, returned }
     }
+}
+
+/// Whether rows of VALUES call sequence functions, as DEFAULT does for a serial or identity column, and contain no query.
+fn uses_sequences_directly(rows: &[Vec<Expr>]) -> bool {
+    let any = |test: fn(&Expr) -> bool| rows.iter().flatten().any(|value| value.any(test));
+    any(needs_core) && !any(Expr::needs_query)
 }
 
 impl Update {

@@ -312,6 +312,13 @@ impl Session {
 pub(crate) fn part(prepared: &Prepared, statement: Statement) -> Result<Prepared, SqlError> {
     let mut bound = prepared.bound.clone().ok_or_else(|| SqlError::internal("no statement in stages"))?;
     bound.columns = statement.returned_columns().map(<[_]>::to_vec);
+    // The default of an identity column needs the core only when it moves into a query, as for a table with triggers.
+    if let Statement::Query(query) = &statement
+        && bound.flags.volatile
+        && !bound.flags.on_core
+    {
+        bound.flags.on_core = query.calls_apart().is_some_and(|apart| apart.has_calls());
+    }
     (bound.statement, bound.flags.staged) = (statement, false);
     let mut part = Prepared::new(prepared.text.clone(), Some(bound), prepared.catalog_version);
     part.is_part = true;

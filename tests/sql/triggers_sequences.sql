@@ -1,0 +1,21 @@
+-- INSERT into a table with triggers takes values from sequences: identity columns, DEFAULT, and explicit calls.
+create function double_id() returns trigger language plpgsql as 'begin new.twice := 2 * new.id; return new; end';
+create function pass() returns trigger language plpgsql as 'begin return null; end';
+create table numbered (id int generated always as identity primary key, twice int, note text default 'none');
+create trigger fill before insert on numbered for each row execute function double_id();
+insert into numbered (note) values ('one') returning *;
+insert into numbered (note) values ('two'), (default), (null) returning *;
+insert into numbered values (default, default, 'five') returning *;
+insert into numbered default values returning *;
+insert into numbered (note) select 'row ' || g from generate_series(1, 2) g returning *;
+insert into numbered (note) values ((select max(note) from numbered)) returning *;
+prepare add_one(text) as insert into numbered values (default, null, $1) returning *;
+execute add_one('prepared');
+execute add_one('again');
+deallocate add_one;
+create table counted (id serial primary key, other bigserial, name text unique);
+create trigger observe after insert or update on counted for each row execute function pass();
+insert into counted values (default, default, 'a'), (default, default, 'b') returning *;
+insert into counted (id, name) values (nextval('counted_id_seq') + 100, 'c') returning *;
+insert into counted values (default, 0, 'a') on conflict (name) do update set other = 77 returning *;
+select * from counted order by id;
