@@ -27,6 +27,13 @@ fn main() {
         let engines: &[Registration] = if std::env::var_os(WITHOUT).is_some() { &[] } else { &[EXAMPLE] };
         cairn::main(engines);
     }
+    // cargo-nextest first asks for the list of tests, and then for the list of ignored tests.
+    if arguments.iter().any(|word| word == "--list") {
+        if !arguments.iter().any(|word| word == "--ignored") {
+            println!("sql_uses_an_engine_that_was_registered: test");
+        }
+        return;
+    }
     sql_uses_an_engine_that_was_registered();
     println!("test sql_uses_an_engine_that_was_registered ... ok");
 }

@@ -54,11 +54,11 @@ impl Tmpfs {
         match mount.output() {
             Ok(output) if output.status.success() => Some(Self { path }),
             Ok(output) => {
-                eprintln!("no tmpfs here: {}", String::from_utf8_lossy(&output.stderr).trim());
+                eprintln!("SKIPPED: cannot mount a tmpfs: {}", String::from_utf8_lossy(&output.stderr).trim());
                 None
             }
             Err(error) => {
-                eprintln!("no tmpfs here: {error}");
+                eprintln!("SKIPPED: cannot mount a tmpfs: {error}");
                 None
             }
         }

@@ -1,6 +1,6 @@
 //! # cairn-tests: everything that spans crates, against the real binary
 //!
-//! Each file in `tests/` is one idea. All of them start the `cairn` binary that `CAIRN_BIN` names (the Makefile sets it), on a
+//! Each module of `tests/e2e` has one subject. All of them start the `cairn` binary that `CAIRN_BIN` names (the Makefile sets it), on a
 //! free port and a temporary directory, and speak PostgreSQL's protocol to it. Nothing here links the server: what these tests
 //! see is what a client sees.
 //!
@@ -12,7 +12,7 @@
 //!
 //! | file | question |
 //! |---|---|
-//! | arrows, tidy | is the house as DESIGN.md draws it? |
+//! | arrows, tidy | do the crates follow the dependency and layout rules? |
 //! | walk | does the thinnest walk work, and do the edges of the process? |
 //! | isolation | one script per anomaly, level and engine |
 //! | histories | are random list-append histories serializable? |
@@ -26,7 +26,7 @@
 //! | cluster_arbiter | do two copies and an arbiter? |
 //! | found_elsewhere | do faults that others have had come up here? |
 //! | faults | does a disk that fails lead to a clear error, and to all that was acknowledged? |
-//! | fixture | does a data directory of an older version open, with every row? |
+//! | fixture, fixture_objects | does a data directory of an older version open, with every row? |
 //! | damage | are damaged, newer and foreign files refused, and nothing lost? |
 //! | full_memory, full_disk | is there a clear error where there is no room, and life afterwards? |
 //! | connections | who gets in, and what does a server refuse to start with? |
@@ -39,7 +39,7 @@
 //! **Promises.** A [`Server`] dies with its owner, even when a test panics. Every wait has an end. Random tests print their seed
 //! and take it back from `CAIRN_SEED`; sizes grow by environment variables (see each file's head).
 //!
-//! Nothing is skipped: where a program is missing, its test fails and says what to run.
+//! Where a program is missing, its test fails and says what to run. Only the tmpfs test is skipped where it cannot run.
 
 #![allow(clippy::missing_panics_doc)]
 

@@ -28,18 +28,12 @@ pub struct Server {
     exit: Option<ExitStatus>,
 }
 
-/// The binary under test.
+/// The binary under test: `CAIRN_BIN`, or the one that `cargo test --workspace` built together with this test binary.
 pub fn binary() -> PathBuf {
-    let candidates = [
-        std::env::var_os("CAIRN_BIN").map(PathBuf::from),
-        std::env::var_os("CARGO_TARGET_DIR").map(|dir| PathBuf::from(dir).join("release/cairn")),
-        Some(PathBuf::from("../target/release/cairn")),
-    ];
-    candidates
-        .into_iter()
-        .flatten()
-        .find(|path| path.is_file())
-        .expect("no cairn binary: run `make test`, or set CAIRN_BIN to a release build")
+    let built_together = || Some(std::env::current_exe().ok()?.parent()?.with_file_name("cairn"));
+    let path = std::env::var_os("CAIRN_BIN").map(PathBuf::from).or_else(built_together).unwrap_or_default();
+    assert!(path.is_file(), "no server at {}: run `make test`, or set CAIRN_BIN", path.display());
+    path
 }
 
 /// A command of `cairn`. It reads CAIRN_* as its configuration; those here are for the tests.
@@ -284,17 +278,29 @@ impl Drop for Server {
 /// server's start. Processes begin far apart, threads of one never try the same.
 const PORTS: Range<u32> = 10_000..32_000;
 
+/// Tests that cargo-nextest runs at the same time have different slot numbers, and each slot has its own part of [`PORTS`].
+/// So no other test takes the port of an instance that is restarting.
+fn own_ports() -> Range<u32> {
+    const SLOTS: u32 = 16;
+    let slot = std::env::var("NEXTEST_TEST_GLOBAL_SLOT").ok().and_then(|slot| slot.parse::<u32>().ok());
+    let Some(slot) = slot else { return PORTS };
+    let count = (PORTS.end - PORTS.start) / SLOTS;
+    let first = PORTS.start + slot % SLOTS * count;
+    first..first + count
+}
+
 /// A port that was free a moment ago.
 pub fn free_port() -> u16 {
     static TRIED: AtomicU32 = AtomicU32::new(0);
-    for _ in PORTS {
+    let ports = own_ports();
+    for _ in ports.clone() {
         let place = std::process::id().wrapping_mul(61).wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed));
-        let port = (PORTS.start + place % (PORTS.end - PORTS.start)) as u16;
+        let port = (ports.start + place % (ports.end - ports.start)) as u16;
         if TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }
     }
-    panic!("no port of {PORTS:?} is free");
+    panic!("no port of {ports:?} is free");
 }
 
 /// Waits for the line that says the server is ready. Goes on draining the output, so that the server never blocks on it.

@@ -11,7 +11,6 @@ mod msgpack;
 mod ports;
 mod postgres;
 pub mod prepared;
-mod profile;
 mod psql;
 mod redis;
 pub mod resp;

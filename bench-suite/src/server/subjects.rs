@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
 
-use super::{Alone, Cairn, Postgres, Spread, SqlServer, binary, client_program, profile};
+use super::{Alone, Cairn, Postgres, Spread, SqlServer, binary, client_program};
 use crate::error::BenchError;
 use crate::run::{self, Run};
 
@@ -76,8 +76,8 @@ pub fn start(names: &[String], run: &mut Run, directory: &Path) -> Result<Vec<Su
             level: level.map_or("", |(_, options)| *options),
         });
     }
-    if subjects.iter().any(|subject| subject.engine.is_some()) {
-        run.notes.extend(profile::note(&binary()?)?);
+    if subjects.iter().any(|subject| subject.engine.is_some()) && binary()?.ends_with("dist/cairn") {
+        run.notes.push("cairn was built by `make dist`, with profile-guided optimization".to_owned());
     }
     Ok(subjects)
 }

@@ -1,8 +1,9 @@
 //! # cairn-negative: tests that test the tests
 //!
 //! A check that never fails proves nothing. Production code carries deliberate bugs of one line each
-//! (`cairn_base::fault!`), which are the literal `false` in every build but this one. `make negative` builds the core with
-//! the feature `deliberate-bugs`, switches one bug on at a time, and runs the simulator until a check turns red.
+//! (`cairn_base::fault!`), which are the literal `false` without the feature `deliberate-bugs`. The tests switch
+//! one bug on at a time and run the simulator until a check turns red. `make test` tries the bugs that a few seeds
+//! expose, and `make negative` tries all of them.
 //!
 //! ```text
 //!   for each bug:   seed 0, 1, 2 ...  -->  first violation  -->  | bug | check | seeds needed |

@@ -21,23 +21,31 @@ struct Caught {
     seeds: u64,
 }
 
+/// Bugs that need a hundred seeds or more. Only `make negative` tries them.
+const RARE: [Fault; 7] = [
+    Fault::AnswerUnstableReads,
+    Fault::ReadTheEndOnce,
+    Fault::NoRewrite,
+    Fault::NoWitness,
+    Fault::VoteAfterStart,
+    Fault::ImageForgetsTheTail,
+    Fault::ArbiterForgets,
+];
+
 #[test]
+fn every_frequent_bug_turns_a_check_red() {
+    let _alone = ONE_AT_A_TIME.lock();
+    catch_all(|fault| !RARE.contains(&fault));
+}
+
+#[test]
+#[ignore = "run by `make negative`, which also rewrites docs/deliberate-bugs.md"]
 fn every_bug_turns_a_check_red() {
     let _alone = ONE_AT_A_TIME.lock();
-    // Bugs make production code panic; the simulator reports that as a violation.
-    std::panic::set_hook(Box::new(|_| {}));
-    // Only these, for whoever works on one of them; the table stays as it is then.
+    // With a selection, the table in the documentation stays unchanged.
     let only = std::env::var("CAIRN_BUGS").ok();
-    let wanted =
-        |fault: &&Fault| only.as_ref().is_none_or(|only| only.split(',').any(|name| name == format!("{fault:?}")));
-    let alone = Fault::ALL.iter().filter(wanted).map(|fault| catch(*fault, false));
-    let together = Fault::CLUSTER.iter().filter(wanted).map(|fault| catch(*fault, true));
-    let outcomes: Vec<Result<Caught, Fault>> = alone.chain(together).collect();
-    switch(None);
-    let _ = std::panic::take_hook();
-    let escaped: Vec<Fault> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).copied().collect();
-    let caught: Vec<Caught> = outcomes.into_iter().filter_map(Result::ok).collect();
-    assert!(escaped.is_empty(), "no check turns red within {SEEDS_MAX} seeds: {escaped:?}");
+    let caught =
+        catch_all(|fault| only.as_ref().is_none_or(|only| only.split(',').any(|name| name == format!("{fault:?}"))));
     if only.is_some() {
         return;
     }
@@ -58,6 +66,21 @@ fn without_a_bug_nothing_turns_red() {
         "{}",
         report.failures.values().next().map_or(String::new(), ToString::to_string)
     );
+}
+
+/// Switches each selected bug on in turn and asserts that the simulator detects it.
+fn catch_all(selected: impl Fn(Fault) -> bool) -> Vec<Caught> {
+    // Bugs make production code panic; the simulator reports that as a violation.
+    std::panic::set_hook(Box::new(|_| {}));
+    let alone = Fault::ALL.iter().filter(|fault| selected(**fault)).map(|fault| catch(*fault, false));
+    let together = Fault::CLUSTER.iter().filter(|fault| selected(**fault)).map(|fault| catch(*fault, true));
+    let outcomes: Vec<Result<Caught, Fault>> = alone.chain(together).collect();
+    switch(None);
+    let _ = std::panic::take_hook();
+    assert!(!outcomes.is_empty(), "no bug is selected");
+    let escaped: Vec<Fault> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).copied().collect();
+    assert!(escaped.is_empty(), "no check turns red within {SEEDS_MAX} seeds: {escaped:?}");
+    outcomes.into_iter().filter_map(Result::ok).collect()
 }
 
 fn catch(fault: Fault, cluster: bool) -> Result<Caught, Fault> {

@@ -1,4 +1,4 @@
-//! `make run` and `make test` share one build.
+//! `make run` and `make test` share the compiled dependencies.
 //!
 //! Cargo compiles a crate again for every set of features that it is asked for. Tests and measurements bring crates along
 //! that ask for more features of crates far below DataFusion; then `make test` would build DataFusion a second time, which
@@ -18,6 +18,16 @@ fn tests_ask_for_no_other_features_than_the_server() {
     let only_in_the_server: Vec<String> =
         server.difference(&everything).map(|line| beside(line, &everything)).collect();
     assert!(only_in_the_server.is_empty(), "compiled twice by `make test`:\n{}", only_in_the_server.join("\n"));
+}
+
+#[test]
+fn the_test_build_overrides_every_workspace_crate() {
+    let metadata = cargo_metadata::MetadataCommand::new().no_deps().exec().expect("cargo metadata");
+    let members: BTreeSet<String> = metadata.packages.iter().map(|package| package.name.to_string()).collect();
+    let overrides = std::fs::read_to_string("../.cargo/fast.toml").expect("the configuration of the test build");
+    let checked = overrides.lines().filter(|line| line.contains("debug-assertions = true, overflow-checks = true"));
+    let listed: BTreeSet<String> = checked.filter_map(|line| Some(line.split_once(" = ")?.0.to_owned())).collect();
+    assert_eq!(listed, members, ".cargo/fast.toml must list every workspace member");
 }
 
 /// A crate with its features, and the features that it has in tests.

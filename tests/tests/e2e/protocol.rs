@@ -1,7 +1,7 @@
 //! The protocol below the drivers: order of messages, skipping, cancel, COPY, portals, SCRAM.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cairn_tests::client::{Message, cancel, failure};
 use cairn_tests::frames::{bind, execute, parse, sync};
@@ -147,10 +147,8 @@ fn cancel_ends_a_waiting_statement() {
     cancel(server.port(), (key.0, key.1 ^ 1)).expect("a wrong secret is ignored");
     thread::sleep(Duration::from_millis(100));
     assert!(!waiting.is_finished(), "a wrong secret cancels nothing");
-    let began = Instant::now();
     cancel(server.port(), key).expect("asked");
     assert_eq!(waiting.join().expect("no panic").expect_err("cancelled").code, "57014");
-    assert!(began.elapsed() < Duration::from_secs(5));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The differential corpus: `sql/*.sql` on memtx and vinyl, and on each back end, against PostgreSQL 15's recorded answers.
 //!
-//! `sql/record` runs the statements on PostgreSQL and writes the answers to `.out`: notices, column names with type ids, rows
+//! `make record` runs the statements on PostgreSQL and writes the answers to `.out`: notices, column names with type ids, rows
 //! and tag, or the error with SQLSTATE, position, message, detail and hint. A forced back end may answer 0A000 where the automatic
 //! one does not: not every statement can run on both. A last pass sends every statement through the extended protocol.
 
@@ -57,9 +57,9 @@ fn compare(connect: impl Fn() -> Client, ways: &[&str]) {
     let (mut wrong, mut compared, mut failures) = (String::new(), 0, 0);
     for file in files() {
         let name = file.file_stem().expect("a file").to_string_lossy().into_owned();
-        let expected = answers(&std::fs::read_to_string(file.with_extension("out")).expect("run sql/record first"));
+        let expected = answers(&std::fs::read_to_string(file.with_extension("out")).expect("run `make record` first"));
         let statements = statements(&file);
-        assert_eq!(statements.len(), expected.len(), "{name}: run sql/record again");
+        assert_eq!(statements.len(), expected.len(), "{name}: run `make record` again");
         for engine in ENGINES {
             for way in ways.iter().filter(|way| !is_spread(way) || engine == ENGINES[0]) {
                 let mut run = Run::new(connect(), engine, way);

@@ -56,6 +56,21 @@ fn nothing_is_left_undone() {
     }
 }
 
+/// Cargo would not run unit tests in a crate whose manifest turns their test binary off.
+#[test]
+fn targets_without_a_test_binary_have_no_unit_tests() {
+    let metadata = cargo_metadata::MetadataCommand::new().no_deps().exec().expect("cargo metadata");
+    let sources = files("rs");
+    let targets = metadata.packages.iter().flat_map(|package| &package.targets);
+    for target in targets.filter(|target| !target.test && (target.is_lib() || target.is_bin())) {
+        let file = target.src_path.strip_prefix(&metadata.workspace_root).expect("inside the workspace");
+        let scope = root().join(if target.is_lib() { file.parent().expect("a directory") } else { file });
+        for path in sources.iter().filter(|path| path.starts_with(&scope)) {
+            assert!(!read(path).contains("#[cfg(test)]"), "{} has tests, but `test = false`", path.display());
+        }
+    }
+}
+
 #[test]
 fn every_crate_opens_with_an_essay() {
     let opens = |path: &PathBuf| {

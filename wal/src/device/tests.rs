@@ -13,7 +13,7 @@ fn on_every_device(test: impl Fn(&mut dyn LogDevice, Arc<dyn DiskFile>, &dyn Fn(
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let devices: [(&str, Option<Box<dyn LogDevice>>); 2] = [
         ("portable", Some(Box::new(PortableDevice::new().expect("a thread")))),
-        // A sandbox without io_uring can't run this part.
+        // Without io_uring this part does not run; the tests in `uring.rs` report the skip.
         ("uring", UringDevice::new().ok().map(|device| Box::new(device) as Box<dyn LogDevice>)),
     ];
     for (name, device) in devices {

@@ -263,6 +263,11 @@ mod tests {
         SimDisk::new().open(std::path::Path::new("/x"), OpenMode::Create).expect("create")
     }
 
+    /// Containers often forbid `io_uring`. `.config/nextest.toml` shows the output of the tests that call this function.
+    fn device_or_skip() -> Option<UringDevice> {
+        UringDevice::new().inspect_err(|error| eprintln!("SKIPPED: io_uring is not available: {error}")).ok()
+    }
+
     fn ten_bytes(sync: bool) -> LogWrite {
         LogWrite { file: simulated_file(), offset: 0, buffer: Buffer::from(&[0; 10][..]), skip: 0, sync }
     }
@@ -315,7 +320,7 @@ mod tests {
     /// Through the system's memory and past it, each way over what the other wrote.
     #[test]
     fn direct_writes_and_others_see_each_other() {
-        let Ok(mut device) = UringDevice::new() else { return };
+        let Some(mut device) = device_or_skip() else { return };
         let temporary = tempfile::tempdir().expect("a temporary directory");
         let file = RealDisk.open(&temporary.path().join("file"), OpenMode::CreateNew).expect("create");
         let mut expected = vec![0; 1 << 20];
@@ -342,7 +347,7 @@ mod tests {
     /// The sync behind a write that failed does not happen, and nothing of it is left for the next write.
     #[test]
     fn a_failed_direct_write_is_told_once() {
-        let Ok(mut device) = UringDevice::new() else { return };
+        let Some(mut device) = device_or_skip() else { return };
         let temporary = tempfile::tempdir().expect("a temporary directory");
         let path = temporary.path().join("file");
         let write = |mode| {
@@ -358,7 +363,7 @@ mod tests {
 
     #[test]
     fn a_simulated_file_is_refused() {
-        let Ok(mut device) = UringDevice::new() else { return };
+        let Some(mut device) = device_or_skip() else { return };
         device.submit(ten_bytes(true)).expect_err("no descriptor");
     }
 }

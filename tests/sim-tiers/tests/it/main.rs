@@ -1,5 +1,6 @@
 //! Tests on the simulator of sharded clusters. They share one binary because each binary links DataFusion.
 
+mod bugs;
 mod costs;
 mod held_up;
 mod leaving;
