@@ -52,6 +52,7 @@ mod planned;
 mod position;
 pub mod procedure;
 pub mod quantified;
+pub mod run_as;
 mod settings;
 mod stack;
 pub mod stages;

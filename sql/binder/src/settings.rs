@@ -174,6 +174,8 @@ pub struct Flags {
     pub sequences: bool,
     /// Shows what other sessions do, or what this one has open.
     pub sessions: bool,
+    /// The role whose privileges decide which sessions `pg_stat_activity` shows in full, if not the current user.
+    pub activity_reader: Option<Oid>,
     /// Shows how much tables have.
     pub sizes: bool,
     /// Shows how the database's clusters are.

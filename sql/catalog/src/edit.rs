@@ -170,7 +170,13 @@ impl<'a> Edit<'a> {
             self.put(Kind::Sequence, sequence.oid, &row)?;
         }
         if self.catalog.relation_by_oid(sequence.oid).is_none() {
-            self.own(Rights::Sequence, sequence.schema, sequence.oid)?;
+            // The sequence of a column belongs to the table's owner, whichever role adds the column.
+            let table = sequence.owned_by.and_then(|(table, _)| self.catalog.table(table));
+            let owner = table.map_or(self.creator, |table| self.catalog.owner(class::RELATION, table.oid));
+            let creator = std::mem::replace(&mut self.creator, owner);
+            let owned = self.own(Rights::Sequence, sequence.schema, sequence.oid);
+            self.creator = creator;
+            owned?;
         }
         let sequence = Arc::new(sequence);
         self.catalog.remove(sequence.oid);

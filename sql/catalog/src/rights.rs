@@ -15,6 +15,7 @@ use crate::functions::OWNER;
 use crate::notes::Statistics;
 use crate::role::{DATABASE_OWNER, Identity, READ_ALL_DATA, WRITE_ALL_DATA};
 use crate::schema::{Oid, Relation, Table};
+use crate::shared::Shared;
 use crate::snapshot::Catalog;
 use crate::spaces::rights_key;
 use crate::stored;
@@ -425,7 +426,7 @@ impl Catalog {
         }
         if let Some(Relation::System(relation)) = self.relation_by_oid(object) {
             let secret = matches!(relation.name, "pg_authid" | "pg_shadow" | "pg_statistic" | "pg_user_mapping");
-            let read = if secret { Privileges::NONE } else { Privileges::SELECT };
+            let read = if secret && !who.has(READ_ALL_DATA) { Privileges::NONE } else { Privileges::SELECT };
             return (wanted.within(read), Privileges::NONE);
         }
         if kind == Kind::Schema && (object == Oid::PG_CATALOG || object == Oid::INFORMATION_SCHEMA) {
@@ -451,6 +452,15 @@ impl Catalog {
             held = held.and(if schema { Privileges::USAGE } else { write });
         }
         (wanted.within(held), wanted.within(grantable))
+    }
+
+    /// [`Self::held`] for this catalog's database. The stored grants name the bootstrap superuser as its owner; the
+    /// actual owner is in `shared`, and has all privileges.
+    pub fn held_on_database(&self, shared: &Shared, who: &Identity, wanted: Privileges) -> (Privileges, Privileges) {
+        match who.has(shared.owner_of(self.home.database)) {
+            true => (wanted, wanted),
+            false => self.held(who, Kind::Database, self.home.database, wanted),
+        }
     }
 
     /// Has `who` all of these privileges?

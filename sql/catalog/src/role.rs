@@ -26,6 +26,10 @@ pub const DATABASE_OWNER: Oid = Oid(6171);
 pub const READ_SERVER_FILES: Oid = Oid(4569);
 /// `pg_write_server_files`
 pub const WRITE_SERVER_FILES: Oid = Oid(4570);
+/// `pg_read_all_stats`
+pub const READ_ALL_STATS: Oid = Oid(3375);
+/// `pg_monitor`, which includes `pg_read_all_stats`.
+pub const MONITOR: Oid = Oid(3373);
 /// `pg_checkpoint`
 pub const CHECKPOINT: Oid = Oid(4544);
 /// `pg_signal_backend`
@@ -187,8 +191,12 @@ impl Shared {
         if roles.contains(&self.owner_of(database)) {
             roles.push(DATABASE_OWNER);
         }
-        let superuser = role == OWNER || self.role_by_oid(role).is_some_and(|role| role.superuser);
-        Identity { role, superuser, roles: roles.into() }
+        Identity { role, superuser: self.is_superuser(role), roles: roles.into() }
+    }
+
+    /// Whether a role is a superuser. The bootstrap superuser has no stored attributes.
+    pub fn is_superuser(&self, role: Oid) -> bool {
+        role == OWNER || self.role_by_oid(role).is_some_and(|role| role.superuser)
     }
 
     /// Adds a role.

@@ -8,14 +8,16 @@ use std::time::{Duration, Instant};
 use cairn_sql_binder::utility::{DatabaseCommand, DatabaseOptions, DefaultsChange};
 use cairn_sql_catalog::functions::OWNER;
 use cairn_sql_catalog::functions::size::SizesThere;
-use cairn_sql_catalog::rights::{Kind, Privileges};
+use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_catalog::shared::{Copied, Defaults, FIRST_DATABASE, Home, Shared};
 use cairn_sql_catalog::system::DatabaseNow;
 use cairn_sql_catalog::{Catalog, CatalogError, Edit, Oid, large_objects};
 use cairn_sql_short::ddl::Task;
 use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::Access;
 
 use crate::asked::LEAVING;
+use crate::authorize::{authorize_database, authorize_defaults, may_store_default};
 use crate::client::{Client, Severity};
 use crate::core::{Core, EngineEntry};
 use crate::ddl::Setback;
@@ -86,8 +88,8 @@ impl Database {
 #[derive(Clone, Debug)]
 pub(crate) struct SharedChange {
     pub(crate) shared: Arc<Shared>,
-    /// The catalog of a new one.
-    made: Option<Arc<Catalog>>,
+    /// Catalogs of other databases that it has created or changed, oldest first.
+    catalogs: Vec<Arc<Catalog>>,
 }
 
 impl Core {
@@ -127,9 +129,7 @@ impl Core {
     pub(crate) fn check_connects(&self, role: Oid, database: &Rc<Database>, name: &str) -> Result<(), SqlError> {
         let shared = self.shared.borrow();
         let identity = shared.identity(role, database.oid);
-        if identity.has(shared.owner_of(database.oid))
-            || database.catalog().may(&identity, Kind::Database, database.oid, Privileges::CONNECT)
-        {
+        if !database.catalog().held_on_database(&shared, &identity, Privileges::CONNECT).0.is_empty() {
             return Ok(());
         }
         let message = format!("permission denied for database \"{name}\"");
@@ -163,7 +163,7 @@ impl Core {
 
     /// What databases share has changed: new ones open, old ones are gone.
     pub(crate) fn publish_shared(&self, change: SharedChange) {
-        let SharedChange { shared, made } = change;
+        let SharedChange { shared, catalogs } = change;
         let mut databases = self.databases.borrow_mut();
         databases.retain(|oid, database| {
             let stays = *oid == FIRST_DATABASE || shared.databases.iter().any(|made| made.oid() == *oid);
@@ -173,9 +173,21 @@ impl Core {
             }
             stays
         });
-        if let Some(catalog) = made {
-            let database = Database::new(Arc::unwrap_or_clone(catalog));
-            databases.insert(database.oid, database);
+        for catalog in catalogs.into_iter().map(Arc::unwrap_or_clone) {
+            let oid = catalog.home.database;
+            match databases.get(&oid) {
+                Some(database) => database.publish(catalog),
+                None => drop(databases.insert(oid, Database::new(catalog))),
+            }
+        }
+        // Cached plans depend on the roles of the owners of views and functions, and on the owner of the database.
+        let before = self.shared.borrow().clone();
+        for database in databases.values() {
+            if before.roles != shared.roles || before.owner_of(database.oid) != shared.owner_of(database.oid) {
+                let mut catalog = Catalog::clone(&database.catalog());
+                catalog.renew_version();
+                database.publish(catalog);
+            }
         }
         drop(databases);
         *self.shared.borrow_mut() = shared;
@@ -203,6 +215,13 @@ impl Session {
         own.map_or_else(|| self.core.shared.borrow().clone(), |own| own.shared.clone())
     }
 
+    /// The catalog of another database, including this transaction's changes to it.
+    pub(crate) fn catalog_of(&self, database: Oid) -> Option<Arc<Catalog>> {
+        let own = self.state.active_ref().and_then(|active| active.shared.as_ref());
+        let changed = own.and_then(|own| own.catalogs.iter().rfind(|catalog| catalog.home.database == database));
+        changed.cloned().or_else(|| self.core.databases.borrow().get(&database).map(|found| found.catalog()))
+    }
+
     /// 25001 where a statement would be one of several in a transaction.
     pub(crate) fn check_outside_block(&self, command: &str, wish: Wish<'_>) -> Result<(), SqlError> {
         let refused = |how: &str| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{command} {how}")));
@@ -213,8 +232,8 @@ impl Session {
         }
     }
 
-    /// Changes what databases share, in this transaction; `base` is the catalog that `change` edits. What it answers is the
-    /// catalog of a new database.
+    /// Changes what databases share, in this transaction; `base` is the catalog that `change` edits. It
+    /// returns the catalog of another database if it has created or changed one.
     pub(crate) async fn change_shared<T>(
         &mut self,
         base: &Catalog,
@@ -228,7 +247,9 @@ impl Session {
             let done = core.with_shard(|shard| change(&mut shared, &mut Edit::new(shard, &mut active.txn, base)));
             match done {
                 Ok((made, answer)) => {
-                    active.shared = Some(SharedChange { shared: Arc::new(shared), made: made.map(Arc::new) });
+                    let mut catalogs = active.shared.take().map(|earlier| earlier.catalogs).unwrap_or_default();
+                    catalogs.extend(made.map(Arc::new));
+                    active.shared = Some(SharedChange { shared: Arc::new(shared), catalogs });
                     return Ok(answer);
                 }
                 Err(CatalogError::Queued(ticket)) => {
@@ -260,9 +281,9 @@ impl Session {
         self.begin_statement()?;
         self.check_writable(tag)?;
         self.lock_catalog(deadline).await?;
+        authorize_database(self, command)?;
         match command {
             DatabaseCommand::Create { name, template, owner, options } => {
-                self.check_creates_databases()?;
                 let owner = owner.as_ref().map(|owner| self.role(owner)).transpose()?;
                 self.create_database(name, template.as_deref(), owner, options, deadline).await?;
             }
@@ -273,14 +294,12 @@ impl Session {
                     client.notice(Severity::Notice, &notice);
                 } else {
                     let oid = self.made(name)?;
-                    self.check_owns_database(oid, name)?;
                     self.drop_database(name, deadline).await?;
                     Box::pin(self.drop_database_there(oid, client)).await?;
                 }
             }
             DatabaseCommand::Rename { name, to } => {
                 let oid = self.made(name)?;
-                self.check_owns_database(oid, name)?;
                 self.check_new_name(to)?;
                 if oid == self.database.oid {
                     return Err(SqlError::unsupported_message("current database cannot be renamed").into());
@@ -301,12 +320,10 @@ impl Session {
                 }
                 let owner = self.role(owner)?;
                 let oid = self.made(name)?;
-                self.check_owns_database(oid, name)?;
                 self.alter_database(oid, deadline, |database| database.owner = Some(owner.0)).await?;
             }
             DatabaseCommand::Alter { name, options } => {
                 let oid = self.made(name)?;
-                self.check_owns_database(oid, name)?;
                 if options.closed == Some(true) && oid == self.database.oid {
                     let message = "cannot disallow connections for current database";
                     return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).into());
@@ -325,7 +342,15 @@ impl Session {
             _ => return Ok(()),
         };
         let Some(oid) = self.find_made(name).filter(|oid| *oid != self.database.oid) else { return Ok(()) };
-        if let DatabaseCommand::Drop { force: true, .. } = command {
+        if self.modes().access == Access::ReadOnly {
+            return Ok(());
+        }
+        if let DatabaseCommand::Drop { .. } = command {
+            self.check_droppable(oid, name)?;
+        }
+        // A prepared transaction makes the command fail, so no session is terminated then.
+        let has_prepared = self.core.prepared.table().values().any(|prepared| prepared.database == oid.0);
+        if matches!(command, DatabaseCommand::Drop { force: true, .. }) && !has_prepared {
             let found = self.core.databases.borrow().get(&oid).cloned();
             let others = found.map(|database| self.core.sessions.in_database(&database, self.process));
             for process in others.unwrap_or_default() {
@@ -348,27 +373,12 @@ impl Session {
         self.change_shared(&base, deadline, alter).await
     }
 
-    fn check_creates_databases(&self) -> Result<(), SqlError> {
-        let who = self.who();
-        if who.identity.superuser || self.shared().role_by_oid(who.identity.role).is_some_and(|role| role.create_db) {
-            return Ok(());
-        }
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to create database"))
-    }
-
-    fn check_owns_database(&self, database: Oid, name: &str) -> Result<(), SqlError> {
-        if self.who().identity.has(self.shared().owner_of(database)) {
-            return Ok(());
-        }
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be owner of database {name}")))
-    }
-
     fn find_made(&self, name: &str) -> Option<Oid> {
         self.shared().database(name).map(cairn_sql_catalog::shared::Database::oid)
     }
 
     /// The database of this name.
-    fn made(&self, name: &str) -> Result<Oid, SqlError> {
+    pub(crate) fn made(&self, name: &str) -> Result<Oid, SqlError> {
         match self.find_made(name) {
             Some(oid) => Ok(oid),
             None if self.database.oid == FIRST_DATABASE && *name == self.presence.database_name => Ok(FIRST_DATABASE),
@@ -492,17 +502,22 @@ impl Session {
         }
     }
 
-    async fn drop_database(&mut self, name: &str, deadline: Option<Instant>) -> Result<(), Failure> {
-        let oid = self.made(name)?;
+    fn check_droppable(&self, oid: Oid, name: &str) -> Result<(), SqlError> {
         if oid == self.database.oid {
-            return Err(SqlError::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database").into());
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
         }
         if oid == FIRST_DATABASE {
-            return Err(SqlError::unsupported(format!("dropping the first database, \"{name}\"")).into());
+            return Err(SqlError::unsupported(format!("dropping the first database, \"{name}\"")));
         }
         if self.shared().databases.iter().any(|made| made.oid() == oid && made.template) {
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database").into());
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
         }
+        Ok(())
+    }
+
+    async fn drop_database(&mut self, name: &str, deadline: Option<Instant>) -> Result<(), Failure> {
+        let oid = self.made(name)?;
+        self.check_droppable(oid, name)?;
         let dropped = self.check_nobody_in("database", name, oid, deadline).await?.catalog();
         let (base, own) = (self.catalog(), dropped.clone());
         let remove = |shared: &mut Shared, edit: &mut Edit<'_>| shared.remove(edit, &own).map(|()| (None, ()));
@@ -522,26 +537,20 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<&'static str, Failure> {
         let tag = if role.is_some() { "ALTER ROLE" } else { "ALTER DATABASE" };
-        let database = match database {
-            None => Oid(0),
-            Some(name) if *name == self.presence.database_name => self.database.oid,
-            Some(name) => match self.find_made(name) {
-                Some(oid) => oid,
-                None if self.core.is_first(&self.shared(), name) => FIRST_DATABASE,
-                None => return Err(no_database(name).into()),
-            },
-        };
-        let role = match role {
-            Some("") | None => Oid(0),
-            Some(role) => self.role(role)?,
-        };
         self.ensure_transaction(None)?;
         self.begin_statement()?;
         self.check_writable(tag)?;
         self.lock_catalog(deadline).await?;
+        authorize_defaults(self, database, role, change)?;
+        let database = database.map_or(Ok(Oid(0)), |name| self.made(name))?;
+        let role = match role {
+            Some("") | None => Oid(0),
+            Some(role) => self.role(role)?,
+        };
         let mut values = self.shared().defaults_of(database, role).to_vec();
         match change {
-            DefaultsChange::ResetAll => values.clear(),
+            DefaultsChange::ResetAll if self.who().identity.superuser => values.clear(),
+            DefaultsChange::ResetAll => values.retain(|(name, _)| !may_store_default(name)),
             DefaultsChange::Set(name, None) => values.retain(|(own, _)| !own.eq_ignore_ascii_case(name)),
             DefaultsChange::Set(name, Some(words)) => {
                 let value = crate::utility::joined(name, words)?;

@@ -10,7 +10,7 @@ use cairn_txn::Access;
 
 use crate::block::Modes;
 use crate::core::Core;
-use crate::role::{OwnShared, Who, current_user, is_first, who};
+use crate::role::{IS_SUPERUSER, OwnShared, Who, current_user, is_first, who};
 use crate::sessions::Presence;
 use crate::settings::{Settings, definition};
 
@@ -55,6 +55,11 @@ impl<'a> LazyFacts<'a> {
         }
     }
 
+    /// Whether the session is a participant in a coordinator's transactions.
+    pub(crate) fn is_participant(&self) -> bool {
+        self.presence.participant.get()
+    }
+
     /// Is the transaction READ ONLY?
     pub(crate) fn is_read_only(&self) -> bool {
         self.modes.access == Access::ReadOnly
@@ -80,7 +85,10 @@ impl<'a> LazyFacts<'a> {
         let Presence { user, process, origin, .. } = self.presence;
         let shared = self.own.clone().unwrap_or_else(|| self.core.shared.borrow().clone());
         let owner = &self.core.config.owner;
-        let Who { login_name, identity, name, .. } = who(self.settings, self.presence, &shared, owner);
+        let who = who(self.settings, self.presence, &shared, owner);
+        let mut settings = self.settings_now();
+        settings.insert(IS_SUPERUSER.to_owned(), who.is_superuser_setting().to_owned());
+        let Who { login_name, identity, name, .. } = who;
         let owner = if self.presence.role.get() == OWNER { user } else { owner };
         Facts {
             user: name,
@@ -91,7 +99,7 @@ impl<'a> LazyFacts<'a> {
             process: *process,
             started_at: self.core.config.started_at,
             search_path: search_path(self.settings, self.presence, self.catalog),
-            settings: self.settings_now(),
+            settings,
             engines: self.core.engines.clone(),
             sizes_there: self.presence.database.sizes_there.borrow().clone(),
             positions: rustc_hash::FxHashMap::default(),
@@ -120,6 +128,8 @@ impl<'a> LazyFacts<'a> {
 /// Schemas of `search_path` that exist; those that it does not name first: the session's temporary one, then pg_catalog.
 pub(crate) fn search_path(settings: &Settings, presence: &Presence, catalog: &Catalog) -> Vec<Oid> {
     let (user, temporary) = (current_user(settings, presence), Oid::temporary_schema(presence.process));
+    let switched = presence.switched.borrow();
+    let user = switched.as_ref().map_or(user, |switched| &switched.name);
     let mut path: Vec<Oid> = Vec::new();
     for name in &settings.decoded().search_path {
         let name = if name == "$user" { user } else { name };

@@ -1,9 +1,11 @@
 //! Functions that need the session: sequences, settings, identity; and the catalog's own functions.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use cairn_sql_catalog::functions::{self as catalog_functions, FOR_SUPERUSERS, Facts};
+use cairn_sql_binder::run_as;
+use cairn_sql_catalog::functions::{self as catalog_functions, FOR_SUPERUSERS, Facts, OWNER};
 use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::{Relation, Sequence};
@@ -20,12 +22,15 @@ use rustc_hash::FxHashMap;
 
 use crate::aside::Patience;
 use crate::asked::Asked;
+use crate::authorize::check_parameter;
 use crate::core::Core;
 use crate::domains::Domains;
 use crate::facts::LazyFacts;
+use crate::role::role_is_fixed;
 use crate::set_config::{SetConfig, SettingWish, SettingWishes};
 use crate::settings::definition;
 use crate::settings::{Definition, definitions};
+use crate::statement_calls::CALL_AS_ROLE;
 use crate::two_phase::PreparedTransactions;
 
 /// What a session remembers of the sequences it used, for `currval` and `lastval`.
@@ -91,33 +96,66 @@ pub(crate) struct SessionHost<'a> {
     pub(crate) patience: Patience<'a>,
 }
 
+/// The role that a call runs as.
+#[derive(Clone, Copy)]
+struct Caller<'a> {
+    /// The role that replaces the session's current user: see [`run_as`].
+    definer: Option<Oid>,
+    /// `None` for a superuser.
+    guarded: Option<&'a Identity>,
+}
+
+impl Caller<'_> {
+    /// The session's facts with this role as the current user.
+    fn facts<'f>(self, catalog: &Catalog, facts: &'f Facts) -> Cow<'f, Facts> {
+        let Some(role) = self.definer else { return Cow::Borrowed(facts) };
+        let identity = facts.shared.identity(role, catalog.home.database);
+        Cow::Owned(Facts { user: facts.role_name(role).unwrap_or_default(), identity, ..facts.clone() })
+    }
+
+    /// `set_config` takes effect later, when the current user may be another role, so the call itself is checked too.
+    fn check_set_config(self, name: &str, participant: bool) -> Result<(), SqlError> {
+        let is_role = ["role", "session_authorization"].iter().any(|role| name.eq_ignore_ascii_case(role));
+        if is_role && self.definer.is_some() {
+            return Err(role_is_fixed(name, false));
+        }
+        check_parameter(name, participant, || self.guarded.is_none())
+    }
+}
+
 impl SessionHost<'_> {
     /// The value of a call that runs no statements.
     fn answer(
         &self,
+        caller: Caller<'_>,
         function: &'static Function,
         context: &EvalContext<'_>,
         args: &[Datum],
     ) -> Result<Datum, SqlError> {
         match function.name {
-            "nextval" => self.next_value(args),
-            "currval" => self.current_value(args),
-            "lastval" => self.last_value(),
-            "setval" => self.set_value(args),
-            "set_config" => self.set_config(args),
+            "nextval" => self.next_value(caller, args),
+            "currval" => self.current_value(caller, args),
+            "lastval" => self.last_value(caller),
+            "setval" => self.set_value(caller, args),
+            "set_config" => self.set_config(caller, args),
             "pg_stat_reset" => {
                 self.facts.forget_counts();
                 Ok(Datum::text(""))
             }
             "pg_export_snapshot" => Ok(self.facts.snapshot().map_or(Datum::Null, Datum::text)),
             "pg_sequence_last_value" => {
-                let position = self.core.sequences.borrow().position(&*self.sequence(args.first())?);
+                let sequence = self.sequence(args.first())?;
+                self.check_sequence(caller, &sequence, Privileges::USAGE.and(Privileges::SELECT))?;
+                let position = self.core.sequences.borrow().position(&sequence);
                 Ok(if position.called { Datum::Int8(position.last) } else { Datum::Null })
             }
             "pg_notification_queue_usage" => Ok(Datum::Float8(self.core.hub.borrow().usage())),
             name => match self.asked.call(name, args, self.core.now()) {
                 Some(answer) => answer,
-                None => catalog_functions::call(self.catalog, self.facts.get(), function, context, args),
+                None => {
+                    let facts = caller.facts(self.catalog, self.facts.get());
+                    catalog_functions::call(self.catalog, &facts, function, context, args)
+                }
             },
         }
     }
@@ -138,14 +176,9 @@ impl SessionHost<'_> {
         }
     }
 
-    /// 42501 unless whoever asks has one of these privileges. Those of an identity column are used by whoever writes there.
-    fn check_sequence(&self, sequence: &Sequence, wanted: Privileges) -> Result<(), SqlError> {
-        let Some(who) = self.facts.guarded() else { return Ok(()) };
-        let is_identity = |(table, column): (Oid, usize)| {
-            self.catalog.table(table).is_some_and(|table| table.columns[column].identity.is_some())
-        };
-        let held = self.catalog.held(who, Kind::Sequence, sequence.oid, wanted).0;
-        if !held.is_empty() || sequence.owned_by.is_some_and(is_identity) {
+    /// 42501 unless the caller has one of these privileges.
+    fn check_sequence(&self, caller: Caller<'_>, sequence: &Sequence, wanted: Privileges) -> Result<(), SqlError> {
+        if caller.guarded.is_none_or(|who| !self.catalog.held(who, Kind::Sequence, sequence.oid, wanted).0.is_empty()) {
             return Ok(());
         }
         let message = format!("permission denied for sequence {}", sequence.name);
@@ -161,9 +194,9 @@ impl SessionHost<'_> {
         Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message))
     }
 
-    fn next_value(&self, args: &[Datum]) -> Result<Datum, SqlError> {
+    fn next_value(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         let sequence = self.sequence(args.first())?;
-        self.check_sequence(&sequence, Privileges::USAGE.and(Privileges::UPDATE))?;
+        self.check_sequence(caller, &sequence, Privileges::USAGE.and(Privileges::UPDATE))?;
         self.check_movable(&sequence, "nextval")?;
         let mut sequences = self.core.sequences.borrow_mut();
         let before = sequences.position(&sequence);
@@ -176,9 +209,9 @@ impl SessionHost<'_> {
         Ok(Datum::Int8(value))
     }
 
-    fn current_value(&self, args: &[Datum]) -> Result<Datum, SqlError> {
+    fn current_value(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         let sequence = self.sequence(args.first())?;
-        self.check_sequence(&sequence, Privileges::USAGE.and(Privileges::SELECT))?;
+        self.check_sequence(caller, &sequence, Privileges::USAGE.and(Privileges::SELECT))?;
         let memory = self.memory.borrow();
         memory.last_of.get(&sequence.oid).map(|value| Datum::Int8(*value)).ok_or_else(|| {
             let message = format!("currval of sequence \"{}\" is not yet defined in this session", sequence.name);
@@ -186,17 +219,20 @@ impl SessionHost<'_> {
         })
     }
 
-    fn last_value(&self) -> Result<Datum, SqlError> {
+    fn last_value(&self, caller: Caller<'_>) -> Result<Datum, SqlError> {
         let memory = self.memory.borrow();
-        let last = memory.last_used.filter(|oid| self.catalog.sequence(*oid).is_some());
-        last.and_then(|oid| memory.last_of.get(&oid)).map(|value| Datum::Int8(*value)).ok_or_else(|| {
+        let last = memory.last_used.and_then(|oid| self.catalog.sequence(oid));
+        if let Some(sequence) = last {
+            self.check_sequence(caller, sequence, Privileges::USAGE.and(Privileges::SELECT))?;
+        }
+        last.and_then(|sequence| memory.last_of.get(&sequence.oid)).map(|value| Datum::Int8(*value)).ok_or_else(|| {
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "lastval is not yet defined in this session")
         })
     }
 
-    fn set_value(&self, args: &[Datum]) -> Result<Datum, SqlError> {
+    fn set_value(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         let sequence = self.sequence(args.first())?;
-        self.check_sequence(&sequence, Privileges::UPDATE)?;
+        self.check_sequence(caller, &sequence, Privileges::UPDATE)?;
         self.check_movable(&sequence, "setval")?;
         let (value, called) = match args {
             [_, Datum::Int8(value)] => (*value, true),
@@ -217,8 +253,9 @@ impl SessionHost<'_> {
         Ok(Datum::Int8(value))
     }
 
-    fn set_config(&self, args: &[Datum]) -> Result<Datum, SqlError> {
+    fn set_config(&self, caller: Caller<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         let wish = asked_setting(args)?;
+        caller.check_set_config(&wish.0, self.facts.is_participant())?;
         let kept = self.facts.settings().kept_as(&wish.0, wish.1.as_deref())?;
         self.set_config.borrow_mut().add([wish]);
         Ok(Datum::text(kept))
@@ -267,16 +304,28 @@ fn check_call(who: Option<&Identity>, asked: &Asked, name: &str, args: &[Datum])
 
 impl Host for SessionHost<'_> {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-        check_call(self.facts.guarded(), self.asked, function.name, args)?;
+        let (definer, own) = run_as::split(function, args);
+        // Identity columns draw each value as the bootstrap superuser, so that case avoids the lookup.
+        let identity = definer.filter(|role| *role != OWNER);
+        let identity = identity.map(|role| self.facts.get().shared.identity(role, self.catalog.home.database));
+        let guarded = match definer {
+            Some(_) => identity.as_ref().filter(|who| !who.superuser),
+            None => self.facts.guarded(),
+        };
+        let caller = Caller { definer, guarded };
+        check_call(guarded, self.asked, function.name, own)?;
         let name = function.name;
         let stops = is_of_large_objects(name) || procedure::is_call(name);
         match self.patience {
-            Patience::Hands(aside) if stops => aside.calls.answer(name, args),
+            Patience::Hands(aside) if definer.is_some() && procedure::is_call(name) => {
+                aside.calls.answer(CALL_AS_ROLE, args)
+            }
+            Patience::Hands(aside) if stops => aside.calls.answer(name, own),
             _ if stops => Err(SqlError::unsupported(format!("{name}() here"))),
             Patience::Hands(aside) if function.volatility == Volatility::Volatile => {
-                aside.calls.draw(name, args, || self.answer(function, context, args))
+                aside.calls.draw(name, args, || self.answer(caller, function, context, own))
             }
-            _ => self.answer(function, context, args),
+            _ => self.answer(caller, function, context, own),
         }
     }
 
@@ -381,7 +430,11 @@ impl PoolHost {
 
 impl Host for PoolHost {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-        check_call(Some(&self.facts.identity).filter(|who| !who.superuser), &self.asked, function.name, args)?;
+        let (definer, args) = run_as::split(function, args);
+        let identity = definer.map(|role| self.facts.shared.identity(role, self.catalog.home.database));
+        let guarded = Some(identity.as_ref().unwrap_or(&self.facts.identity)).filter(|who| !who.superuser);
+        let caller = Caller { definer, guarded };
+        check_call(guarded, &self.asked, function.name, args)?;
         match function.name {
             "nextval" | "currval" | "lastval" | "setval" => {
                 let what = format!("{}() in a query that needs the analytics executor", function.name);
@@ -395,6 +448,8 @@ impl Host for PoolHost {
             }
             "set_config" => {
                 let wish = asked_setting(args)?;
+                // The session checks the parameters of participants when it applies the change.
+                caller.check_set_config(&wish.0, true)?;
                 let kept = kept_as(&wish.0, wish.1.as_deref())?;
                 if let Ok(mut asked) = self.set_config.lock() {
                     asked.push(wish);
@@ -407,7 +462,10 @@ impl Host for PoolHost {
                     self.asked.let_go();
                     answer
                 }
-                None => catalog_functions::call(&self.catalog, &self.facts, function, context, args),
+                None => {
+                    let facts = caller.facts(&self.catalog, &self.facts);
+                    catalog_functions::call(&self.catalog, &facts, function, context, args)
+                }
             },
         }
     }

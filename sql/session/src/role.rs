@@ -20,12 +20,13 @@ use cairn_sql_catalog::{Catalog, Edit, Oid};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, io, password};
 
+use crate::authorize::authorize_role;
 use crate::client::{Client, Severity};
 use crate::ddl::{Work, stop};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::sessions::Presence;
-use crate::settings::{Settings, definition};
+use crate::settings::Settings;
 
 /// Who a session is.
 #[derive(Clone, Debug)]
@@ -36,7 +37,19 @@ pub(crate) struct Who {
     /// `current_user`
     pub(crate) identity: Identity,
     pub(crate) name: String,
+    /// Whether the role chosen by SET ROLE is a superuser. A [role switch](crate::role_switch) does not change this.
+    is_superuser: bool,
 }
+
+impl Who {
+    /// The value of the parameter `is_superuser`.
+    pub(crate) fn is_superuser_setting(&self) -> &'static str {
+        if self.is_superuser { "on" } else { "off" }
+    }
+}
+
+/// The parameter that shows [`Who::is_superuser_setting`].
+pub(crate) const IS_SUPERUSER: &str = "is_superuser";
 
 /// No role: may do nothing.
 const NOBODY: Oid = Oid(0);
@@ -68,11 +81,17 @@ pub(crate) fn who(settings: &Settings, presence: &Presence, shared: &Shared, own
             (role, name) = (found, wanted);
         }
     }
+    let is_superuser = shared.is_superuser(role);
+    let switched = presence.switched.borrow();
+    if let Some(switched) = &*switched {
+        (role, name) = (switched.role, &switched.name);
+    }
     let identity = shared.identity(role, database);
-    Who { login, login_name: login_name.to_owned(), identity, name: name.to_owned() }
+    Who { login, login_name: login_name.to_owned(), identity, name: name.to_owned(), is_superuser }
 }
 
-/// `current_user`, without all the rest.
+/// The name of the current user outside any role switch. Cache keys can use it together with
+/// [`Session::stamp_of_privileges`], which identifies a switch.
 pub(crate) fn current_user<'a>(settings: &'a Settings, presence: &'a Presence) -> &'a str {
     let decoded = settings.decoded();
     decoded.role.as_deref().or(decoded.login.as_deref()).unwrap_or(&presence.user)
@@ -81,16 +100,16 @@ pub(crate) fn current_user<'a>(settings: &'a Settings, presence: &'a Presence) -
 /// Is this the first role, which may do everything, so that nobody needs to ask further?
 pub(crate) fn is_first(settings: &Settings, presence: &Presence) -> bool {
     let decoded = settings.decoded();
-    presence.role.get() == OWNER && decoded.role.is_none() && decoded.login.is_none()
+    presence.role.get() == OWNER
+        && decoded.role.is_none()
+        && decoded.login.is_none()
+        && presence.switched.borrow().is_none()
 }
 
-/// 42501 for a setting that only superusers change.
-pub(crate) fn check_setting(name: &str, is_superuser: impl FnOnce() -> bool) -> Result<(), SqlError> {
-    let is_guarded = definition(name).is_some_and(|definition| definition.context == "superuser");
-    match is_guarded && !is_superuser() {
-        true => Err(denied(format!("permission denied to set parameter \"{name}\""))),
-        false => Ok(()),
-    }
+/// 42501 for a change of `role` or `session_authorization` during a role switch.
+pub(crate) fn role_is_fixed(parameter: &str, restricted: bool) -> SqlError {
+    let place = if restricted { "security-restricted operation" } else { "security-definer function" };
+    denied(format!("cannot set parameter \"{parameter}\" within {place}"))
 }
 
 fn denied(message: impl Into<String>) -> SqlError {
@@ -149,7 +168,8 @@ impl Session {
             return 0;
         }
         let who = self.who();
-        if who.identity.superuser {
+        // During a role switch, `$user` and CURRENT_USER in DDL name another role even for a superuser.
+        if who.identity.superuser && self.presence.switched.borrow().is_none() {
             return 0;
         }
         let mut hasher = rustc_hash::FxHasher::default();
@@ -165,6 +185,9 @@ impl Session {
         local: bool,
         client: &mut impl Client,
     ) -> Result<(), SqlError> {
+        if let Some(switched) = &*self.presence.switched.borrow() {
+            return Err(role_is_fixed(name, switched.restricted));
+        }
         let (shared, who) = (self.shared(), self.who());
         let database = self.database.oid;
         if let Some(wanted) = wanted.filter(|wanted| name != "role" || *wanted != "none") {
@@ -180,12 +203,13 @@ impl Session {
             if !allowed {
                 let message = match name {
                     "role" => format!("permission denied to set role \"{wanted}\""),
-                    _ => "permission denied to set session authorization".to_owned(),
+                    _ => format!("permission denied to set session authorization \"{wanted}\""),
                 };
                 return Err(denied(message));
             }
         }
         self.set(name, wanted, local, client)?;
+        self.role_changed = true;
         if name != "role" {
             self.set("role", None, local, client)?;
         }
@@ -226,6 +250,7 @@ impl Session {
         if self.in_block() {
             Box::pin(self.open_moment(deadline)).await?;
         }
+        authorize_role(self, command)?;
         match command {
             RoleCommand::Create { name, options } => self.create_role(name, options, deadline).await?,
             RoleCommand::Alter { name, options } => self.alter_role(name, options, deadline).await?,
@@ -246,9 +271,6 @@ impl Session {
             }
             RoleCommand::Reassign { roles, to } => {
                 let (roles, to) = (self.own_roles(roles)?, self.role(to)?);
-                if !self.who().identity.superuser && !self.shared().roles_of(self.who().login, false).contains(&to) {
-                    return Err(denied("permission denied to reassign objects").into());
-                }
                 let change = |work: &mut Work<'_>| work.reassign(&roles, to);
                 self.change_catalog(deadline, client, false, &[change]).await?;
             }
@@ -266,9 +288,8 @@ impl Session {
         Ok(tag)
     }
 
-    /// Roles whose objects whoever asks may give away.
+    /// The roles of DROP OWNED and REASSIGN OWNED.
     fn own_roles(&self, names: &[String]) -> Result<Vec<Oid>, SqlError> {
-        let who = self.who();
         let one = |name: &String| {
             let role = self.role(name)?;
             if role == OWNER {
@@ -277,15 +298,9 @@ impl Session {
                 );
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
-            if who.identity.has(role) { Ok(role) } else { Err(denied("permission denied to reassign objects")) }
+            Ok(role)
         };
         names.iter().map(one).collect()
-    }
-
-    /// May whoever asks make and change roles?
-    fn creates_roles(&self) -> bool {
-        let who = self.who();
-        who.identity.superuser || self.shared().role_by_oid(who.identity.role).is_some_and(|role| role.create_role)
     }
 
     async fn change_roles(
@@ -304,22 +319,14 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
         check_new_name(name)?;
-        if !self.creates_roles() {
-            return Err(denied("permission denied to create role").into());
-        }
         self.check_free_role(name)?;
         let who = self.who();
-        let strong = [options.superuser, options.replication, options.bypass_row_security];
-        if !who.identity.superuser && strong.contains(&Some(true)) {
-            return Err(denied("must be superuser to create superusers, replication users or bypassrls users").into());
-        }
         let mut new = Role::named(name);
         self.apply(&mut new, options)?;
         let grantor = who.identity.role.0;
         for group in &options.member_of {
             let role = self.role(group)?;
             check_members("", None, Some(role))?;
-            self.check_administers(role, group)?;
             new.member_of.push(Membership { role: role.0, admin: false, grantor });
         }
         let mut members = Vec::new();
@@ -384,31 +391,16 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
         let oid = self.role(name)?;
-        let who = self.who();
         let Some(mut role) = self.shared().role_by_oid(oid).cloned() else {
             // A dump of another server says of its first role what holds here as well.
             let holds = |said: Option<bool>| said != Some(false);
             let same = [options.superuser, options.create_role, options.create_db, options.login, options.replication];
             let plain = options.password.is_none() && options.valid_until.is_none() && options.sessions_max.is_none();
-            if oid == OWNER && who.identity.superuser && plain && same.into_iter().all(holds) {
+            if oid == OWNER && plain && same.into_iter().all(holds) {
                 return Ok(());
             }
             return Err(SqlError::unsupported(format!("changing role \"{name}\"")).into());
         };
-        let strong = role.superuser
-            || options.superuser.is_some()
-            || options.replication.is_some()
-            || options.bypass_row_security.is_some();
-        let only_password = RoleOptions { password: options.password.clone(), ..RoleOptions::default() } == *options;
-        if !who.identity.superuser {
-            if strong {
-                return Err(denied("must be superuser to alter superuser roles or change superuser attribute").into());
-            }
-            let of_own = only_password && oid == who.identity.role;
-            if !(of_own || self.creates_roles()) {
-                return Err(denied("permission denied").into());
-            }
-        }
         self.apply(&mut role, options)?;
         self.change_roles(deadline, |shared, edit| shared.put_role(edit, role.clone())).await?;
         if !options.members.is_empty() {
@@ -435,9 +427,6 @@ impl Session {
         }
         check_new_name(to)?;
         self.check_free_role(to)?;
-        if !self.creates_roles() || role.superuser && !who.identity.superuser {
-            return Err(denied("permission denied to rename role").into());
-        }
         to.clone_into(&mut role.name);
         // The name was hashed with it.
         if role.password.as_ref().is_some_and(|password| password.starts_with("md5")) {
@@ -455,9 +444,6 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
-        if !self.creates_roles() {
-            return Err(denied("permission denied to drop role").into());
-        }
         let who = self.who();
         let mut gone = Vec::new();
         for name in names {
@@ -481,13 +467,9 @@ impl Session {
             if oid == who.login {
                 return in_use("session user cannot be dropped");
             }
-            let shared = self.shared();
-            let Some(role) = shared.role_by_oid(oid) else {
+            if self.shared().role_by_oid(oid).is_none() {
                 let message = format!("cannot drop role {name} because it is required by the database system");
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).into());
-            };
-            if role.superuser && !who.identity.superuser {
-                return Err(denied("must be superuser to drop superusers").into());
             }
             let dependents = self.dependents(oid);
             if !dependents.is_empty() {
@@ -544,23 +526,6 @@ impl Session {
         }
     }
 
-    /// 42501 unless whoever asks may make others members of a role.
-    fn check_administers(&self, role: Oid, name: &str) -> Result<(), SqlError> {
-        let (who, shared) = (self.who(), self.shared());
-        if who.identity.superuser {
-            return Ok(());
-        }
-        if shared.role_by_oid(role).is_some_and(|role| role.superuser) {
-            return Err(denied("must be superuser to alter superusers"));
-        }
-        let own = who.identity.roles.iter().filter_map(|own| shared.role_by_oid(*own));
-        let mut memberships = own.flat_map(|own| &own.member_of);
-        if self.creates_roles() || memberships.any(|of| of.admin && of.role == role.0) {
-            return Ok(());
-        }
-        Err(denied(format!("must have admin option on role \"{name}\"")))
-    }
-
     #[expect(clippy::too_many_arguments, reason = "GRANT says all this")]
     async fn change_members(
         &mut self,
@@ -573,7 +538,6 @@ impl Session {
         client: &mut impl Client,
     ) -> Result<(), Failure> {
         let role = self.role(group)?;
-        self.check_administers(role, group)?;
         let mut notice = |severity, message: String| {
             client.notice(severity, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
         };
@@ -622,11 +586,13 @@ impl crate::core::Core {
     /// The role that a client comes in as.
     pub(crate) fn role_of_client(&self, user: &str) -> Result<Oid, SqlError> {
         let shared = self.shared.borrow();
-        let Some(role) = shared.role(user) else { return Ok(OWNER) };
-        if !role.login {
-            let message = format!("role \"{user}\" is not permitted to log in");
-            return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION, message));
-        }
+        let no_login =
+            || SqlError::new(SqlState::INVALID_AUTHORIZATION, format!("role \"{user}\" is not permitted to log in"));
+        let role = match shared.role(user) {
+            Some(role) if role.login => role,
+            None if predefined(user).is_none() => return Ok(OWNER),
+            _ => return Err(no_login()),
+        };
         let present = self.sessions.of_role(role.oid());
         if role.sessions_max.is_some_and(|most| present >= most as usize) {
             let message = format!("too many connections for role \"{user}\"");

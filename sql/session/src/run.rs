@@ -14,6 +14,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Access, Lock, LockMode, LogIndex, SpaceId, Ticket, Wait};
 
 use crate::aside::Patience;
+use crate::authorize::{authorize, check_parameter};
 use crate::block::State;
 use crate::client::{Client, Formats, Severity};
 use crate::facts::LazyFacts;
@@ -22,8 +23,9 @@ use crate::far::has_moved;
 use crate::guest::not_here;
 use crate::host::SessionHost;
 use crate::prepared::Prepared;
+use crate::redact::redact;
 use crate::rest::Held;
-use crate::role::{check_setting, is_first};
+use crate::role::is_first;
 use crate::session::Session;
 use crate::tag::Tag;
 use crate::wait::LockOutcome;
@@ -91,7 +93,8 @@ impl Session {
     ) -> Result<Completed, Failure> {
         if self.core.is_host() {
             if wish.alone && self.is_far(&prepared) {
-                return Box::pin(self.run_errand(prepared, params, wish, client)).await;
+                let done = Box::pin(self.run_errand(prepared.clone(), params, wish, client)).await;
+                return done.map_err(|failure| redact(self, Some(&prepared), failure));
             }
             if !(wish.alone && is_plain_read(&prepared)) {
                 return Err(not_here().into());
@@ -99,15 +102,17 @@ impl Session {
         }
         self.check_not_failed(&prepared)?;
         self.send_notices(&prepared, client);
-        match prepared.statement() {
-            None => Ok(Completed::Empty),
-            Some(Statement::Utility(_)) => self.run_utility(prepared, params, wish, client).await,
-            Some(_) => {
-                let done = self.run_data(prepared, params, wish, client).await;
+        let Some(statement) = prepared.statement() else { return Ok(Completed::Empty) };
+        authorize(self, statement)?;
+        let done = match statement {
+            Statement::Utility(_) => self.run_utility(prepared.clone(), params, wish, client).await,
+            _ => {
+                let done = self.run_data(prepared.clone(), params, wish, client).await;
                 self.tell_late(client);
                 done
             }
-        }
+        };
+        done.map_err(|failure| redact(self, Some(&prepared), failure))
     }
 
     /// What functions said that the statement has called.
@@ -433,7 +438,8 @@ impl Session {
         local: bool,
         client: &mut impl Client,
     ) -> Result<(), SqlError> {
-        check_setting(name, || is_first(&self.settings, &self.presence) || self.who().identity.superuser)?;
+        let is_superuser = || is_first(&self.settings, &self.presence) || self.who().identity.superuser;
+        check_parameter(name, self.presence.participant.get(), is_superuser)?;
         let change = self.settings.set(name, value, local)?;
         // The running transaction has a copy of this one.
         let timeout = self.settings.decoded().lock_timeout_ms;

@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use crate::advisory::{Key, Mode};
 use crate::aside::Aside;
 use crate::asked::Asked;
+use crate::authorize::check_parameter;
 use crate::block::{Characteristics, Modes, State};
 use crate::cancel::CancelFlag;
 use crate::client::Severity;
@@ -29,7 +30,7 @@ use crate::named::Named;
 use crate::notify::{Notification, Talk};
 use crate::portal::{Portal, Statement};
 use crate::procedure::Known;
-use crate::role::check_setting;
+use crate::role::{IS_SUPERUSER, who};
 use crate::sessions::{Origin, Presence};
 use crate::set_config::SettingWishes;
 use crate::settings::Settings;
@@ -74,6 +75,8 @@ pub struct Session {
     pub(crate) time_noted: Cell<bool>,
     /// Settings that a failure has taken back, or a function has changed, and the client has not heard of.
     pub(crate) news: Vec<&'static str>,
+    /// The transaction has changed the role, so `is_superuser` may differ from the value last reported.
+    pub(crate) role_changed: bool,
     pub(crate) set_config: RefCell<SettingWishes>,
     /// What else the statement's functions ask for.
     pub(crate) asked: Asked,
@@ -133,13 +136,15 @@ impl Session {
         begin_with(&mut settings, &core.shared.borrow(), database.oid, role);
         settings.fix("session_authorization", &info.user);
         for (name, value) in &info.settings {
-            check_setting(name, || core.shared.borrow().identity(role, database.oid).superuser)?;
+            check_parameter(name, false, || core.shared.borrow().is_superuser(role))?;
             settings.set_default(name, value)?;
         }
         let presence = Rc::new(Presence {
             process: info.process,
             user: info.user.clone(),
             role: Cell::new(role),
+            switched: RefCell::default(),
+            participant: Cell::default(),
             database: database.clone(),
             database_name,
             origin: info.origin,
@@ -156,6 +161,8 @@ impl Session {
             trigger_depth: Cell::default(),
             elsewhere: RefCell::default(),
         });
+        let who = who(&settings, &presence, &core.shared.borrow(), &core.config.owner);
+        settings.fix(IS_SUPERUSER, who.is_superuser_setting());
         core.sessions.enter(presence.clone());
         core.backends.enter(info.process, info.cancel.clone(), core.shared.borrow().identity(role, database.oid));
         let asked = Asked::new(info.process, database.oid, core.advisory.clone(), core.backends.clone());
@@ -174,6 +181,7 @@ impl Session {
             time_noted: Cell::new(false),
             sequences: RefCell::default(),
             news: Vec::new(),
+            role_changed: false,
             set_config: RefCell::default(),
             asked,
             transaction_locks: Vec::new(),
@@ -202,6 +210,7 @@ impl Session {
     /// works here: its clients may have seen these rows, together with rows elsewhere.
     pub fn show_newest(&mut self) {
         self.last_commit = LogIndex::MAX;
+        self.presence.participant.set(true);
     }
 
     /// Denies the session the server's files, even if this instance's configuration allows them.
@@ -226,11 +235,20 @@ impl Session {
 
     /// Is there perhaps anything that the client has not asked for? [`Self::take_news`] and [`Self::take_mail`] have it.
     pub fn has_word(&self) -> bool {
-        !self.news.is_empty() || self.mail.is_some()
+        !self.news.is_empty() || self.mail.is_some() || self.role_changed
     }
 
     /// Settings that clients follow and that have changed without an answer: told before the client is asked for more.
     pub fn take_news(&mut self) -> Vec<(&'static str, String)> {
+        if self.role_changed {
+            // The end of the transaction can restore the previous role.
+            self.role_changed = !matches!(self.state, State::Idle);
+            let value = self.who().is_superuser_setting();
+            if !self.settings.get(IS_SUPERUSER).is_ok_and(|reported| reported == value) {
+                self.settings.fix(IS_SUPERUSER, value);
+                self.news.push(IS_SUPERUSER);
+            }
+        }
         let news: Vec<_> = self.news.drain(..).filter_map(|name| Some((name, self.settings.get(name).ok()?))).collect();
         for (name, value) in &news {
             if *name == "application_name" {

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_sql_analytics::Progress;
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::role::Identity;
+use cairn_sql_catalog::role::{Identity, MONITOR, READ_ALL_STATS};
 use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{self, Activity, CursorNow, HeldLock, Locked};
@@ -27,6 +27,7 @@ use crate::database::Database;
 use crate::far::RemoteWait;
 use crate::guest::Postcard;
 use crate::prepared::Prepared;
+use crate::role_switch::Switched;
 use crate::session::Session;
 
 /// What others see of a statement's text, as PostgreSQL's `track_activity_query_size` has it.
@@ -75,6 +76,10 @@ pub(crate) struct Presence {
     pub(crate) user: String,
     /// The role that it came in as.
     pub(crate) role: Cell<Oid>,
+    /// The role that temporarily replaces its current user.
+    pub(crate) switched: RefCell<Option<Switched>>,
+    /// It is a participant in a coordinator's transactions, not a client's session.
+    pub(crate) participant: Cell<bool>,
     pub(crate) database: Rc<Database>,
     /// What the client calls the database.
     pub(crate) database_name: String,
@@ -131,6 +136,11 @@ impl Presence {
         self.query.borrow_mut().clone_from(&postcard.query.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
+    /// Whether `reader` may see this session's query, state and client address.
+    fn is_visible_to(&self, reader: &Identity) -> bool {
+        [self.role.get(), READ_ALL_STATS, MONITOR].into_iter().any(|role| reader.has(role))
+    }
+
     fn activity(&self, waits_for_table: bool) -> Activity {
         self.read_postcard();
         let doing = self.doing.get();
@@ -144,6 +154,7 @@ impl Presence {
         Activity {
             database: (self.database.oid, self.database_name.clone()),
             process: self.process,
+            role: self.role.get(),
             user: self.user.clone(),
             application: self.application.borrow().clone(),
             address: self.origin.client.map(|client| client.ip()),
@@ -292,7 +303,7 @@ fn by_txn(sessions: &[Rc<Presence>]) -> ByTxn {
 
 impl Core {
     /// Looks at all sessions; `locks`: also at all that they have locked.
-    fn scene(&self, locks: bool, others: Option<&[ClusterNow]>) -> Scene {
+    fn scene(&self, reader: &Identity, locks: bool, others: Option<&[ClusterNow]>) -> Scene {
         let sessions = self.sessions.all();
         let by_txn = by_txn(&sessions);
         let blockers = sessions.iter().map(|session| (session.process, self.blockers(session, &by_txn)));
@@ -301,19 +312,27 @@ impl Core {
         let homes = self.homes();
         let row = |session: &Rc<Presence>| {
             let place = self.with_shard(|shard| shard.waits_in(session.txn.get()));
-            session.activity(place.is_some_and(|space| homes.contains(&space))).row()
+            let activity = session.activity(place.is_some_and(|space| homes.contains(&space)));
+            if session.is_visible_to(reader) { activity.row() } else { activity.restricted_row() }
         };
         scene.rows.insert(activity::ACTIVITY, sessions.iter().map(row).collect());
         let progress = |running: &Progress| {
             let session = sessions.iter().find(|session| session.process == running.process)?;
             let (read, expected) = running.rows();
-            Some(activity::progress(running.process, read, expected, &session.activity(false).query))
+            let query = session.is_visible_to(reader).then(|| session.activity(false).query);
+            Some(activity::progress(
+                running.process,
+                read,
+                expected,
+                query.as_deref().unwrap_or(activity::HIDDEN_QUERY),
+            ))
         };
         let running = self.analytics.running();
         scene.rows.insert(activity::PROGRESS, running.iter().filter_map(|running| progress(running)).collect());
         let tls = |session: &Rc<Presence>| activity::tls(session.process, session.origin.tls.as_ref());
-        scene.rows.insert(activity::TLS, sessions.iter().map(tls).collect());
-        scene.rows.insert(activity::GSS, sessions.iter().map(|session| activity::gss(session.process)).collect());
+        let visible = || sessions.iter().filter(|session| session.is_visible_to(reader));
+        scene.rows.insert(activity::TLS, visible().map(tls).collect());
+        scene.rows.insert(activity::GSS, visible().map(|session| activity::gss(session.process)).collect());
         let own = ClusterNow { holdings: others.map(|_| self.holdings()), ..self.services.cluster() };
         scene.rows.extend(own.rows(others.unwrap_or_default()));
         if locks {
@@ -454,7 +473,9 @@ impl Session {
         let Some(flags) = prepared.bound.as_ref().map(|bound| bound.flags).filter(|flags| flags.sessions) else {
             return;
         };
-        let mut scene = self.core.scene(flags.locks, flags.clusters.then_some(&self.asked.clusters[..]));
+        let reader = flags.activity_reader.map(|role| self.shared().identity(role, self.database.oid));
+        let reader = reader.unwrap_or_else(|| self.who().identity);
+        let mut scene = self.core.scene(&reader, flags.locks, flags.clusters.then_some(&self.asked.clusters[..]));
         let cursor = |(name, it): (&String, &crate::cursor::Cursor)| {
             let (hold, binary, scroll, declared) = (it.hold, it.binary, it.scroll, it.declared);
             CursorNow { name, statement: &it.text, hold, binary, scroll, declared }.row()

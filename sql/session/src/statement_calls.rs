@@ -10,12 +10,17 @@
 use std::cell::{Cell, RefCell};
 use std::time::Instant;
 
+use cairn_sql_catalog::Oid;
 use cairn_sql_types::functions::procedure;
 use cairn_sql_types::large::elsewhere;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::failure::Failure;
+use crate::role_switch::RoleSwitch;
 use crate::session::Session;
+
+/// A call of a PL/pgSQL function whose last argument is the role that it runs as.
+pub(crate) const CALL_AS_ROLE: &str = "call_procedure_as_role";
 
 /// A function and its arguments.
 #[derive(Clone, Debug)]
@@ -156,6 +161,12 @@ pub(crate) fn changed() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
 }
 
+async fn call_as_role(session: &mut Session, args: &[Datum], deadline: Option<Instant>) -> Result<Datum, Failure> {
+    let [args @ .., Datum::Oid(role)] = args else { return Err(SqlError::internal("the call names no role").into()) };
+    let _switch = RoleSwitch::definer(session, Oid(*role));
+    session.call_procedure(args, deadline).await
+}
+
 impl Session {
     /// Carries out the call for which the running statement has stopped. `false`: it stopped for something else.
     pub(crate) async fn call_for_statement(&mut self, deadline: Option<Instant>) -> Result<bool, Failure> {
@@ -171,6 +182,7 @@ impl Session {
         let calls = std::mem::take(&mut self.aside.calls);
         let (far, mark) = (self.far.interrupt(), self.witness.mark);
         let answer = match procedure::is_call(call.name) {
+            _ if call.name == CALL_AS_ROLE => Box::pin(call_as_role(self, &call.args, deadline)).await,
             true => Box::pin(self.call_procedure(&call.args, deadline)).await,
             false => self.large_object(call.name, &call.args, deadline).await,
         };

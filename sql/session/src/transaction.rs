@@ -14,6 +14,7 @@ use crate::client::{Client, Severity};
 use crate::core::Core;
 use crate::failure::{Failure, catalog_error, try_again, txn_error};
 use crate::notify::Talk;
+use crate::redact::redact;
 use crate::session::{Proof, Session};
 
 impl Session {
@@ -263,6 +264,7 @@ impl Session {
             failed => failed,
         };
         if let Err(failure) = settled {
+            let failure = redact(self, None, failure);
             self.abort(client);
             return Err(failure.into());
         }
@@ -286,6 +288,7 @@ impl Session {
     /// The part of a transaction that is here.
     pub(crate) async fn commit_here(&mut self, client: &mut impl Client) -> Result<(), SqlError> {
         if let Err(failure) = self.finish_work().await {
+            let failure = redact(self, None, failure);
             self.abort(client);
             return Err(failure.into());
         }

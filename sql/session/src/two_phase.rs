@@ -26,6 +26,7 @@ use crate::client::Client;
 use crate::core::Core;
 use crate::failure::{catalog_error, txn_error};
 use crate::far::is_undertaking;
+use crate::redact::redact;
 use crate::session::Session;
 
 /// Longest name of a prepared transaction in bytes, as in PostgreSQL.
@@ -239,7 +240,8 @@ impl Session {
     /// Looks at what was put off until the end.
     pub(crate) async fn settle_deferred(&mut self) -> Result<(), SqlError> {
         if self.state.active_ref().is_some_and(|active| active.deferrals.next_due(true).is_some()) {
-            self.settle_constraints(true, self.deadline()).await?;
+            let settled = self.settle_constraints(true, self.deadline()).await;
+            settled.map_err(|failure| redact(self, None, failure))?;
         }
         Ok(())
     }

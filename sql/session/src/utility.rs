@@ -6,7 +6,6 @@ use std::time::Instant;
 use cairn_sql_binder::tree::{Expr, OutputColumn, Statement as Bound};
 use cairn_sql_binder::utility::{Discard, TableLock, TransactionModes, Utility};
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::role::CHECKPOINT;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_short::RowView;
 use cairn_sql_types::functions::quote_ident;
@@ -126,10 +125,6 @@ impl Session {
             Utility::Explain { .. } => return self.run_explain(&prepared, params, wish, deadline, client).await,
             Utility::Vacuum { vacuum, .. } => return self.vacuum(*vacuum, wish, deadline).await,
             Utility::Checkpoint => {
-                if !self.who().identity.has(CHECKPOINT) {
-                    let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
-                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).into());
-                }
                 let checkpoint = self.core.services.checkpoint();
                 let done = self.interruptible(deadline, checkpoint).await?;
                 done.map_err(|reason| SqlError::new(SqlState::IO_ERROR, reason))?;
@@ -255,7 +250,7 @@ impl Session {
         let catalog = self.catalog();
         let lower = name.to_lowercase();
         match lower.as_str() {
-            "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => {
+            "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" | "is_superuser" => {
                 Ok(self.facts(&catalog).get().settings.get(&lower).cloned().unwrap_or_default())
             }
             _ => self.settings.get(name),

@@ -10,6 +10,7 @@ use cairn_sql_binder::files::FileRelation;
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Sequence, SystemRows, Table};
+use cairn_sql_catalog::system::visible_rows;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use cairn_txn::Direction;
 use cairn_txn::bounds::OwnedRange;
@@ -344,7 +345,9 @@ impl Scan {
                 let about = about::relations(relation, &self.wanted.conditions, &self.run);
                 let rows = |catalog: &Catalog| match relation.rows {
                     SystemRows::Catalog(rows) => rows(catalog),
-                    SystemRows::Facts(rows) => rows(catalog, &self.run.facts),
+                    SystemRows::Facts(rows) => {
+                        visible_rows(relation, catalog, &self.run.facts, rows(catalog, &self.run.facts))
+                    }
                     SystemRows::Session => self.run.host.session_rows(relation.name),
                 };
                 Ok(match about {

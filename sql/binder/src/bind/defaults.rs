@@ -80,7 +80,7 @@ impl Binder<'_> {
         })
     }
 
-    /// `nextval(sequence)`
+    /// `nextval(sequence)` for an identity column, which needs no privilege on its sequence.
     fn next_value(&mut self, sequence: Oid) -> Result<Expr, SqlError> {
         let resolved = match function("nextval", &[TypeId::REGCLASS], false)? {
             FunctionMatch::Call(resolved) => resolved,
@@ -90,7 +90,9 @@ impl Binder<'_> {
             return Err(SqlError::internal("nextval is a function"));
         };
         let argument = Expr::Const(Datum::Oid(sequence.0), Type::plain(TypeId::REGCLASS));
-        Ok(self.call_or_constant(found, vec![argument], Type::plain(resolved.result)))
+        self.note_volatility(found.volatility);
+        let role = (!self.settings.identity.superuser).then_some(cairn_sql_catalog::functions::OWNER);
+        Ok(crate::run_as::call(found, vec![argument], Type::plain(resolved.result), role))
     }
 
     /// The table's checks over its new row.

@@ -18,7 +18,7 @@ impl Binder<'_> {
         let Changed { table, rel, alias, mut others, filter, .. } =
             self.changed("delete from", &syntax.table, syntax.alias.as_ref(), &syntax.using, syntax.filter.as_ref())?;
         let (returning, returning_columns) = self.returning(&syntax.returning)?;
-        if filter.is_some() || !returning.is_empty() {
+        if syntax.filter.is_some() || !returning.is_empty() {
             self.check_reads(&syntax.table)?;
         }
         self.mark_rows(&mut others);

@@ -17,7 +17,7 @@ impl Binder<'_> {
         };
         match folded {
             Some(value) => Expr::Const(value, ty),
-            None => Expr::Call { function, args, ty },
+            None => crate::run_as::call(function, args, ty, self.definer()),
         }
     }
 

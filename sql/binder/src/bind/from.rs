@@ -100,7 +100,7 @@ impl Binder<'_> {
         alias: Option<&Alias>,
     ) -> Result<(FromItem, ScopeItem), SqlError> {
         self.check_access(relation, Privileges::SELECT)?;
-        match relation {
+        let (item, scope) = match relation {
             Relation::Table(table) => self.table_item(table, alias),
             Relation::View(view) => self.view_item(view, alias),
             Relation::Sequence(sequence) => self.sequence_item(sequence, alias),
@@ -109,7 +109,9 @@ impl Binder<'_> {
                 let message = format!("\"{}\" is an index", name.last());
                 Err(at(SqlState::WRONG_OBJECT_TYPE, message, name.pos()))
             }
-        }
+        }?;
+        self.note_read(relation, &item);
+        Ok((item, scope))
     }
 
     /// A WITH item that is only bound later deserves a detail.
@@ -277,7 +279,7 @@ impl Binder<'_> {
             let message = format!("infinite recursion detected in rules for relation \"{}\"", view.name);
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
-        let query = self.as_owner(view.oid, |this| {
+        let query = self.in_view(view, |this| {
             let rewrites = this.rewrites.take();
             this.views.push(view.oid);
             let query = this.view_query(view);

@@ -12,8 +12,6 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::comment::class;
-use cairn_sql_catalog::rights::{Kind, Privileges};
-use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::routine::{Language, Routine};
 use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::functions::{procedure, quote_ident};
@@ -21,7 +19,6 @@ use cairn_sql_types::kernel::{CastContext, Volatility};
 use cairn_sql_types::resolve::{call_signature, coercion, consistent, is_polymorphic, substitute};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
-use super::access::denied;
 use super::coerce::Placed;
 use super::query::QueryMode;
 use super::scope::{Level, ScopeColumn, ScopeItem};
@@ -101,7 +98,7 @@ impl Binder<'_> {
         self.note_volatility(Volatility::Volatile);
         let number = Expr::Const(Datum::Oid(routine.oid), Type::plain(TypeId::OID));
         let args = std::iter::once(number).chain(args).collect();
-        Ok(Expr::Call { function: &procedure::CALL, args, ty })
+        Ok(crate::run_as::call(&procedure::CALL, args, ty, self.definer()))
     }
 
     fn inline(&mut self, routine: &Routine, args: Vec<Expr>) -> Result<Expr, SqlError> {
@@ -319,10 +316,7 @@ impl Binder<'_> {
             let message = "trigger functions can only be called as triggers";
             return Err(SqlError::unsupported_message(message));
         }
-        let who = self.asking();
-        if !who.superuser && !self.catalog.may(who, Kind::Function, routine.oid(), Privileges::EXECUTE) {
-            return Err(denied("function", name));
-        }
+        self.check_execute(routine, name)?;
         let schema = self.catalog.schema_by_oid(Oid(routine.schema)).map(|schema| schema.name.clone());
         if let (Some(rewrites), [only], Some(schema)) = (&mut self.rewrites, call.name.parts.as_slice(), schema) {
             rewrites.push((only.pos, only.pos, format!("{}.", quote_ident(&schema))));
@@ -378,17 +372,13 @@ impl Binder<'_> {
         self.levels.push(Level { items: vec![item], ..Level::default() });
         let parameters = self.parameters.replace(self.levels.len() - 1);
         let source = std::mem::replace(&mut self.source, body.text.clone());
-        let (meaning, rewrites, variables) = (self.meaning.take(), self.rewrites.take(), self.variables.take());
-        let acting = self.acting.clone();
-        if rewrites.is_some() {
-            self.acting = Some(Identity::default());
-        } else if routine.definer {
-            let owner = self.catalog.owner(class::FUNCTION, routine.oid());
-            self.acting = Some(self.settings.shared.identity(owner, self.catalog.home.database));
-        }
-        let result = bind(self);
-        self.acting = acting;
-        (self.meaning, self.rewrites, self.variables) = (meaning, rewrites, variables);
+        let definer = routine.definer.then(|| self.catalog.owner(class::FUNCTION, routine.oid()));
+        let result = self.in_function(definer, |this| {
+            let outer = (this.meaning.take(), this.rewrites.take(), this.variables.take());
+            let result = bind(this);
+            (this.meaning, this.rewrites, this.variables) = outer;
+            result
+        });
         self.source = source;
         self.parameters = parameters;
         self.levels.pop();

@@ -14,8 +14,8 @@ use super::select::output_columns;
 use super::setop::target_pos;
 use super::{Binder, Place, at};
 use crate::syntax::ast::{
-    Body as SyntaxBody, Expr as Syntax, ExprKind, Insert as SyntaxInsert, Name, ObjectName, Query as QuerySyntax,
-    Select as SyntaxSelect, Target as SyntaxTarget, TargetColumn,
+    Body as SyntaxBody, ConflictTarget, Expr as Syntax, ExprKind, Insert as SyntaxInsert, Name, ObjectName,
+    Query as QuerySyntax, Select as SyntaxSelect, Target as SyntaxTarget, TargetColumn,
 };
 use crate::tree::{Cte, Expr, Insert, InsertSource, OnConflict, OutputColumn, Target};
 
@@ -71,9 +71,11 @@ impl Binder<'_> {
         self.conflicting = outer;
         let (returning, returning_columns) = returned?;
         if on_conflict.as_ref().is_some_and(|conflict| conflict.proposed().is_some()) {
-            self.check_access(&self.relation(&syntax.table)?.clone(), Privileges::UPDATE)?;
+            let target = self.relation(&syntax.table)?.clone();
+            self.check_target(&target, Privileges::UPDATE)?;
         }
-        if !returning.is_empty() || on_conflict.is_some() {
+        let has_arbiter = syntax.on_conflict.iter().any(|conflict| !matches!(conflict.target, ConflictTarget::Any));
+        if !returning.is_empty() || has_arbiter {
             self.check_reads(&syntax.table)?;
         }
         Ok(Insert { table, rel, source, columns, defaults, checks, on_conflict, returning, returning_columns })

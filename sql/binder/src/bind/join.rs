@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::rights::Privileges;
-use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_types::{SqlError, SqlState, Type};
 
 use super::coerce::{Placed, common_modifier};
@@ -225,10 +223,9 @@ impl Binder<'_> {
             let of = |rel: &RelId| select.from.iter().find_map(|item| table_of(item, *rel));
             inside || locked.iter().filter_map(of).any(|table| table.oid == *oid)
         };
-        let named: Vec<Arc<Table>> =
-            locked.iter().filter_map(|rel| select.from.iter().find_map(|item| table_of(item, *rel))).cloned().collect();
         self.tables.iter_mut().filter(|used| is_locked(&used.table)).for_each(|used| used.locked = true);
-        named.into_iter().try_for_each(|table| self.check_access(&Relation::Table(table), Privileges::UPDATE))?;
+        let named: Vec<RelId> = wanted.iter().map(|(rel, _)| *rel).collect();
+        select.from.iter().try_for_each(|item| self.check_lockable_item(item, &named))?;
         Ok(locked)
     }
 }

@@ -1,6 +1,7 @@
 //! Syntax to typed tree: names, types, coercions, and PostgreSQL's rules about what may stand where.
 
 pub(crate) mod access;
+mod authorize;
 mod call;
 mod case;
 mod changed;
@@ -69,7 +70,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
-use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::{Oid, ViewRead};
 use cairn_sql_types::kernel::{EvalContext, Volatility};
 use cairn_sql_types::{SqlError, SqlState};
@@ -122,8 +122,8 @@ pub struct Binder<'a> {
     views: Vec<Oid>,
     /// Within a function's text: the level of its parameters. Names lead no further out.
     parameters: Option<usize>,
-    /// Whose text is being bound, where it is not whoever asks.
-    acting: Option<Identity>,
+    /// The roles whose privileges apply to the text being bound.
+    access: access::Access,
     /// Table names and stars met while a view's text is bound: what to write instead.
     pub(crate) rewrites: Option<Vec<(Pos, Pos, String)>>,
     /// Relations met while a view's text is bound.
@@ -203,7 +203,7 @@ impl<'a> Binder<'a> {
             next_cte: 0,
             views: Vec::new(),
             parameters: None,
-            acting: None,
+            access: access::Access::default(),
             rewrites: None,
             reads: Vec::new(),
             meaning: None,
@@ -252,6 +252,7 @@ impl<'a> Binder<'a> {
         }
         let params = self.params.finish().map_err(|error| crate::position::in_characters(error, &statement.source))?;
         let columns = columns_of(&tree);
+        self.flags.activity_reader = self.activity_reader();
         Ok(Bound {
             statement: tree,
             params,
@@ -263,6 +264,7 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn statement(&mut self, statement: &ast::Statement) -> Result<Statement, SqlError> {
+        self.authorize(statement)?;
         Ok(match statement {
             ast::Statement::Query(query) => {
                 if let Some(ddl) = self.select_into(query)? {

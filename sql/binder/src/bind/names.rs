@@ -15,7 +15,7 @@ impl Binder<'_> {
             .settings
             .search_path
             .iter()
-            .map(|name| if name == "$user" { self.settings.user.as_str() } else { name.as_str() })
+            .map(|name| if name == "$user" { self.current_user_name() } else { name.as_str() })
             .collect();
         // What is in a schema that one may not use is not found.
         let usable = |schema: &Oid| self.check_schema(*schema, Privileges::USAGE).is_ok();

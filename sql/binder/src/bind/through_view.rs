@@ -68,7 +68,7 @@ impl Binder<'_> {
             return Ok(Written { names: table.clone(), table, rel: self.new_rel(), view: None });
         };
         let view = view.clone();
-        let (table, rel, through) = self.as_owner(view.oid, |this| this.through(&view, verb, false))?;
+        let (table, rel, through) = self.in_view(&view, |this| this.through(&view, verb, false))?;
         self.touch(table.oid, true);
         self.flags.through_view = true;
         let mut names = (*table).clone();
@@ -123,7 +123,7 @@ impl Binder<'_> {
                 let below = self.view_below(view).ok_or_else(|| refuse(single))?;
                 self.check_access(&Relation::View(below.clone()), privilege_to(verb))?;
                 let (table, below_rel, through) =
-                    self.as_owner(below.oid, |this| this.through(&below, verb, inner_checked))?;
+                    self.in_view(&below, |this| this.through(&below, verb, inner_checked))?;
                 (table, below_rel, Some((rel, through)))
             }
             _ => return Err(refuse(single)),

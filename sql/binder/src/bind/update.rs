@@ -31,8 +31,8 @@ impl Binder<'_> {
             targets.iter().try_for_each(|target| written.check_column(&target.name, "update"))?;
         }
         let assignments = self.assignments(&syntax.assignments, &written.names)?;
-        let own = |part: &Expr| matches!(part, Expr::Column(of, ..) if *of == rel);
-        if filter.is_some() || !returning.is_empty() || assignments.iter().any(|(_, value)| value.any(own)) {
+        let reads_row = |value: &Expr| value.columns().iter().any(|(of, ..)| *of == rel);
+        if syntax.filter.is_some() || !returning.is_empty() || assignments.iter().any(|(_, value)| reads_row(value)) {
             self.check_reads(&syntax.table)?;
         }
         let mut checks = self.checks(&table, rel)?;

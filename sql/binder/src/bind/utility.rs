@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::schema::{Oid, Relation, Table};
 use cairn_sql_types::{SqlError, SqlState};
 
-use super::access::{denied, relation_kind};
 use super::{Binder, Place, at};
 use crate::syntax::ast::ObjectName;
 use crate::syntax::ddl::Utility as Syntax;
@@ -72,15 +70,12 @@ impl Binder<'_> {
                 }
                 Utility::Vacuum { tables: found, vacuum: *vacuum }
             }
-            Syntax::LockTable { tables, mode, wanted, nowait } => {
+            Syntax::LockTable { tables, mode, nowait, .. } => {
                 self.flags.locking = true;
-                Utility::LockTable { tables: self.tables_to_lock(tables, *wanted)?, mode: *mode, nowait: *nowait }
+                Utility::LockTable { tables: self.tables_to_lock(tables)?, mode: *mode, nowait: *nowait }
             }
             Syntax::DeclareChanges { name, table } => {
                 let table = self.table(table)?;
-                if self.catalog.held(self.asking(), Kind::Relation, table.oid, Privileges::SELECT).0.is_empty() {
-                    return Err(denied("table", &table.name));
-                }
                 Utility::DeclareChanges { name: name.text.to_string(), table: table.oid }
             }
             Syntax::Declare { name, query, hold, scroll, binary } => {
@@ -108,14 +103,10 @@ impl Binder<'_> {
     }
 
     /// The tables that are named, and those that named views read.
-    fn tables_to_lock(&mut self, names: &[ObjectName], wanted: Privileges) -> Result<Vec<Arc<Table>>, SqlError> {
+    fn tables_to_lock(&mut self, names: &[ObjectName]) -> Result<Vec<Arc<Table>>, SqlError> {
         let mut tables = Vec::new();
         for name in names {
             let relation = self.relation(name).map_err(crate::position::without)?.clone();
-            let (_, own, oid) = relation.identity();
-            if self.catalog.held(self.asking(), Kind::Relation, oid, wanted).0.is_empty() {
-                return Err(denied(relation_kind(&relation), &own));
-            }
             match &relation {
                 Relation::Table(_) | Relation::View(_) => {
                     let mut seen = Vec::new();

@@ -6,6 +6,9 @@ use super::{Call, names};
 use crate::rights::{Kind, Privileges};
 use crate::role::Identity;
 use crate::schema::{Oid, Relation};
+use crate::shared::FIRST_DATABASE;
+use crate::snapshot::Catalog;
+use crate::system::database_names;
 
 /// What has no owner of its own here: PostgreSQL lets everybody use these.
 const FOR_EVERYBODY: [&str; 3] = ["execute", "connect", "temporary"];
@@ -29,7 +32,7 @@ impl Call<'_> {
             "has_sequence_privilege" => Kind::Sequence,
             "has_schema_privilege" => Kind::Schema,
             "has_type_privilege" => Kind::Type,
-            "has_database_privilege" if self.is_here(object) => Kind::Database,
+            "has_database_privilege" => Kind::Database,
             "has_function_privilege" => Kind::Function,
             _ => {
                 let everybody = |(own, _): &(Privileges, bool)| own.names().any(|name| FOR_EVERYBODY.contains(&name));
@@ -39,6 +42,14 @@ impl Call<'_> {
         };
         if let Some((wrong, _)) = wanted.iter().find(|(own, _)| own.within(kind.all()).is_empty()) {
             return Err(unrecognized(&wrong.names().collect::<String>().to_uppercase()));
+        }
+        if kind == Kind::Database {
+            let Some(catalog) = self.database(object)? else { return Ok(Datum::Null) };
+            let holds = |(privilege, option): &(Privileges, bool)| {
+                let (held, grantable) = catalog.held_on_database(&self.facts.shared, &who, *privilege);
+                !held.is_empty() && (!option || !grantable.is_empty())
+            };
+            return Ok(Datum::Bool(wanted.iter().any(holds)));
         }
         let Some(object) = self.object(kind, object)? else { return Ok(Datum::Null) };
         if kind == Kind::Function && self.catalog.routine(object).is_none() {
@@ -90,13 +101,22 @@ impl Call<'_> {
         }
     }
 
-    /// Is it this database?
-    fn is_here(&self, database: Option<&Datum>) -> bool {
-        match database {
-            Some(Datum::Text(name)) => **name == *self.facts.database,
-            Some(Datum::Oid(oid)) => Oid(*oid) == self.catalog.home.database,
-            _ => false,
-        }
+    /// The catalog of a database given by name or OID. `None`: no database has this OID.
+    fn database(&self, database: Option<&Datum>) -> Result<Option<&Catalog>, SqlError> {
+        let oid = match database {
+            Some(Datum::Oid(oid)) => Oid(*oid),
+            Some(Datum::Text(name)) => {
+                let found = database_names(self.catalog, self.facts).find(|(_, known)| **known == **name);
+                // The first database has other names too, and the templates have no catalog of their own.
+                let is_alias = matches!(&**name, "postgres" | "cairn" | "template0" | "template1");
+                found.map(|(oid, _)| oid).or(is_alias.then_some(FIRST_DATABASE)).ok_or_else(|| {
+                    SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
+                })?
+            }
+            _ => return Ok(None),
+        };
+        let others = self.facts.databases.iter().map(|now| &*now.catalog);
+        Ok(std::iter::once(self.catalog).chain(others).find(|catalog| catalog.home.database == oid))
     }
 
     /// Who is meant: whoever asks, or the role that the first argument names.

@@ -11,7 +11,6 @@ use super::columns::{
 };
 use super::row::{Row, array};
 use super::{cluster, made_by, none, relation};
-use crate::functions::OWNER;
 use crate::schema::{Oid, SystemRelation, SystemRows};
 
 /// Name of the relation of sessions.
@@ -29,6 +28,9 @@ pub const STATEMENTS: &str = PG_PREPARED_STATEMENTS.name;
 
 /// Name of the relation of large queries under way.
 pub const PROGRESS: &str = CAIRN_PROGRESS.name;
+
+/// Replaces the text of a query that the reader may not see.
+pub const HIDDEN_QUERY: &str = "<insufficient privilege>";
 
 /// All of them.
 pub(super) static RELATIONS: &[SystemRelation] = &[
@@ -86,6 +88,8 @@ pub struct Activity {
     pub database: (Oid, String),
     /// `pid`
     pub process: i32,
+    /// `usesysid`
+    pub role: Oid,
     /// `usename`
     pub user: String,
     /// `application_name`
@@ -113,16 +117,27 @@ pub struct Activity {
 }
 
 impl Activity {
-    /// The row.
-    pub fn row(&self) -> Vec<Datum> {
-        Row::of(&PG_STAT_ACTIVITY)
-            .set("datid", self.database.0)
+    /// The row for a reader who may not see what the session does.
+    pub fn restricted_row(&self) -> Vec<Datum> {
+        let nulls = PG_STAT_ACTIVITY.columns.iter().map(|(name, _)| name);
+        let row = nulls.fold(Row::of(&PG_STAT_ACTIVITY), |row, name| row.set(name, Datum::Null));
+        self.identified(row).set("query", HIDDEN_QUERY).done()
+    }
+
+    /// Sets the columns that every role may read.
+    fn identified(&self, row: Row) -> Row {
+        row.set("datid", self.database.0)
             .set("datname", self.database.1.as_str())
             .set("pid", self.process)
             .set("leader_pid", Datum::Null)
-            .set("usesysid", OWNER)
+            .set("usesysid", self.role)
             .set("usename", self.user.as_str())
             .set("application_name", self.application.as_str())
+    }
+
+    /// The row.
+    pub fn row(&self) -> Vec<Datum> {
+        self.identified(Row::of(&PG_STAT_ACTIVITY))
             .set("client_addr", self.address.map_or(Datum::Null, inet))
             .set("client_port", self.port)
             .set("backend_start", Datum::Timestamptz(self.began))

@@ -8,6 +8,7 @@ use super::classes::is_never_null;
 use super::columns as c;
 use super::objects::{all_sequences, sql_type};
 use super::row::Row;
+use super::visibility::{BEYOND_SELECT, OWNER_ONLY, is_table_visible};
 use crate::check_text::columns as columns_of;
 use crate::collation::DEFAULT;
 use crate::comment::class;
@@ -441,8 +442,9 @@ pub(super) fn constraint_column_usage(catalog: &Catalog, facts: &Facts) -> Vec<V
 
 /// information_schema.check_constraints
 pub(super) fn check_constraints(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
-    let rows = every_constraint(catalog).filter_map(|(schema, _, constraint)| match constraint {
-        Constraint::Check(check) => Some(
+    let owned = |table: &Table| is_table_visible(catalog, facts, table, OWNER_ONLY);
+    let rows = every_constraint(catalog).filter_map(|(schema, table, constraint)| match constraint {
+        Constraint::Check(check) if owned(table) => Some(
             Row::of(&c::INFO_CHECK_CONSTRAINTS)
                 .set("constraint_catalog", &*facts.database)
                 .set("constraint_schema", schema)
@@ -452,7 +454,7 @@ pub(super) fn check_constraints(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Dat
         ),
         _ => None,
     });
-    let not_null = not_null_columns(catalog).map(|(table, at)| {
+    let not_null = not_null_columns(catalog).filter(|(table, _)| owned(table)).map(|(table, at)| {
         Row::of(&c::INFO_CHECK_CONSTRAINTS)
             .set("constraint_catalog", &*facts.database)
             .set("constraint_schema", schema_name(catalog, table.schema))
@@ -472,8 +474,11 @@ pub(super) fn referential_constraints(catalog: &Catalog, facts: &Facts) -> Vec<V
         ForeignAction::SetNull => "SET NULL",
         ForeignAction::SetDefault => "SET DEFAULT",
     };
-    let rows = every_constraint(catalog).filter_map(|(schema, _, constraint)| {
+    let rows = every_constraint(catalog).filter_map(|(schema, table, constraint)| {
         let Constraint::Foreign(key) = constraint else { return None };
+        if !is_table_visible(catalog, facts, table, BEYOND_SELECT) {
+            return None;
+        }
         let target = catalog.table(key.target)?;
         let unique = constraints_of(target).into_iter().find(|own| match own {
             Constraint::Primary(_, columns) => **columns == *key.target_columns,

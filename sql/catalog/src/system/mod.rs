@@ -30,8 +30,10 @@ mod triggers;
 mod types;
 mod usage;
 mod user_types;
+mod visibility;
 
 pub use databases::{DatabaseNow, names as database_names};
+pub use visibility::visible_rows;
 
 use cairn_sql_types::Datum;
 

@@ -11,7 +11,7 @@ use crate::collation::{Collation, DEFAULT};
 use crate::comment::class;
 use crate::functions::index_definition::{index_definition, primary_definition};
 use crate::functions::{Facts, OWNER};
-use crate::rights::{Rights, acl_items};
+use crate::rights::{Kind, Privileges, Rights, acl_items};
 use crate::schema::{Oid, Relation, Sequence, Table, TableKey};
 use crate::snapshot::Catalog;
 
@@ -99,7 +99,11 @@ pub(super) fn sequences(catalog: &Catalog) -> Vec<Vec<Datum>> {
 }
 
 /// The last value that was handed out; NULL before the first.
-fn last_value(facts: &Facts, sequence: &Sequence) -> Datum {
+fn last_value(catalog: &Catalog, facts: &Facts, sequence: &Sequence) -> Datum {
+    let wanted = Privileges::SELECT.and(Privileges::USAGE);
+    if catalog.held(&facts.identity, Kind::Sequence, sequence.oid, wanted).0.is_empty() {
+        return Datum::Null;
+    }
     let position = facts.positions.get(&sequence.place).map(|(position, _)| *position);
     position.filter(|position| position.called).map_or(Datum::Null, |position| Datum::Int8(position.last))
 }
@@ -118,7 +122,7 @@ pub(super) fn sequence_view(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>>
             .set("increment_by", sequence.increment)
             .set("cycle", sequence.cycle)
             .set("cache_size", sequence.cache)
-            .set("last_value", last_value(facts, sequence))
+            .set("last_value", last_value(catalog, facts, sequence))
             .done()
     };
     all_sequences(catalog).map(row).collect()

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::tree::Query;
 use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::{Index, Materialized, Table, TableKind};
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::Task;
@@ -14,12 +15,32 @@ use super::{Work, stop};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::prepared::Prepared;
+use crate::role_switch::RoleSwitch;
 use crate::run::Completed;
 use crate::session::Session;
 
 impl Session {
-    /// The query's rows instead of the old ones.
+    /// Runs the refresh as the view's owner, because the query can call that role's functions. Any parameters that
+    /// those functions change are restored afterwards.
     pub(super) async fn refresh(
+        &mut self,
+        prepared: &Prepared,
+        table: &Table,
+        query: Option<&Query>,
+        deadline: Option<Instant>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        let _switch = RoleSwitch::restricted(self, self.catalog().owner(class::RELATION, table.oid));
+        let mark = self.settings.mark();
+        let completed = Box::pin(self.replace_rows(prepared, table, query, deadline, client)).await?;
+        self.grant_requests(deadline, client).await?;
+        for (name, value) in self.settings.rollback_to(mark) {
+            self.tell(name, &value, client);
+        }
+        Ok(completed)
+    }
+
+    async fn replace_rows(
         &mut self,
         prepared: &Prepared,
         table: &Table,

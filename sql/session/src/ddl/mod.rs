@@ -201,6 +201,9 @@ impl Session {
             }
             _ => self.change_catalog(deadline, client, temporary, &[|work: &mut Work<'_>| work.run(ddl)]).await?,
         };
+        if let Ddl::Grant(change) = ddl {
+            Box::pin(rights::grant_on_other_databases(self, change, deadline, client)).await?;
+        }
         Ok(Completed::Tag(tag.into()))
     }
 

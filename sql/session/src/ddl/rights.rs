@@ -1,14 +1,23 @@
 //! GRANT, REVOKE, ALTER DEFAULT PRIVILEGES and OWNER TO.
 
+use std::time::Instant;
+
+use cairn_sql_binder::BindSettings;
 use cairn_sql_binder::ddl::{GrantChange, Granted};
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::comment::class;
+use cairn_sql_catalog::functions::OWNER;
 use cairn_sql_catalog::rights::{Grant, Kind, PassedOn, Privileges, Rights};
+use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::Relation;
+use cairn_sql_catalog::shared::Shared;
+use cairn_sql_catalog::{Catalog, Edit, Oid};
 use cairn_sql_short::Stop;
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::{Outcome, Work, stop};
+use crate::client::{Client, Severity};
+use crate::failure::Failure;
+use crate::session::Session;
 
 impl Work<'_> {
     pub(super) fn grant(&mut self, change: &GrantChange) -> Outcome {
@@ -20,68 +29,17 @@ impl Work<'_> {
             }
             return Ok(change.tag.to_owned());
         }
-        for own in &change.objects {
-            self.grant_on(change, own)?;
+        let database = self.catalog().home.database;
+        for own in change.objects.iter().filter(|own| !is_other_database(own, database)) {
+            if let Some(rights) = granted(&self.edit.catalog, self.bind, change, own, &mut self.notices)? {
+                self.edit.put_rights(rights).map_err(stop)?;
+            }
         }
         Ok(change.tag.to_owned())
     }
 
-    fn grant_on(&mut self, change: &GrantChange, own: &Granted) -> Result<(), Stop> {
-        let kind = own.kind;
-        if let Some(Relation::System(_)) = self.catalog().relation_by_oid(own.object)
-            && kind.class() == class::RELATION
-        {
-            // The first role has them all, and everybody reads.
-            let nothing = self.bind.shared.roles.is_empty();
-            return if nothing {
-                Ok(())
-            } else {
-                Err(SqlError::unsupported("GRANT and REVOKE on system relations").into())
-            };
-        }
-        let wanted = if change.all { kind.all() } else { change.privileges.within(kind.all()) };
-        let mut rights = self.catalog().rights(kind.class(), own.object);
-        let (grantor, may) = self.grantor(&rights, kind, wanted);
-        let word = if change.revoke { "could be revoked for" } else { "were granted for" };
-        if may.is_empty() && !wanted.is_empty() {
-            if self.catalog().held(&self.bind.identity, kind, own.object, kind.all()).0.is_empty() {
-                let message = format!("permission denied for {} {}", own.word, own.name);
-                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).into());
-            }
-            let state = if change.revoke { b"01006" } else { b"01007" };
-            self.notices.push(SqlError::new(SqlState::of(state), format!("no privileges {word} \"{}\"", own.name)));
-            return Ok(());
-        }
-        if may != wanted && !change.all {
-            let state = if change.revoke { b"01006" } else { b"01007" };
-            let message = format!("not all privileges {word} \"{}\"", own.name);
-            self.notices.push(SqlError::new(SqlState::of(state), message));
-        }
-        said(&mut rights, change, kind, may, grantor).map_err(|PassedOn| {
-            let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist");
-            Stop::Error(error.hint("Use CASCADE to revoke them too."))
-        })?;
-        self.edit.put_rights(rights).map_err(stop)
-    }
-
-    /// In whose name whoever asks grants something, and what of it.
-    fn grantor(&self, rights: &Rights, kind: Kind, wanted: Privileges) -> (Oid, Privileges) {
-        let who = &self.bind.identity;
-        if who.has(Oid(rights.owner)) {
-            return (Oid(rights.owner), wanted);
-        }
-        let grants = rights.all_grants(kind);
-        let of = |role: &Oid| {
-            let own = grants.iter().filter(|own| own.grantee == role.0);
-            own.fold(Privileges::NONE, |all, own| all.and(own.grantable)).within(wanted)
-        };
-        let best = who.roles.iter().map(|role| (*role, of(role)));
-        best.max_by_key(|(role, may)| (may.names().count(), *role == who.role)).unwrap_or((who.role, Privileges::NONE))
-    }
-
     /// ALTER ... OWNER TO. A table's sequences go with it.
     pub(super) fn hand_over(&mut self, class: Oid, object: Oid, owner: Oid) -> Result<(), Stop> {
-        self.check_may_own(class, object, owner)?;
         let sequences = self.catalog().owned_sequences(object).iter().map(|(_, sequence)| (class::RELATION, *sequence));
         let sequences: Vec<(Oid, Oid)> = sequences.filter(|_| class == class::RELATION).collect();
         for (class, object) in std::iter::once((class, object)).chain(sequences) {
@@ -93,22 +51,94 @@ impl Work<'_> {
         }
         Ok(())
     }
+}
 
-    /// Who gets something must be able to make it where it is.
-    fn check_may_own(&self, class: Oid, object: Oid, owner: Oid) -> Result<(), Stop> {
-        if self.bind.identity.superuser || class != class::RELATION {
-            return Ok(());
-        }
-        let Some(relation) = self.catalog().relation_by_oid(object) else { return Ok(()) };
-        let (schema, ..) = relation.identity();
-        let identity = self.bind.shared.identity(owner, self.catalog().home.database);
-        if self.catalog().may(&identity, Kind::Schema, schema, Privileges::CREATE) {
-            return Ok(());
-        }
-        let name = self.catalog().schema_by_oid(schema).map(|schema| schema.name.clone()).unwrap_or_default();
-        let message = format!("permission denied for schema {name}");
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).into())
+fn is_other_database(object: &Granted, current: Oid) -> bool {
+    object.kind == Kind::Database && object.object != current
+}
+
+/// The part of GRANT or REVOKE that concerns other databases. Each database stores its privileges in its own catalog.
+pub(super) async fn grant_on_other_databases(
+    session: &mut Session,
+    change: &GrantChange,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<(), Failure> {
+    let current = session.database.oid;
+    for database in change.objects.iter().filter(|object| is_other_database(object, current)) {
+        let base = session.catalog_of(database.object).ok_or_else(|| {
+            SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{}\" does not exist", database.name))
+        })?;
+        let mut warnings = Vec::new();
+        let rights = granted(&base, &session.bind_settings(), change, database, &mut warnings)?;
+        warnings.iter().for_each(|warning| client.notice(Severity::Warning, warning));
+        let Some(rights) = rights else { continue };
+        let store = |_: &mut Shared, edit: &mut Edit<'_>| {
+            edit.put_rights(rights.clone()).map(|()| (Some(edit.catalog.clone()), ()))
+        };
+        session.change_shared(&base, deadline, store).await?;
     }
+    Ok(())
+}
+
+/// An object's privileges after GRANT or REVOKE, or `None` if they do not change.
+fn granted(
+    catalog: &Catalog,
+    bind: &BindSettings,
+    change: &GrantChange,
+    own: &Granted,
+    warnings: &mut Vec<SqlError>,
+) -> Result<Option<Rights>, SqlError> {
+    let kind = own.kind;
+    if let Some(Relation::System(_)) = catalog.relation_by_oid(own.object)
+        && kind.class() == class::RELATION
+    {
+        // Without roles there is nothing to restrict.
+        return match bind.shared.roles.is_empty() {
+            true => Ok(None),
+            false => Err(SqlError::unsupported("GRANT and REVOKE on system relations")),
+        };
+    }
+    let wanted = if change.all { kind.all() } else { change.privileges.within(kind.all()) };
+    let mut rights = catalog.rights(kind.class(), own.object);
+    let (grantor, may) = match kind == Kind::Database && bind.identity.has(bind.shared.owner_of(own.object)) {
+        // A database's stored privileges name the bootstrap superuser as its owner.
+        true => (OWNER, wanted),
+        false => grantor(&bind.identity, &rights, kind, wanted),
+    };
+    let (state, words) =
+        if change.revoke { (b"01006", "could be revoked for") } else { (b"01007", "were granted for") };
+    if may.is_empty() && !wanted.is_empty() {
+        if catalog.held(&bind.identity, kind, own.object, kind.all()).0.is_empty() {
+            let word = if kind == Kind::Relation { "table" } else { own.word };
+            let message = format!("permission denied for {word} {}", own.name);
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        warnings.push(SqlError::new(SqlState::of(state), format!("no privileges {words} \"{}\"", own.name)));
+        return Ok(None);
+    }
+    if may != wanted && !change.all {
+        warnings.push(SqlError::new(SqlState::of(state), format!("not all privileges {words} \"{}\"", own.name)));
+    }
+    said(&mut rights, change, kind, may, grantor).map_err(|PassedOn| {
+        SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
+            .hint("Use CASCADE to revoke them too.")
+    })?;
+    Ok(Some(rights))
+}
+
+/// The role in whose name `who` grants, and the subset of `wanted` for which that role has the grant option.
+fn grantor(who: &Identity, rights: &Rights, kind: Kind, wanted: Privileges) -> (Oid, Privileges) {
+    if who.has(Oid(rights.owner)) {
+        return (Oid(rights.owner), wanted);
+    }
+    let grants = rights.all_grants(kind);
+    let of = |role: &Oid| {
+        let own = grants.iter().filter(|own| own.grantee == role.0);
+        own.fold(Privileges::NONE, |all, own| all.and(own.grantable)).within(wanted)
+    };
+    let best = who.roles.iter().map(|role| (*role, of(role)));
+    best.max_by_key(|(role, may)| (may.names().count(), *role == who.role)).unwrap_or((who.role, Privileges::NONE))
 }
 
 /// Carries out what the statement says, for each grantee.

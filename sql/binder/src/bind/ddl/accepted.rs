@@ -35,7 +35,7 @@ impl Binder<'_> {
                 }
                 // An index is its table's owner's, and PostgreSQL says no more than that.
                 AlterAction::Owner(owner) => {
-                    self.new_owner(owner)?;
+                    self.role_of(owner)?;
                     let notice = format!("cannot change owner of index \"{}\"", name.last());
                     let notice = crate::Notice::new(SqlState::WARNING, notice);
                     changed = Ddl::Nothing { notice, tag };

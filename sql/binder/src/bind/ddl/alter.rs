@@ -273,7 +273,7 @@ impl Binder<'_> {
             AlterAction::DropExpression { column, if_exists } => {
                 bound.extend(self.drop_expression(altered, column, *if_exists)?);
             }
-            AlterAction::Owner(name) => bound.push(AlterTable::Owner(self.new_owner(name)?)),
+            AlterAction::Owner(name) => bound.push(AlterTable::Owner(self.role_of(name)?)),
             AlterAction::SetOptions(options) => {
                 let notices = self.notices.len();
                 let new = self.storage_parameters(options, true)?;
@@ -310,13 +310,6 @@ impl Binder<'_> {
             AlterAction::SetTier { .. } => return Err(SqlError::internal("SET TIER is a statement of its own")),
             AlterAction::SetTrigger(letter, which) => {
                 if matches!(which, TriggerName::All) {
-                    let has_references =
-                        !altered.table.foreign_keys.is_empty() || !altered.table.referenced_by.is_empty();
-                    if has_references && !self.asking().superuser {
-                        let message = "permission denied: foreign keys are system triggers";
-                        let error = SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message);
-                        return Err(error.hint("Say TRIGGER USER for the table's own triggers."));
-                    }
                     bound.push(AlterTable::SetReferences(*letter != 'D'));
                 }
                 bound.push(AlterTable::SetTriggers(enabled(&altered.table, which, *letter)?));

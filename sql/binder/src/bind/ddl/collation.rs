@@ -131,7 +131,6 @@ impl Binder<'_> {
         let oid = self.collation_named(&name.parts).map_err(crate::position::without)?;
         let found = self.catalog.collation(oid).ok_or_else(|| SqlError::internal("the collation was found"))?;
         let mut collation = Collation::clone(found);
-        self.check_owns_object(class::COLLATION, Oid(oid), "collation", &collation.name)?;
         match action {
             AlterCollation::Owner(owner) => return self.hand_over(class::COLLATION, Oid(oid), owner, ALTER),
             AlterCollation::RefreshVersion => {

@@ -29,7 +29,6 @@ impl Binder<'_> {
             Some(id) => (Type::plain(id), None),
             None => {
                 let declared = self.type_of(&definition.ty)?;
-                self.check_type_usage(declared.id)?;
                 self.base_type(declared)?
             }
         };
@@ -240,7 +239,7 @@ fn check_column_type(definition: &ColumnDefinition, ty: Type) -> Result<(), SqlE
 }
 
 /// SERIAL and its kin are not types but abbreviations.
-fn serial_type(definition: &ColumnDefinition) -> Option<TypeId> {
+pub(crate) fn serial_type(definition: &ColumnDefinition) -> Option<TypeId> {
     let name = &definition.ty.name;
     if name.parts.len() != 1 || definition.ty.dimensions > 0 || !definition.ty.modifiers.is_empty() {
         return None;

@@ -142,7 +142,7 @@ impl Binder<'_> {
     }
 
     /// Where a new relation goes.
-    pub(super) fn schema_for(&self, name: &ObjectName, temporary: bool) -> Result<Oid, SqlError> {
+    pub(crate) fn schema_for(&self, name: &ObjectName, temporary: bool) -> Result<Oid, SqlError> {
         if !temporary {
             return self.creation_schema(name);
         }
@@ -338,6 +338,7 @@ impl Binder<'_> {
                 let message = format!("no collation was derived for column \"{name}\" with collatable type {shown}");
                 return Err(SqlError::new(SqlState::of(b"42P22"), message).hint(COLLATE_HINT));
             }
+            self.check_type_usage(column.ty)?;
             table.columns.push(NewColumn::plain(&name, column.ty));
         }
         table.distribution = self.distribution(syntax, &table)?;
@@ -363,8 +364,7 @@ impl Binder<'_> {
         if_not_exists: bool,
         owner: Option<&Name>,
     ) -> Result<Ddl, SqlError> {
-        self.check_creates_schema()?;
-        let role = owner.map(|owner| self.new_owner(owner)).transpose()?;
+        let role = owner.map(|owner| self.role_of(owner)).transpose()?;
         let Some(name) = name.or(owner) else { return Err(SqlError::internal("a schema has a name or an owner")) };
         let name = match &*name.text {
             "current_user" | "current_role" if owner.is_some() => {

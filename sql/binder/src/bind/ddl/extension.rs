@@ -1,6 +1,5 @@
 //! CREATE EXTENSION and DROP EXTENSION: which there are, and which are there.
 
-use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::{Oid, extension};
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -27,7 +26,6 @@ impl Binder<'_> {
                 false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)),
             };
         }
-        self.check_creates_schema()?;
         if extension::available(name).is_none() {
             let file = format!("/usr/share/postgresql/15/extension/{name}.control");
             return Err(SqlError::new(
@@ -60,10 +58,7 @@ impl Binder<'_> {
                 Some(extension) if extension.schema == Oid::PG_CATALOG => {
                     return Err(SqlError::unsupported(format!("DROP EXTENSION {}", name.text)));
                 }
-                Some(extension) => {
-                    self.check_owns_object(class::EXTENSION, extension.oid, "extension", &name.text)?;
-                    extensions.push(extension.oid);
-                }
+                Some(extension) => extensions.push(extension.oid),
                 None if if_exists => self.notice(format!("{message}, skipping")),
                 None => return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)),
             }

@@ -4,6 +4,7 @@ use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::functions::OWNER;
 use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::schema::{Oid, Relation};
+use cairn_sql_catalog::shared::FIRST_DATABASE;
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::thing::{large_object, missing};
@@ -31,7 +32,7 @@ impl Binder<'_> {
                 let mut objects = Vec::new();
                 for name in names {
                     let ty = self.type_of(name).map_err(crate::position::without)?.id;
-                    let shown = crate::bind::type_name(ty);
+                    let shown = self.visible_type_name(ty);
                     if ty.element().is_some() {
                         let error = SqlError::new(SqlState::of(b"0LP01"), "cannot set privileges of array types");
                         return Err(error.hint("Set the privileges of the element type instead."));
@@ -45,10 +46,11 @@ impl Binder<'_> {
                 if !own.is_empty() {
                     return self.grant_change(grant, Kind::Function, own, None);
                 }
+                if let [Thing::Named("database", _), ..] = things.as_slice() {
+                    let databases = self.granted_databases(things)?;
+                    return self.grant_change(grant, Kind::Database, databases, None);
+                }
                 for thing in things {
-                    if let Thing::Named("database", name) = thing {
-                        return self.grant_on_database(grant, name);
-                    }
                     self.find_thing(thing)?.map_err(|missing| missing.error)?;
                 }
                 return self.grant_built_in(grant);
@@ -233,21 +235,28 @@ impl Binder<'_> {
         Ok(Ddl::Accepted { tag: grant.tag })
     }
 
-    fn grant_on_database(&mut self, grant: &Grant, name: &ObjectName) -> Result<Ddl, SqlError> {
-        let here = name.last() == self.settings.database;
-        if !here {
-            if self.settings.shared.database(name.last()).is_none() && name.last() != "postgres" {
-                return Err(missing(SqlState::INVALID_CATALOG_NAME, format!("database \"{}\"", name.last())).error);
-            }
-            return Err(SqlError::unsupported("GRANT and REVOKE on another database than the session's"));
+    fn granted_databases(&self, things: &[Thing]) -> Result<Vec<Granted>, SqlError> {
+        let mut objects = Vec::with_capacity(things.len());
+        for thing in things {
+            let Thing::Named(_, name) = thing else { continue };
+            let name = name.last();
+            let unknown = || missing(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\"")).error;
+            let object = self.database_named(name).ok_or_else(unknown)?;
+            objects.push(Granted { kind: Kind::Database, object, word: "database", name: name.to_owned() });
         }
-        let (object, name) = (self.catalog.home.database, name.last().to_owned());
-        self.grant_change(
-            grant,
-            Kind::Database,
-            vec![Granted { kind: Kind::Database, object, word: "database", name }],
-            None,
-        )
+        Ok(objects)
+    }
+
+    /// The database of this name. The first database also has the name `postgres`, and `cairn` until it is renamed.
+    pub(crate) fn database_named(&self, name: &str) -> Option<Oid> {
+        let shared = &self.settings.shared;
+        match shared.database(name) {
+            Some(database) => Some(database.oid()),
+            None if name == self.settings.database => Some(self.catalog.home.database),
+            None => {
+                (name == "postgres" || name == "cairn" && shared.name_of_first().is_none()).then_some(FIRST_DATABASE)
+            }
+        }
     }
 
     /// `ALTER DEFAULT PRIVILEGES`
@@ -263,14 +272,7 @@ impl Binder<'_> {
             let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
             return Err(SqlError::new(SqlState::of(b"0LP01"), message));
         }
-        let mut roles = Vec::new();
-        for name in of {
-            let role = self.role_of(name)?;
-            if !self.settings.identity.has(role) {
-                return Err(not_member(&name.text));
-            }
-            roles.push(role);
-        }
+        let mut roles = of.iter().map(|name| self.role_of(name)).collect::<Result<Vec<_>, _>>()?;
         if roles.is_empty() {
             roles.push(self.settings.identity.role);
         }
@@ -298,19 +300,9 @@ impl Binder<'_> {
         }
     }
 
-    /// The role that shall have something. Whoever gives it away must be a member.
-    pub(super) fn new_owner(&self, name: &Name) -> Result<Oid, SqlError> {
-        let role = self.role_of(name)?;
-        let who = &self.settings.identity;
-        if who.superuser || self.settings.shared.roles_of(who.role, false).contains(&role) {
-            return Ok(role);
-        }
-        Err(not_member(&name.text))
-    }
-
     /// OWNER TO of an object. `tag`: the statement's.
     pub(super) fn hand_over(&self, class: Oid, object: Oid, owner: &Name, tag: &'static str) -> Result<Ddl, SqlError> {
-        let owner = self.new_owner(owner)?;
+        let owner = self.role_of(owner)?;
         Ok(Ddl::HandOver { class, object, owner, tag })
     }
 
@@ -321,18 +313,4 @@ impl Binder<'_> {
         }
         Ok(Ddl::LargeObjects { objects: vec![large_object(object)?], tag: "ALTER LARGE OBJECT" })
     }
-
-    /// CREATE SCHEMA needs a privilege on the database.
-    pub(super) fn check_creates_schema(&self) -> Result<(), SqlError> {
-        let (who, database) = (self.asking(), self.catalog.home.database);
-        let owner = || who.has(self.settings.shared.owner_of(database));
-        if who.superuser || owner() || self.catalog.may(who, Kind::Database, database, Privileges::CREATE) {
-            return Ok(());
-        }
-        Err(crate::bind::access::denied("database", &self.settings.database))
-    }
-}
-
-fn not_member(role: &str) -> SqlError {
-    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("must be member of role \"{role}\""))
 }

@@ -19,7 +19,6 @@ mod keys;
 mod like;
 mod made_names;
 mod maintenance;
-mod ownership;
 mod remove;
 mod retype;
 mod routine;
@@ -33,6 +32,7 @@ mod tuning;
 mod user_types;
 mod view;
 
+pub(crate) use columns::serial_type;
 pub(crate) use constraints::first_query;
 pub(crate) use index::{no_default_class, no_such_class};
 
@@ -44,7 +44,6 @@ use crate::syntax::ddl::Ddl as Syntax;
 
 impl Binder<'_> {
     pub(crate) fn ddl(&mut self, syntax: &Syntax) -> Result<Ddl, SqlError> {
-        self.check_ownership(syntax)?;
         match syntax {
             Syntax::CreateTable(table) => Ok(Ddl::CreateTable(self.create_table(table)?)),
             Syntax::CreateTableAs { table, columns, query, with_data } => {

@@ -1,6 +1,5 @@
 //! DROP, TRUNCATE, RENAME.
 
-use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_catalog::schema::{Oid, Relation, Table};
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -140,7 +139,6 @@ impl Binder<'_> {
             if table.materialized().is_some() {
                 return Err(not_a("table", name));
             }
-            self.check_access(&Relation::Table(table.clone()), Privileges::TRUNCATE)?;
             self.touch(table.oid, true);
             if !tables.iter().any(|known: &std::sync::Arc<cairn_sql_catalog::schema::Table>| known.oid == table.oid) {
                 tables.push(table);

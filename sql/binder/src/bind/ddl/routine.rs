@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::comment::class;
-use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::routine::{Language, Parameter, Routine};
 use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::resolve::is_polymorphic;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, aggregates, functions};
 
 use crate::bind::Binder;
-use crate::bind::access::not_owner;
 use crate::bind::inline::body_of;
 use crate::ddl::{Ddl, RoutineDdl};
 use crate::procedure::parse_block;
@@ -50,10 +48,7 @@ impl Binder<'_> {
         };
         routine.result = self.result_of(syntax, &routine)?.0;
         check_can_tell(&routine)?;
-        say(&mut routine, &syntax.options, self.asking())?;
-        if routine.definer && language == Language::Plpgsql {
-            return Err(SqlError::unsupported("SECURITY DEFINER for a function in PL/pgSQL"));
-        }
+        say(&mut routine, &syntax.options)?;
         let same =
             self.catalog.routines_named(schema, name).find(|own| own.signature() == routine.signature()).cloned();
         if let Some(known) = same {
@@ -61,7 +56,6 @@ impl Binder<'_> {
                 let message = format!("function \"{name}\" already exists with same argument types");
                 return Err(SqlError::new(SqlState::of(b"42723"), message));
             }
-            self.check_owns_object(class::FUNCTION, known.oid(), "function", name)?;
             check_replaces(&known, &routine)?;
             routine.oid = known.oid;
         }
@@ -164,11 +158,7 @@ impl Binder<'_> {
         }
         let tables = self.tables.len();
         let flags = self.flags;
-        // Privileges are for whoever calls it.
-        let acting = self.acting.replace(Identity::default());
-        let given = self.given_by(routine, args);
-        self.acting = acting;
-        let given = given?;
+        let given = self.unchecked(|this| this.given_by(routine, args))?;
         let declared = self.returned_columns(routine)?;
         if !declared.is_empty() {
             self.returned(&given, &declared, |at, ty| Expr::Column(crate::tree::RelId(0), at, ty))?;
@@ -191,7 +181,6 @@ impl Binder<'_> {
         let Some(routine) = self.catalog.routine(found).cloned() else {
             return Err(SqlError::unsupported(format!("{tag} for one of PostgreSQL's own")));
         };
-        self.check_owns_object(class::FUNCTION, found, "function", &routine.name)?;
         let mut changed = (*routine).clone();
         match action {
             AlterRoutine::Owner(owner) => return self.hand_over(class::FUNCTION, found, owner, tag),
@@ -202,7 +191,7 @@ impl Binder<'_> {
                 })?;
                 changed.schema = schema.0;
             }
-            AlterRoutine::Options(options) => say(&mut changed, options, self.asking())?,
+            AlterRoutine::Options(options) => say(&mut changed, options)?,
         }
         let is_other = |own: &Arc<Routine>| own.oid != changed.oid && own.signature() == changed.signature();
         if self.catalog.routines_named(Oid(changed.schema), &changed.name).any(is_other) {
@@ -217,14 +206,6 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::of(b"42723"), message));
         }
         Ok(Ddl::Routine(RoutineDdl::Put { routine: Arc::new(changed), tag }))
-    }
-
-    /// 42501 unless the function is one's own.
-    pub(super) fn check_owns_routine(&self, routine: &Routine) -> Result<(), SqlError> {
-        match self.catalog.owns(self.asking(), class::FUNCTION, routine.oid()) {
-            true => Ok(()),
-            false => Err(not_owner("function", &routine.name)),
-        }
     }
 }
 
@@ -241,15 +222,14 @@ fn language_of(syntax: &CreateRoutine) -> Result<Language, SqlError> {
     }
 }
 
-fn say(routine: &mut Routine, options: &RoutineOptions, who: &Identity) -> Result<(), SqlError> {
-    if options.leakproof == Some(true) && !who.superuser {
-        let message = "only superuser can define a leakproof function";
-        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-    }
+fn say(routine: &mut Routine, options: &RoutineOptions) -> Result<(), SqlError> {
     routine.volatility = options.volatility.unwrap_or(routine.volatility);
     routine.strict = options.strict.unwrap_or(routine.strict);
     routine.leakproof = options.leakproof.unwrap_or(routine.leakproof);
     routine.definer = options.definer.unwrap_or(routine.definer);
+    if options.definer == Some(true) && routine.language == Language::Plpgsql {
+        return Err(SqlError::unsupported("SECURITY DEFINER for a function in PL/pgSQL"));
+    }
     routine.parallel = options.parallel.unwrap_or(routine.parallel);
     let positive = |text: &str| text.parse::<f64>().is_ok_and(|number| number > 0.0);
     if let Some(cost) = &options.cost {

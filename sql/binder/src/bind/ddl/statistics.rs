@@ -10,7 +10,6 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use super::retype::has_subquery;
-use crate::bind::access::not_owner;
 use crate::bind::names::permission_denied;
 use crate::bind::{Binder, type_name};
 use crate::ddl::{Ddl, StatisticsChange};
@@ -118,9 +117,6 @@ impl Binder<'_> {
             let notice = crate::Notice::new(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
             return Ok(Ddl::Nothing { notice, tag: TAG });
         };
-        if !self.asking().has(self.catalog.owner_of_statistics(&table, &own)) {
-            return Err(not_owner("statistics object", &name.display()));
-        }
         let mut after = (*own).clone();
         match action {
             AlterStatistics::Owner(owner) => return self.hand_over(class::STATISTICS, Oid(own.oid), owner, TAG),
@@ -146,7 +142,7 @@ impl Binder<'_> {
     }
 
     /// The object of this name along the search path, with its table.
-    pub(super) fn find_statistics(&self, name: &ObjectName) -> Option<(Arc<Table>, Arc<Statistics>)> {
+    pub(crate) fn find_statistics(&self, name: &ObjectName) -> Option<(Arc<Table>, Arc<Statistics>)> {
         let path = match name.parts.as_slice() {
             [.., schema, _] => self.schema_named(&schema.text).into_iter().collect(),
             _ => self.search_path(),

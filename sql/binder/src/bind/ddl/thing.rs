@@ -6,14 +6,13 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId, aggregates, functions};
 
 use crate::bind::Binder;
-use crate::bind::access::not_owner;
 use crate::bind::names::missing_relation;
 use crate::ddl::{CollationDdl, Ddl, RoutineDdl, StatisticsChange, TriggerChange};
 use crate::syntax::ast::{ObjectName, TypeName};
 use crate::syntax::thing::Thing;
 
 /// Something that does not exist: the error, and what IF EXISTS says instead (without `, skipping`).
-pub(super) struct Missing {
+pub(crate) struct Missing {
     pub(super) error: SqlError,
     notice: String,
 }
@@ -49,31 +48,18 @@ impl Binder<'_> {
             if let Thing::Named("statistics object", name) = thing
                 && let Some((table, own)) = self.find_statistics(name)
             {
-                if !self.asking().has(self.catalog.owner_of_statistics(&table, &own)) {
-                    return Err(not_owner("statistics object", name.last()));
-                }
                 self.touch(table.oid, true);
                 changes.push(StatisticsChange { table, before: Some(Oid(own.oid)), after: None });
                 continue;
             }
             match self.find_thing(thing)? {
-                Ok((class::FUNCTION, oid)) if let Some(routine) = self.catalog.routine(oid) => {
-                    self.check_owns_routine(routine)?;
-                    routines.push(oid);
-                }
+                Ok((class::FUNCTION, oid)) if self.catalog.routine(oid).is_some() => routines.push(oid),
                 Ok((class::TRIGGER, oid)) if let Some((table, own)) = self.catalog.trigger(oid) => {
-                    if !self.catalog.owns(self.asking(), class::RELATION, table.oid) {
-                        return Err(not_owner("relation", &table.name));
-                    }
                     let (table, before) = (table.clone(), Some(own.oid()));
                     self.touch(table.oid, true);
                     triggers.push(TriggerChange { table, before, after: None });
                 }
-                Ok((class::COLLATION, oid)) if oid >= Oid::FIRST_USER => {
-                    let name = self.catalog.collation(oid.0).map_or("", |collation| &collation.name);
-                    self.check_owns_object(class::COLLATION, oid, "collation", name)?;
-                    collations.push(oid);
-                }
+                Ok((class::COLLATION, oid)) if oid >= Oid::FIRST_USER => collations.push(oid),
                 Ok(_) => {
                     let message =
                         format!("cannot drop {} because it is required by the database system", self.described(thing)?);
@@ -96,7 +82,7 @@ impl Binder<'_> {
     }
 
     /// The object: its class and number, or what to say of it.
-    pub(super) fn find_thing(&mut self, thing: &Thing) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
+    pub(crate) fn find_thing(&mut self, thing: &Thing) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
         if let Thing::Named(_, name)
         | Thing::Routine { name, .. }
         | Thing::OfMethod { name, .. }

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_catalog::trigger::{Event, Trigger};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
-use crate::bind::access::denied;
 use crate::bind::names::permission_denied;
 use crate::bind::scope::ScopeItem;
 use crate::bind::{Binder, Place, at};
@@ -60,20 +58,15 @@ impl Binder<'_> {
 
     fn triggered_table(&self, name: &ObjectName) -> Result<Arc<Table>, SqlError> {
         let wrong = |message: String| SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
-        let table = match self.relation(name).map_err(crate::position::without)? {
-            Relation::Table(table) if table.materialized().is_none() => table.clone(),
-            Relation::System(relation) => return Err(permission_denied(relation.name)),
+        match self.relation(name).map_err(crate::position::without)? {
+            Relation::Table(table) if table.materialized().is_none() => Ok(table.clone()),
+            Relation::System(relation) => Err(permission_denied(relation.name)),
             Relation::View(_) => {
                 let detail = "Views cannot have row-level BEFORE or AFTER triggers.";
-                return Err(wrong(format!("\"{}\" is a view", name.last())).detail(detail));
+                Err(wrong(format!("\"{}\" is a view", name.last())).detail(detail))
             }
-            _ => return Err(wrong(format!("relation \"{}\" cannot have triggers", name.last()))),
-        };
-        let who = self.asking();
-        if !who.superuser && !self.catalog.may(who, Kind::Relation, table.oid, Privileges::TRIGGER) {
-            return Err(denied("table", &table.name));
+            _ => Err(wrong(format!("relation \"{}\" cannot have triggers", name.last()))),
         }
-        Ok(table)
     }
 
     fn trigger_function(&self, name: &ObjectName) -> Result<u32, SqlError> {

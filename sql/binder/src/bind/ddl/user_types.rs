@@ -100,7 +100,6 @@ impl Binder<'_> {
             let message = format!("{} is a table's row type", type_name(id));
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).hint("Use ALTER TABLE instead."));
         }
-        self.check_owns_object(class::TYPE, Oid(id.0), "type", &old.name)?;
         let mut ty = (*old).clone();
         let mut stricter = false;
         match action {
@@ -311,7 +310,6 @@ impl Binder<'_> {
                 continue;
             };
             self.check_droppable(ty, name, domain)?;
-            self.check_owns_object(class::TYPE, Oid(ty.0), "type", name.last())?;
             if !types.contains(&ty) {
                 types.push(ty);
             }

@@ -50,6 +50,7 @@ impl Binder<'_> {
             if column.ty.said.collation == Collated::Unknown {
                 return Err(undetermined(&format!("view column \"{name}\"")));
             }
+            self.check_type_usage(column.ty)?;
             columns.push((name, column.ty));
         }
         let mut options = view_options(&syntax.options)?;
@@ -133,14 +134,16 @@ impl Binder<'_> {
         text: Span,
         with_data: bool,
     ) -> Result<Ddl, SqlError> {
-        let (bound, source) = self.stored_query(query, text)?;
+        let (mut bound, source) = self.stored_query(query, text)?;
         if source.reads.iter().any(|read| self.is_temporary(read.oid)) {
             let message = "materialized views must not use temporary tables or views";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        if with_data && !self.asking().superuser {
-            // A definition may name anything; whoever runs it must be allowed to read that.
-            self.query(query)?;
+        if with_data {
+            // The definition was bound without privilege checks. The query that fills the view needs them.
+            let notices = self.notices.len();
+            bound = self.query(query)?;
+            self.notices.truncate(notices);
         }
         let mut table = self.table_from_query(syntax, names, &bound)?;
         if table.tier.take_if(|tier| self.is_far(tier)).is_some() && syntax.tier.is_some() {
@@ -190,7 +193,7 @@ impl Binder<'_> {
         }
         self.touch(table.oid, true);
         let query = match with_data {
-            true => Some(Box::new(self.as_owner(table.oid, |this| this.view_query(&materialized.view))?)),
+            true => Some(Box::new(self.in_materialized_view(table.oid, |this| this.view_query(&materialized.view))?)),
             false => None,
         };
         Ok(Ddl::Refresh { table, query })
@@ -204,13 +207,13 @@ impl Binder<'_> {
             return Err(SqlError::internal("a view is a query"));
         };
         self.source = text.clone();
-        let (_, source) = self.stored_query(query, (located.start, located.end))?;
+        let (_, source) = self.unchecked(|this| this.stored_query(query, (located.start, located.end)))?;
         Ok(ViewSource { text: text.clone(), ..source })
     }
 
     /// Can a view's query still be bound?
     pub fn check_view(&mut self, view: &View) -> Result<(), SqlError> {
-        self.view_query(view).map(drop)
+        self.unchecked(|this| this.view_query(view)).map(drop)
     }
 }
 
