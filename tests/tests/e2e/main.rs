@@ -56,6 +56,8 @@ mod one_moment;
 mod oversized;
 mod pgbench;
 mod placements;
+mod privilege_sessions;
+mod privileges;
 mod protocol;
 mod psql;
 mod query_memory;

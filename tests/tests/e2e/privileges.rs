@@ -1,0 +1,216 @@
+//! The privilege matrix: every role runs every action, and the outcomes must equal those recorded from PostgreSQL 15.
+//!
+//! The files are in `tests/privileges`. `cluster.sql` and `objects.sql` create the roles and objects. Each line of
+//! `actions.txt` is a template:
+//!
+//! | syntax | meaning |
+//! |---|---|
+//! | `{a\|b}` | one action for each alternative; several groups multiply |
+//! | `$me` | the name of the role that runs the action |
+//! | `[code] ...` | compare only SQLSTATEs, because the messages differ |
+//! | `[stricter] ...` | Cairn may answer 42501 or 0A000 where PostgreSQL allows the action |
+//! | `[alone] ... ## undo` | run outside a transaction; if it succeeds, the superuser runs `undo` |
+//!
+//! Other actions run in a transaction that is rolled back. After changing these files, run `tests/privileges/record`,
+//! which rewrites `answers.txt`.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use cairn_tests::{Client, Server};
+
+/// The roles that run each action, without their prefix `r_`.
+const ROLES: [&str; 16] = [
+    "super",
+    "owner",
+    "member",
+    "noinherit",
+    "schemaowner",
+    "dbowner",
+    "grantee",
+    "delegate",
+    "reader",
+    "writer",
+    "stranger",
+    "outsider",
+    "createrole",
+    "createdb",
+    "readall",
+    "writeall",
+];
+
+const ANSWERS: &str = "privileges/answers.txt";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Exact,
+    Code,
+    Stricter,
+    Alone,
+}
+
+struct Action {
+    mode: Mode,
+    text: String,
+    undo: Option<String>,
+}
+
+#[test]
+fn outcomes_equal_those_of_postgresql() {
+    let actions = actions();
+    if let Ok(port) = std::env::var("CAIRN_RECORD_PORT") {
+        let mut matrix = Matrix::create(port.parse().expect("CAIRN_RECORD_PORT is a port"));
+        let answers: String = actions.iter().map(|action| record(action, &matrix.run(action))).collect();
+        return std::fs::write(ANSWERS, answers).expect("the answers can be written");
+    }
+    let recorded = recorded();
+    let server = Server::start(&["instance.memory=true"]);
+    let mut matrix = Matrix::create(server.port());
+    let (mut report, mut differences) = (String::new(), 0);
+    for action in &actions {
+        let expected = recorded.get(&action.text).unwrap_or_else(|| panic!("not recorded: {}", action.text));
+        let mut wrong: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
+        for ((role, expected), outcome) in ROLES.iter().zip(expected).zip(matrix.run(action)) {
+            if !agrees(action.mode, expected, &outcome) {
+                differences += 1;
+                wrong.entry((expected.as_str(), outcome)).or_default().push(*role);
+            }
+        }
+        for ((expected, outcome), roles) in wrong {
+            let (text, roles) = (&action.text, roles.join(" "));
+            writeln!(report, "{text}\n  as {roles}\n  PostgreSQL: {expected}\n  Cairn:      {outcome}")
+                .expect("written");
+        }
+    }
+    let cases = actions.len() * ROLES.len();
+    println!("{} actions, {cases} outcomes compared", actions.len());
+    assert!(differences == 0, "{differences} of {cases} outcomes differ:\n{report}");
+}
+
+fn agrees(mode: Mode, expected: &str, outcome: &str) -> bool {
+    let code = |outcome: &str| outcome.split(' ').next().unwrap_or_default().to_owned();
+    match mode {
+        Mode::Exact | Mode::Alone => expected == outcome,
+        Mode::Code => code(expected) == code(outcome),
+        Mode::Stricter => expected == outcome || ["42501", "0A000"].contains(&code(outcome).as_str()),
+    }
+}
+
+/// The lines of a file, without empty lines and comments.
+fn lines(file: &str, comment: &str) -> Vec<String> {
+    let text = std::fs::read_to_string(format!("privileges/{file}")).expect("a file of the matrix");
+    text.lines().filter(|line| !line.is_empty() && !line.starts_with(comment)).map(str::to_owned).collect()
+}
+
+fn actions() -> Vec<Action> {
+    let modes = [("[code] ", Mode::Code), ("[stricter] ", Mode::Stricter), ("[alone] ", Mode::Alone)];
+    let mut actions = Vec::new();
+    for line in lines("actions.txt", "#") {
+        let marked = modes.into_iter().find_map(|(mark, mode)| Some((mode, line.strip_prefix(mark)?)));
+        let (mode, rest) = marked.unwrap_or((Mode::Exact, line.as_str()));
+        let (template, undo) = rest.split_once(" ## ").map_or((rest, None), |(action, undo)| (action, Some(undo)));
+        let action = |text| Action { mode, text, undo: undo.map(str::to_owned) };
+        actions.extend(expand(template).into_iter().map(action));
+    }
+    actions
+}
+
+/// All combinations of a template's alternatives.
+fn expand(template: &str) -> Vec<String> {
+    let Some((before, rest)) = template.split_once('{') else {
+        return vec![template.split_whitespace().collect::<Vec<_>>().join(" ")];
+    };
+    let (alternatives, after) = rest.split_once('}').expect("a closing brace");
+    alternatives.split('|').flat_map(|alternative| expand(&format!("{before}{alternative}{after}"))).collect()
+}
+
+/// An action's entry in the answer file: its text, then each outcome with its roles. `*` stands for the largest group.
+fn record(action: &Action, outcomes: &[String]) -> String {
+    let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (role, outcome) in ROLES.iter().zip(outcomes) {
+        groups.entry(outcome.as_str()).or_default().push(*role);
+    }
+    let mut groups: Vec<_> = groups.into_iter().collect();
+    groups.sort_by_key(|(_, roles)| roles.len());
+    groups.last_mut().expect("there are roles").1 = vec!["*"];
+    let lines: String = groups.iter().map(|(outcome, roles)| format!("  {}: {outcome}\n", roles.join(" "))).collect();
+    format!("{}\n{lines}", action.text)
+}
+
+/// The recorded outcomes of each action, in the order of [`ROLES`].
+fn recorded() -> BTreeMap<String, Vec<String>> {
+    let text = std::fs::read_to_string(ANSWERS).expect("run tests/privileges/record first");
+    let (mut all, mut action) = (BTreeMap::new(), "");
+    for line in text.lines() {
+        let Some(group) = line.strip_prefix("  ") else {
+            action = line;
+            continue;
+        };
+        let (roles, outcome) = group.split_once(": ").expect("roles and their outcome");
+        let outcomes = all.entry(action.to_owned()).or_insert_with(|| vec![String::new(); ROLES.len()]);
+        for (role, known) in ROLES.iter().zip(outcomes) {
+            if known.is_empty() && roles.split(' ').any(|named| named == *role || named == "*") {
+                outcome.clone_into(known);
+            }
+        }
+    }
+    all
+}
+
+/// A server with the roles and objects, and a session for each role.
+struct Matrix {
+    admin: Client,
+    sessions: Vec<Client>,
+}
+
+impl Matrix {
+    fn create(port: u16) -> Self {
+        let mut admin = Client::connect(port).expect("the server listens");
+        for statement in lines("cluster.sql", "--") {
+            admin.ok(&statement);
+        }
+        let mut admin = Client::connect_to(port, "matrix").expect("the database exists");
+        for statement in lines("objects.sql", "--") {
+            admin.ok(&statement);
+        }
+        let connect = |role| Client::connect_as(port, &format!("r_{role}"), "matrix").expect("the role logs in");
+        Self { admin, sessions: ROLES.into_iter().map(connect).collect() }
+    }
+
+    /// The action's outcome for each role.
+    fn run(&mut self, action: &Action) -> Vec<String> {
+        let mut outcomes = Vec::with_capacity(ROLES.len());
+        for (role, session) in ROLES.iter().zip(&mut self.sessions) {
+            let name = format!("r_{role}");
+            let text = action.text.replace("$me", &name);
+            let outcome = match action.mode {
+                Mode::Alone => outcome(session, &text),
+                _ => {
+                    let outcome = outcome(session, &format!("BEGIN; {text}"));
+                    session.ok(if text.contains("PREPARE") { "ROLLBACK; DEALLOCATE ALL" } else { "ROLLBACK" });
+                    outcome
+                }
+            };
+            if let Some(undo) = action.undo.as_ref().filter(|_| outcome.starts_with("ok")) {
+                self.admin.ok(undo);
+            }
+            outcomes.push(outcome.replace(&name, "$me"));
+        }
+        outcomes
+    }
+}
+
+/// The error with its DETAIL, or `ok` with the last statement's rows and any warnings.
+fn outcome(session: &mut Client, text: &str) -> String {
+    session.notices.clear();
+    let (answers, failure) = session.run_copy(text, Some("7\n"));
+    let parts = match failure {
+        Some(failure) => vec![failure.code, failure.message, failure.detail],
+        None => {
+            let rows = answers.last().map(|answer| answer.text()).unwrap_or_default();
+            let warnings = session.notices.iter().filter(|notice| notice.code.starts_with("01"));
+            ["ok".to_owned(), rows].into_iter().chain(warnings.map(|warning| format!("({warning})"))).collect()
+        }
+    };
+    parts.iter().flat_map(|part| part.split_whitespace()).collect::<Vec<_>>().join(" ")
+}
