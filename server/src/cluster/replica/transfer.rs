@@ -16,7 +16,7 @@ use crate::node::DRAIN;
 
 /// How long a transfer waits for sessions to end, which usually takes milliseconds. Nobody is served meanwhile. A
 /// commit that is still in flight afterwards learns its outcome from the next leader's log.
-const SESSIONS_END: Duration = Duration::from_millis(400);
+const SESSIONS_END: Duration = Duration::from_millis(200);
 /// Longest time for a follower to take over.
 const TRANSFER_MAX: Duration = Duration::from_secs(3);
 /// Time after which the next follower is asked. Most need a tenth of it.
