@@ -258,6 +258,23 @@ fn a_longer_election_timeout_tolerates_a_longer_pause() {
     assert_eq!(term(&mut client), before);
 }
 
+#[test]
+fn a_failed_transfer_leaves_a_working_leader() {
+    // With this timeout, the frozen target still counts as online when the transfer starts.
+    let cluster = Cluster::start_with(3, &[("cluster.election_timeout_ms", "5000")]);
+    cluster.connect(0).ok("create table t (n int)");
+    cluster.instances[1].signal(libc::SIGSTOP);
+    let failed = cluster.ask(0, &["transfer-leadership", "default_1_2"]).expect_err("the target is frozen");
+    assert!(failed.contains("leadership transfer did not complete"), "{failed}");
+    let mut client = cluster.connect(0);
+    client.ok("insert into t values (1)");
+    let before = term(&mut client);
+    // The target now receives the request to start an election, which is obsolete.
+    cluster.instances[1].signal(libc::SIGCONT);
+    assert_eq!(cluster.connect(1).ok("select count(*) from t").value(), "1");
+    assert_eq!(term(&mut client), before);
+}
+
 /// A client locks a row through `forwarder`, which then freezes. `direct` must get the lock.
 fn assert_locks_are_released(forwarder: &Server, direct: &mut Client) {
     direct.ok("create table locked (id int primary key, n int); insert into locked values (1, 0)");
