@@ -68,6 +68,10 @@ pub(super) fn record_of(
     let known = lookup(context, ty)?;
     let attributes = known.attributes().unwrap_or_default();
     let field = |(at, attribute): (usize, &Attribute)| match (member(json, &attribute.name)?, before.get(at)) {
+        // A nested row, too, keeps the fields that its object lacks.
+        (Some(object), Some(Datum::Record(nested))) if object.starts_with('{') && attribute.ty.id.is_users() => {
+            tested(context, attribute, record_of(context, object, attribute.ty.id, nested)?)
+        }
         (Some(value), _) => tested(context, attribute, value_as(context, value, attribute.ty, &attribute.name)?),
         (None, Some(before)) => Ok(before.clone()),
         (None, None) => tested(context, attribute, Datum::Null),
