@@ -520,7 +520,7 @@ impl Session {
         Ok(match result? {
             None => unchanged,
             Some(_) if !is_row => None,
-            Some(Value::Plain(_, Datum::Null)) => None,
+            Some(value) if value.is_null() => None,
             Some(value) => Some(returned_row(&hooks.table, hook, value)?),
         })
     }
@@ -578,8 +578,10 @@ fn scope(hooks: &Hooks, hook: &Hook, old: Option<Fields>, new: Option<Fields>) -
     let args = Datum::Array(Arc::new(Array { element: TypeId::TEXT, dimensions, elements }));
     scope.declare(Variable::plain("tg_argv", TypeId::TEXT.array().unwrap_or(TypeId::TEXT), args));
     for (name, row) in [("old", old), ("new", new)] {
-        let row = row.unwrap_or_else(|| hooks.fields(&[], &[]));
-        scope.declare(Variable::new(name, Value::Row(hooks.row_type, row)));
+        let columns = hooks.table.live_columns().map(|(_, column)| (column.name.to_string(), column.ty));
+        let row =
+            row.map_or_else(|| Value::null_row(hooks.row_type, columns), |fields| Value::row(hooks.row_type, fields));
+        scope.declare(Variable::new(name, row));
     }
     scope
 }
@@ -591,7 +593,7 @@ fn returned_row(table: &Table, hook: &Hook, value: Value) -> Result<Fields, SqlE
         SqlError::new(SqlState::DATATYPE_MISMATCH, message).context(|| format!("PL/pgSQL function {}()", hook.function))
     };
     let values: Vec<(TypeId, Datum)> = match value {
-        Value::Row(_, fields) => fields.into_iter().map(|(_, ty, value)| (ty.id, value)).collect(),
+        Value::Row(row) => row.fields.into_iter().map(|(_, ty, value)| (ty.id, value)).collect(),
         Value::Plain(_, Datum::Record(record)) => record.typed().map(|(ty, value)| (ty, value.clone())).collect(),
         Value::Plain(..) => return Err(wrong()),
     };

@@ -132,7 +132,12 @@ impl Variables {
             out.push_str(text.get(from..part.from).unwrap_or_default());
             let places = places.join(", ");
             // A subquery's row knows the names of its fields.
-            out.push_str(&if part.record { format!("(SELECT r FROM (SELECT {places}) r)") } else { places });
+            out.push_str(&match part.record {
+                // A record that was never assigned.
+                true if places.is_empty() => "(NULL::pg_catalog.record)".to_owned(),
+                true => format!("(SELECT r FROM (SELECT {places}) r)"),
+                false => places,
+            });
             from = part.to;
         }
         out.push_str(text.get(from..).unwrap_or_default());

@@ -188,10 +188,10 @@ impl Session {
         let mut values = row.unwrap_or_default().into_iter();
         if let [target] = targets
             && let [name] = target.as_slice()
-            && let Value::Row(_, fields) = &mut inside.scope.find(name)?.value
+            && let Value::Row(record) = &mut inside.scope.find(name)?.value
         {
             let field = |(name, ty): &(String, Type)| (name.clone(), *ty, values.next().unwrap_or(Datum::Null));
-            *fields = columns.iter().map(field).collect();
+            record.set_fields(columns.iter().map(field).collect());
             return Ok(());
         }
         for (at, target) in targets.iter().enumerate() {
@@ -218,6 +218,11 @@ impl Session {
         if variable.not_null && value.is_null() {
             let message = format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", variable.name);
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message).into());
+        }
+        if let ([_], Value::Row(record)) = (target.as_slice(), &mut variable.value)
+            && record.set_value(from.id, &value)
+        {
+            return Ok(());
         }
         let domain = variable.domain.clone();
         let (ty, _) = inside.scope.place(target)?;
@@ -258,12 +263,12 @@ impl Session {
     /// A variable with its first value.
     pub(super) async fn declared(&mut self, new: &Declaration, inside: &mut Inside) -> Result<Variable, Failure> {
         let mut variable = match &new.ty {
-            VariableType::Record => Variable::new(&new.name, Value::Row(TypeId::RECORD, Vec::new())),
+            VariableType::Record => Variable::new(&new.name, Value::null_row(TypeId::RECORD, [])),
             VariableType::RowOf(table) => {
                 self.query(&format!("SELECT * FROM {table} WHERE false"), 0, inside).await?;
                 let oid = self.with_eval(|context| context.host.reg_in(TypeId::REGTYPE, table));
                 let whole = oid.map_or(TypeId::RECORD, TypeId);
-                Variable::new(&new.name, Value::Row(whole, without_values(&inside.answer.columns)))
+                Variable::new(&new.name, Value::null_row(whole, inside.answer.columns.clone()))
             }
             VariableType::Like(name) => {
                 let column = name.rsplit_once('.').filter(|_| !inside.scope.may_be_in(name));
@@ -280,7 +285,7 @@ impl Session {
                 let ty = inside.answer.columns.first().map_or(Type::plain(TypeId::TEXT), |(_, ty)| *ty);
                 if ty.id.is_users() && ty.id.is_record() {
                     self.run_text(&format!("SELECT (NULL::{text}).*"), &[], &[], 0, inside).await?;
-                    Variable::new(&new.name, Value::Row(ty.id, without_values(&inside.answer.columns)))
+                    Variable::new(&new.name, Value::null_row(ty.id, inside.answer.columns.clone()))
                 } else {
                     let mut variable = Variable::new(&new.name, Value::Plain(ty, Datum::Null));
                     let oid = self.with_eval(|context| context.host.reg_in(TypeId::REGTYPE, text));
@@ -305,11 +310,6 @@ impl Session {
         (variable.constant, variable.not_null) = (new.constant, new.not_null);
         Ok(variable)
     }
-}
-
-/// The fields of a row before its first value.
-fn without_values(columns: &[(String, Type)]) -> Vec<(String, Type, Datum)> {
-    columns.iter().map(|(name, ty)| (name.clone(), *ty, Datum::Null)).collect()
 }
 
 /// What ends or begins transactions, or talks with the client, has no place in a block.

@@ -18,16 +18,71 @@ pub(crate) struct Variable {
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     Plain(Type, Datum),
-    /// Columns with their names, and the type of the whole; of a RECORD without a row there are none.
-    Row(TypeId, Vec<(String, Type, Datum)>),
+    Row(Row),
+}
+
+/// The names, types and values of a row's columns.
+type Fields = Vec<(String, Type, Datum)>;
+
+/// The value of a record variable.
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    /// The type of the whole row.
+    ty: TypeId,
+    /// A variable of type RECORD has no fields until it is assigned.
+    pub(crate) fields: Fields,
+    /// The row itself is NULL, which differs from a row of NULLs. Its fields can still be read, and are NULL.
+    is_null: bool,
+    /// The variable was declared as RECORD, so it takes the type of each row that is assigned to it.
+    is_generic: bool,
+}
+
+impl Row {
+    /// Stores a row of a query's result.
+    pub(crate) fn set_fields(&mut self, fields: Fields) {
+        (self.fields, self.is_null) = (fields, false);
+        if self.is_generic {
+            self.ty = TypeId::RECORD;
+        }
+    }
+
+    /// Stores NULL, or a composite value of the row's own type. Returns `false` for any other value.
+    pub(crate) fn set_value(&mut self, ty: TypeId, value: &Datum) -> bool {
+        match value {
+            Datum::Null => self.fields.iter_mut().for_each(|(.., value)| *value = Datum::Null),
+            Datum::Record(record) if ty == self.ty && ty != TypeId::RECORD => {
+                self.fields.iter_mut().zip(record.iter()).for_each(|((.., value), new)| *value = new.clone());
+            }
+            _ => return false,
+        }
+        self.is_null = value.is_null();
+        true
+    }
 }
 
 impl Value {
+    /// A row of this type.
+    pub(crate) fn row(ty: TypeId, fields: Fields) -> Self {
+        Self::Row(Row { ty, fields, is_null: false, is_generic: ty == TypeId::RECORD })
+    }
+
+    /// NULL of a row type with these columns.
+    pub(crate) fn null_row(ty: TypeId, columns: impl IntoIterator<Item = (String, Type)>) -> Self {
+        let fields = columns.into_iter().map(|(name, ty)| (name, ty, Datum::Null)).collect();
+        Self::Row(Row { ty, fields, is_null: true, is_generic: ty == TypeId::RECORD })
+    }
+
+    /// A row of NULLs is not NULL.
+    pub(crate) fn is_null(&self) -> bool {
+        matches!(self, Self::Plain(_, Datum::Null) | Self::Row(Row { is_null: true, .. }))
+    }
+
     /// As one value.
     pub(crate) fn into_datum(self) -> Datum {
         match self {
             Self::Plain(_, value) => value,
-            Self::Row(_, fields) => {
+            Self::Row(Row { is_null: true, .. }) => Datum::Null,
+            Self::Row(Row { fields, .. }) => {
                 let types: Vec<TypeId> = fields.iter().map(|(_, ty, _)| ty.id).collect();
                 Datum::record(types, fields.into_iter().map(|(.., value)| value).collect())
             }
@@ -86,7 +141,7 @@ impl Scope {
         for variable in &self.0 {
             match &variable.value {
                 Value::Plain(ty, _) => known.push((vec![variable.name.clone()], *ty)),
-                Value::Row(whole, fields) => {
+                Value::Row(Row { ty: whole, fields, .. }) => {
                     known.push((vec![variable.name.clone()], Type::plain(*whole)));
                     let field =
                         |(field, ty, _): &(String, Type, Datum)| (vec![variable.name.clone(), field.clone()], *ty);
@@ -108,8 +163,8 @@ impl Scope {
                 Value::Plain(_, value) if place == 0 => return value.clone(),
                 Value::Plain(..) => place -= 1,
                 row @ Value::Row(..) if place == 0 => return row.clone().into_datum(),
-                Value::Row(_, fields) if place <= fields.len() => return fields[place - 1].2.clone(),
-                Value::Row(_, fields) => place -= fields.len() + 1,
+                Value::Row(row) if place <= row.fields.len() => return row.fields[place - 1].2.clone(),
+                Value::Row(row) => place -= row.fields.len() + 1,
             }
         }
         Datum::Null
@@ -126,11 +181,12 @@ impl Scope {
     pub(crate) fn assign_record(&mut self, name: &str, from: Value) -> Result<(), SqlError> {
         let variable = self.find(name)?;
         match (&mut variable.value, from) {
-            (Value::Row(TypeId::RECORD, fields), Value::Row(_, new)) => *fields = new,
-            (Value::Row(_, fields), Value::Row(_, new))
-                if fields.iter().map(|(_, ty, _)| ty.id).eq(new.iter().map(|(_, ty, _)| ty.id)) =>
+            (Value::Row(row), Value::Row(new)) if row.is_generic => *row = Row { is_generic: true, ..new },
+            (Value::Row(row), Value::Row(new))
+                if row.fields.iter().map(|(_, ty, _)| ty.id).eq(new.fields.iter().map(|(_, ty, _)| ty.id)) =>
             {
-                fields.iter_mut().zip(new).for_each(|((.., value), (.., new))| *value = new);
+                row.is_null = new.is_null;
+                row.fields.iter_mut().zip(new.fields).for_each(|((.., value), (.., new))| *value = new);
             }
             (Value::Row(..), _) => return Err(SqlError::unsupported("assignment of a row of another type")),
             (Value::Plain(..), _) => return Err(SqlError::unsupported("assignment of a record to a plain variable")),
@@ -144,7 +200,7 @@ impl Scope {
         found.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, format!("\"{name}\" is not a known variable")))
     }
 
-    /// The place of a value: a variable's, or that of a record's field.
+    /// The target of an assignment: a variable or a record's field. A NULL record becomes a row of NULLs.
     pub(crate) fn place(&mut self, target: &Target) -> Result<(Type, &mut Datum), SqlError> {
         let (name, field) = match target.as_slice() {
             [name] => (name, None),
@@ -153,13 +209,14 @@ impl Scope {
         };
         match (&mut self.find(name)?.value, field) {
             (Value::Plain(ty, value), None) => Ok((*ty, value)),
-            (Value::Row(_, fields), Some(field)) => {
-                let found = fields.iter_mut().find(|(own, ..)| own == field);
+            (Value::Row(row), Some(field)) => {
+                row.is_null = false;
+                let found = row.fields.iter_mut().find(|(own, ..)| own == field);
                 let message = || format!("record \"{name}\" has no field \"{field}\"");
                 let found = found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, message()))?;
                 Ok((found.1, &mut found.2))
             }
-            (Value::Row(..), None) => Err(SqlError::unsupported("assignment to a whole record in DO")),
+            (Value::Row(..), None) => Err(SqlError::unsupported("assignment of this value to a whole record")),
             (Value::Plain(..), Some(_)) => Err(SqlError::unsupported("assignment to an attribute in DO")),
         }
     }
