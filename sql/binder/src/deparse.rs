@@ -1,8 +1,9 @@
 //! Expressions back to SQL, as PostgreSQL's `pg_get_expr` prints them: operators fully parenthesised, constants with
 //! their types. What it prints binds to the same expression again.
 
+use cairn_sql_catalog::functions::stored_text::extension_tag;
 use cairn_sql_types::functions::quote_ident;
-use cairn_sql_types::kernel::{EvalContext, Function, Nameless, Operator};
+use cairn_sql_types::kernel::{Function, Operator};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, casts, operators};
 
 use crate::bind::Binder;
@@ -64,7 +65,7 @@ impl Deparser<'_, '_> {
             Expr::Distinct { left, right, negated, .. } => {
                 format!("({} IS {}DISTINCT FROM {})", self.expr(left)?, not(*negated), self.expr(right)?)
             }
-            Expr::InList { arg, list, negated, .. } => self.in_list(arg, list, *negated)?,
+            Expr::InList { arg, list, equal, negated } => self.in_list(arg, list, equal, *negated)?,
             Expr::Quantified { array, test, all } => self.quantified(array, test, *all)?,
             Expr::Case { branches, otherwise, .. } => self.case(None, branches, otherwise)?,
             Expr::Once { value, body, .. } => match &**body {
@@ -109,7 +110,8 @@ impl Deparser<'_, '_> {
         );
         let number = text.starts_with(|first: char| first.is_ascii_digit() || first == '-');
         let open = !closed && !text.starts_with('(') || number;
-        Ok(match open || matches!(expr, Expr::Column(..)) {
+        let is_relation = matches!(expr, Expr::Const(_, ty) if ty.id == TypeId::REGCLASS);
+        Ok(match open || is_relation || matches!(expr, Expr::Column(..)) {
             true => format!("({text})"),
             false => text,
         })
@@ -121,8 +123,8 @@ impl Deparser<'_, '_> {
         }
         if let Some(operator) = operator_of(function, args) {
             return Ok(match args {
-                [left, right] => format!("({} {} {})", self.expr(left)?, operator.name, self.expr(right)?),
-                [arg] => format!("({} {})", operator.name, self.expr(arg)?),
+                [left, right] => format!("({} {} {})", self.expr(left)?, symbol(operator), self.expr(right)?),
+                [arg] => format!("({} {})", symbol(operator), self.expr(arg)?),
                 _ => return Err(SqlError::internal("an operator has one or two operands")),
             });
         }
@@ -151,13 +153,17 @@ impl Deparser<'_, '_> {
             ("extract", [Expr::Const(Datum::Text(field), _), source]) => {
                 Ok(format!("EXTRACT({field} FROM {})", self.expr(source)?))
             }
-            _ => Ok(format!("{}({})", quote_ident(function.name), self.list(args)?)),
+            (name, _) => {
+                Ok(format!("{}{}({})", extension_tag(function.oid, name), quote_ident(name), self.list(args)?))
+            }
         }
     }
 
     /// `(a = ANY (ARRAY[1, 2]))`, as PostgreSQL prints IN.
-    fn in_list(&self, arg: &Expr, list: &[Expr], negated: bool) -> Result<String, SqlError> {
+    fn in_list(&self, arg: &Expr, list: &[Expr], equal: &Function, negated: bool) -> Result<String, SqlError> {
         let (op, word) = if negated { ("<>", "ALL") } else { ("=", "ANY") };
+        let operator = operators::by_name(op).iter().find(|operator| operator.function.args == equal.args);
+        let op = operator.map_or_else(|| op.to_owned(), |operator| symbol(operator));
         Ok(format!("({} {op} {word} (ARRAY[{}]))", self.expr(arg)?, self.list(list)?))
     }
 
@@ -169,7 +175,7 @@ impl Deparser<'_, '_> {
             return Err(SqlError::unsupported("this expression in a stored definition"));
         };
         let word = if all { "ALL" } else { "ANY" };
-        Ok(format!("({} {} {word} ({}))", self.expr(left)?, operator.name, self.expr(array)?))
+        Ok(format!("({} {} {word} ({}))", self.expr(left)?, symbol(operator), self.expr(array)?))
     }
 
     /// With an operand, the conditions compare it with their second argument.
@@ -213,12 +219,7 @@ impl Deparser<'_, '_> {
             Datum::Bool(value) => return Ok(value.to_string()),
             // Relations are kept by their number, so that the text survives a rename; whoever shows it looks the name up.
             Datum::Oid(oid) if ty.id == TypeId::REGCLASS => return Ok(format!("'{oid}'::regclass")),
-            // So are labels, also inside arrays and rows: without a catalog in sight output shows their ranks.
-            value if ty.id.is_users() => {
-                let settings = self.binder.context.settings;
-                crate::bind::output(&EvalContext { settings, host: &Nameless }, value, ty)
-            }
-            value => crate::bind::output(self.binder.context, value, ty),
+            value => self.binder.stored_literal(value, ty),
         };
         let bare = match ty.id {
             TypeId::INT4 => true,
@@ -260,6 +261,11 @@ fn clock_keyword(ty: Type) -> String {
         _ => "CURRENT_TIMESTAMP",
     };
     if ty.modifier < 0 { word.to_owned() } else { format!("{word}({})", ty.modifier) }
+}
+
+/// An operator as a stored text has it.
+fn symbol(operator: &Operator) -> String {
+    extension_tag(operator.oid, operator.name) + operator.name
 }
 
 fn not(negated: bool) -> &'static str {

@@ -177,7 +177,7 @@ impl Routine {
     }
 
     /// `pg_get_functiondef`
-    pub(crate) fn definition(&self, schema: &str, shown: impl Fn(TypeId) -> String) -> String {
+    pub(crate) fn definition(&self, schema: &str, arguments: &str, shown: impl Fn(TypeId) -> String) -> String {
         let mut words = Vec::new();
         match self.volatility {
             'i' => words.push("IMMUTABLE".to_owned()),
@@ -206,7 +206,7 @@ impl Routine {
             "CREATE OR REPLACE FUNCTION {}.{}({})\n RETURNS {}\n LANGUAGE {}\n{words}AS {quote}{}{quote}\n",
             quote_ident(schema),
             quote_ident(&self.name),
-            self.arguments(true, false, &shown),
+            arguments,
             self.returns(&shown),
             self.language.name(),
             self.body

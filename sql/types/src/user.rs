@@ -364,6 +364,12 @@ pub fn with_names<'t>(text: &'t str, name: &dyn Fn(TypeId, Option<i64>) -> Optio
     Cow::Owned(out)
 }
 
+/// The types that a stored text uses, with repetitions.
+pub fn named_types(text: &str) -> impl Iterator<Item = TypeId> + '_ {
+    let marked = text.split(MARK).skip(1).step_by(2);
+    marked.filter_map(|part| part.split(':').next()?.parse().ok().map(TypeId)).filter(|ty| ty.is_users())
+}
+
 /// Does a stored text use this type or an array of it?
 pub fn is_named(text: &str, ty: TypeId) -> bool {
     let Some(start) = text.find(MARK) else { return false };

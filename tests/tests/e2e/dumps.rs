@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use cairn_tests::{Server, number, seed};
+use cairn_tests::{Client, Server, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -67,6 +67,42 @@ fn everything_comes_back() {
     }
     for (name, way) in WAYS {
         comes_back(&from, &before, name, way);
+    }
+}
+
+/// With `CAIRN_COMPARE_PORT` set (see `scripts/with-postgres`), the dump is also restored in PostgreSQL.
+#[test]
+fn names_are_qualified_for_an_empty_search_path() {
+    let from = server();
+    load(&from, "dumps/qualified.sql");
+    let before = dump(&from);
+    for expected in [
+        "(id) WHERE (p = 'new'::public.phase)",
+        "(name public.gin_trgm_ops)",
+        "(mail public.citext_pattern_ops)",
+        "(tags OPERATOR(ext.->) 'team'::text)",
+        "name OPERATOR(public.%) 'jobs'",
+        "mail WITH OPERATOR(public.=)",
+        "CHECK ((replace(name, ",
+        "public.strpos(mail, ",
+        r#"'{"in progress","a,\"b''"}'::public.phase[]"#,
+        "(source)::oid <> ('public.numbers'::regclass)::oid",
+        "nextval('public.numbers')",
+        "p public.phase DEFAULT 'new'::public.phase)",
+    ] {
+        assert!(before.contains(expected), "{expected} is not in the dump:\n{before}");
+    }
+    assert!(!before.contains(['\u{1a}']) && !before.contains("DISTRIBUTED"), "{before}");
+    comes_back(&from, &before, WAYS[0].0, WAYS[0].1);
+    if let Ok(port) = std::env::var("CAIRN_COMPARE_PORT") {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        std::fs::write(directory.path().join("all"), &before).expect("the dump can be written");
+        let mut postgres = Client::connect(port.parse().expect("a port")).expect("PostgreSQL listens");
+        postgres.ok("create database restored");
+        let address = format!("postgres://postgres@127.0.0.1:{port}/restored");
+        let restore = ["-XAtq", "-v", "ON_ERROR_STOP=1", "-f", &file(directory.path(), "all")];
+        let rows = run(Command::new("psql").arg(address).args(restore).args(["-c", "table public.fresh"]));
+        assert_eq!(rows.lines().last(), Some("1|red|t|t"));
     }
 }
 

@@ -169,6 +169,7 @@ impl Binder<'_> {
             return Err(SqlError::internal("aggregates are bound elsewhere"));
         };
         check_no_aggregate(call, name, pos)?;
+        self.rewrite_extension_name(found.oid, name, pos);
         let actual: Vec<Type> = args.iter().map(|arg| arg.expr.ty()).collect();
         let mut args = self.arguments(args, &resolved)?;
         if let Some(purpose) = super::collation::purpose_of_call(name) {

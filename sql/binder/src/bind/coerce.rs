@@ -85,7 +85,8 @@ impl Binder<'_> {
         Ok(match way {
             Coercion::Same => value,
             Coercion::Relabel => match value {
-                Expr::Const(datum, _) => Expr::Const(datum, to),
+                // A stored definition must know that the number is a relation's, so that a dump has its name.
+                Expr::Const(datum, ty) if self.folding || ty.id != TypeId::REGCLASS => Expr::Const(datum, to),
                 value => Expr::Relabel(Box::new(value), to),
             },
             Coercion::Function(function) => self.call_or_constant(function, vec![value], to),
@@ -129,6 +130,7 @@ impl Binder<'_> {
         }
         self.flags.session |= super::input::depends_on_session(to.id, text);
         let value = super::input::literal(self.context, text, to).map_err(|error| error.at(pos + 1))?;
+        self.rewrite_literal(text, pos, &value, to);
         Ok(Expr::Const(value, plain))
     }
 

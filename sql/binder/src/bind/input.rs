@@ -1,5 +1,7 @@
 //! Literals' texts to values and back, by the types' input and output functions.
 
+mod stored;
+
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, io};
 
@@ -22,7 +24,8 @@ pub(super) fn depends_on_session(ty: TypeId, text: &str) -> bool {
         TypeId::DATE | TypeId::TIMESTAMP => !is_iso(text),
         TypeId::TIME => text.bytes().any(|byte| byte.is_ascii_alphabetic()),
         TypeId::INTERVAL => text.contains('-'),
-        _ => false,
+        // A row can have fields of those types.
+        ty => ty.is_record(),
     }
 }
 

@@ -20,6 +20,7 @@ impl Binder<'_> {
         let arg = self.expr(arg)?;
         let resolved = self.operator_for(&op.symbol, None, arg.ty()).map_err(|error| error.at(op.pos + 1))?;
         let arg = self.coerce(arg, resolved.right)?;
+        self.rewrite_extension_name(resolved.operator.oid, &op.symbol, op.pos);
         Ok(self.call_or_constant(resolved.operator.function, vec![arg], Type::plain(resolved.result)))
     }
 
@@ -59,6 +60,10 @@ impl Binder<'_> {
     /// `left symbol right`, overload chosen, operands coerced.
     pub(crate) fn operator(&mut self, symbol: &str, left: Placed, right: Placed, pos: Pos) -> Result<Expr, SqlError> {
         let resolved = self.operator_for(symbol, Some(left.ty()), right.ty()).map_err(|error| error.at(pos + 1))?;
+        // `OPERATOR(s.=)` binds more tightly than `=`, so it would split a right operand such as `a || b`.
+        if self.rewrites.is_some() && !(is_comparison(symbol) && is_operator_call(&right.expr)) {
+            self.rewrite_extension_name(resolved.operator.oid, symbol, pos);
+        }
         let function = resolved.operator.function;
         let types = [left.expr.ty(), right.expr.ty()];
         let domain = super::declared::of_result(function.args, function.result, &types);
@@ -267,10 +272,20 @@ impl Binder<'_> {
         }
         let function = resolved.operator.function;
         self.note_volatility(function.volatility);
+        self.rewrite_extension_name(resolved.operator.oid, &op.symbol, op.pos);
         let args = vec![left, Expr::Element(Type::plain(resolved.right))];
         let test = Expr::Call { function, args, ty: Type::plain(TypeId::BOOL) };
         Ok(Expr::Quantified { array: Box::new(array), test: Box::new(test), all: quantified.all })
     }
+}
+
+fn is_comparison(symbol: &str) -> bool {
+    matches!(symbol, "=" | "<>" | "<" | "<=" | ">" | ">=")
+}
+
+fn is_operator_call(expr: &Expr) -> bool {
+    let Expr::Call { function, .. } = expr else { return false };
+    cairn_sql_types::operators::all().any(|operator| operator.function.oid == function.oid)
 }
 
 /// Operators live in pg_catalog only.

@@ -1,8 +1,5 @@
 //! Definitions of objects as text: what `pg_get_...def` and psql's `\d` show.
 
-use std::borrow::Cow;
-
-use cairn_sql_types::extension::home_of;
 use cairn_sql_types::functions::{self, quote_ident};
 use cairn_sql_types::user::MARK;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, aggregates, type_name};
@@ -12,26 +9,8 @@ use super::index_definition::{
 };
 use super::names::{find_relation, relation_name, split_name};
 use super::{Answer, Call};
-use crate::check_text::{self, with_schemas};
+use crate::check_text;
 use crate::schema::{Check, Deferral, ForeignAction, ForeignKey, Index, Oid, Relation, Table, TableKey};
-use crate::snapshot::Catalog;
-
-impl Catalog {
-    /// A stored text or a type's name with the names of users' types, and with schemas where the path does not lead to a function.
-    pub fn with_all_names<'t>(&self, text: &'t str, path: &[Oid]) -> Cow<'t, str> {
-        let text = self.with_type_names(text, path);
-        let is_hidden = |schema: Oid| schema != Oid::PG_CATALOG && !path.contains(&schema);
-        if !self.extensions().any(|extension| is_hidden(extension.schema)) {
-            return text;
-        }
-        let schema_of = |name: &str| {
-            let extension = functions::by_name(name).iter().find_map(|function| home_of(function.oid))?;
-            let schema = self.extension_schema(Some(extension)).filter(|schema| is_hidden(*schema))?;
-            self.schema_by_oid(schema).map(|schema| schema.name.to_string())
-        };
-        Cow::Owned(with_schemas(&text, &schema_of))
-    }
-}
 
 impl Call<'_> {
     /// A type as definitions name it.
@@ -45,17 +24,14 @@ impl Call<'_> {
             "format_type" => self.format_type(),
             "pg_get_expr" => match self.args.first() {
                 Some(Datum::Text(text)) => {
-                    let text = super::default::shown(text, |oid| relation_name(self.catalog, self.facts, oid));
-                    let text = self.with_type_names(&text);
+                    let text = self.shown_text(text);
                     let is_pretty = self.boolean(2) && is_wrapped(&text);
                     Datum::text(if is_pretty { &text[1..text.len() - 1] } else { &*text })
                 }
                 _ => Datum::Null,
             },
-            "pg_get_indexdef" => text(self.index_definition()),
-            "pg_get_constraintdef" => {
-                text(self.constraint_definition().map(|text| self.with_type_names(&text).into_owned()))
-            }
+            "pg_get_indexdef" => text(self.index_definition().map(|text| self.shown_text(&text))),
+            "pg_get_constraintdef" => text(self.constraint_definition().map(|text| self.shown_text(&text))),
             "pg_get_viewdef" => return Some(self.view_definition()),
             "pg_get_userbyid" => {
                 let role = self.oid(0);
@@ -103,7 +79,7 @@ impl Call<'_> {
                 if let Some(own) = self.catalog.routine(self.oid(0)) =>
             {
                 let identity = name == "pg_get_function_identity_arguments";
-                Datum::text(own.arguments(!identity, identity, |ty| self.type_shown(ty)))
+                Datum::text(self.shown_text(&own.arguments(!identity, identity, |ty| self.type_shown(ty))))
             }
             "pg_get_function_arguments" | "pg_get_function_identity_arguments" => {
                 text(function_arguments(self.oid(0).0))
@@ -130,13 +106,13 @@ impl Call<'_> {
         let text = type_name::format_type(ty, modifier);
         match text.starts_with(MARK) && !self.catalog.has_named_type(ty) {
             true => Datum::text("???"),
-            false => Datum::text(self.with_type_names(&text)),
+            false => Datum::text(self.shown_text(&text)),
         }
     }
 
-    /// See [`Catalog::with_all_names`].
-    pub(super) fn with_type_names<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        self.catalog.with_all_names(text, &self.facts.search_path)
+    /// A stored text under the session's search path.
+    pub(super) fn shown_text(&self, text: &str) -> String {
+        self.catalog.shown_text(text, &self.facts.search_path)
     }
 
     /// Is it the first type of its name along the search path?
@@ -225,11 +201,11 @@ impl Call<'_> {
     }
 
     /// A stored query; relations have their schemas where the search path does not lead to them.
-    fn query_text(&self, query: &str) -> String {
-        let text = self.with_type_names(query);
+    pub(super) fn query_text(&self, query: &str) -> String {
+        let text = self.shown_text(query);
         // A WITH item may have the name of a relation.
         if check_text::uses(&text, "with") {
-            return text.into_owned();
+            return text;
         }
         check_text::without_schemas(&text, &|schema, name| {
             let named = self.catalog.schema(schema).and_then(|schema| self.catalog.relation(schema.oid, name));

@@ -27,7 +27,11 @@ pub(crate) fn exclusion_definition(
     pretty: bool,
 ) -> String {
     let item = |(column, operator): (&IndexColumn, &std::sync::Arc<str>)| {
-        format!("{} WITH {operator}", ordered(catalog, path, table, index.method, column, pretty))
+        let key = ordered(catalog, path, table, index.method, column, pretty);
+        match catalog.hidden_schema(column.ty(table).id.extension(), path) {
+            Some(schema) => format!("{key} WITH OPERATOR({}.{operator})", quote_ident(&schema)),
+            None => format!("{key} WITH {operator}"),
+        }
     };
     let items: Vec<String> = index.columns.iter().zip(&index.exclusion).map(item).collect();
     let rest = behind_columns(table, index);
@@ -96,6 +100,9 @@ fn ordered(
     let default = operator_class::default_of(method, column.ty(table).id);
     if let Some(class) = column.class.filter(|class| default != Some(class)) {
         text.push(' ');
+        if let Some(schema) = catalog.hidden_schema(class.extension(), path) {
+            text.push_str(&format!("{}.", quote_ident(&schema)));
+        }
         text.push_str(&quote_ident(class.name));
     }
     text.push_str(match (column.descending, column.nulls_first) {

@@ -12,6 +12,7 @@ mod session;
 mod signatures;
 pub mod size;
 mod statistics;
+pub mod stored_text;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -44,12 +44,17 @@ pub fn reg_out(catalog: &Catalog, facts: &Facts, ty: TypeId, oid: u32) -> Option
 
 /// A relation's name, with its schema where the search path does not lead to it.
 pub(super) fn relation_name(catalog: &Catalog, facts: &Facts, oid: Oid) -> Option<String> {
+    relation_name_on(catalog, &facts.search_path, oid)
+}
+
+/// The same for any search path.
+pub(super) fn relation_name_on(catalog: &Catalog, path: &[Oid], oid: Oid) -> Option<String> {
     let Some(relation) = catalog.relation_by_oid(oid) else {
         // Composite types are relations, too.
-        return catalog.type_name(TypeId::user(UserKind::Composite, oid.0)?, &facts.search_path);
+        return catalog.type_name(TypeId::user(UserKind::Composite, oid.0)?, path);
     };
     let (schema, name, _) = relation.identity();
-    let found = catalog.resolve(&facts.search_path, &name).map(Relation::identity);
+    let found = catalog.resolve(path, &name).map(Relation::identity);
     let quoted = quote_ident(&name);
     if found.is_some_and(|(_, _, found)| found == oid) {
         return Some(quoted);

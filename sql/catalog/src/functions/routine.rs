@@ -15,7 +15,8 @@ impl Call<'_> {
             "pg_get_functiondef" => match self.catalog.routine(self.oid(0)) {
                 Some(own) => {
                     let schema = self.catalog.schema_by_oid(Oid(own.schema)).map(|schema| schema.name.clone());
-                    Ok(Datum::text(own.definition(&schema.unwrap_or_default(), |ty| self.type_shown(ty))))
+                    let arguments = self.shown_text(&own.arguments(true, false, |ty| self.type_shown(ty)));
+                    Ok(Datum::text(own.definition(&schema.unwrap_or_default(), &arguments, |ty| self.type_shown(ty))))
                 }
                 None => function_definition(self.oid(0).0),
             },
@@ -44,7 +45,7 @@ impl Call<'_> {
             true => relation_name(self.catalog, self.facts, table.oid)?,
             false => in_schema(table.schema, &table.name),
         };
-        Some(self.with_type_names(&trigger.definition(table, (&name, &function), is_pretty)).into_owned())
+        Some(self.shown_text(&trigger.definition(table, (&name, &function), is_pretty)))
     }
 
     /// The rule of a view: what it returns.
@@ -54,7 +55,8 @@ impl Call<'_> {
             return Datum::Null;
         };
         let (schema, name) = (quote_ident(&schema.name), quote_ident(&view.name));
-        Datum::text(format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD  {};", view.query))
+        let query = self.query_text(&view.query);
+        Datum::text(format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD  {query};"))
     }
 }
 

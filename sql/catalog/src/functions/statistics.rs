@@ -15,10 +15,13 @@ impl Call<'_> {
         let found = || self.catalog.statistics().find(|(_, own)| own.oid == self.oid(0).0);
         let answer = match name {
             "pg_get_statisticsobjdef" => found().map(|(table, own)| Datum::text(self.create_statistics(table, own))),
-            "pg_get_statisticsobjdef_columns" => found().map(|(table, own)| Datum::text(own.shown_columns(table))),
+            "pg_get_statisticsobjdef_columns" => {
+                found().map(|(table, own)| Datum::text(self.shown_text(&own.shown_columns(table))))
+            }
             "pg_get_statisticsobjdef_expressions" => {
                 found().filter(|(_, own)| !own.expressions.is_empty()).map(|(_, own)| {
-                    let elements: Vec<Datum> = own.expressions.iter().map(|text| Datum::text(text.as_str())).collect();
+                    let elements: Vec<Datum> =
+                        own.expressions.iter().map(|text| Datum::text(self.shown_text(text))).collect();
                     let dimensions = vec![(elements.len() as i32, 1)];
                     Datum::Array(Arc::new(Array { element: TypeId::TEXT, dimensions, elements }))
                 })
@@ -45,6 +48,6 @@ impl Call<'_> {
         let kinds = if matches!(kinds.len(), 0 | 3) { String::new() } else { format!(" ({})", kinds.join(", ")) };
         let of = relation_name(self.catalog, self.facts, table.oid).unwrap_or_default();
         let name = format!("{}.{}", quote_ident(&schema), quote_ident(&own.name));
-        format!("CREATE STATISTICS {name}{kinds} ON {} FROM {of}", own.shown_columns(table))
+        format!("CREATE STATISTICS {name}{kinds} ON {} FROM {of}", self.shown_text(&own.shown_columns(table)))
     }
 }

@@ -4,9 +4,13 @@
 //! default    -> its column (a), the sequences it names (n)      index       -> its columns (a), or its constraint (i)
 //! sequence   -> the column it belongs to (a; identity: i)       constraint  -> its columns (a), referenced key and columns (n)
 //! everything -> its schema (n)                                  view's rule -> the view (i), what the view reads (n)
+//! column, type, function -> the user-defined types it uses (n)  row type    -> its table or view (i)
 //! ```
 
-use cairn_sql_types::Datum;
+use std::collections::BTreeSet;
+
+use cairn_sql_types::user::{UserKind, named_types};
+use cairn_sql_types::{Datum, TypeId};
 
 use super::columns::{PG_DEPEND, PG_REWRITE};
 use super::constraints::{default_oid, target_index};
@@ -54,8 +58,43 @@ impl Rows {
         self.0.push(row.done());
     }
 
+    /// `thing` uses these types. A dependency on an array type is recorded as one on its element type.
+    fn types(&mut self, thing: Thing, types: impl IntoIterator<Item = TypeId>) {
+        let used = types.into_iter().filter(|ty| ty.is_users()).map(|ty| Oid(ty.element().unwrap_or(ty).0));
+        for ty in used.collect::<BTreeSet<Oid>>() {
+            self.add(thing, (class::TYPE, ty, 0), "n");
+        }
+    }
+
+    /// Domains, composite types and functions: a dump must create the types that they use first.
+    fn types_and_functions(&mut self, catalog: &Catalog) {
+        for ty in catalog.user_types() {
+            let attributes = ty.attributes().unwrap_or_default().iter();
+            let mut used: Vec<TypeId> = attributes.map(|own| own.domain.unwrap_or(own.ty.id)).collect();
+            if let Some(domain) = ty.domain() {
+                let texts = domain.checks.iter().map(|check| &check.expression).chain(&domain.default);
+                used.extend(texts.flat_map(|text| named_types(text)).filter(|named| *named != ty.id));
+                used.push(domain.parent.unwrap_or(domain.base.id));
+            }
+            self.types((class::TYPE, Oid(ty.id.0), 0), used);
+        }
+        for routine in catalog.routines() {
+            let declared = routine.parameters.iter().map(|own| own.ty).chain([routine.result]).map(TypeId);
+            let defaults = routine.parameters.iter().filter_map(|own| own.default.as_deref()).flat_map(named_types);
+            self.types((class::FUNCTION, routine.oid(), 0), declared.chain(defaults));
+        }
+    }
+
+    fn row_type(&mut self, of: Oid) {
+        if let Some(ty) = TypeId::user(UserKind::Composite, of.0) {
+            self.add((class::TYPE, Oid(ty.0), 0), relation(of), "i");
+        }
+    }
+
     fn table(&mut self, catalog: &Catalog, table: &Table) {
+        self.row_type(table.oid);
         for (at, own) in table.live_columns() {
+            self.types(column(table.oid, at), [own.declared().id]);
             if let Some(collation) = own.notes.collation.map(Oid).filter(|oid| *oid >= Oid::FIRST_USER) {
                 self.add(column(table.oid, at), (class::COLLATION, collation, 0), "n");
             }
@@ -119,6 +158,7 @@ impl Rows {
         let rule = (class::RULE, rule_of(view.oid), 0);
         self.add(rule, relation(view.oid), "i");
         self.add(rule, relation(view.oid), "n");
+        self.types(rule, named_types(&view.query));
         let by_key = view.source.iter().flat_map(|source| source.reads.iter()).filter(|read| read.by_key);
         for table in by_key.filter_map(|read| catalog.table(read.oid)) {
             if let TableKey::Primary { oid, .. } = &table.key {
@@ -146,12 +186,16 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
                     rows.view(catalog, &query.view);
                 }
             }
-            Relation::View(view) => rows.view(catalog, view),
+            Relation::View(view) => {
+                rows.row_type(view.oid);
+                rows.view(catalog, view);
+            }
             Relation::Sequence(sequence) => rows.sequence(catalog, sequence),
             Relation::Index(..) | Relation::PrimaryKey(_) | Relation::System(_) => continue,
         }
         rows.add(relation(oid), (class::SCHEMA, schema, 0), "n");
     }
+    rows.types_and_functions(catalog);
     for (class, object, extension) in super::extensions::members(catalog) {
         rows.add((class, object, 0), (class::EXTENSION, extension, 0), "e");
     }

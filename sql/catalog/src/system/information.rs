@@ -1,6 +1,5 @@
 //! information_schema: the standard's views of the same objects.
 
-use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, Type, TypeId};
 use rustc_hash::FxHashMap;
 
@@ -13,7 +12,6 @@ use crate::check_text::columns as columns_of;
 use crate::collation::DEFAULT;
 use crate::comment::class;
 use crate::functions::Facts;
-use crate::functions::default::shown;
 use crate::schema::{
     Check, Deferral, ForeignAction, ForeignKey, Identity, Index, Oid, Relation, Sequence, Table, TableKey, View,
 };
@@ -21,16 +19,6 @@ use crate::snapshot::Catalog;
 
 pub(super) fn schema_name(catalog: &Catalog, oid: Oid) -> String {
     catalog.schema_by_oid(oid).map(|schema| schema.name.to_string()).unwrap_or_default()
-}
-
-/// A relation's name, with its schema unless it stands in `beside`. (What a search path leads to is not known here.)
-fn name_beside(catalog: &Catalog, oid: Oid, beside: Oid) -> Option<String> {
-    let (schema, name, _) = catalog.relation_by_oid(oid)?.identity();
-    let name = quote_ident(&name);
-    Some(match schema == beside {
-        true => name,
-        false => format!("{}.{name}", quote_ident(&schema_name(catalog, schema))),
-    })
 }
 
 fn generation(identity: Option<Identity>) -> Datum {
@@ -93,6 +81,7 @@ pub(super) fn tables(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 pub(super) fn columns(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     let identities = identity_sequences(catalog);
+    let shown = |text: &str| catalog.shown_text(text, &facts.search_path);
     let column_row = |schema: &str, table: &str, at: usize, name: &str, ty: Type, nullable: bool, updatable: bool| {
         column_row(catalog, &facts.database, schema, table, at, name, ty, nullable, updatable)
     };
@@ -105,8 +94,7 @@ pub(super) fn columns(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                     let nullable =
                         !column.not_null && !column.domain.is_some_and(|domain| refuses_null(catalog, domain));
                     let default = column.default.as_deref().filter(|_| column.identity.is_none() && !column.generated);
-                    let default = default.map(|text| shown(text, |oid| name_beside(catalog, oid, table.schema)));
-                    let default = default.map(|text| catalog.with_type_names(&text, &[table.schema]).into_owned());
+                    let default = default.map(shown);
                     let row = column_row(&schema, &name, at, &column.name, column.ty, nullable, true);
                     let row = match column.domain {
                         Some(domain) => declared(catalog, &facts.database, row, domain),
@@ -116,7 +104,7 @@ pub(super) fn columns(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                     let row = row.set("column_default", default.map_or(Datum::Null, Datum::text));
                     let row = row.set("identity_generation", generation(column.identity));
                     let row = match column.default.as_deref().filter(|_| column.generated) {
-                        Some(text) => row.set("is_generated", "ALWAYS").set("generation_expression", text),
+                        Some(text) => row.set("is_generated", "ALWAYS").set("generation_expression", shown(text)),
                         None => row,
                     };
                     let row = match identities.get(&(table.oid, at)) {
@@ -128,9 +116,7 @@ pub(super) fn columns(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             }
             Relation::View(view) => {
                 for (at, (column, ty)) in view.columns.iter().enumerate() {
-                    let default =
-                        view.default_of(at).map(|text| shown(text, |oid| name_beside(catalog, oid, view.schema)));
-                    let default = default.map(|text| catalog.with_type_names(&text, &[view.schema]).into_owned());
+                    let default = view.default_of(at).map(|text| shown(text));
                     let writable = view.writable.as_ref().is_some_and(|writable| writable.contains(&at));
                     let row = column_row(&schema, &name, at, column, *ty, true, writable);
                     let row = match ty.said.domain {
@@ -449,7 +435,7 @@ pub(super) fn check_constraints(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Dat
                 .set("constraint_catalog", &*facts.database)
                 .set("constraint_schema", schema)
                 .set("constraint_name", &*check.name)
-                .set("check_clause", format!("({})", catalog.with_type_names(&check.expression, &[Oid::PUBLIC])))
+                .set("check_clause", format!("({})", catalog.shown_text(&check.expression, &facts.search_path)))
                 .done(),
         ),
         _ => None,
@@ -537,7 +523,7 @@ pub(super) fn views(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                 .set("table_catalog", &*facts.database)
                 .set("table_schema", schema_name(catalog, view.schema))
                 .set("table_name", &*view.name)
-                .set("view_definition", format!(" {};", catalog.with_type_names(&view.query, &[Oid::PUBLIC])))
+                .set("view_definition", format!(" {};", catalog.shown_text(&view.query, &facts.search_path)))
                 .set("check_option", check_option(view))
                 .set("is_updatable", yes(view.writable.is_some()))
                 .set("is_insertable_into", yes(view.writable.is_some()))

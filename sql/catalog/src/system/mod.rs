@@ -111,7 +111,7 @@ static RELATIONS: &[SystemRelation] = &[
     relation(c::PG_FOREIGN_SERVER, none),
     relation(c::PG_FOREIGN_TABLE, none),
     relation(c::PG_INDEX, indexes::indexes),
-    relation(c::PG_INDEXES, objects::index_view),
+    told(c::PG_INDEXES, objects::index_view),
     relation(c::PG_INHERITS, none),
     relation(c::PG_LANGUAGE, fixed::languages),
     relation(c::PG_LARGEOBJECT, none),

@@ -159,7 +159,7 @@ pub(super) fn view_view(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                 .set("schemaname", schema_name(catalog, view.schema))
                 .set("viewname", &*view.name)
                 .set("viewowner", owner_name(catalog, facts, view.oid))
-                .set("definition", format!(" {};", catalog.with_type_names(&view.query, &[Oid::PUBLIC])))
+                .set("definition", format!(" {};", catalog.shown_text(&view.query, &facts.search_path)))
                 .done(),
         ),
         _ => None,
@@ -178,25 +178,27 @@ pub(super) fn materialized_view(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Dat
             .set("tablespace", Datum::Null)
             .set("hasindexes", !table.indexes.is_empty())
             .set("ispopulated", query.populated)
-            .set("definition", format!(" {};", catalog.with_type_names(&query.view.query, &[Oid::PUBLIC])));
+            .set("definition", format!(" {};", catalog.shown_text(&query.view.query, &facts.search_path)));
         Some(row.done())
     });
     rows.collect()
 }
 
 /// pg_indexes
-pub(super) fn index_view(catalog: &Catalog) -> Vec<Vec<Datum>> {
+pub(super) fn index_view(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let row = |table: &Table, name: &str, definition: String| {
         Row::of(&c::PG_INDEXES)
             .set("schemaname", schema_name(catalog, table.schema))
             .set("tablename", &*table.name)
             .set("indexname", name)
             .set("tablespace", Datum::Null)
-            .set("indexdef", definition)
+            .set("indexdef", catalog.shown_text(&definition, &facts.search_path))
             .done()
     };
     let mut rows: Vec<Vec<Datum>> = secondary(catalog)
-        .map(|(table, index)| row(table, &index.name, index_definition(catalog, &[table.schema], table, index, false)))
+        .map(|(table, index)| {
+            row(table, &index.name, index_definition(catalog, &facts.search_path, table, index, false))
+        })
         .collect();
     for table in catalog.tables() {
         if let (TableKey::Primary { name, .. }, Some(definition)) = (&table.key, primary_definition(catalog, table)) {

@@ -158,7 +158,10 @@ pub(super) fn parameters(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                 .set("udt_schema", udt_schema)
                 .set("udt_name", udt_name)
                 .set("dtd_identifier", (at + 1).to_string())
-                .set("parameter_default", text(parameter.default.as_deref().unwrap_or_default()));
+                .set(
+                    "parameter_default",
+                    text(&catalog.shown_text(parameter.default.as_deref().unwrap_or_default(), &facts.search_path)),
+                );
             rows.push(row.done());
         }
     }

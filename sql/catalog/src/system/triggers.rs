@@ -40,7 +40,7 @@ pub(super) fn in_standard(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             let schema = schema_name(catalog, table.schema);
             let function = catalog.routine(Oid(own.routine));
             let function = function.map(|own| format!("{}.{}", schema_name(catalog, Oid(own.schema)), own.name));
-            let text = |text: Option<&String>| text.map_or(Datum::Null, |text| Datum::text(text.as_str()));
+            let shown = |text: &String| Datum::text(catalog.shown_text(text, &facts.search_path));
             for event in Event::ALL.into_iter().filter(|event| own.events.has(*event)) {
                 let alike = |other: &&std::sync::Arc<Trigger>| {
                     (other.before, other.row) == (own.before, own.row) && other.events.has(event)
@@ -55,7 +55,7 @@ pub(super) fn in_standard(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                     .set("event_object_schema", schema.as_str())
                     .set("event_object_table", &*table.name)
                     .set("action_order", order.unwrap_or_default() as i32 + 1)
-                    .set("action_condition", text(own.condition.as_ref()))
+                    .set("action_condition", own.condition.as_ref().map_or(Datum::Null, shown))
                     .set(
                         "action_statement",
                         format!("EXECUTE FUNCTION {}", own.call(&function.clone().unwrap_or_default())),

@@ -33,7 +33,7 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
     for ty in catalog.user_types() {
         let schema = Oid(ty.schema);
         let row = match ty.domain() {
-            Some(domain) => domain_row(catalog, ty, domain),
+            Some(domain) => domain_row(catalog, facts, ty, domain),
             None => type_row(ty.id),
         };
         let row = if ty.attributes().is_some() { row.set("typrelid", relation_of(ty.id)) } else { row };
@@ -68,9 +68,9 @@ fn array_row(element: TypeId, row: Row, name: &str, schema: Oid) -> Vec<Datum> {
         .done()
 }
 
-fn domain_row(catalog: &Catalog, ty: &UserType, domain: &Domain) -> Row {
+fn domain_row(catalog: &Catalog, facts: &Facts, ty: &UserType, domain: &Domain) -> Row {
     let procedure = |name: &str| Oid(io_functions::by_name(name).map_or(0, |function| function.oid));
-    let default = domain.default.as_ref().map(|text| catalog.with_type_names(text, &[Oid(ty.schema)]).into_owned());
+    let default = domain.default.as_ref().map(|text| catalog.shown_text(text, &facts.search_path));
     let row = match domain.collation {
         0 => type_row(domain.base.id),
         collation => type_row(domain.base.id).set("typcollation", Oid(collation)),
@@ -280,7 +280,7 @@ pub(super) fn domains(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("udt_schema", schema_name(catalog, catalog.type_schema(base)))
             .set("udt_name", catalog.internal_type_name(base).unwrap_or_default())
             .set("dtd_identifier", "1");
-        let default = domain.default.as_ref().map(|text| catalog.with_type_names(text, &[Oid(ty.schema)]).into_owned());
+        let default = domain.default.as_ref().map(|text| catalog.shown_text(text, &facts.search_path));
         let row = row.set("domain_default", default.map_or(Datum::Null, Datum::text));
         precision(row, shown).done()
     };

@@ -288,6 +288,10 @@ impl Work<'_> {
     fn without_primary_key(&mut self, table: &Table) -> Result<Table, Stop> {
         let mut changed = table.clone();
         changed.key = TableKey::RowId;
+        // The primary key is the distribution key by default. A sharded table keeps it, because it places the rows.
+        if table.spread.is_none() && changed.distribution == Distribution::By(table.primary_key().to_vec()) {
+            changed.distribution = Distribution::By(Vec::new());
+        }
         self.move_rows(&Arc::new(table.clone()), changed)?;
         Ok((*self.table(table.oid)?).clone())
     }

@@ -65,6 +65,17 @@ impl Binder<'_> {
         Ok(Ddl::Routine(RoutineDdl::Put { routine: Arc::new(routine), tag: "CREATE FUNCTION" }))
     }
 
+    /// A parameter's default in stored form, if it refers to user-defined types. Their names may change, and the search
+    /// path of a caller or of a restore need not have them.
+    fn stored_default(&mut self, text: &str, ty: TypeId) -> Option<String> {
+        let syntax = crate::parse::parse_expression(text).ok().filter(|_| !is_polymorphic(ty))?;
+        let (base, _) = self.base_type(Type::plain(ty)).ok()?;
+        let flags = self.flags;
+        let stored = self.default_text(&syntax, base, "");
+        self.flags = flags;
+        stored.ok()?.0.filter(|stored| stored.contains(cairn_sql_types::user::MARK))
+    }
+
     fn parameters_of(&mut self, syntax: &CreateRoutine, language: Language) -> Result<Vec<Parameter>, SqlError> {
         let mut parameters: Vec<Parameter> = Vec::with_capacity(syntax.parameters.len());
         for own in &syntax.parameters {
@@ -86,7 +97,7 @@ impl Binder<'_> {
                     let text = self.source[from as usize..to as usize].to_owned();
                     let body = body_of(&format!("SELECT {text}"), str::to_owned)?;
                     drop(body);
-                    Some(text)
+                    Some(self.stored_default(&text, ty).unwrap_or(text))
                 }
                 None => None,
             };

@@ -1,0 +1,75 @@
+//! Constants, operators and functions in stored SQL. A stored text must mean the same in every session, whatever its
+//! search path, time zone and date style. See [`cairn_sql_catalog::functions::stored_text`] for how it is shown.
+
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::functions::stored_text::extension_tag;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::kernel::{EvalContext, EvalSettings, Nameless};
+use cairn_sql_types::user::MARK;
+use cairn_sql_types::{Datum, Type, TypeId};
+
+use super::{depends_on_session, output};
+use crate::bind::Binder;
+use crate::syntax::token::Pos;
+
+impl Binder<'_> {
+    /// The text of a constant in the default formats. Enum labels are written as their ranks, also inside arrays and
+    /// rows, so that they survive a rename.
+    pub(crate) fn stored_literal(&self, value: &Datum, ty: Type) -> String {
+        let time_zone = self.context.settings.time_zone;
+        let settings = &EvalSettings { time_zone, ..EvalSettings::default() };
+        match ty.id.is_users() {
+            true => output(&EvalContext { settings, host: &Nameless }, value, ty),
+            false => output(&EvalContext { settings, host: self.context.host }, value, ty),
+        }
+    }
+
+    /// In the text of a view, replaces the literal at `pos` if another session could read it as a different value.
+    pub(crate) fn rewrite_literal(&mut self, text: &str, pos: Pos, value: &Datum, ty: Type) {
+        if self.rewrites.is_none() {
+            return;
+        }
+        let written = quoted(text);
+        let rest = self.source.get(pos as usize..).unwrap_or_default();
+        // A literal in another notation, such as E'...', stays as it is.
+        let Some(after) = rest.strip_prefix(&written).filter(|after| !after.trim_start().starts_with('\'')) else {
+            return;
+        };
+        let stored = match value {
+            Datum::Oid(oid) if ty.id == TypeId::REGCLASS => self.qualified_relation(Oid(*oid)),
+            // `interval '-1' day` and `interval '-1'` have the same text.
+            _ if ty.id == TypeId::INTERVAL && ty.modifier >= 0 => None,
+            _ if ty.id.is_users() || depends_on_session(ty.id, text) => Some(self.stored_literal(value, ty)),
+            _ => None,
+        };
+        let Some(stored) = stored.filter(|stored| stored != text) else { return };
+        // Labels inside an array or a row are shown with the help of the constant's type.
+        let needs_type = stored.contains(MARK) && !stored.starts_with(MARK) && !after.starts_with("::");
+        let cast = if needs_type { format!("::{}", ty.name()) } else { String::new() };
+        if let Some(rewrites) = &mut self.rewrites {
+            rewrites.push((pos, pos + written.len() as Pos, quoted(&stored) + &cast));
+        }
+    }
+
+    /// In the text of a view, tags the operator or function `name` at `pos` if it belongs to an extension.
+    pub(crate) fn rewrite_extension_name(&mut self, oid: u32, name: &str, pos: Pos) {
+        let Some(rewrites) = &mut self.rewrites else { return };
+        let (before, rest) = self.source.split_at_checked(pos as usize).unwrap_or_default();
+        let is_written = rest.get(..name.len()).is_some_and(|written| written.eq_ignore_ascii_case(name));
+        let is_qualified = before.ends_with('.') || rest.get(name.len()..).is_some_and(|after| after.starts_with('.'));
+        let tag = extension_tag(oid, name);
+        if is_written && !is_qualified && !tag.is_empty() && !before.ends_with(&tag) {
+            rewrites.push((pos, pos, tag));
+        }
+    }
+
+    fn qualified_relation(&self, oid: Oid) -> Option<String> {
+        let (schema, name, _) = self.catalog.relation_by_oid(oid)?.identity();
+        let schema = self.catalog.schema_by_oid(schema).filter(|schema| schema.oid != Oid::PG_CATALOG)?;
+        Some(format!("{}.{}", quote_ident(&schema.name), quote_ident(&name)))
+    }
+}
+
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
