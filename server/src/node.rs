@@ -444,6 +444,8 @@ pub(crate) fn core_config(config: &Config, engines: &[Registered], clock: &dyn C
         files: config.opens_files(),
         connections_max: config.pg_connections_max,
         authentication_timeout: config.pg_authentication_timeout,
+        tls: config.pg_tls.is_some(),
+        fsync: !config.memory && config.durability == config::Durability::Sync,
         database: "cairn".to_owned(),
         owner: config.pg_user.clone(),
         started_at: cairn_sql_session::to_postgres_micros(clock.wall_micros()),

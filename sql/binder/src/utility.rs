@@ -353,6 +353,8 @@ pub struct DatabaseOptions {
     pub closed: Option<bool>,
     /// CONNECTION LIMIT; the inner `None`: any number.
     pub sessions_max: Option<Option<u32>>,
+    /// `LC_CTYPE` or `LOCALE` of CREATE DATABASE is `C` or `POSIX`.
+    pub ascii_ctype: Option<bool>,
 }
 
 /// A change of the settings that sessions begin with.

@@ -33,12 +33,19 @@ pub struct Home {
     pub database: Oid,
     /// The space of its descriptions.
     pub objects: SpaceId,
+    /// Its `LC_CTYPE` is `C`.
+    pub ascii_ctype: bool,
 }
 
 impl Default for Home {
     fn default() -> Self {
-        Self { database: FIRST_DATABASE, objects: OBJECTS }
+        Self { database: FIRST_DATABASE, objects: OBJECTS, ascii_ctype: false }
     }
+}
+
+/// The name of an `LC_CTYPE`, as `datctype` shows it.
+pub fn ctype_name(ascii: bool) -> &'static str {
+    if ascii { "C" } else { "C.UTF-8" }
 }
 
 fn is_false(value: &bool) -> bool {
@@ -68,6 +75,9 @@ pub struct Database {
     /// What it is called on other clusters that keep its tables; `None`: as here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_as: Option<String>,
+    /// `datctype` is `C`; otherwise it is `C.UTF-8`. It never changes, because indexes on `lower(...)` depend on it.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub ascii_ctype: bool,
 }
 
 impl Database {
@@ -82,6 +92,7 @@ impl Database {
             owner: None,
             sessions_max: None,
             known_as: None,
+            ascii_ctype: false,
         }
     }
 
@@ -92,7 +103,7 @@ impl Database {
 
     /// Where its catalog is.
     pub fn home(&self) -> Home {
-        Home { database: self.oid(), objects: SpaceId(self.objects) }
+        Home { database: self.oid(), objects: SpaceId(self.objects), ascii_ctype: self.ascii_ctype }
     }
 }
 

@@ -101,6 +101,10 @@ pub struct CoreConfig {
     pub connections_max: usize,
     /// For SHOW authentication_timeout.
     pub authentication_timeout: Duration,
+    /// Clients can connect with TLS: for SHOW ssl.
+    pub tls: bool,
+    /// Commits are flushed to disk before they are acknowledged: for SHOW fsync.
+    pub fsync: bool,
     /// Name of the first database.
     pub database: String,
     /// Name of the first user (owner of everything).
@@ -322,6 +326,9 @@ pub(crate) fn initial_settings(config: &CoreConfig) -> Result<Settings, SqlError
             known.join(", ")
         );
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    for (name, is_on) in [("ssl", config.tls), ("fsync", config.fsync)] {
+        settings.fix(name, if is_on { "on" } else { "off" });
     }
     settings.fix("max_connections", &config.connections_max.to_string());
     settings.fix("authentication_timeout", &show_duration_ms(config.authentication_timeout.as_millis() as u64));

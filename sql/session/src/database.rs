@@ -412,6 +412,7 @@ impl Session {
         };
         let mut new = cairn_sql_catalog::shared::Database::named(name);
         apply(&mut new, options);
+        new.ascii_ctype = ctype_of_copy(options.ascii_ctype, source.as_ref().map(|source| source.home.ascii_ctype))?;
         new.known_as = Some(self.core.new_name_there());
         let owner = owner.unwrap_or(self.who().identity.role);
         new.owner = Some(owner.0).filter(|_| owner != OWNER);
@@ -571,6 +572,21 @@ impl Session {
         };
         self.change_shared(&base, deadline, set).await?;
         Ok(tag)
+    }
+}
+
+/// Whether a new database has the `LC_CTYPE` `C`. A copy keeps its template's, because its indexes depend on it.
+fn ctype_of_copy(wanted: Option<bool>, template: Option<bool>) -> Result<bool, SqlError> {
+    use cairn_sql_catalog::shared::ctype_name;
+    match (wanted, template) {
+        (Some(wanted), Some(template)) if wanted != template => {
+            let (new, old) = (ctype_name(wanted), ctype_name(template));
+            let message =
+                format!("new LC_CTYPE ({new}) is incompatible with the LC_CTYPE of the template database ({old})");
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .hint("Use the same LC_CTYPE as in the template database, or use template0 as template."))
+        }
+        _ => Ok(wanted.or(template).unwrap_or(false)),
     }
 }
 

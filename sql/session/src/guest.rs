@@ -29,6 +29,8 @@ use crate::core::{Core, CoreConfig, Services, initial_settings};
 use crate::database::Database;
 use crate::far::{Clearance, Post};
 use crate::following::Loaded;
+use crate::overtaken::same_columns;
+use crate::portal::Columns;
 use crate::prepared::Prepared;
 use crate::session::{ConnectInfo, Session};
 use crate::sessions::Origin;
@@ -82,9 +84,16 @@ pub struct Luggage {
     cancel: CancelFlag,
     origin: Origin,
     settings: Settings,
-    /// Name, text, types of parameters.
-    statements: Vec<(String, String, Vec<TypeId>)>,
+    /// Name, text and types. The text has standard-conforming strings, whatever the session's setting is now.
+    statements: Vec<(String, String, StatementTypes)>,
     postcard: Arc<Postcard>,
+}
+
+/// The parameters and result columns of a prepared statement, as the client knows them.
+#[derive(Debug)]
+struct StatementTypes {
+    params: Vec<TypeId>,
+    columns: Columns,
 }
 
 impl Core {
@@ -203,8 +212,15 @@ impl Session {
         if bound || (self.far.is_errand && !self.core.give_clearance()) {
             return None;
         }
-        let statements = self.statements.with_names().map(|(name, it)| {
-            (name.clone(), it.prepared.borrow().text.to_string(), it.params.iter().map(|ty| ty.id).collect())
+        // A statement that the reader core does not have makes the session return to the primary core.
+        let statements = self.statements.with_names().filter(|(_, it)| !it.prepared.borrow().depends_on_session());
+        let statements = statements.map(|(name, it)| {
+            let params = it.params.iter().map(|ty| ty.id).collect();
+            (
+                name.clone(),
+                it.prepared.borrow().text.to_string(),
+                StatementTypes { params, columns: it.columns.clone() },
+            )
         });
         let postcard = Arc::new(Postcard::default());
         postcard.changed.store(self.core.now(), Ordering::Relaxed);
@@ -242,7 +258,12 @@ impl Session {
         // A statement that reads files is retried on the primary core, which knows whether it may.
         session.deny_files();
         for (name, text, types) in statements {
-            session.parse(&name, &text, &types)?;
+            // The primary core reports a statement that no longer binds, or whose result type has changed.
+            if let Ok(prepared) = session.prepare_one(&text, &types.params)
+                && same_columns(prepared.columns(), types.columns.as_deref())
+            {
+                session.name_statement(&name, prepared)?;
+            }
         }
         Ok(session)
     }

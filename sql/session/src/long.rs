@@ -156,7 +156,7 @@ impl Session {
         };
         let deadline: Option<Instant> = self.deadline();
         let (bound, plan) = self.elsewhere(deadline, work).await??;
-        Ok(Rc::new(Prepared::planned(statement.text().into(), bound, plan, version)))
+        Ok(Rc::new(Prepared::planned(statement.text().into(), bound, plan, version).bound_under(&self.settings)))
     }
 
     /// Throws a long statement away, if nobody else has it: that takes long, too.

@@ -16,6 +16,7 @@ use cairn_txn::LockMode;
 use crate::block::State;
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::portal::Statement;
 use crate::prepared::Prepared;
 use crate::query::Route;
 use crate::run::{Completed, Wish, is_plain_read};
@@ -36,10 +37,26 @@ impl Session {
             again => again?,
         };
         let has_other_literals = prepared.lifted.is_some() && again.params() != prepared.params();
-        if has_other_literals || again.columns().map(types_of) != prepared.columns().map(types_of) {
+        if has_other_literals || !same_columns(again.columns(), prepared.columns()) {
             return Err(outdated());
         }
         Ok(again)
+    }
+
+    /// The plan of a prepared statement. An outdated plan is replaced, so that later executions need not bind it again.
+    /// If that fails, the old plan is returned; running it binds it again and reports the error.
+    pub(crate) fn revalidated(&mut self, statement: &Statement) -> Rc<Prepared> {
+        let prepared = statement.prepared.borrow().clone();
+        if self.is_current(&prepared) || self.is_failed() {
+            return prepared;
+        }
+        match self.prepare_again(&prepared) {
+            Ok(again) if same_columns(again.columns(), prepared.columns()) => {
+                statement.prepared.replace(again.clone());
+                again
+            }
+            _ => prepared,
+        }
     }
 
     /// Has a statement failed, before it did anything, only because its text means something else now? Then it does not count.
@@ -120,6 +137,11 @@ impl Session {
 
 pub(crate) fn params_of(prepared: &Prepared) -> Vec<TypeId> {
     prepared.params().iter().map(|ty| ty.id).collect()
+}
+
+/// Do two results have the same column names and types?
+pub(crate) fn same_columns(one: Option<&[OutputColumn]>, other: Option<&[OutputColumn]>) -> bool {
+    one.map(types_of) == other.map(types_of)
 }
 
 fn types_of(columns: &[OutputColumn]) -> Vec<(Arc<str>, TypeId)> {

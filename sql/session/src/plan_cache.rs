@@ -2,9 +2,25 @@
 //!
 //! The key is the text with its literals lifted out (then they arrive as parameters), the types of the parameters, and the
 //! settings that change what a text means. An entry of an older catalog is bound again when it is used.
+//!
+//! | Binding depends on | Checked by |
+//! |---|---|
+//! | the catalog, including the session's temporary objects | `Catalog::version` |
+//! | `search_path`, the current and the session role, the default engine | `Stamps::binding` |
+//! | the privileges of the current role | `Session::stamp_of_privileges` |
+//! | memberships of other roles, such as the owner of a view | [`roles_stamp`] |
+//! | `TimeZone`, `DateStyle` and the other formats of literals | `Stamps::formats` |
+//! | the current time, files, the session's temporary schema | such statements are not shared |
+//!
+//! The first four rows make up `Prepared::catalog_version`, which every holder of a plan compares before it runs the
+//! plan: this cache, prepared statements, and PL/pgSQL. Short and analytical plans are stored inside `Prepared`, so
+//! they are discarded with it.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
+use std::sync::Arc;
 
+use cairn_sql_catalog::shared::Shared;
 use cairn_sql_types::TypeId;
 use rustc_hash::FxHashMap;
 
@@ -38,9 +54,33 @@ struct Entry {
 pub(crate) struct PlanCache {
     entries: FxHashMap<PlanKey, Entry>,
     clock: u64,
+    /// The committed roles at the last call of [`Self::roles_stamp`], and their hash.
+    roles: Option<(Arc<Shared>, u64)>,
+}
+
+/// A hash of the role attributes and memberships that privilege checks use.
+pub(crate) fn roles_stamp(shared: &Shared) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for role in &shared.roles {
+        (role.oid().0, &role.name, role.superuser, role.inherit, role.member_of.len()).hash(&mut hasher);
+        role.member_of.iter().for_each(|membership| membership.role.hash(&mut hasher));
+    }
+    // The owner of a database is a member of pg_database_owner.
+    for database in shared.databases.iter().chain(&shared.first).filter(|database| database.owner.is_some()) {
+        (database.oid().0, database.owner).hash(&mut hasher);
+    }
+    hasher.finish()
 }
 
 impl PlanCache {
+    /// [`roles_stamp`] of the committed roles, computed once for each version of them.
+    pub(crate) fn roles_stamp(&mut self, shared: &Arc<Shared>) -> u64 {
+        match &self.roles {
+            Some((known, stamp)) if Arc::ptr_eq(known, shared) => *stamp,
+            _ => self.roles.insert((shared.clone(), roles_stamp(shared))).1,
+        }
+    }
+
     /// The statement for this key, if it was bound to this version of the catalog.
     pub(crate) fn get(&mut self, key: &PlanKey, catalog_version: u64) -> Option<Rc<Prepared>> {
         self.clock += 1;

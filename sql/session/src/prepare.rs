@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_base::SpaceId;
-use cairn_sql_binder::tree::Expr;
+use cairn_sql_binder::tree::{Expr, Statement};
+use cairn_sql_binder::utility::Utility;
 use cairn_sql_binder::{BindSettings, Binder, Lifted, Parameter, ParsedStatement, lift, parse, with_escapes};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::role::Identity;
@@ -16,7 +17,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use crate::overtaken::params_of;
-use crate::plan_cache::PlanKey;
+use crate::plan_cache::{PlanKey, roles_stamp};
 use crate::prepared::Prepared;
 use crate::role::{Who, current_user};
 use crate::session::Session;
@@ -143,7 +144,7 @@ impl Session {
         let settings = self.bind_settings();
         let bound = self.with_fold(|context| Binder::new(&catalog, &settings, context, params).bind(statement));
         let bound = bound.map_err(|error| self.unfit_for_now(error))?;
-        Ok(Prepared::new(text.into(), Some(bound), self.version_of(&catalog)))
+        Ok(Prepared::new(text.into(), Some(bound), self.version_of(&catalog)).bound_under(&self.settings))
     }
 
     /// Binds one statement of a simple query, which has no parameters.
@@ -215,9 +216,18 @@ impl Session {
         plan.map_err(|reason| SqlError::unsupported(reason.0))
     }
 
-    /// What a statement was bound to: the catalog, and the privileges of whoever prepared it.
+    /// What a statement was bound to: the catalog and [`Self::binding_stamp`].
     pub(crate) fn version_of(&self, catalog: &Catalog) -> u64 {
-        catalog.version ^ self.stamp_of_privileges()
+        catalog.version ^ self.binding_stamp()
+    }
+
+    /// A hash of the session state that binding depends on. See [`crate::plan_cache`].
+    pub(crate) fn binding_stamp(&self) -> u64 {
+        let roles = match self.own_shared() {
+            Some(uncommitted) => roles_stamp(&uncommitted),
+            None => self.core.plans.borrow_mut().roles_stamp(&self.core.shared.borrow()),
+        };
+        self.settings.decoded().stamps.binding() ^ self.stamp_of_privileges() ^ roles
     }
 
     fn key(&self, text: &str, types: &[TypeId], literals: &str) -> PlanKey {
@@ -228,7 +238,8 @@ impl Session {
     fn fingerprint(&self) -> u64 {
         let decoded = self.settings.decoded();
         let mut hasher = rustc_hash::FxHasher::default();
-        (self.database.oid, &decoded.search_path, &decoded.engine, decoded.executor as u8).hash(&mut hasher);
+        (self.database.oid, decoded.stamps.binding(), decoded.stamps.formats(), decoded.executor as u8)
+            .hash(&mut hasher);
         if decoded.search_path.iter().any(|name| name == "$user") {
             current_user(&self.settings, &self.presence).hash(&mut hasher);
         }
@@ -243,15 +254,25 @@ impl Session {
         if self.has_private_catalog() {
             return None;
         }
-        self.core.plans.borrow_mut().get(key, self.shared_version())
+        let version = self.shared_version();
+        self.core.plans.borrow_mut().get(key, version)
     }
 
     fn keep(&self, key: PlanKey, prepared: &Rc<Prepared>) {
         // Constants that were read under this session's settings, or at this time, mean something else elsewhere.
-        let shareable = prepared.bound.as_ref().is_none_or(|bound| !bound.flags.session);
+        let shareable = prepared.bound.as_ref().is_none_or(|bound| !bound.flags.session && !is_ddl(&bound.statement));
         if shareable && !self.has_private_catalog() {
             self.core.plans.borrow_mut().insert(key, prepared.clone());
         }
+    }
+}
+
+/// Bound DDL belongs to one session: it can contain the session's temporary schema, its user and its database name.
+fn is_ddl(statement: &Statement) -> bool {
+    match statement {
+        Statement::Ddl(_) => true,
+        Statement::Utility(utility) => matches!(&**utility, Utility::Explain { statement, .. } if is_ddl(statement)),
+        _ => false,
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cairn_sql_analytics::{Measured, PreparedQuery};
 use cairn_sql_binder::tree::{ConflictAction, OutputColumn, Query, Statement};
-use cairn_sql_binder::utility::{CopySource, Utility};
+use cairn_sql_binder::utility::{CopySource, DatabaseCommand, Discard, Utility};
 use cairn_sql_binder::{Bound, Lifted, Notice, TableUse};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::trigger::Event;
@@ -16,6 +16,7 @@ use cairn_sql_types::Type;
 
 use crate::far::Errand;
 use crate::lately::Lately;
+use crate::settings::Settings;
 
 /// A statement that was bound, with the plans made for it so far. Shared by all sessions of the core that prepare the
 /// same text.
@@ -25,8 +26,11 @@ pub(crate) struct Prepared {
     pub(crate) text: Rc<str>,
     /// What it means; `None` for an empty statement.
     pub(crate) bound: Option<Bound>,
-    /// Version of the catalog it was bound to. Private catalogs never reach the shared cache.
+    /// Version of the catalog and session state that it was bound to: see [`crate::plan_cache`]. Private catalogs never
+    /// reach the shared cache.
     pub(crate) catalog_version: u64,
+    /// The formats under which its literals were read, if their values depend on them.
+    literal_formats: Option<u64>,
     /// The literals that were lifted out of the text.
     pub(crate) lifted: Option<Rc<Lifted>>,
     /// Its literals must stay in the text: see [`Session::wants_literals`](crate::session::Session).
@@ -69,6 +73,7 @@ impl Prepared {
             text,
             bound,
             catalog_version,
+            literal_formats: None,
             lifted: None,
             as_written: false,
             is_part: false,
@@ -97,6 +102,40 @@ impl Prepared {
         catalog_version: u64,
     ) -> Self {
         Self { short: OnceCell::from(short.map(Rc::new)), ..Self::new(text, Some(bound), catalog_version) }
+    }
+
+    /// Records the settings under which the statement's literals were read.
+    pub(crate) fn bound_under(self, settings: &Settings) -> Self {
+        Self { literal_formats: self.depends_on_session().then(|| settings.decoded().stamps.formats()), ..self }
+    }
+
+    /// Could binding its text again give its literals other values? See `Flags::session`.
+    pub(crate) fn depends_on_session(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.session)
+    }
+
+    /// Were its literals read under another `TimeZone` or `DateStyle` than the session has now? Then its text must not
+    /// be sent to a shard, which would read them under the current settings.
+    pub(crate) fn has_stale_literals(&self, settings: &Settings) -> bool {
+        self.literal_formats.is_some_and(|formats| formats != settings.decoded().stamps.formats())
+    }
+
+    /// Must it be the only statement of its transaction, like VACUUM and CREATE INDEX CONCURRENTLY? Returns the name of
+    /// the command.
+    pub(crate) fn non_transactional_command(&self) -> Option<&'static str> {
+        match self.statement()? {
+            Statement::Ddl(ddl) => ddl.runs_alone(),
+            Statement::Utility(utility) => match &**utility {
+                Utility::CommitPrepared(_) => Some("COMMIT PREPARED"),
+                Utility::RollbackPrepared(_) => Some("ROLLBACK PREPARED"),
+                Utility::Database(DatabaseCommand::Create { .. }) => Some("CREATE DATABASE"),
+                Utility::Database(DatabaseCommand::Drop { .. }) => Some("DROP DATABASE"),
+                Utility::Discard(Discard::All) => Some("DISCARD ALL"),
+                Utility::Vacuum { vacuum: true, .. } => Some("VACUUM"),
+                _ => None,
+            },
+            _ => None,
+        }
     }
 
     /// What may take long to drop, for another thread.

@@ -138,6 +138,7 @@ impl Session {
         self.release(&savepoint)?;
         inside.scope.leave(mark);
         let message = self.with_type_names(&error.fields().message).into_owned();
+        inside.warn_of_caught_refusal(&error);
         let told = [("sqlstate", error.state().as_str().to_owned()), ("sqlerrm", message)];
         for (name, text) in told {
             inside.scope.declare(Variable::plain(name, TypeId::TEXT, Datum::text(text)));
@@ -428,7 +429,10 @@ impl Session {
         let mut error = SqlError::new(state, message.unwrap_or_else(|| state.as_str().to_owned()));
         (error.fields_mut().detail, error.fields_mut().hint) = (detail, hint);
         match raise.level {
-            None => Err(error.into()),
+            None => {
+                error.fields_mut().routine = Some(inside::RAISE_ROUTINE);
+                Err(error.into())
+            }
             Some(level) => {
                 inside.raise(level, error);
                 Ok(())

@@ -69,6 +69,10 @@ impl Session {
                 }
             },
         };
+        // A violation of a deferred constraint must not take back the notices that the statement has sent.
+        if alone && matches!(&self.state, State::Implicit(active) if active.deferrals.next_due(true).is_some()) {
+            Box::pin(self.settle_constraints(true, self.deadline())).await?;
+        }
         // A lone statement is answered when it is durable; its answer is still in the buffer when the commit fails.
         if alone && let Err(error) = self.end_message(client).await {
             client.rewind(mark);
@@ -108,12 +112,15 @@ impl Session {
         let progress = std::mem::replace(&mut portal.progress, Progress::Done);
         let completed = match progress {
             Progress::New => {
-                let prepared = statement.prepared.borrow().clone();
+                let prepared = self.revalidated(&statement);
                 self.work(&prepared.text);
                 let wish = Wish { formats: &formats, rows_max, describe: false, alone: last };
                 match self.read_at_once(&prepared, &params, wish, client) {
                     Some(completed) => Ok(completed),
-                    None => self.run(prepared, &params, wish, client).await,
+                    None => match prepared.non_transactional_command().filter(|_| !self.core.is_host()) {
+                        Some(command) => Box::pin(self.run_and_commit(command, prepared, wish, client)).await,
+                        None => self.run(prepared, &params, wish, client).await,
+                    },
                 }
             }
             Progress::Rows(held) => self.go_on(&statement, held, &formats, rows_max, client).await,
@@ -135,6 +142,22 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// Executes a command that must be alone in its transaction. As in PostgreSQL it commits without waiting for Sync,
+    /// so the messages that follow it, and when they arrive, make no difference.
+    async fn run_and_commit(
+        &mut self,
+        command: &str,
+        prepared: Rc<crate::prepared::Prepared>,
+        wish: Wish<'_>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        self.check_not_failed(&prepared)?;
+        self.check_outside_block(command, wish)?;
+        let completed = self.run(prepared, &[], Wish { alone: true, ..wish }, client).await?;
+        self.end_message(client).await?;
+        Ok(completed)
     }
 
     async fn go_on(

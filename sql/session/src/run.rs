@@ -162,11 +162,6 @@ impl Session {
         }
         self.ensure_transaction(lone_read.then_some(Access::ReadOnly))?;
         self.begin_statement()?;
-        if wish.alone
-            && let State::Implicit(active) = &mut self.state
-        {
-            active.deferrals.ends_here();
-        }
         let deadline = self.deadline();
         let mut prepared = match lone_read {
             true => {
@@ -179,6 +174,14 @@ impl Session {
         };
         if lone_read && self.reaches_out(&prepared) {
             prepared = self.claim_wherever(prepared, deadline).await?;
+        }
+        // A statement that writes in one step can check deferred constraints as it goes. Functions, triggers and
+        // data-modifying WITH items write in several steps, and a later step may repair what an earlier one violates.
+        if wish.alone
+            && !(prepared.calls_procedures() || prepared.is_staged() || self.calls_triggers(&prepared))
+            && let State::Implicit(active) = &mut self.state
+        {
+            active.deferrals.ends_here();
         }
         if self.core.is_host() {
             self.check_guest(&prepared)?;
@@ -441,6 +444,9 @@ impl Session {
         let is_superuser = || is_first(&self.settings, &self.presence) || self.who().identity.superuser;
         check_parameter(name, self.presence.participant.get(), is_superuser)?;
         let change = self.settings.set(name, value, local)?;
+        if let Some(notice) = self.settings.no_effect_notice(name) {
+            client.notice(Severity::Notice, &notice);
+        }
         // The running transaction has a copy of this one.
         let timeout = self.settings.decoded().lock_timeout_ms;
         if let Some(active) = self.state.active() {

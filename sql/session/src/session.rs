@@ -133,6 +133,7 @@ impl Session {
         core.check_connects(role, &database, &database_name)?;
         let mut settings = core.settings.clone();
         settings.database.clone_from(&database_name);
+        settings.use_ctype(database.home.ascii_ctype);
         begin_with(&mut settings, &core.shared.borrow(), database.oid, role);
         settings.fix("session_authorization", &info.user);
         for (name, value) in &info.settings {

@@ -14,9 +14,11 @@ use rustc_hash::FxHashMap;
 
 mod number;
 mod others;
+mod stamps;
 mod table;
 mod value;
 
+use stamps::Stamps;
 pub use table::{Definition, Kind, definition, definitions};
 pub use value::parse_duration_ms;
 pub(crate) use value::{parse_boolean, parse_isolation, show_duration_ms};
@@ -78,6 +80,8 @@ pub struct Decoded {
     pub helpers: u32,
     /// `force_parallel_mode`: queries over small tables, too, are computed by several threads.
     pub force_threads: bool,
+    /// Hashes of the settings that plans depend on.
+    pub(crate) stamps: Stamps,
 }
 
 /// One session's settings.
@@ -145,6 +149,12 @@ impl Settings {
     /// Sets a setting that only the server may set.
     pub(crate) fn fix(&mut self, name: &'static str, value: &str) {
         self.defaults.insert(name, value.to_owned());
+    }
+
+    /// Applies the `LC_CTYPE` of the session's database.
+    pub(crate) fn use_ctype(&mut self, ascii: bool) {
+        self.decoded.eval.ascii_ctype = ascii;
+        self.fix("lc_ctype", cairn_sql_catalog::shared::ctype_name(ascii));
     }
 
     /// The values by name that are not the built-in defaults, settings of other classes included.
@@ -232,6 +242,14 @@ impl Settings {
         let now = self.get(&key)?;
         let was = before.unwrap_or_else(|| self.default_of(definition).to_owned());
         Ok((now != was).then_some((definition.name, now)))
+    }
+
+    /// The notice for a parameter that was just set, if it now asks for behaviour that Cairn does not have.
+    pub(crate) fn no_effect_notice(&self, name: &str) -> Option<SqlError> {
+        let definition = others::with_notice(&name.to_ascii_lowercase())?;
+        let message = || format!("parameter \"{}\" has no effect in Cairn", definition.name);
+        let is_changed = self.value_of(definition) != self.default_of(definition);
+        is_changed.then(|| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message()))
     }
 
     /// The form in which a value would be kept; `None`: the default.
@@ -372,6 +390,7 @@ impl Decoded {
             login: None,
             helpers: 2,
             force_threads: false,
+            stamps: Stamps::default(),
         }
     }
 
@@ -419,6 +438,7 @@ impl Decoded {
             }
             _ => {}
         }
+        self.stamps.update(name, value);
         Ok(())
     }
 }

@@ -74,7 +74,7 @@ impl Session {
         }
     }
 
-    /// The version of [`Self::catalog`], and of what the current user may do.
+    /// The version of [`Self::catalog`], combined with the session state that binding depends on.
     pub(crate) fn catalog_version(&self) -> u64 {
         if self.has_private_catalog() { self.version_of(&self.catalog()) } else { self.shared_version() }
     }
@@ -82,7 +82,7 @@ impl Session {
     /// The version of the catalog that statements outside a transaction with DDL see.
     pub(crate) fn shared_version(&self) -> u64 {
         match &self.own.committed {
-            None => self.database.version() ^ self.stamp_of_privileges(),
+            None => self.database.version() ^ self.binding_stamp(),
             Some(_) => self.version_of(&self.catalog()),
         }
     }

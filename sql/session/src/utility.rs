@@ -70,7 +70,7 @@ impl Session {
                 "SET"
             }
             Utility::SetConstraints { constraints, deferred } => {
-                if wish.alone && !self.in_block() {
+                if !wish.is_one_of_several() && !self.in_block() {
                     let warning = "SET CONSTRAINTS can only be used in transaction blocks";
                     let warning = SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, warning);
                     client.notice(crate::client::Severity::Warning, &warning);
@@ -116,7 +116,8 @@ impl Session {
             }
             Utility::Execute { name, args, positions } => {
                 let values = self.execute_arguments(name, args, positions, params)?;
-                let prepared = self.statement(name)?.prepared.borrow().clone();
+                let statement = self.statement(name)?;
+                let prepared = self.revalidated(&statement);
                 return Box::pin(self.run(prepared, &values, wish, client)).await;
             }
             Utility::Deallocate(name) => return self.deallocate(name.as_deref()),

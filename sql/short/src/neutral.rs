@@ -37,8 +37,9 @@ impl Host for NoSession<'_> {
     }
 }
 
-/// Calls `f` with PostgreSQL's default settings in UTC.
+/// Calls `f` with PostgreSQL's default settings in UTC, and the database's `LC_CTYPE`.
 pub(crate) fn with<T>(catalog: &Catalog, f: impl FnOnce(&EvalContext<'_>) -> T) -> T {
-    let settings = EvalSettings { time_zone: Zone::Fixed(0), ..EvalSettings::default() };
+    let ascii_ctype = catalog.home.ascii_ctype;
+    let settings = EvalSettings { time_zone: Zone::Fixed(0), ascii_ctype, ..EvalSettings::default() };
     f(&EvalContext { settings: &settings, host: &NoSession(catalog) })
 }

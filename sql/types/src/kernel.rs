@@ -195,6 +195,8 @@ pub struct EvalSettings {
     pub extra_float_digits: i32,
     /// `bytea_output`: hex (true) or escape.
     pub bytea_hex: bool,
+    /// The database's `LC_CTYPE` is `C`: only ASCII characters have a case or belong to a character class.
+    pub ascii_ctype: bool,
     /// `now()`: start of the transaction, microseconds since 2000-01-01 UTC.
     pub transaction_start: i64,
     /// `statement_timestamp()`.
@@ -210,6 +212,7 @@ impl Default for EvalSettings {
             interval_style: crate::zone::IntervalStyle::Postgres,
             extra_float_digits: 1,
             bytea_hex: true,
+            ascii_ctype: false,
             transaction_start: 0,
             statement_start: 0,
         }

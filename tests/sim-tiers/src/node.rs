@@ -191,6 +191,8 @@ impl Node {
             files: false,
             connections_max: SESSIONS,
             authentication_timeout: Duration::from_secs(60),
+            tls: false,
+            fsync: true,
             database: OWNER.to_owned(),
             owner: OWNER.to_owned(),
             started_at: to_postgres_micros(clock.wall_micros()),

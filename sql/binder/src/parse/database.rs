@@ -53,6 +53,10 @@ impl Parser<'_> {
                     }
                 }
                 "locale" | "lc_collate" | "lc_ctype" | "icu_locale" => {
+                    // LC_CTYPE overrides LOCALE, in whichever order they are given.
+                    if &*option.text == "lc_ctype" || &*option.text == "locale" && options.ascii_ctype.is_none() {
+                        options.ascii_ctype = Some(matches!(value.as_str(), "C" | "POSIX"));
+                    }
                     if !matches!(value.as_str(), "C" | "POSIX" | "C.UTF-8" | "C.utf8" | "") {
                         let message = format!("text is ordered by its bytes: locale \"{value}\" has no effect");
                         self.notices.push(crate::notice::Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));

@@ -10,7 +10,7 @@ use super::statistics::zeros;
 use super::told;
 use crate::functions::Facts;
 use crate::schema::{Oid, SystemRelation};
-use crate::shared::{Database, FIRST_DATABASE};
+use crate::shared::{Database, FIRST_DATABASE, ctype_name};
 use crate::snapshot::Catalog;
 
 /// All of them.
@@ -59,7 +59,7 @@ fn databases(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("datconnlimit", limit)
             .set("dattablespace", Oid(1663))
             .set("datcollate", "C")
-            .set("datctype", "C.UTF-8")
+            .set("datctype", ctype_name(made.is_some_and(|made| made.ascii_ctype)))
             .done()
     };
     let first = row(FIRST_DATABASE, name_of_first(catalog, facts), facts.shared.first.as_ref());

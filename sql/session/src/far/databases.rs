@@ -76,7 +76,9 @@ impl Core {
             Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME && database != FIRST_DATABASE => {
                 let mut first = self.speak_to(cluster, &self.config.database).await?;
                 // Somebody else may have been quicker.
-                let made = first.command(&format!("CREATE DATABASE {}", quote_ident(&name))).await;
+                let is_ascii = self.databases.borrow().get(&database).is_some_and(|own| own.home.ascii_ctype);
+                let ctype = if is_ascii { " LC_CTYPE 'C'" } else { "" };
+                let made = first.command(&format!("CREATE DATABASE {}{ctype}", quote_ident(&name))).await;
                 open().await.map_err(|error| made.err().unwrap_or(error))
             }
             opened => opened,

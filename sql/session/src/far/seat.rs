@@ -76,6 +76,9 @@ impl Session {
     /// Does a statement's text mean the same where its tables are?
     pub(super) fn is_whole(&self, prepared: &Prepared, statement: &mut Statement) -> bool {
         let Some(Bound { flags, .. }) = &prepared.bound else { return false };
+        if prepared.has_stale_literals(&self.settings) {
+            return false;
+        }
         *prepared.stands_alone.get_or_init(|| {
             let catalog = self.catalog();
             let tables: Vec<Arc<Table>> =

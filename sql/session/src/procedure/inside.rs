@@ -104,11 +104,38 @@ impl Inside {
         self.notices.push((severity, error));
     }
 
+    /// Sends a WARNING if an EXCEPTION handler is about to catch a refusal of Cairn's. PostgreSQL would have run the
+    /// statement, so the handler's result may differ from PostgreSQL's.
+    pub(super) fn warn_of_caught_refusal(&mut self, error: &SqlError) {
+        if is_missing_feature(error) {
+            let message = format!("exception handler caught a missing feature: {}", error.fields().message);
+            let warning = SqlError::new(SqlState::WARNING, message)
+                .detail("PostgreSQL may run the statement without an error and return a different result.");
+            self.notices.push((Severity::Warning, warning));
+        }
+    }
+
     /// The error that is being handled.
     pub(super) fn handled(&self) -> Result<&SqlError, SqlError> {
         let message = "RAISE without parameters cannot be used outside an exception handler";
         self.caught.last().ok_or_else(|| SqlError::new(SqlState::of(b"0Z002"), message))
     }
+}
+
+/// The routine that PostgreSQL names in an error from RAISE.
+pub(super) const RAISE_ROUTINE: &str = "exec_stmt_raise";
+
+/// Is this 0A000 for a feature that only Cairn lacks? The message decides, because the error may come from a shard.
+fn is_missing_feature(error: &SqlError) -> bool {
+    /// Parts of the messages with which PostgreSQL refuses the same statements.
+    const IN_POSTGRESQL: [&str; 3] = ["on system columns is", "multidimensional arrays is", "COPY (SELECT INTO) is"];
+    let fields = error.fields();
+    let message = fields.message.as_str();
+    let is_refusal = message.ends_with(" is not supported") && !IN_POSTGRESQL.iter().any(|part| message.contains(part));
+    let is_missing_extension = message.starts_with("extension ") && message.ends_with(" is not available");
+    fields.state == SqlState::FEATURE_NOT_SUPPORTED
+        && fields.routine != Some(RAISE_ROUTINE)
+        && (is_refusal || is_missing_extension)
 }
 
 impl Client for Inside {

@@ -1,4 +1,5 @@
-//! PostgreSQL's settings that have no effect here: read once from `others.tsv`, whose head says what its fields mean.
+//! PostgreSQL's remaining settings, most of which have no effect in Cairn. They are read once from `others.tsv`, whose
+//! header describes its fields.
 
 use std::sync::OnceLock;
 
@@ -10,15 +11,18 @@ use super::table::{Definition, Kind};
 struct Others {
     definitions: Vec<Definition>,
     names: FxHashMap<String, usize>,
+    /// Names of the settings with the mark `N`.
+    with_notice: Vec<&'static str>,
 }
 
 fn others() -> &'static Others {
     static OTHERS: OnceLock<Others> = OnceLock::new();
     OTHERS.get_or_init(|| {
         let lines = include_str!("others.tsv").lines().filter(|line| !line.starts_with('#'));
-        let definitions: Vec<Definition> = lines.map(read).collect();
+        let definitions: Vec<Definition> = lines.clone().map(read).collect();
+        let with_notice = lines.filter_map(|line| Some(line.split_once("\tN\t")?.0)).collect();
         let names = definitions.iter().enumerate().map(|(at, definition)| (definition.name.to_lowercase(), at));
-        Others { names: names.collect(), definitions }
+        Others { names: names.collect(), definitions, with_notice }
     })
 }
 
@@ -31,6 +35,11 @@ pub(super) fn all() -> &'static [Definition] {
 pub(super) fn named(name: &str) -> Option<&'static Definition> {
     let others = others();
     others.names.get(name).map(|at| &others.definitions[*at])
+}
+
+/// The same, if changing the setting sends a notice that it has no effect.
+pub(super) fn with_notice(name: &str) -> Option<&'static Definition> {
+    named(name).filter(|definition| others().with_notice.contains(&definition.name))
 }
 
 fn read(line: &'static str) -> Definition {

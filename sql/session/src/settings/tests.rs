@@ -75,3 +75,11 @@ fn a_part_of_the_date_style_leaves_the_other_part() {
     settings.set("datestyle", Some("iso"), false).unwrap();
     assert_eq!(settings.get("datestyle").unwrap(), "ISO, DMY");
 }
+
+#[test]
+fn every_setting_is_defined_once() {
+    let mut names = std::collections::BTreeSet::new();
+    for definition in definitions() {
+        assert!(names.insert(definition.name.to_lowercase()), "{} is defined twice", definition.name);
+    }
+}

@@ -94,8 +94,11 @@ macro_rules! f {
 /// `set!(INT4 "generate_series", |from: i32, to: i32| ...)`.
 macro_rules! set {
     ($ty:ident $column:literal, |$($name:ident: $arg:ty),*| $rows:expr) => {
+        $crate::functions::declare::set!($ty $column, _context, |$($name: $arg),*| $rows)
+    };
+    ($ty:ident $column:literal, $context:ident, |$($name:ident: $arg:ty),*| $rows:expr) => {
         $crate::kernel::Body::Set(
-            |_context, args| {
+            |$context, args| {
                 let mut args = args.iter();
                 $(let $name: $arg = $crate::functions::args::Arg::get(args.next())?;)*
                 $crate::functions::declare::single_column($rows)

@@ -12,6 +12,7 @@ use crate::functions::{lower, translate, upper};
 use crate::ty::TypeId;
 
 use super::like::ilike;
+use super::regex::Pattern;
 use super::regex_functions::{first_match, is_match, matches, replace_by_flags, split};
 
 fn order(a: &str, b: &str) -> Ordering {
@@ -46,11 +47,11 @@ fn strpos(text: &str, part: &str) -> i32 {
 }
 
 fn replaced(text: &str, from: &str, to: &str) -> Result<String, SqlError> {
-    replace_by_flags(text, &literal(from), to, "gi")
+    replace_by_flags(text, Pattern::unicode(&literal(from)), to, "gi")
 }
 
 fn split_part<'a>(text: &'a str, at: &str, number: i32) -> Result<Option<&'a str>, SqlError> {
-    let parts = split(text, &literal(at), "i", "regexp_split_to_array")?;
+    let parts = split(text, Pattern::unicode(&literal(at)), "i", "regexp_split_to_array")?;
     Ok(usize::try_from(number - 1).ok().and_then(|number| parts.get(number).copied()))
 }
 
@@ -60,7 +61,7 @@ fn translated(text: &str, from: &str, to: &str) -> String {
 }
 
 fn split_array(text: &str, pattern: &str, letters: &str) -> Result<Array, SqlError> {
-    Ok(texts(split(text, pattern, letters, "regexp_split_to_array")?))
+    Ok(texts(split(text, Pattern::unicode(pattern), letters, "regexp_split_to_array")?))
 }
 
 functions! {
@@ -75,22 +76,22 @@ functions! {
     9210009 citext_larger(CITEXT, CITEXT) -> CITEXT = f!(|a: &Datum, b: &Datum| extreme(a, b, Ordering::Greater));
     9210010 texticlike(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| ilike(text, pattern));
     9210011 texticnlike(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| ilike(text, pattern).map(|found| !found));
-    9210012 texticregexeq(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true));
-    9210013 texticregexne(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true).map(|found| !found));
+    9210012 texticregexeq(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, Pattern::unicode(pattern), true));
+    9210013 texticregexne(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, Pattern::unicode(pattern), true).map(|found| !found));
     9210014 texticlike(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| ilike(text, pattern));
     9210015 texticnlike(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| ilike(text, pattern).map(|found| !found));
-    9210016 texticregexeq(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true));
-    9210017 texticregexne(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true).map(|found| !found));
-    9210018 regexp_match(CITEXT, CITEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str| first_match(text, pattern, "i"));
-    9210019 regexp_match(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str, letters: &str| first_match(text, pattern, &flags(letters)));
-    9210020 regexp_matches(CITEXT, CITEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", |text: &str, pattern: &str| matches(text, pattern, "i"));
-    9210021 regexp_matches(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", |text: &str, pattern: &str, letters: &str| matches(text, pattern, &flags(letters)));
-    9210022 regexp_replace(CITEXT, CITEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str, with: &str| replace_by_flags(text, pattern, with, "i"));
-    9210023 regexp_replace(CITEXT, CITEXT, TEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str, with: &str, letters: &str| replace_by_flags(text, pattern, with, &flags(letters)));
+    9210016 texticregexeq(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, Pattern::unicode(pattern), true));
+    9210017 texticregexne(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, Pattern::unicode(pattern), true).map(|found| !found));
+    9210018 regexp_match(CITEXT, CITEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str| first_match(text, Pattern::unicode(pattern), "i"));
+    9210019 regexp_match(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str, letters: &str| first_match(text, Pattern::unicode(pattern), &flags(letters)));
+    9210020 regexp_matches(CITEXT, CITEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", |text: &str, pattern: &str| matches(text, Pattern::unicode(pattern), "i"));
+    9210021 regexp_matches(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", |text: &str, pattern: &str, letters: &str| matches(text, Pattern::unicode(pattern), &flags(letters)));
+    9210022 regexp_replace(CITEXT, CITEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str, with: &str| replace_by_flags(text, Pattern::unicode(pattern), with, "i"));
+    9210023 regexp_replace(CITEXT, CITEXT, TEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str, with: &str, letters: &str| replace_by_flags(text, Pattern::unicode(pattern), with, &flags(letters)));
     9210024 regexp_split_to_array(CITEXT, CITEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str| split_array(text, pattern, "i"));
     9210025 regexp_split_to_array(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str, letters: &str| split_array(text, pattern, &flags(letters)));
-    9210026 regexp_split_to_table(CITEXT, CITEXT) -> TEXT = set!(TEXT "regexp_split_to_table", |text: &str, pattern: &str| split(text, pattern, "i", "regexp_split_to_table"));
-    9210027 regexp_split_to_table(CITEXT, CITEXT, TEXT) -> TEXT = set!(TEXT "regexp_split_to_table", |text: &str, pattern: &str, letters: &str| split(text, pattern, &flags(letters), "regexp_split_to_table"));
+    9210026 regexp_split_to_table(CITEXT, CITEXT) -> TEXT = set!(TEXT "regexp_split_to_table", |text: &str, pattern: &str| split(text, Pattern::unicode(pattern), "i", "regexp_split_to_table"));
+    9210027 regexp_split_to_table(CITEXT, CITEXT, TEXT) -> TEXT = set!(TEXT "regexp_split_to_table", |text: &str, pattern: &str, letters: &str| split(text, Pattern::unicode(pattern), &flags(letters), "regexp_split_to_table"));
     9210028 strpos(CITEXT, CITEXT) -> INT4 = f!(|text: &str, part: &str| strpos(text, part));
     9210029 replace(CITEXT, CITEXT, CITEXT) -> TEXT = f!(|text: &str, from: &str, to: &str| replaced(text, from, to));
     9210030 split_part(CITEXT, CITEXT, INT4) -> TEXT = f!(|text: &str, at: &str, number: i32| split_part(text, at, number));

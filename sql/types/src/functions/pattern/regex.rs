@@ -14,10 +14,30 @@ use regex_automata::util::syntax;
 use regex_automata::{Anchored, Input, MatchKind, Span, meta};
 
 use crate::error::SqlError;
+use crate::kernel::EvalContext;
 
 use super::backtrack::Irregular;
 use super::dissect::Parts;
 use super::translate::{Flags, Translated, invalid, translate};
+
+/// The text of a regular expression, and the `LC_CTYPE` that applies to it.
+#[derive(Clone, Copy)]
+pub(super) struct Pattern<'a> {
+    text: &'a str,
+    ascii: bool,
+}
+
+impl<'a> Pattern<'a> {
+    /// A pattern under the database's `LC_CTYPE`.
+    pub(super) fn new(context: &EvalContext<'_>, text: &'a str) -> Self {
+        Self { text, ascii: context.settings.ascii_ctype }
+    }
+
+    /// A pattern under Unicode's rules.
+    pub(super) fn unicode(text: &'a str) -> Self {
+        Self { text, ascii: false }
+    }
+}
 
 /// A compiled pattern.
 pub(super) struct Regex {
@@ -51,7 +71,8 @@ thread_local! {
 }
 
 /// The compiled pattern, from the thread's cache when it was used lately. 2201B for a bad pattern.
-pub(super) fn compiled(pattern: &str, flags: Flags) -> Result<Rc<Regex>, SqlError> {
+pub(super) fn compiled(pattern: Pattern<'_>, flags: Flags) -> Result<Rc<Regex>, SqlError> {
+    let (pattern, flags) = (pattern.text, Flags { ascii: pattern.ascii, ..flags });
     CACHE.with_borrow_mut(|cache| {
         if let Some(at) = cache.iter().position(|(text, with, _)| *with == flags && text == pattern) {
             cache[..=at].rotate_right(1);

@@ -5,7 +5,7 @@ use crate::error::{SqlError, SqlState};
 use crate::functions::array::{text_array, texts};
 use crate::functions::declare::{f, functions, set};
 
-use super::regex::{Groups, compiled};
+use super::regex::{Groups, Pattern, compiled};
 use super::translate::Flags;
 
 fn bad_parameter(message: String) -> SqlError {
@@ -29,7 +29,7 @@ fn parse_flags(letters: &str) -> Result<(Flags, bool), SqlError> {
 
 /// Does the pattern match anywhere, with these option letters?
 pub(crate) fn matches_with(text: &str, pattern: &str, letters: &str) -> Result<bool, SqlError> {
-    compiled(pattern, parse_flags(letters)?.0)?.is_match(text)
+    compiled(Pattern::unicode(pattern), parse_flags(letters)?.0)?.is_match(text)
 }
 
 /// Options for a function that does not know `g`.
@@ -40,7 +40,7 @@ fn parse_local_flags(letters: &str, function: &str) -> Result<Flags, SqlError> {
     }
 }
 
-pub(super) fn is_match(text: &str, pattern: &str, ignore_case: bool) -> Result<bool, SqlError> {
+pub(super) fn is_match(text: &str, pattern: Pattern<'_>, ignore_case: bool) -> Result<bool, SqlError> {
     compiled(pattern, Flags { ignore_case, ..Flags::default() })?.is_match(text)
 }
 
@@ -53,7 +53,7 @@ fn next_search(text: &str, whole: regex_automata::Span) -> Option<usize> {
 }
 
 /// All matches from byte `from`, in order.
-fn all_matches(text: &str, pattern: &str, flags: Flags, from: usize) -> Result<Vec<Groups>, SqlError> {
+fn all_matches(text: &str, pattern: Pattern<'_>, flags: Flags, from: usize) -> Result<Vec<Groups>, SqlError> {
     let regex = compiled(pattern, flags)?;
     let mut found = Vec::new();
     let mut from = Some(from);
@@ -71,7 +71,7 @@ fn whole(groups: &Groups) -> Option<regex_automata::Span> {
 }
 
 /// `substring(text from pattern)`: the first group, or the whole match of a pattern without groups.
-fn substring<'a>(text: &'a str, pattern: &str) -> Result<Option<&'a str>, SqlError> {
+fn substring<'a>(text: &'a str, pattern: Pattern<'_>) -> Result<Option<&'a str>, SqlError> {
     let regex = compiled(pattern, Flags::default())?;
     let found = regex.find(text, 0)?.and_then(|groups| groups[usize::from(regex.group_count() > 0)]);
     Ok(found.map(|span| &text[span.range()]))
@@ -83,13 +83,13 @@ fn groups_array(text: &str, groups: &Groups) -> Array {
     text_array(shown.iter().map(|group| group.map(|span| &text[span.range()])))
 }
 
-pub(super) fn first_match(text: &str, pattern: &str, letters: &str) -> Result<Option<Array>, SqlError> {
+pub(super) fn first_match(text: &str, pattern: Pattern<'_>, letters: &str) -> Result<Option<Array>, SqlError> {
     let flags = parse_local_flags(letters, "regexp_match")
         .map_err(|error| error.hint("Use the regexp_matches function instead."))?;
     Ok(compiled(pattern, flags)?.find(text, 0)?.map(|groups| groups_array(text, &groups)))
 }
 
-pub(super) fn matches(text: &str, pattern: &str, letters: &str) -> Result<Vec<Array>, SqlError> {
+pub(super) fn matches(text: &str, pattern: Pattern<'_>, letters: &str) -> Result<Vec<Array>, SqlError> {
     let (flags, global) = parse_flags(letters)?;
     let found = match global {
         true => all_matches(text, pattern, flags, 0)?,
@@ -99,7 +99,12 @@ pub(super) fn matches(text: &str, pattern: &str, letters: &str) -> Result<Vec<Ar
 }
 
 /// Pieces between matches; empty matches at the ends or right after another match do not split.
-pub(super) fn split<'a>(text: &'a str, pattern: &str, letters: &str, function: &str) -> Result<Vec<&'a str>, SqlError> {
+pub(super) fn split<'a>(
+    text: &'a str,
+    pattern: Pattern<'_>,
+    letters: &str,
+    function: &str,
+) -> Result<Vec<&'a str>, SqlError> {
     let flags = parse_local_flags(letters, function)?;
     let mut pieces = Vec::new();
     let mut from = 0;
@@ -142,7 +147,14 @@ fn append_replacement(out: &mut String, replacement: &str, text: &str, groups: &
 }
 
 /// Replaces the n-th match at or after byte `from`, or all when `n` is 0.
-fn replace(text: &str, pattern: &str, with: &str, flags: Flags, from: usize, n: usize) -> Result<String, SqlError> {
+fn replace(
+    text: &str,
+    pattern: Pattern<'_>,
+    with: &str,
+    flags: Flags,
+    from: usize,
+    n: usize,
+) -> Result<String, SqlError> {
     let found = match n {
         1 => compiled(pattern, flags)?.find(text, from)?.into_iter().collect(),
         _ => all_matches(text, pattern, flags, from)?,
@@ -159,7 +171,12 @@ fn replace(text: &str, pattern: &str, with: &str, flags: Flags, from: usize, n: 
     Ok(out)
 }
 
-pub(super) fn replace_by_flags(text: &str, pattern: &str, with: &str, letters: &str) -> Result<String, SqlError> {
+pub(super) fn replace_by_flags(
+    text: &str,
+    pattern: Pattern<'_>,
+    with: &str,
+    letters: &str,
+) -> Result<String, SqlError> {
     if letters.starts_with(|c: char| c.is_ascii_digit()) {
         return Err(bad_parameter(format!("invalid regular expression option: \"{}\"", &letters[..1]))
             .hint("If you meant to use regexp_replace() with a start parameter, cast the fourth argument to integer explicitly."));
@@ -184,7 +201,7 @@ fn byte_offset(text: &str, start: i32) -> Result<Option<usize>, SqlError> {
 
 fn replace_from(
     text: &str,
-    pattern: &str,
+    pattern: Pattern<'_>,
     with: &str,
     start: i32,
     n: Option<i32>,
@@ -202,7 +219,7 @@ fn replace_from(
     }
 }
 
-fn count(text: &str, pattern: &str, start: i32, letters: &str) -> Result<i32, SqlError> {
+fn count(text: &str, pattern: Pattern<'_>, start: i32, letters: &str) -> Result<i32, SqlError> {
     let from = byte_offset(text, start)?;
     let flags = parse_local_flags(letters, "regexp_count")?;
     from.map_or(Ok(0), |from| Ok(all_matches(text, pattern, flags, from)?.len() as i32))
@@ -218,7 +235,7 @@ struct Wanted<'a> {
 
 fn nth_match(
     text: &str,
-    pattern: &str,
+    pattern: Pattern<'_>,
     wanted: &Wanted<'_>,
     function: &str,
 ) -> Result<Option<regex_automata::Span>, SqlError> {
@@ -231,11 +248,11 @@ fn nth_match(
     Ok(found.get(n - 1).and_then(|groups| groups.get(group).copied().flatten()))
 }
 
-fn substr<'a>(text: &'a str, pattern: &str, wanted: &Wanted<'_>) -> Result<Option<&'a str>, SqlError> {
+fn substr<'a>(text: &'a str, pattern: Pattern<'_>, wanted: &Wanted<'_>) -> Result<Option<&'a str>, SqlError> {
     Ok(nth_match(text, pattern, wanted, "regexp_substr")?.map(|span| &text[span.range()]))
 }
 
-fn instr(text: &str, pattern: &str, end: Option<i32>, wanted: &Wanted<'_>) -> Result<i32, SqlError> {
+fn instr(text: &str, pattern: Pattern<'_>, end: Option<i32>, wanted: &Wanted<'_>) -> Result<i32, SqlError> {
     let end = end.unwrap_or(0);
     if end != 0 && end != 1 {
         return Err(bad_parameter(format!("invalid value for parameter \"endoption\": {end}")));
@@ -248,47 +265,47 @@ fn instr(text: &str, pattern: &str, end: Option<i32>, wanted: &Wanted<'_>) -> Re
 }
 
 functions! {
-    1254 textregexeq(TEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, false));
-    1256 textregexne(TEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, false).map(|found| !found));
-    1238 texticregexeq(TEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true));
-    1239 texticregexne(TEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true).map(|found| !found));
-    79 nameregexeq(NAME, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, false));
-    1252 nameregexne(NAME, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, false).map(|found| !found));
-    1240 nameicregexeq(NAME, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true));
-    1241 nameicregexne(NAME, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true).map(|found| !found));
-    1658 bpcharregexeq(BPCHAR, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, false));
-    1659 bpcharregexne(BPCHAR, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, false).map(|found| !found));
-    1656 bpcharicregexeq(BPCHAR, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true));
-    1657 bpcharicregexne(BPCHAR, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, true).map(|found| !found));
-    2073 substring(TEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str| substring(text, pattern));
-    2074 substring(TEXT, TEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str, escape: &str| substring(text, &super::similar::rewrite(pattern, Some(escape))?));
-    6263 regexp_like(TEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, pattern, false));
-    6264 regexp_like(TEXT, TEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str, flags: &str| compiled(pattern, parse_local_flags(flags, "regexp_like")?)?.is_match(text));
-    3396 regexp_match(TEXT, TEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str| first_match(text, pattern, ""));
-    3397 regexp_match(TEXT, TEXT, TEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str, flags: &str| first_match(text, pattern, flags));
-    2284 regexp_replace(TEXT, TEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str, with: &str| replace(text, pattern, with, Flags::default(), 0, 1));
-    2285 regexp_replace(TEXT, TEXT, TEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str, with: &str, flags: &str| replace_by_flags(text, pattern, with, flags));
-    6253 regexp_replace(TEXT, TEXT, TEXT, INT4) -> TEXT = f!(|text: &str, pattern: &str, with: &str, start: i32| replace_from(text, pattern, with, start, None, None));
-    6252 regexp_replace(TEXT, TEXT, TEXT, INT4, INT4) -> TEXT = f!(|text: &str, pattern: &str, with: &str, start: i32, n: i32| replace_from(text, pattern, with, start, Some(n), None));
-    6251 regexp_replace(TEXT, TEXT, TEXT, INT4, INT4, TEXT) -> TEXT = f!(|text: &str, pattern: &str, with: &str, start: i32, n: i32, flags: &str| replace_from(text, pattern, with, start, Some(n), Some(flags)));
-    2767 regexp_split_to_array(TEXT, TEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str| texts(split(text, pattern, "", "regexp_split_to_array")?));
-    2768 regexp_split_to_array(TEXT, TEXT, TEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str, flags: &str| texts(split(text, pattern, flags, "regexp_split_to_array")?));
-    6254 regexp_count(TEXT, TEXT) -> INT4 = f!(|text: &str, pattern: &str| count(text, pattern, 1, ""));
-    6255 regexp_count(TEXT, TEXT, INT4) -> INT4 = f!(|text: &str, pattern: &str, start: i32| count(text, pattern, start, ""));
-    6256 regexp_count(TEXT, TEXT, INT4, TEXT) -> INT4 = f!(|text: &str, pattern: &str, start: i32, flags: &str| count(text, pattern, start, flags));
-    6265 regexp_substr(TEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str| substr(text, pattern, &Wanted { start: 1, n: None, letters: None, group: None }));
-    6266 regexp_substr(TEXT, TEXT, INT4) -> TEXT = f!(|text: &str, pattern: &str, start: i32| substr(text, pattern, &Wanted { start, n: None, letters: None, group: None }));
-    6267 regexp_substr(TEXT, TEXT, INT4, INT4) -> TEXT = f!(|text: &str, pattern: &str, start: i32, n: Option<i32>| substr(text, pattern, &Wanted { start, n, letters: None, group: None }));
-    6268 regexp_substr(TEXT, TEXT, INT4, INT4, TEXT) -> TEXT = f!(|text: &str, pattern: &str, start: i32, n: Option<i32>, letters: Option<&str>| substr(text, pattern, &Wanted { start, n, letters, group: None }));
-    6269 regexp_substr(TEXT, TEXT, INT4, INT4, TEXT, INT4) -> TEXT = f!(|text: &str, pattern: &str, start: i32, n: Option<i32>, letters: Option<&str>, group: Option<i32>| substr(text, pattern, &Wanted { start, n, letters, group }));
-    6257 regexp_instr(TEXT, TEXT) -> INT4 = f!(|text: &str, pattern: &str| instr(text, pattern, None, &Wanted { start: 1, n: None, letters: None, group: None }));
-    6258 regexp_instr(TEXT, TEXT, INT4) -> INT4 = f!(|text: &str, pattern: &str, start: i32| instr(text, pattern, None, &Wanted { start, n: None, letters: None, group: None }));
-    6259 regexp_instr(TEXT, TEXT, INT4, INT4) -> INT4 = f!(|text: &str, pattern: &str, start: i32, n: Option<i32>| instr(text, pattern, None, &Wanted { start, n, letters: None, group: None }));
-    6260 regexp_instr(TEXT, TEXT, INT4, INT4, INT4) -> INT4 = f!(|text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>| instr(text, pattern, end, &Wanted { start, n, letters: None, group: None }));
-    6261 regexp_instr(TEXT, TEXT, INT4, INT4, INT4, TEXT) -> INT4 = f!(|text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>, letters: Option<&str>| instr(text, pattern, end, &Wanted { start, n, letters, group: None }));
-    6262 regexp_instr(TEXT, TEXT, INT4, INT4, INT4, TEXT, INT4) -> INT4 = f!(|text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>, letters: Option<&str>, group: Option<i32>| instr(text, pattern, end, &Wanted { start, n, letters, group }));
-    2763 regexp_matches(TEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", |text: &str, pattern: &str| matches(text, pattern, ""));
-    2764 regexp_matches(TEXT, TEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", |text: &str, pattern: &str, flags: &str| matches(text, pattern, flags));
-    2765 regexp_split_to_table(TEXT, TEXT) -> TEXT = set!(TEXT "regexp_split_to_table", |text: &str, pattern: &str| split(text, pattern, "", "regexp_split_to_table"));
-    2766 regexp_split_to_table(TEXT, TEXT, TEXT) -> TEXT = set!(TEXT "regexp_split_to_table", |text: &str, pattern: &str, flags: &str| split(text, pattern, flags, "regexp_split_to_table"));
+    1254 textregexeq(TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), false));
+    1256 textregexne(TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), false).map(|found| !found));
+    1238 texticregexeq(TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true));
+    1239 texticregexne(TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true).map(|found| !found));
+    79 nameregexeq(NAME, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), false));
+    1252 nameregexne(NAME, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), false).map(|found| !found));
+    1240 nameicregexeq(NAME, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true));
+    1241 nameicregexne(NAME, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true).map(|found| !found));
+    1658 bpcharregexeq(BPCHAR, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), false));
+    1659 bpcharregexne(BPCHAR, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), false).map(|found| !found));
+    1656 bpcharicregexeq(BPCHAR, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true));
+    1657 bpcharicregexne(BPCHAR, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true).map(|found| !found));
+    2073 substring(TEXT, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str| substring(text, Pattern::new(context, pattern)));
+    2074 substring(TEXT, TEXT, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str, escape: &str| substring(text, Pattern::new(context, &super::similar::rewrite(pattern, Some(escape))?)));
+    6263 regexp_like(TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), false));
+    6264 regexp_like(TEXT, TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str, flags: &str| compiled(Pattern::new(context, pattern), parse_local_flags(flags, "regexp_like")?)?.is_match(text));
+    3396 regexp_match(TEXT, TEXT) -> TEXT_ARRAY = f!(context, |text: &str, pattern: &str| first_match(text, Pattern::new(context, pattern), ""));
+    3397 regexp_match(TEXT, TEXT, TEXT) -> TEXT_ARRAY = f!(context, |text: &str, pattern: &str, flags: &str| first_match(text, Pattern::new(context, pattern), flags));
+    2284 regexp_replace(TEXT, TEXT, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str, with: &str| replace(text, Pattern::new(context, pattern), with, Flags::default(), 0, 1));
+    2285 regexp_replace(TEXT, TEXT, TEXT, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str, with: &str, flags: &str| replace_by_flags(text, Pattern::new(context, pattern), with, flags));
+    6253 regexp_replace(TEXT, TEXT, TEXT, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, with: &str, start: i32| replace_from(text, Pattern::new(context, pattern), with, start, None, None));
+    6252 regexp_replace(TEXT, TEXT, TEXT, INT4, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, with: &str, start: i32, n: i32| replace_from(text, Pattern::new(context, pattern), with, start, Some(n), None));
+    6251 regexp_replace(TEXT, TEXT, TEXT, INT4, INT4, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str, with: &str, start: i32, n: i32, flags: &str| replace_from(text, Pattern::new(context, pattern), with, start, Some(n), Some(flags)));
+    2767 regexp_split_to_array(TEXT, TEXT) -> TEXT_ARRAY = f!(context, |text: &str, pattern: &str| texts(split(text, Pattern::new(context, pattern), "", "regexp_split_to_array")?));
+    2768 regexp_split_to_array(TEXT, TEXT, TEXT) -> TEXT_ARRAY = f!(context, |text: &str, pattern: &str, flags: &str| texts(split(text, Pattern::new(context, pattern), flags, "regexp_split_to_array")?));
+    6254 regexp_count(TEXT, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str| count(text, Pattern::new(context, pattern), 1, ""));
+    6255 regexp_count(TEXT, TEXT, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32| count(text, Pattern::new(context, pattern), start, ""));
+    6256 regexp_count(TEXT, TEXT, INT4, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, flags: &str| count(text, Pattern::new(context, pattern), start, flags));
+    6265 regexp_substr(TEXT, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str| substr(text, Pattern::new(context, pattern), &Wanted { start: 1, n: None, letters: None, group: None }));
+    6266 regexp_substr(TEXT, TEXT, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32| substr(text, Pattern::new(context, pattern), &Wanted { start, n: None, letters: None, group: None }));
+    6267 regexp_substr(TEXT, TEXT, INT4, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>| substr(text, Pattern::new(context, pattern), &Wanted { start, n, letters: None, group: None }));
+    6268 regexp_substr(TEXT, TEXT, INT4, INT4, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, letters: Option<&str>| substr(text, Pattern::new(context, pattern), &Wanted { start, n, letters, group: None }));
+    6269 regexp_substr(TEXT, TEXT, INT4, INT4, TEXT, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, letters: Option<&str>, group: Option<i32>| substr(text, Pattern::new(context, pattern), &Wanted { start, n, letters, group }));
+    6257 regexp_instr(TEXT, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str| instr(text, Pattern::new(context, pattern), None, &Wanted { start: 1, n: None, letters: None, group: None }));
+    6258 regexp_instr(TEXT, TEXT, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32| instr(text, Pattern::new(context, pattern), None, &Wanted { start, n: None, letters: None, group: None }));
+    6259 regexp_instr(TEXT, TEXT, INT4, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>| instr(text, Pattern::new(context, pattern), None, &Wanted { start, n, letters: None, group: None }));
+    6260 regexp_instr(TEXT, TEXT, INT4, INT4, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>| instr(text, Pattern::new(context, pattern), end, &Wanted { start, n, letters: None, group: None }));
+    6261 regexp_instr(TEXT, TEXT, INT4, INT4, INT4, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>, letters: Option<&str>| instr(text, Pattern::new(context, pattern), end, &Wanted { start, n, letters, group: None }));
+    6262 regexp_instr(TEXT, TEXT, INT4, INT4, INT4, TEXT, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>, letters: Option<&str>, group: Option<i32>| instr(text, Pattern::new(context, pattern), end, &Wanted { start, n, letters, group }));
+    2763 regexp_matches(TEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", context, |text: &str, pattern: &str| matches(text, Pattern::new(context, pattern), ""));
+    2764 regexp_matches(TEXT, TEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", context, |text: &str, pattern: &str, flags: &str| matches(text, Pattern::new(context, pattern), flags));
+    2765 regexp_split_to_table(TEXT, TEXT) -> TEXT = set!(TEXT "regexp_split_to_table", context, |text: &str, pattern: &str| split(text, Pattern::new(context, pattern), "", "regexp_split_to_table"));
+    2766 regexp_split_to_table(TEXT, TEXT, TEXT) -> TEXT = set!(TEXT "regexp_split_to_table", context, |text: &str, pattern: &str, flags: &str| split(text, Pattern::new(context, pattern), flags, "regexp_split_to_table"));
 }

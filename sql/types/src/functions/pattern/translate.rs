@@ -22,6 +22,8 @@ pub(super) struct Flags {
     pub(super) expanded: bool,
     /// `q`: the pattern is a plain string.
     pub(super) literal: bool,
+    /// `LC_CTYPE = 'C'`: only ASCII characters have a case or belong to a class.
+    pub(super) ascii: bool,
 }
 
 impl Flags {
@@ -129,7 +131,9 @@ pub(super) fn translate(pattern: &str, mut flags: Flags) -> Result<Translated, S
 
 fn header(flags: Flags) -> String {
     let mut header = String::from("(?");
-    for (set, letter) in [(!flags.stop_at_newline, 's'), (flags.ignore_case, 'i'), (flags.anchors_at_lines, 'm')] {
+    // The option `i` folds all of Unicode. For ASCII alone, the translation writes out both cases of each letter.
+    let folds = flags.ignore_case && !flags.ascii;
+    for (set, letter) in [(!flags.stop_at_newline, 's'), (folds, 'i'), (flags.anchors_at_lines, 'm')] {
         if set {
             header.push(letter);
         }
@@ -189,7 +193,37 @@ impl Translation {
         found
     }
 
+    /// A character outside of brackets.
     fn literal(&mut self, c: char) {
+        match self.flags.ascii && self.flags.ignore_case && c.is_ascii_alphabetic() {
+            true => self.out.extend(['[', c.to_ascii_lowercase(), c.to_ascii_uppercase(), ']']),
+            false => self.character(c),
+        }
+    }
+
+    /// `\d`, `\s`, `\w` and their complements, inside or outside of brackets.
+    fn class_escape(&mut self, letter: char) {
+        if !self.flags.ascii {
+            return self.out.extend(['\\', letter]);
+        }
+        let name = match letter.to_ascii_lowercase() {
+            'd' => "digit",
+            's' => "space",
+            _ => "word",
+        };
+        let not = if letter.is_ascii_uppercase() { "^" } else { "" };
+        self.out.push_str(&format!("[[:{not}{name}:]]"));
+    }
+
+    /// A condition such as a word boundary.
+    fn constraint(&mut self, constraint: &str) {
+        match self.flags.ascii {
+            true => self.out.push_str(&format!("(?-u:{constraint})")),
+            false => self.out.push_str(constraint),
+        }
+    }
+
+    fn character(&mut self, c: char) {
         // Before other signs a backslash would mean something: `\<` is the start of a word.
         if r"\.+*?()|[]{}^$#&-~".contains(c) {
             self.out.push('\\');
@@ -413,14 +447,13 @@ impl Translation {
         };
         if !constraint.is_empty() {
             self.at += 1;
-            self.out.push_str(constraint);
+            self.constraint(constraint);
             return Ok(Atom::CONDITION);
         }
         match c {
             'd' | 'D' | 's' | 'S' | 'w' | 'W' => {
                 self.at += 1;
-                self.out.push('\\');
-                self.out.push(c);
+                self.class_escape(c);
             }
             '1'..='9' => return self.back_reference(),
             _ => {
@@ -491,7 +524,7 @@ impl Translation {
     fn bracket(&mut self) -> Result<(), SqlError> {
         if let Some(boundary) = self.word_boundary() {
             self.greedy = false;
-            self.out.push_str(boundary);
+            self.constraint(boundary);
             return Ok(());
         }
         self.out.push('[');
@@ -535,21 +568,25 @@ impl Translation {
             && let Some(&c @ ('d' | 's' | 'w')) = self.input.get(self.at + 1)
         {
             self.at += 2;
-            self.out.push('\\');
-            self.out.push(c);
+            self.class_escape(c);
             return Ok(());
         }
         let low = self.bracket_character()?;
         let is_range = self.peek() == Some('-') && self.input.get(self.at + 1).is_some_and(|c| *c != ']');
-        self.literal(low);
+        self.character(low);
+        let mut high = low;
         if is_range {
             self.at += 1;
-            let high = self.bracket_character()?;
+            high = self.bracket_character()?;
             if high < low {
                 return Err(invalid("invalid character range"));
             }
             self.out.push('-');
-            self.literal(high);
+            self.character(high);
+        }
+        if self.flags.ascii && self.flags.ignore_case {
+            let letters = (low..=high.min('z')).filter(char::is_ascii_alphabetic);
+            self.out.extend(letters.flat_map(|c| [c.to_ascii_lowercase(), c.to_ascii_uppercase()]));
         }
         Ok(())
     }
@@ -581,6 +618,13 @@ impl Translation {
     fn named_class(&mut self) -> Result<(), SqlError> {
         let text: String = self.input[self.at + 2..].iter().take_while(|c| **c != ':').collect();
         let class = match text.as_str() {
+            "lower" | "upper" if self.flags.ascii && self.flags.ignore_case => "[:alpha:]",
+            "alpha" if self.flags.ascii => "[:alpha:]",
+            "alnum" if self.flags.ascii => "[:alnum:]",
+            "lower" if self.flags.ascii => "[:lower:]",
+            "upper" if self.flags.ascii => "[:upper:]",
+            "space" if self.flags.ascii => "[:space:]",
+            "word" if self.flags.ascii => "[:word:]",
             "alpha" => "\\p{Alphabetic}",
             "alnum" => "\\p{Alphabetic}\\p{Nd}",
             "digit" => "0-9",

@@ -57,6 +57,22 @@ fn initcap(text: &str) -> String {
     text.chars().map(letter).collect()
 }
 
+/// [`initcap`] under `LC_CTYPE = 'C'`, where any other character than an ASCII letter or digit ends a word.
+fn ascii_initcap(text: &str) -> String {
+    let mut inside = false;
+    let letter = |c: char| {
+        let shown = if inside { c.to_ascii_lowercase() } else { c.to_ascii_uppercase() };
+        inside = c.is_ascii_alphanumeric();
+        shown
+    };
+    text.chars().map(letter).collect()
+}
+
+/// Converts text by the rules of the database's `LC_CTYPE`.
+fn by_ctype(context: &EvalContext<'_>, text: &str, unicode: fn(&str) -> String, ascii: fn(&str) -> String) -> String {
+    if context.settings.ascii_ctype { ascii(text) } else { unicode(text) }
+}
+
 fn concatenate(a: &str, b: &str) -> String {
     let mut result = String::with_capacity(a.len() + b.len());
     result.push_str(a);
@@ -123,9 +139,9 @@ functions! {
     1374 octet_length(TEXT) -> INT4 = f!(|text: &str| text.len() as i32);
     1375 octet_length(BPCHAR) -> INT4 = f!(|text: &str| text.len() as i32);
     1811 bit_length(TEXT) -> INT4 = f!(|text: &str| text.len() as i32 * 8);
-    871 upper(TEXT) -> TEXT = f!(|text: &str| upper(text));
-    870 lower(TEXT) -> TEXT = f!(|text: &str| lower(text));
-    872 initcap(TEXT) -> TEXT = f!(|text: &str| initcap(text));
+    871 upper(TEXT) -> TEXT = f!(context, |text: &str| by_ctype(context, text, upper, str::to_ascii_uppercase));
+    870 lower(TEXT) -> TEXT = f!(context, |text: &str| by_ctype(context, text, lower, str::to_ascii_lowercase));
+    872 initcap(TEXT) -> TEXT = f!(context, |text: &str| by_ctype(context, text, initcap, ascii_initcap));
     1258 textcat(TEXT, TEXT) -> TEXT = f!(|a: &str, b: &str| concatenate(a, b));
     458 text_larger(TEXT, TEXT) -> TEXT = f!(|a: &str, b: &str| a.max(b));
     459 text_smaller(TEXT, TEXT) -> TEXT = f!(|a: &str, b: &str| a.min(b));

@@ -1,0 +1,83 @@
+//! A database with `LC_CTYPE = 'C'` gives a case and a character class to ASCII characters only. With
+//! `CAIRN_COMPARE_PORT` set (see `scripts/with-postgres`), PostgreSQL must give the same answers.
+
+use cairn_tests::{Client, Server, Tiers};
+
+/// An expression, and its values under `C` and under `C.UTF-8`.
+const CASES: &[(&str, &str, &str)] = &[
+    ("upper('éa')", "éA", "ÉA"),
+    ("lower('ÉA')", "Éa", "éa"),
+    ("initcap('élan vital')", "éLan Vital", "Élan Vital"),
+    ("'Éa' ilike 'éA'", "f", "t"),
+    ("'Éa' ilike 'ÉA'", "t", "t"),
+    ("'É' ~* 'é'", "f", "t"),
+    ("'Éab-' ~* '^É[A-C][^c][[:upper:]-]$'", "t", "t"),
+    ("'a' ~* '[^A]'", "f", "f"),
+    ("'aB' ~* 'A[[:lower:]]'", "t", "t"),
+    (r"regexp_replace('aé1 ', '\w', 'x', 'g')", "xéx ", "xxx "),
+    (r"regexp_replace('aé1', '\W', '-')", "a-1", "aé1"),
+    (r"regexp_replace('éa', '\m', '|')", "é|a", "|éa"),
+    (r"regexp_replace('éaa', '\y(a)\1', '|')", "é|", "éaa"),
+    ("substring('éab' from '[[:alpha:]]+')", "ab", "éab"),
+    ("'é' similar to '[[:alpha:]]'", "f", "t"),
+    (r"(select count(*) from regexp_matches('aéb', '[\w]+', 'g'))", "2", "1"),
+    ("current_setting('lc_ctype')", "C", "C.UTF-8"),
+    ("(select datctype from pg_database where datname = current_database())", "C", "C.UTF-8"),
+];
+
+/// Databases with their options, and whether they have the locale `C`.
+const DATABASES: &[(&str, &str, bool)] = &[
+    ("plain", "encoding 'UTF8' locale 'C' template template0", true),
+    ("posix", "lc_ctype 'POSIX' template template0", true),
+    ("copied", "template plain", true),
+    ("unicode", "lc_collate 'C' lc_ctype 'C.UTF-8' template template0", false),
+];
+
+fn create_databases(port: u16) {
+    let mut admin = Client::connect(port).expect("it listens");
+    for (name, options, _) in DATABASES {
+        admin.ok(&format!("create database {name} {options}"));
+    }
+    let error = admin.query("create database mixed template plain lc_ctype 'C.UTF-8'").expect_err("refused");
+    let message = "new LC_CTYPE (C.UTF-8) is incompatible with the LC_CTYPE of the template database (C)";
+    assert_eq!((error.code.as_str(), error.message.as_str()), ("22023", message));
+}
+
+fn check_databases(port: u16) {
+    for (name, _, is_c) in DATABASES {
+        let mut client = Client::connect_to(port, name).expect("it exists");
+        for (expression, ascii, unicode) in CASES {
+            let expected = if *is_c { ascii } else { unicode };
+            assert_eq!(client.ok(&format!("select {expression}")).value(), *expected, "{expression} in {name}");
+        }
+    }
+}
+
+#[test]
+fn functions_follow_the_databases_ctype() {
+    if let Ok(port) = std::env::var("CAIRN_COMPARE_PORT") {
+        create_databases(port.parse().expect("a port"));
+        check_databases(port.parse().expect("a port"));
+    }
+    let mut server = Server::start(&[]);
+    create_databases(server.port());
+    check_databases(server.port());
+    server.kill();
+    server.restart().expect("it starts again");
+    check_databases(server.port());
+}
+
+#[test]
+fn indexes_checks_and_shards_follow_it_too() {
+    let tiers = Tiers::spread(&[]);
+    tiers.home.connect().ok("create database plain locale 'C' template template0");
+    let mut client = Client::connect_to(tiers.home.port(), "plain").expect("it exists");
+    for (table, placement) in [("near", ""), ("sharded", "distributed by (id) in tier hot")] {
+        client.ok(&format!("create table {table} (id int primary key, v text check (v <> upper('éa'))) {placement}"));
+        client.ok(&format!("create unique index on {table} (id, lower(v), lower('É'))"));
+        client.ok(&format!("insert into {table} values (1, 'É'), (2, 'é'), (3, 'ÉA')"));
+        assert_eq!(client.err(&format!("insert into {table} values (4, 'éA')")), "23514");
+        assert_eq!(client.ok(&format!("select id from {table} where lower(v) = 'é'")).text(), "2");
+        assert_eq!(client.ok(&format!("select count(distinct upper(v)) from {table}")).value(), "3");
+    }
+}
