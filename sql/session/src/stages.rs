@@ -261,7 +261,7 @@ impl Session {
         let mut part = Rc::new(part(prepared, stage)?);
         if part.query().is_some() {
             part = self.with_rows_locked(part, params, deadline).await?;
-        } else if self.reaches_out(&part) && !self.writes_there(&part) {
+        } else if self.reaches_out(&part) && !self.writes_by_key(&part, params) {
             part = Box::pin(self.gather(part, params, deadline)).await?;
         }
         let rows = match part.query() {
@@ -269,7 +269,9 @@ impl Session {
             None if self.calls_triggers(&part) => {
                 Box::pin(self.stage_with_triggers(&part, params, deadline)).await?.into()
             }
-            None if self.writes_there(&part) => Box::pin(self.write_far(&part, params, deadline)).await?.rows.into(),
+            None if self.writes_by_key(&part, params) => {
+                Box::pin(self.write_far(&part, params, deadline)).await?.rows.into()
+            }
             None => {
                 let plan = self.short_plan(&part, false).map_err(|reason| SqlError::unsupported(reason.0))?;
                 // The rows that it returns belong to one attempt.

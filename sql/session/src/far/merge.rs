@@ -39,6 +39,11 @@ impl Session {
         if !table.triggers.is_empty() || table.referenced_by.iter().any(is_followed) {
             return Err(refused("MERGE into a table with triggers").into());
         }
+        if table.clusters.is_empty() {
+            return Err(refused("MERGE that changes a primary key with ON UPDATE actions on other replica sets")
+                .hint("Use UPDATE ... FROM.")
+                .into());
+        }
         self.expect_moves(write.statement())?;
         let changes = |row: &[Datum]| !row[0].is_null() && row.last().is_some_and(|what| !what.is_null());
         let found = self.rows_to_change(table, &merge.row_query(), write, params, deadline, changes).await?;

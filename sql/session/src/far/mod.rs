@@ -17,7 +17,8 @@
 //! `keyed` (writes and locks). Then `moment` and `mark` (what is read or copied of several clusters), `commit`, `news`, `settle` and `doubts` (all or
 //! nothing), `deadlock`, `change`, `respread` and `databases` (the schema), `moved` and `transport` (to another tier), `engine`, `balance` (to
 //! other clusters), `copies`. Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`. From other cores: `errand`,
-//! `clearance`.
+//! `clearance`. Session state on participants: `savepoints`, `remote_settings`. Work that the coordinator does for each
+//! row: `evaluate`, `row_by_row`.
 
 mod access;
 mod answer;
@@ -143,14 +144,7 @@ impl Session {
         if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sizes) {
             Box::pin(self.ask_sizes(deadline)).await?;
         }
-        if !self.reaches_out(&prepared) {
-            if prepared.statement().is_some_and(|statement| self.updates_referenced_keys(statement, params))
-                && !(prepared.may_have_stages() || self.calls_triggers(&prepared))
-                && prepared.statement().and_then(Statement::returning_apart).is_none()
-            {
-                self.check_writes("UPDATE", prepared.tables())?;
-                return Ok(Ok(Box::pin(self.run_found_write(&prepared, params, wish, deadline, client)).await?));
-            }
+        if !self.reaches_out(&prepared) && !self.writes_by_key(&prepared, params) {
             return Ok(Err(prepared));
         }
         Box::pin(self.refresh_copies(deadline)).await?;
@@ -257,7 +251,7 @@ impl Session {
             whole.has_constants.get_or_init(|| computes);
         }
         let prepared = if whole.may_have_stages() { self.stage(whole, params, deadline).await? } else { whole };
-        let Some(statement) = prepared.statement().filter(|_| self.writes_there(&prepared)) else {
+        let Some(statement) = prepared.statement().filter(|_| self.writes_by_key(&prepared, params)) else {
             return Ok(Err(self.gather(prepared, params, deadline).await?));
         };
         if self.calls_triggers(&prepared) {
@@ -271,21 +265,9 @@ impl Session {
         {
             return Ok(Ok(self.insert_far(insert, &prepared, params, wish, deadline, client).await?));
         }
-        Ok(Ok(self.run_found_write(&prepared, params, wish, deadline, client).await?))
-    }
-
-    /// Runs a write whose rows the coordinator finds or computes, and sends its result to the client.
-    async fn run_found_write(
-        &mut self,
-        prepared: &Prepared,
-        params: &[Datum],
-        wish: Wish<'_>,
-        deadline: Option<Instant>,
-        client: &mut impl Client,
-    ) -> Result<Completed, Failure> {
-        let written = self.write_far(prepared, params, deadline).await?;
-        wish.describe_to(prepared, client);
+        let written = self.write_far(&prepared, params, deadline).await?;
+        wish.describe_to(&prepared, client);
         let held = Held { rows: written.rows.into(), ..Held::default() };
-        self.finish_write(prepared, written.count, held, wish, deadline, client).await
+        Ok(Ok(self.finish_write(&prepared, written.count, held, wish, deadline, client).await?))
     }
 }

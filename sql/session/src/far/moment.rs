@@ -250,13 +250,6 @@ impl Session {
                 self.see_others_moment(&names, reached, deadline).await?;
             }
         }
-        let has_savepoints = self.state.active_ref().is_some_and(|active| !active.savepoints.is_empty());
-        let has_said = has_savepoints || !self.far.constraints.is_empty();
-        for cluster in reached.iter().filter(|_| has_said) {
-            let tell =
-                async |session: &mut Self, joined: &mut Joined| Ok(session.tell_newcomer(joined, deadline).await?);
-            self.with_branch(cluster, false, deadline, tell).await?;
-        }
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use cairn_sql_binder::Upsert;
+use cairn_sql_binder::merge::MergeAction;
 use cairn_sql_binder::tree::{ConflictAction, Expr, Insert, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{ForeignAction, IndexColumn, Table};
@@ -72,9 +73,29 @@ fn arbiter_key(insert: &Insert, row: &[Datum]) -> Result<Option<Vec<Option<Vec<u
 }
 
 impl Session {
-    /// Is this an UPDATE that may change several keys for which [`changes_referenced_key`] holds?
+    /// Does [`Self::write_far`] run this write? It does for remote tables, and for key changes that other replica sets
+    /// must follow.
+    pub(crate) fn writes_by_key(&self, prepared: &Prepared, params: &[Datum]) -> bool {
+        self.writes_there(prepared)
+            || self.core.has_far_tiers()
+                && prepared.statement().is_some_and(|statement| self.updates_referenced_keys(statement, params))
+                && !self.calls_triggers(prepared)
+    }
+
+    /// Is this a write for which [`changes_referenced_key`] holds, and whose row-change report would be ambiguous?
+    /// That is an UPDATE of several rows, or a MERGE, whose report does not tell key changes from deletions.
     pub(super) fn updates_referenced_keys(&self, statement: &Statement, params: &[Datum]) -> bool {
-        let Statement::Update(update) = statement else { return false };
+        let update = match statement {
+            Statement::Update(update) => update,
+            Statement::Merge(merge) => {
+                let assigned = merge.clauses.iter().flat_map(|clause| match &clause.action {
+                    MergeAction::Update(values) => &values.columns[..],
+                    _ => &[],
+                });
+                return changes_referenced_key(&merge.table, assigned.map(|(column, _)| *column), &self.catalog());
+            }
+            _ => return false,
+        };
         let (table, assigned) = (&update.table, update.assignments.iter().map(|(column, _)| *column));
         if table.referenced_by.is_empty() || !changes_referenced_key(table, assigned, &self.catalog()) {
             return false;
@@ -105,7 +126,7 @@ impl Session {
         let keyed = changing.into_iter().map(|at| Ok((Key(table).bytes(&rows[at])?, at)));
         let mut changing = keyed.collect::<Result<Vec<_>, SqlError>>()?;
         changing.sort();
-        let is_local = table.clusters.is_empty();
+        let (is_local, outer) = (table.clusters.is_empty(), (self.far.hears_itself, self.far.deletes));
         let mut changed = Vec::with_capacity(rows.len());
         for numbers in std::iter::once(unchanged).chain(changing.into_iter().map(|(_, at)| vec![at])) {
             let batch: Vec<Vec<Datum>> = numbers.iter().map(|at| rows[*at].clone()).collect();
@@ -117,6 +138,8 @@ impl Session {
             changed.extend(done?.into_iter().map(|(at, row)| (numbers[at], row)));
             Box::pin(self.settle_heard(deadline)).await?;
         }
+        // Later parts of the statement may write, too.
+        (self.far.hears_itself, self.far.deletes) = outer;
         changed.sort_by_key(|(number, _)| *number);
         Ok(changed)
     }

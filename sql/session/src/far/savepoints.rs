@@ -117,11 +117,6 @@ impl Session {
         self.send_or_lose(joined, &commands, deadline).await
     }
 
-    /// [`Self::sync_savepoints`] for a participant that has just begun its transaction.
-    pub(super) async fn tell_newcomer(&self, joined: &mut Joined, deadline: Option<Instant>) -> Result<(), SqlError> {
-        self.sync_savepoints(joined, deadline).await
-    }
-
     /// After a failure the participant's savepoints are unknown. It counts as lost, so the transaction cannot commit.
     async fn send_or_lose(
         &self,
