@@ -75,7 +75,7 @@ pub(crate) fn status_report(config: &Config, peer: &str, as_json: bool) -> Resul
 
 async fn from_leader(peer: &str, credentials: &Credentials) -> Result<Status, String> {
     match ask(peer, credentials, || Wish::Status).await? {
-        (_, Answer::Status(status)) => Ok(status),
+        (_, Answer::Status(status)) => Ok(*status),
         _ => Err(format!("invalid answer to a status request from {peer}")),
     }
 }

@@ -32,11 +32,6 @@ impl Deposed {
         self.0.borrow_mut().push(Former { core, term, since: Instant::now() });
     }
 
-    /// Nobody waits any more.
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.borrow().is_empty()
-    }
-
     /// The history goes on with these.
     pub(super) fn hear(&self, committed: &[RaftEntry]) {
         let told = |former: &Former, entry: &RaftEntry| {

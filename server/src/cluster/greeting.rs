@@ -193,7 +193,7 @@ pub(super) enum Answer {
     /// A new instance of another tier belongs elsewhere.
     Placed(Sent),
     /// How things are.
-    Status(Status),
+    Status(Box<Status>),
     /// It is done, and this is to be known about it.
     Done(String),
     /// Somebody else leads: ask there. `None`: nobody does.

@@ -140,7 +140,7 @@ impl Host {
             }
             Wish::Image => guest.answer(self.elsewhere()).await,
             Wish::Itself(_) => guest.answer(Answer::Refused("this makes no sense".to_owned())).await,
-            Wish::LocalStatus => guest.answer(Answer::Status(self.local_status())).await,
+            Wish::LocalStatus => guest.answer(Answer::Status(Box::new(self.local_status()))).await,
             wish if !self.replica.leads() && !self.can_tell(&wish) => {
                 drop(wish);
                 guest.answer(self.elsewhere()).await;
@@ -171,7 +171,7 @@ impl Host {
                 }
                 guest.answer(Answer::Welcome).await;
             }
-            Wish::Status => guest.answer(Answer::Status(self.status(!is_forwarded).await)).await,
+            Wish::Status => guest.answer(Answer::Status(Box::new(self.status(!is_forwarded).await))).await,
             Wish::TransferLeadership(transfer) => {
                 guest.answer(self.transfer_leadership(transfer).await.unwrap_or_else(Answer::Refused)).await;
             }

@@ -260,7 +260,7 @@ pub(super) async fn ask_any(
 /// The status of a replica set from its leader, or else from its running instances. `None` if no instance answers.
 pub(super) async fn status_of(way: &Branches, addresses: &[String]) -> Option<Status> {
     match ask_any(way, addresses, ANSWER, || Wish::Status).await {
-        Ok(Answer::Status(status)) => Some(status),
+        Ok(Answer::Status(status)) => Some(*status),
         _ => probe::replica_set(way.credentials(), addresses).await,
     }
 }

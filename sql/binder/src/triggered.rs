@@ -118,7 +118,8 @@ impl Insert {
             InsertSource::Values(rows) => Query::of_values(rows.clone()),
             InsertSource::Query(query) => (**query).clone(),
         };
-        let values = self.whole_row(&new, |at, ty| Expr::Column(SOURCE, at, source.columns.get(at).map_or(ty, |own| own.ty)));
+        let values =
+            self.whole_row(&new, |at, ty| Expr::Column(SOURCE, at, source.columns.get(at).map_or(ty, |own| own.ty)));
         let columns = outputs(&values);
         let rows = match &self.source {
             // VALUES in a subquery would go to the analytics executor, which cannot call `nextval`.

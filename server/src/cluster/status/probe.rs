@@ -21,7 +21,7 @@ pub(in crate::cluster) async fn local_reports(credentials: &Credentials, address
         let credentials = credentials.clone();
         requests.spawn_local(async move {
             match timeout(TIMEOUT, dial(&address, &credentials, (None, 0), Wish::LocalStatus)).await {
-                Ok(Ok((_, Answer::Status(report)))) => Some((position, report)),
+                Ok(Ok((_, Answer::Status(report)))) => Some((position, *report)),
                 _ => None,
             }
         });
