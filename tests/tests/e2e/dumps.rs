@@ -70,6 +70,13 @@ fn everything_comes_back() {
     }
 }
 
+#[test]
+fn a_check_is_restored_after_the_relation_that_it_names() {
+    let from = server();
+    from.connect().ok("create table z (id int); create table a (source oid check (source <> 'z'::regclass))");
+    comes_back(&from, &dump(&from), WAYS[0].0, WAYS[0].1);
+}
+
 /// With `CAIRN_COMPARE_PORT` set (see `scripts/with-postgres`), the dump is also restored in PostgreSQL.
 #[test]
 fn names_are_qualified_for_an_empty_search_path() {

@@ -84,7 +84,6 @@ use crate::syntax::token::Pos;
 use crate::tree::{CteId, OutputColumn, RelId, Statement, Utility};
 
 pub use ddl::domain::rules_of;
-pub(crate) use input::output;
 pub(crate) use params::Params;
 pub(crate) use system_columns::equality;
 pub(crate) use target::output_name;

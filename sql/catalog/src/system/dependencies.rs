@@ -126,6 +126,9 @@ impl Rows {
             for at in check_text::columns(table, check) {
                 self.add((class::CONSTRAINT, check.oid, 0), column(table.oid, at), "n");
             }
+            for named in relations_in(&check.expression) {
+                self.add((class::CONSTRAINT, check.oid, 0), relation(named), "n");
+            }
         }
         if let TableKey::Primary { oid, .. } = &table.key {
             self.add(relation(*oid), (class::CONSTRAINT, primary_constraint(*oid), 0), "i");
@@ -227,7 +230,7 @@ pub(super) fn views(catalog: &Catalog) -> impl Iterator<Item = &View> {
     })
 }
 
-/// Relations that a stored default names by their numbers: `nextval('16390'::regclass)`.
+/// Relations that a stored default or check names by their numbers: `nextval('16390'::regclass)`.
 fn relations_in(default: &str) -> Vec<Oid> {
     let before = default.split("'::regclass");
     let number = |text: &str| text.rsplit_once('\'').and_then(|(_, digits)| digits.parse().ok()).map(Oid);
