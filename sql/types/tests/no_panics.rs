@@ -4,6 +4,8 @@
 #[path = "expressions/host.rs"]
 mod host;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use cairn_sql_types::datum::Datum;
 use cairn_sql_types::functions;
 use cairn_sql_types::io;
@@ -187,9 +189,10 @@ fn no_kernel_panics() {
     let mut all: Vec<&'static Function> = functions::all().collect();
     all.sort_by_key(|function| function.oid);
     let mut random = Random(seed | 1);
-    for function in all {
-        for _ in 0..rounds {
-            exercise(&context, &mut random, function);
-        }
-    }
+    // One run reports every function that panics.
+    all.retain(|function| {
+        let calls = AssertUnwindSafe(|| (0..rounds).for_each(|_| exercise(&context, &mut random, function)));
+        catch_unwind(calls).is_err()
+    });
+    assert!(all.is_empty(), "these functions panic: {all:?}");
 }

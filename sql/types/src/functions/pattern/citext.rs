@@ -52,7 +52,7 @@ fn replaced(text: &str, from: &str, to: &str) -> Result<String, SqlError> {
 
 fn split_part<'a>(text: &'a str, at: &str, number: i32) -> Result<Option<&'a str>, SqlError> {
     let parts = split(text, Pattern::unicode(&literal(at)), "i", "regexp_split_to_array")?;
-    Ok(usize::try_from(number - 1).ok().and_then(|number| parts.get(number).copied()))
+    Ok(usize::try_from(i64::from(number) - 1).ok().and_then(|number| parts.get(number).copied()))
 }
 
 /// Letters of `from` in either case become those of `to`.
