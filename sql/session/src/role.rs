@@ -590,8 +590,9 @@ impl crate::core::Core {
             || SqlError::new(SqlState::INVALID_AUTHORIZATION, format!("role \"{user}\" is not permitted to log in"));
         let role = match shared.role(user) {
             Some(role) if role.login => role,
-            None if predefined(user).is_none() => return Ok(OWNER),
-            _ => return Err(no_login()),
+            Some(_) => return Err(no_login()),
+            // `check_trusted_user` has already refused the name or sent a warning.
+            None => return Ok(OWNER),
         };
         let present = self.sessions.of_role(role.oid());
         if role.sessions_max.is_some_and(|most| present >= most as usize) {

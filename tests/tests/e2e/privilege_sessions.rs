@@ -111,10 +111,3 @@ fn clients_cannot_set_the_parameters_of_participants() {
         assert_eq!(ann.err(&format!("alter role ann set {name} = '1'")), "42501");
     }
 }
-
-#[test]
-fn predefined_roles_cannot_log_in() {
-    let server = Server::start(&[]);
-    let refusal = connect(&server, "pg_monitor", "postgres").err().expect("refused");
-    assert_eq!(refusal.to_string(), "28000: role \"pg_monitor\" is not permitted to log in");
-}
