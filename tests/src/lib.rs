@@ -39,7 +39,8 @@
 //! **Promises.** A [`Server`] dies with its owner, even when a test panics. Every wait has an end. Random tests print their seed
 //! and take it back from `CAIRN_SEED`; sizes grow by environment variables (see each file's head).
 //!
-//! Where a program is missing, its test fails and says what to run. Only the tmpfs test is skipped where it cannot run.
+//! Where a program is missing, its test fails and says what to run. A test that needs a tmpfs or ptrace
+//! prints `SKIPPED` where the machine forbids it.
 
 #![allow(clippy::missing_panics_doc)]
 
