@@ -115,8 +115,11 @@ fn status_follows_a_replica_set_from_healthy_to_lost_and_recovered() {
         plain.stdout.contains("stop hot_1_3 and run `cairn recover`") && !plain.stdout.contains("expel"),
         "{plain:?}"
     );
-    let refused = cluster.ask(0, &["expel", "hot_1_1"]).expect_err("a majority must agree");
-    assert!(refused.contains("replica set hot/1 has no leader") && refused.contains("cairn recover"), "{refused}");
+    // If the last instance was the leader, it gives another reason until it has stepped down.
+    eventually(60, "the refusal names `cairn recover`", || {
+        let refused = cluster.ask(0, &["expel", "hot_1_1"]).expect_err("a majority must agree");
+        refused.contains("replica set hot/1 has no leader") && refused.contains("cairn recover")
+    });
 
     cluster.instances[3].kill();
     assert_eq!(until_problem(&cluster, 0, "unreachable").0, 4);
