@@ -111,6 +111,11 @@ fn roles_functions_triggers_enums_and_large_records_of_released_versions_open() 
         assert_errors(&mut client, &[("delete from shop.job", "P0001"), ("update shop.job set price = -1", "23514")]);
         client.ok("create table shop.later (id int)");
         Client::connect_to(server.port(), "second").expect("the second database").ok("create table t (id int)");
+        if !fixture.ends_with("objects-1.tar.gz") {
+            assert_answers(&mut client, &[("select id from shop.first_job", "1")]);
+            let mut plain = Client::connect_to(server.port(), "plain").expect("the database with LOCALE 'C'");
+            assert_answers(&mut plain, &[("select upper('éa')", "éA")]);
+        }
 
         let mut app = Client::connect_as(server.port(), "app", "postgres").expect("the role logs in");
         app.ok("insert into shop.job (name) values ('Fourth')");
@@ -163,9 +168,9 @@ impl Deployment {
             0 => command.args(["--init-replication-factor", "2"]),
             _ => command.args(["--peer", &address(0)]),
         };
-        for parameter in
-            SMALL_FILES.iter().chain(&["instance.pg.socket_dirs=", "cluster.tier.hot.replication_factor=1"])
-        {
+        // Without a restriction such as the last one, a cluster would store no access rule.
+        let parameters = ["instance.pg.socket_dirs=", "cluster.tier.hot.replication_factor=1", "instance.pg.files=off"];
+        for parameter in SMALL_FILES.iter().chain(&parameters) {
             command.args(["-c", parameter]);
         }
         self.processes.push(command.stdout(Stdio::null()).spawn().expect("the server starts"));
