@@ -1,7 +1,7 @@
 //! Deliberate bugs, for tests that test the tests.
 //!
 //! `fault!(Name)` in production code is the literal `false` in every build that serves users. With the feature
-//! `deliberate-bugs`, which only tests of tests turn on, it asks whether that one bug is switched on in this process. Each of
+//! `deliberate-bugs`, which only test builds turn on, it asks whether that one bug is switched on in this process. Each of
 //! them is one line. Those of `Fault::ALL` must turn a check of the simulator red, those of `Fault::CLUSTER` one of its runs with
 //! several instances, those of `Fault::TIERS` the simulator of one database over several clusters; those of `Fault::THREADS` need two threads and are for the model checker, the sanitizers and the torture test of memtx.
 
