@@ -132,7 +132,7 @@ pub(crate) const KEYS: &[Key] = &[
         "CAIRN_ELECTION_TIMEOUT_MS",
         "800",
         "Milliseconds without a heartbeat before a follower starts an election, 800 to 30000.",
-        // Leases rely on the minimum: see `LEASE_TICKS_MAX` in cairn-replication.
+        // Leases rely on the minimum: see `LEASE_TICKS_MAX` in cairn-raft.
         |config, text| number(text, 800, 30_000).map(|millis| config.election_timeout = Duration::from_millis(millis)),
     ),
     key(

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_base::Fate;
-use cairn_replication::codec::RaftEntry;
+use cairn_raft::codec::RaftEntry;
 use cairn_sql_session::Core;
 use cairn_txn::LogIndex;
 use tokio::time::Instant;

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use cairn_base::seam::{Clock, SystemClock};
-use cairn_replication::Member;
+use cairn_raft::Member;
 use cairn_sql_session::AccessPolicy;
 use cairn_sql_wire::Line;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cairn_replication::HistoryEnd;
+use cairn_raft::HistoryEnd;
 use cairn_sql_wire::Line;
 use tokio::time::{Instant, sleep};
 

@@ -8,7 +8,7 @@ use cairn_base::frame::{self, FrameSeed};
 use cairn_base::seam::{OsRng, RealDisk};
 use cairn_config::Config;
 use cairn_engine_api::Persisted;
-use cairn_replication::{Base, RecordKind};
+use cairn_raft::{Base, RecordKind};
 use cairn_storage::{DataDir, Layout, Registered, open_shard};
 use cairn_txn::{NoApplier, ShardConfig, Timestamp};
 use cairn_wal::{Place, Record, Resume, Wal};
@@ -123,7 +123,7 @@ pub(super) fn found(
     registrations: &[Registration],
     dir: DataDir,
     identity: &Identity,
-    member: cairn_replication::Member,
+    member: cairn_raft::Member,
 ) -> Result<DataDir, String> {
     let ground = Ground::Disk(dir);
     let last = keep_all(config, registrations, &ground)?;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_config::COPIES_MAX;
-use cairn_replication::{HistoryEnd, Member};
+use cairn_raft::{HistoryEnd, Member};
 use cairn_sql_session::Core;
 use cairn_sql_wire::{Line, Stream};
 use rand::seq::IndexedRandom;
@@ -356,10 +356,7 @@ impl Host {
     }
 
     /// Changes members as soon as no other change is under way.
-    async fn change<T>(
-        &self,
-        change: impl FnOnce(&mut cairn_replication::Group) -> Result<T, String>,
-    ) -> Result<T, String> {
+    async fn change<T>(&self, change: impl FnOnce(&mut cairn_raft::Group) -> Result<T, String>) -> Result<T, String> {
         self.until(|| !self.replica.group().is_changing()).await?;
         change(&mut self.replica.group_mut())
     }

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use cairn_engine_api::{Op, Persisted, Stamp};
-use cairn_replication::Base;
+use cairn_raft::Base;
 use cairn_sql_wire::Line;
 use cairn_storage::Registered;
 use cairn_txn::{

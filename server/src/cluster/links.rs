@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cairn_base::seam::{Clock, SystemClock};
-use cairn_replication::Member;
-use cairn_replication::codec::{
+use cairn_raft::Member;
+use cairn_raft::codec::{
     Malformed, RaftMessage, Reader, is_append, is_heartbeat, is_heartbeat_response, put_message, take_message,
 };
 use cairn_sql_wire::Line;

@@ -58,8 +58,8 @@ use std::time::Duration;
 
 use cairn_base::seam::{Clock, OsRng, SystemClock};
 use cairn_config::Config;
-use cairn_core::Proposals;
-use cairn_replication::{Group, Restored, Settings};
+use cairn_raft::{Group, Restored, Settings};
+use cairn_replica::Proposals;
 use cairn_storage::{DataDir, Layout, Log, LogHome, LogNote, Registered, kept_by_all};
 use cairn_txn::{CommitLog, CommitLogError, LogIndex, Shard};
 use cairn_wal::Place;
@@ -289,7 +289,8 @@ fn restore(
     let noted = LogNote::of_cluster(dir).check().map_err(|error| error.to_string())?;
     let home = LogHome { place, options: log_options(config), device: None, noted };
     let image = home::installed_image(dir)?;
-    let restored = cairn_core::restore_with_report(home, home::GROUP, &mut OsRng, log, shard, engines, image.as_ref());
+    let restored =
+        cairn_replica::restore_with_report(home, home::GROUP, &mut OsRng, log, shard, engines, image.as_ref());
     let (restored, replayed) = restored.map_err(|error| format!("cannot take up the cluster's log: {error}"))?;
     if let Some(torn) = &replayed.wal.torn {
         tracing::warn!(%torn, "truncated an incomplete record at the end of the WAL");
@@ -518,7 +519,7 @@ async fn refusal(replica: &Replica, config: &Config, credentials: &Credentials, 
 /// Tells the leader where this instance is now, if the cluster knows another address.
 async fn introduce(
     replica: &Replica,
-    own: &cairn_replication::Member,
+    own: &cairn_raft::Member,
     config: &Config,
     credentials: &Credentials,
     identity: &Identity,
@@ -526,7 +527,7 @@ async fn introduce(
     let known = replica.group().members().get(own.id) == Some(own);
     let Some(leader) = replica.front.leader().filter(|_| !known) else { return };
     let cluster_name = config.cluster_name.clone();
-    let cairn_replication::Member { peer, clients, tier, failure_domain, arbiter, .. } = own.clone();
+    let cairn_raft::Member { peer, clients, tier, failure_domain, arbiter, .. } = own.clone();
     let newcomer = Newcomer { cluster_name, name: None, peer, clients, tier, failure_domain, brings: None, arbiter };
     // If it does not get there, the next second tries again.
     let _ = dial(&leader, credentials, (Some(identity.cluster.as_str()), own.id), Wish::Describe(newcomer)).await;

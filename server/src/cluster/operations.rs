@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use cairn_replication::Role;
+use cairn_raft::Role;
 use cairn_sql_session::{Core, Release, ReplicaSet};
 use tokio::time::{Instant, sleep};
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cairn_base::seam::{OsRng, RealDisk};
 use cairn_base::{LogIndex, Timestamp};
 use cairn_config::Config;
-use cairn_replication::{Base, RecordKind, Restoring};
+use cairn_raft::{Base, RecordKind, Restoring};
 use cairn_storage::{DataDir, Layout, LogNote, Noted};
 use cairn_txn::record::RecordView;
 use cairn_wal::{Place, Record, Resume, Wal};

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use cairn_base::seam::Clock;
 use cairn_config::Config;
-use cairn_core::{ApplyError, Change, Committed, GroupJournal, Large, Leadership, Proposals, Role};
 use cairn_engine_api::Persisted;
-use cairn_replication::governor::Step;
-use cairn_replication::{Base, Group, Member, StepDown};
+use cairn_raft::governor::Step;
+use cairn_raft::{Base, Group, Member, StepDown};
+use cairn_replica::{ApplyError, Change, Committed, GroupJournal, Large, Leadership, Proposals, Role};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{Core, LocalFuture, Termination};
 use cairn_sql_wire::{Auth, Cancels, Reception};
@@ -390,10 +390,10 @@ impl Replica {
     /// Begins to lead, or stops. Answers whether anything has changed.
     fn change_stage(self: &Rc<Self>) -> Result<bool, String> {
         let stage = match &*self.stage.borrow() {
-            Stage::Follower(_) if self.is_arbiter => cairn_core::Stage::Arbiter,
-            Stage::Follower(_) => cairn_core::Stage::Follower,
-            Stage::Leader(_) => cairn_core::Stage::Leader,
-            Stage::Between => cairn_core::Stage::Between,
+            Stage::Follower(_) if self.is_arbiter => cairn_replica::Stage::Arbiter,
+            Stage::Follower(_) => cairn_replica::Stage::Follower,
+            Stage::Leader(_) => cairn_replica::Stage::Leader,
+            Stage::Between => cairn_replica::Stage::Between,
         };
         let change = {
             let group = self.group.borrow();

@@ -11,7 +11,7 @@ use cairn_base::seam::sim::{SimClock, SimDisk, SimRng};
 use cairn_base::{EngineCode, LogIndex, Timestamp};
 use cairn_engine_api::{Engine, EngineError, Persisted, Stamp};
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
-use cairn_replication::{Base, Restored};
+use cairn_raft::{Base, Restored};
 use cairn_storage::{
     CommitDelay, DataDir, DataDirError, Log, LogHome, LogNote, Noted, RecoverError, Registered, open_shard, recover,
 };
@@ -89,7 +89,7 @@ pub enum BootError {
     /// The log did not open, or does not fit to the engines.
     Log(RecoverError),
     /// The same, for an instance of a cluster.
-    Group(cairn_core::RestoreError),
+    Group(cairn_replica::RestoreError),
 }
 
 impl BootError {
@@ -176,7 +176,7 @@ impl Node {
     ) -> Result<Option<(Self, Restored)>, BootError> {
         let mut node = Self::assemble(disk, config, clock, rng, arbiter)?;
         let home = node.log_home(config, LogNote::of(&node.dir).check().map_err(BootError::Dir)?);
-        let restored = cairn_core::restore(home, 0, rng, &node.log, &mut node.shard, &node.engines, image);
+        let restored = cairn_replica::restore(home, 0, rng, &node.log, &mut node.shard, &node.engines, image);
         Ok(restored.map_err(BootError::Group)?.map(|restored| (node, restored)))
     }
 

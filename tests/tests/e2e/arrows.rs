@@ -19,9 +19,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The assembly that needs no thread, socket or SQL: the server and the simulator run the same one.
     ("cairn-storage", &["cairn-base", "cairn-engine-api", "cairn-txn", "cairn-wal"]),
     // A group's history, whatever it says and wherever it is written.
-    ("cairn-replication", &["cairn-base"]),
+    ("cairn-raft", &["cairn-base"]),
     // What a core does with a shard that several instances keep: the server and the simulator run the same.
-    ("cairn-core", &["cairn-base", "cairn-replication", "cairn-storage", "cairn-txn", "cairn-wal"]),
+    ("cairn-replica", &["cairn-base", "cairn-raft", "cairn-storage", "cairn-txn", "cairn-wal"]),
     // SQL reaches data through txn only, so no query steps around isolation.
     ("cairn-sql-types", &["cairn-base"]),
     ("cairn-sql-catalog", &["cairn-base", "cairn-txn", "cairn-sql-types"]),
@@ -62,8 +62,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cairn-memtx",
             "cairn-redb",
             "cairn-vinyl",
-            "cairn-core",
-            "cairn-replication",
+            "cairn-replica",
+            "cairn-raft",
             "cairn-storage",
             "cairn-txn",
             "cairn-wal",
@@ -80,11 +80,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "cairn-sim",
         &[
             "cairn-base",
-            "cairn-core",
+            "cairn-replica",
             "cairn-engine-api",
             "cairn-engine-testkit",
             "cairn-memtx",
-            "cairn-replication",
+            "cairn-raft",
             "cairn-serial",
             "cairn-storage",
             "cairn-txn",
@@ -154,7 +154,7 @@ const OWNERS: &[(&str, &str)] = &[
     ("rocksdb", "cairn-vinyl"),
     ("redb", "cairn-redb"),
     ("io-uring", "cairn-wal"),
-    ("raft", "cairn-replication"),
+    ("raft", "cairn-raft"),
     ("pgwire", "cairn-sql-wire"),
     ("clap", "cairn"),
 ];

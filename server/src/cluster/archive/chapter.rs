@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cairn_base::Timestamp;
 use cairn_base::frame::{self, FrameError, FrameSeed};
-use cairn_replication::HistoryEnd;
+use cairn_raft::HistoryEnd;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::home::{sync_parent, write_file};

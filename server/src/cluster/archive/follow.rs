@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use cairn_base::Timestamp;
 use cairn_base::seam::{Clock, SystemClock};
-use cairn_replication::HistoryEnd;
+use cairn_raft::HistoryEnd;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

@@ -8,7 +8,7 @@ use cairn_base::seam::{Clock, RealDisk, SystemClock};
 use cairn_base::{LogIndex, Timestamp};
 use cairn_config::Config;
 use cairn_engine_api::{Persisted, Stamp};
-use cairn_replication::{HistoryReader, Payload};
+use cairn_raft::{HistoryReader, Payload};
 use cairn_sql_session::{from_postgres_micros, to_postgres_micros};
 use cairn_sql_types::datetime::input;
 use cairn_sql_types::kernel::EvalSettings;

@@ -6,7 +6,7 @@ mod health;
 pub(super) mod probe;
 mod report;
 
-use cairn_replication::{Group, Role};
+use cairn_raft::{Group, Role};
 use cairn_sql_session::{ClusterNow, Holdings, InstanceNow, Rebalancing, ReplicaSet, SetInstance};
 use serde::{Deserialize, Serialize};
 
@@ -95,9 +95,9 @@ impl Status {
     pub(super) fn of(group: &Group, cluster: &str) -> Self {
         let status = group.status();
         let copies_wanted = group.members().copies();
-        let is_copy = |member: &&cairn_replication::Member| !member.arbiter && group.role(member.id) == Role::Voter;
+        let is_copy = |member: &&cairn_raft::Member| !member.arbiter && group.role(member.id) == Role::Voter;
         let voters = group.members().present().filter(is_copy).count();
-        let instance = |member: &cairn_replication::Member| {
+        let instance = |member: &cairn_raft::Member| {
             let progress = group.progress(member.id);
             let votes = group.role(member.id) == Role::Voter;
             let role = match group.role(member.id) {

@@ -5,7 +5,7 @@
 //! ```
 //! The copy that is left may lack what only the lost one and the arbiter had.
 
-use cairn_replication::{Group, Role};
+use cairn_raft::{Group, Role};
 
 use super::instance::{Instance, member};
 use super::net::{Load, Packet};

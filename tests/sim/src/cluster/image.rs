@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use cairn_base::Timestamp;
 use cairn_base::seam::Disk;
-use cairn_core::Stage;
 use cairn_engine_api::{Direction, EngineError, KeyRange, Op, Persisted, SpaceOptions, Stamp};
-use cairn_replication::Base;
+use cairn_raft::Base;
+use cairn_replica::Stage;
 
 use super::Cluster;
 use super::instance::Instance;

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use cairn_base::LogPlace;
 use cairn_base::seam::sim::{SimClock, SimDisk, SimRng};
 use cairn_base::seam::{Clock, Rng};
-use cairn_core::{Committed, GroupJournal, Large, Leadership, Proposals, Stage};
 use cairn_engine_api::Persisted;
-use cairn_replication::{Base, Group, Member, RecordKind, Settings};
+use cairn_raft::{Base, Group, Member, RecordKind, Settings};
+use cairn_replica::{Committed, GroupJournal, Large, Leadership, Proposals, Stage};
 use cairn_txn::Shard;
 
 use super::image::Image;

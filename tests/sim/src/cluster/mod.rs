@@ -3,7 +3,7 @@
 //! ```text
 //!   clients (as with one node) ---> the shard of whoever serves     oracle: one history, whoever serves
 //!                                        |
-//!   instance 1 ...  instance 7      cairn-core, replication, storage, txn, wal, engines: the server's code
+//!   instance 1 ...  instance 7      cairn-replica, replication, storage, txn, wal, engines: the server's code
 //!        \______ packets ______/    late, doubled, lost, out of order, one way only
 //! ```
 //! A new leader is to clients what a new start is with one node: their transactions have ended, and everything promised must be there.
@@ -26,10 +26,10 @@ use std::rc::Rc;
 use cairn_base::LogIndex;
 use cairn_base::seam::Clock;
 use cairn_base::seam::sim::{SimClock, SimRng};
-use cairn_core::{ApplyError, Change, Role, Stage};
 use cairn_engine_api::Persisted;
-use cairn_replication::codec::{Reader, put_message, take_message};
-use cairn_replication::{Group, Message, MessageType, Role as Vote};
+use cairn_raft::codec::{Reader, put_message, take_message};
+use cairn_raft::{Group, Message, MessageType, Role as Vote};
+use cairn_replica::{ApplyError, Change, Role, Stage};
 use cairn_storage::{Checkpoint, Log};
 use cairn_txn::Shard;
 use cairn_wal::{Durability, Wal, WalError};
@@ -581,7 +581,7 @@ impl Cluster {
         self.boot(at, None);
     }
 
-    pub(crate) fn boot(&mut self, at: usize, image: Option<&cairn_replication::Base>) {
+    pub(crate) fn boot(&mut self, at: usize, image: Option<&cairn_raft::Base>) {
         let config = self.world.swarm.node.clone();
         match self.instances[at].boot(&config, self.seed, &mut self.rng, image) {
             Ok(started) => {

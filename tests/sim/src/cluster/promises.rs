@@ -1,6 +1,6 @@
 //! What an instance has told others, and must know after every crash: its vote of a term, and what it has acknowledged.
 
-use cairn_replication::{Group, GroupStatus, HistoryEnd, Message, MessageType};
+use cairn_raft::{Group, GroupStatus, HistoryEnd, Message, MessageType};
 
 /// The newest promises of one instance.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use cairn_base::LogIndex;
 use cairn_base::seam::Rng;
-use cairn_replication::{Base, Payload, RecordKind, Restored, Restoring};
+use cairn_raft::{Base, Payload, RecordKind, Restored, Restoring};
 use cairn_storage::{Log, LogHome, Registered, kept_by_any};
 use cairn_txn::Shard;
 use cairn_wal::{OpenError, Record, Recovery, Resume, Wal, WalError};
@@ -18,7 +18,7 @@ pub enum RestoreError {
     Write(#[from] WalError),
     /// What the log holds is no history of a group.
     #[error("{0}")]
-    Group(#[from] cairn_replication::RestoreError),
+    Group(#[from] cairn_raft::RestoreError),
     /// Others count on what was there: votes, and entries that this instance has acknowledged.
     #[error(
         "the log ends at record {}, and was synced up to record {}: start with an empty directory, and the instance joins as a new one",

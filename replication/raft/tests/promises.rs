@@ -1,7 +1,7 @@
 //! What one instance owes a leader, message by message.
 
 use cairn_base::LogPlace;
-use cairn_replication::{Base, Group, Journal, Member, RecordKind, Restoring, Settings};
+use cairn_raft::{Base, Group, Journal, Member, RecordKind, Restoring, Settings};
 use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{Entry, Message, MessageType};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cairn_base::{LogIndex, fault};
-use cairn_replication::codec::RaftEntry;
-use cairn_replication::{Group, Journal, Payload};
+use cairn_raft::codec::RaftEntry;
+use cairn_raft::{Group, Journal, Payload};
 use cairn_txn::record::RecordError;
 use cairn_txn::{Foreign, ReplayError, Shard};
 

@@ -1,7 +1,7 @@
 //! When an instance begins to serve, when it stops, and how long its answers may leave.
 
 use cairn_base::fault;
-use cairn_replication::Group;
+use cairn_raft::Group;
 
 use crate::Committed;
 

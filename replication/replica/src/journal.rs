@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use cairn_base::{Fate, LogIndex, LogPlace};
-use cairn_replication::{Group, Journal, NotLeader, RecordKind};
+use cairn_raft::{Group, Journal, NotLeader, RecordKind};
 use cairn_storage::Log;
 use cairn_txn::{CommitLog, CommitLogError};
 use cairn_wal::{Record, WalError};

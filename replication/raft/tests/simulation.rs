@@ -1,5 +1,5 @@
 //! Groups over a network that loses, doubles, delays and reorders, on disks that forget what was not synced; members join and leave
-//! meanwhile. In every third run some members are arbiters, and one copy is lost for good, wherever the others must be able to go on. One seed is one run: `CAIRN_SEED=7 cargo test -p cairn-replication`; `CAIRN_SEEDS=100000` runs many.
+//! meanwhile. In every third run some members are arbiters, and one copy is lost for good, wherever the others must be able to go on. One seed is one run: `CAIRN_SEED=7 cargo test -p cairn-raft`; `CAIRN_SEEDS=100000` runs many.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -8,8 +8,8 @@ use bytes::Bytes;
 use cairn_base::LogPlace;
 use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
-use cairn_replication::codec::{Reader, put_message, take_message};
-use cairn_replication::{Base, Group, Journal, Member, Payload, RecordKind, Restoring, Role, Settings};
+use cairn_raft::codec::{Reader, put_message, take_message};
+use cairn_raft::{Base, Group, Journal, Member, Payload, RecordKind, Restoring, Role, Settings};
 
 const STEPS: usize = 6_000;
 const SEEDS: u64 = 60;

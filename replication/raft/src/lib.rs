@@ -1,4 +1,4 @@
-//! # cairn-replication: one history on several machines
+//! # cairn-raft: one history on several machines
 //!
 //! A [`Group`] is this instance's part of one Raft group: who leads it, what a quorum has, who belongs to it. The library underneath is
 //! raft-rs. No IO, no threads, no clock: the caller brings messages, ticks and what its log has synced, and takes away messages,

@@ -1,4 +1,4 @@
-//! # cairn-core: a shard that several instances keep
+//! # cairn-replica: a shard that several instances keep
 //!
 //! A shard knows transactions and no other instance; a group knows what instances have agreed on and not what it means. Between them
 //! stands what is here: who leads runs transactions and proposes what they commit, everybody applies what is committed, and roles change
