@@ -1,8 +1,8 @@
-//! What a statement has changed, told to the session elsewhere that speaks through this one: tables are kept here whose constraints are
-//! about rows of other clusters, too. The setting `cairn.witness` names the tables and the columns that matter.
+//! Row-change capture. A participant reports the rows that each statement has changed to its coordinator, which
+//! enforces cross-shard constraints. The setting `cairn.witness` names the tables and columns to capture.
 //!
 //! ```text
-//!   statement -> the transaction's writes since it began -> ParameterStatus "cairn.witness": rows before and after
+//!   statement -> its writes in the transaction -> ParameterStatus "cairn.witness": old and new row versions
 //! ```
 
 use std::rc::Rc;
@@ -20,20 +20,21 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// The setting, and the message.
+/// The name of the setting, and of the ParameterStatus message that carries the reports.
 pub(crate) const NAME: &str = "cairn.witness";
-/// Its value for who wants to hear of nothing, and fills a table that it has made: the rows can [go ahead](crate::ahead).
+/// The value of the setting that disables capture and allows a bulk load into a table that the transaction has created.
 pub(crate) const FILLS: &str = "fills";
-/// Between tables, and between what is said of one: its number, schema, name and columns.
+/// Separates the tables in the setting. [`WORD`] separates the fields of one table: its number, schema, name and
+/// columns.
 pub(crate) const TABLE: char = '\u{1e}';
 pub(crate) const WORD: char = '\u{1f}';
-/// Writes looked at in one step.
+/// Maximum number of writes examined between two yields.
 const STEP_ROWS: usize = 512;
 
-/// The tables that somebody wants to hear of.
+/// The row-change capture state of a session.
 #[derive(Default)]
 pub(crate) struct Witness {
-    /// Where the statement began to write.
+    /// The position of the statement's first write in the transaction.
     pub(crate) mark: WriteMark,
     heard: Option<Rc<Watched>>,
 }
@@ -48,15 +49,15 @@ struct Subject {
     number: u32,
     table: Arc<Table>,
     columns: Vec<usize>,
-    /// All of them are there.
+    /// All requested columns exist in the table.
     is_known: bool,
 }
 
-/// A row before and after.
+/// The table, old version and new version of a changed row.
 type Change<'a> = (&'a Subject, Option<Vec<Datum>>, Option<Vec<Datum>>);
 
 impl Session {
-    /// What is written from now on matters.
+    /// Starts capturing at the transaction's next write.
     pub(crate) fn begin_witness(&mut self) {
         if (self.settings.decoded().witness.is_some() || self.core.has_far_tiers())
             && let Some(active) = self.state.active_ref()
@@ -65,7 +66,7 @@ impl Session {
         }
     }
 
-    /// A statement has done its work: tells the client if it wants to know.
+    /// Sends the row changes of a finished statement to the client, if it has requested them.
     pub(crate) async fn bear_witness(
         &mut self,
         deadline: Option<Instant>,
@@ -83,7 +84,7 @@ impl Session {
         Ok(())
     }
 
-    /// What was written to the tables that somebody names.
+    /// Returns the encoded reports of the statement's changes to the tables that `words` names.
     pub(crate) async fn witnessed(
         &mut self,
         words: Arc<str>,
@@ -132,7 +133,7 @@ impl Session {
         watched
     }
 
-    /// The next changes, and how many writes were looked at.
+    /// Returns the next batch of changes after the first `seen` writes, and the number of writes examined.
     fn changes_behind<'a>(&self, watched: &'a Watched, seen: usize) -> Result<(Vec<Change<'a>>, usize), Stop> {
         let Some(active) = self.state.active_ref() else { return Ok((Vec::new(), 0)) };
         let (mut changes, mut looked_at) = (Vec::new(), 0);
@@ -185,7 +186,7 @@ impl Session {
 }
 
 impl Subject {
-    /// What matters of a row. One that cannot be read was never shown to anybody.
+    /// Decodes the captured columns of a row. A row that cannot be decoded was never visible, and counts as absent.
     fn values(&self, row: Option<&[u8]>) -> Option<Vec<Datum>> {
         let mut values = Vec::with_capacity(self.columns.len());
         self.table.layout.decode_columns(row?, &self.columns, &mut values).ok()?;

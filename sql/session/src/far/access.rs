@@ -1,4 +1,4 @@
-//! What the server needs to admit clients: the stored access rule, and the check of a user name under `trust`.
+//! Client admission: the stored access records, and the check of a user name under `trust` authentication.
 
 use cairn_sql_catalog::access::AccessRecord;
 use cairn_sql_catalog::role::predefined;
@@ -9,7 +9,7 @@ use crate::core::Core;
 use crate::failure::{catalog_error, txn_error};
 
 impl Core {
-    /// Reads the committed version of an access record. A follower can do so, too.
+    /// Reads the committed version of an access record. This also works on a follower.
     pub fn access_record<T: AccessRecord>(&self) -> Result<T, SqlError> {
         self.with_shard(|shard| {
             let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadOnly).map_err(txn_error)?;
@@ -20,14 +20,15 @@ impl Core {
         })
     }
 
-    /// Stores an access record, and returns when it is durable.
+    /// Stores an access record and waits until it is durable.
     pub async fn store_access_record(&self, record: &impl AccessRecord) -> Result<(), SqlError> {
         self.in_transaction(|shard, txn| record.write(shard, txn)).await
     }
 
     /// Checks the user name of a client that needs no password, and returns a warning for it, if any.
     ///
-    /// A name that is no role logs in as the first role. Each of `first_role_names` restricts that to itself.
+    /// A name that is not a role logs in as the bootstrap superuser, provided that it equals every entry of
+    /// `first_role_names`.
     pub fn check_trusted_user(&self, user: &str, first_role_names: &[String]) -> Result<Option<SqlError>, SqlError> {
         let shared = self.shared.borrow();
         if shared.role(user).is_some() {

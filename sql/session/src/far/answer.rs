@@ -1,4 +1,6 @@
-//! What clusters answer to one statement, on its way to the client.
+//! Remote statement execution: sends one statement to replica sets and forwards their results to the client.
+//!
+//! Parameters and rows travel in PostgreSQL's binary format.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,10 +21,10 @@ use crate::run::{Completed, Wish};
 use crate::session::Session;
 use crate::tag::Tag;
 
-/// A value on its way, with its type.
+/// A parameter in binary format, with its type. `None` is NULL.
 pub(super) type Value = (TypeId, Option<Vec<u8>>);
 
-/// What clusters answer to one statement, taken together.
+/// The combined result of one statement from one or more replica sets.
 pub(super) struct Answer<'a> {
     pub(super) columns: &'a [OutputColumn],
     pub(super) wish: Wish<'a>,
@@ -39,13 +41,13 @@ impl<'a> Answer<'a> {
         Self { columns, wish, held: Held::default(), sent: 0, words: String::new(), rows: None }
     }
 
-    /// One that no client hears of: its rows stay in `held`.
+    /// Creates a result that is not sent to the client: its rows stay in `held`.
     pub(super) fn kept(columns: &'a [OutputColumn], formats: &'a Formats) -> Self {
         let wish = Wish { formats, rows_max: Some(0), describe: false, alone: false };
         Self { columns, wish, held: Held::default(), sent: 0, words: String::new(), rows: None }
     }
 
-    /// Adds up the numbers in command tags.
+    /// Adds the row count of a command tag to the total.
     pub(super) fn count(&mut self, tag: &str) {
         match tag.rsplit_once(' ').and_then(|(words, rows)| Some((words, rows.parse::<u64>().ok()?))) {
             Some((words, rows)) => {
@@ -66,12 +68,12 @@ impl<'a> Answer<'a> {
 }
 
 impl Session {
-    /// Gives a branch a statement of its block.
+    /// Queues a statement on a participant, as part of its transaction block.
     pub(super) fn start(&self, joined: &mut Joined, question: (&str, &[Value])) -> Result<(), SqlError> {
         self.start_at(Pace::Asked, &mut joined.branch, question)
     }
 
-    /// Gives a branch a statement with its parameters.
+    /// Queues a statement and its parameters on a remote session.
     pub(super) fn start_at(
         &self,
         pace: Pace,
@@ -84,7 +86,8 @@ impl Session {
         Ok(())
     }
 
-    /// Lets a branch run a statement, and passes its rows on. `alone`: it is a transaction of its own there, at this pace.
+    /// Runs a statement on one replica set and forwards its rows. If `alone` is set, the statement runs there as a
+    /// transaction of its own, in that execution mode.
     pub(super) async fn send(
         &mut self,
         set: &Arc<str>,
@@ -97,7 +100,7 @@ impl Session {
         self.with_branch(set, alone.is_some(), deadline, async |session, joined| {
             session.start_at(alone.unwrap_or(Pace::Asked), &mut joined.branch, question)?;
             session.pass_on_rows(joined, answer, deadline, client).await?;
-            // Last of all: whatever interrupts a change before this, it has not happened.
+            // Commit last, so that an interruption at any earlier point leaves no change behind.
             if alone == Some(Pace::Asked) {
                 session.commit_on(joined, deadline).await?;
             }
@@ -106,7 +109,7 @@ impl Session {
         .await
     }
 
-    /// Lets several branches answer the same query at the same time, and passes their rows on.
+    /// Runs the same query on several replica sets in parallel and forwards their rows.
     pub(super) async fn send_to_all(
         &mut self,
         sets: &[Arc<str>],
@@ -133,7 +136,7 @@ impl Session {
     ) -> Result<(), Failure> {
         loop {
             let Portion { rows, tag } = self.hear(joined, deadline).await?;
-            // The client may take its time.
+            // The remote snapshot has been taken. A slow client must not delay commits on that replica set.
             joined.glance = None;
             let columns = answer.columns;
             answer.held.rows.extend(self.values(&rows, columns.iter().map(|column| column.ty.id))?);
@@ -149,7 +152,8 @@ impl Session {
         }
     }
 
-    /// Asks several clusters the same. They work at the same time while `listen` hears one after the other.
+    /// Sends the same statement to several replica sets. They execute it in parallel while `listen` reads their
+    /// results.
     async fn ask_all<T>(
         &mut self,
         sets: &[Arc<str>],
@@ -173,7 +177,7 @@ impl Session {
             matches!(&heard, Err(Failure::Sql(error)) if error.fields().state == SqlState::QUERY_CANCELED);
         for mut joined in asked {
             if joined.branch.at_work && !is_canceled {
-                // Whoever answers can go on after a ROLLBACK TO.
+                // Drain the pending response, so that the participant remains usable after a ROLLBACK TO.
                 let _ = self.hear(&mut joined, deadline).await;
             }
             self.leave(joined);
@@ -197,7 +201,7 @@ impl Session {
         sent?
     }
 
-    /// What clusters answer to the same query, as long as it is not too much.
+    /// Collects the rows that several replica sets return for the same query. Fails if there are more than `most`.
     pub(super) async fn answers_of_all(
         &mut self,
         sets: &[Arc<str>],
@@ -217,7 +221,8 @@ impl Session {
         Ok(answers.into_iter().flatten().collect())
     }
 
-    /// Hands on what clusters answer to the same query, as it comes: which of them it is, and some rows.
+    /// Runs the same query on several replica sets. Calls `take` with each batch of rows as it arrives, and with the
+    /// position of its sender in `sets`.
     pub(super) async fn each_answer(
         &mut self,
         sets: &[Arc<str>],
@@ -247,12 +252,12 @@ impl Session {
         .await
     }
 
-    /// A statement's parameters as they travel.
+    /// Encodes a statement's parameters in binary format.
     pub(super) fn params_of(&self, prepared: &Prepared, params: &[Datum]) -> Result<Vec<Value>, SqlError> {
         self.binary(prepared.params().iter().map(|ty| ty.id).zip(params))
     }
 
-    /// Values as they travel.
+    /// Encodes values in binary format.
     pub(super) fn binary<'a>(&self, values: impl Iterator<Item = (TypeId, &'a Datum)>) -> Result<Vec<Value>, SqlError> {
         self.with_eval(|context| {
             let value = |(ty, datum): (TypeId, &Datum)| {
@@ -264,7 +269,7 @@ impl Session {
         })
     }
 
-    /// Rows as they came, as values.
+    /// Decodes rows from binary format.
     pub(super) fn values(
         &self,
         rows: &[RawRow],

@@ -1,13 +1,15 @@
-//! Rows of tables that several clusters keep go where they belong: when a cluster comes, leaves, or gets another weight.
+//! Rebalancer. Moves the rows of sharded tables when a replica set is added, is removed or changes its weight.
 //!
 //! ```text
-//!   begin   the tables are made on clusters that are new           shares old | new, nothing has moved
-//!   step    rows of the next keys, in one transaction              keys up to here are at their new places
-//!   ...     the tables are used in between; a step is short
-//!   end     clusters without a share forget the tables             shares new
+//!   begin   create the tables on new replica sets            old and new shares; no row has moved
+//!   step    move the next key range, in one transaction      keys up to this one are at their new location
+//!   ...     steps are short; clients use the tables between them
+//!   end     drop the tables from sets that have no buckets   new shares
 //! ```
-//! Tables of a tier with the same kind of key move together, so that joins and foreign keys find their rows on one cluster. All that is known
-//! stands in the catalog and changes with the rows, so it goes on wherever somebody has died.
+//!
+//! Tables of one tier whose distribution keys have the same types move together, so that joins and foreign keys stay
+//! local to one replica set. The position of a move is stored in the catalog and commits with the moved rows, so the
+//! move resumes after any crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -41,38 +43,42 @@ use crate::failure::Failure;
 use crate::own_statement::Nobody;
 use crate::session::{ConnectInfo, Session};
 
-/// Rows that a statement names.
+/// Maximum number of rows per statement.
 const ROWS_AT_ONCE: usize = 500;
-/// Least pause between two steps. It is as long as the step was: half of the time is others' alone.
+/// Minimum pause between two steps. The pause lasts at least as long as the step did, so that clients have the tables
+/// to themselves for half of the time.
 const PAUSE: Duration = Duration::from_millis(5);
-/// For so long a table that has been copied whole tries for its lock, and holds up changes of the schema. Then it begins again, later.
+/// The `lock_timeout` for the final table lock after a whole table has been copied. The wait blocks DDL. On timeout the
+/// copy is discarded and repeated later.
 const TRIES: &str = "5s";
-/// A cluster that does not drop tables within this time keeps them: nobody can reach them.
+/// Time limit for dropping tables from a departing replica set. After it the tables stay behind, unreachable for
+/// clients.
 const DROPS: Duration = Duration::from_secs(5);
 /// How long a step waits for READ ONLY transactions that need a table on the replica set that it is about to leave.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(1);
 
-/// What tables have in common that move together: tier, clusters, and the types of their keys.
+/// Identifies the tables that move together: by tier, replica sets and distribution key types.
 type Family<'a> = (&'a str, &'a Vec<Arc<str>>, Vec<u32>);
 
-/// What to do next for some tables.
+/// The next rebalancing step for a group of tables.
 #[derive(Debug)]
 enum Step {
-    /// They go on moving.
+    /// Continue a move that is in progress.
     Move(Vec<Arc<Table>>),
-    /// They are to be spread in another way, over these clusters.
+    /// Start a move to these replica sets, with these shares.
     Begin(Vec<Arc<Table>>, Vec<Arc<str>>, Shares),
-    /// This one of their clusters has none of their rows.
+    /// Drop the tables from the replica set at this position, which has none of their rows.
     Leave(Vec<Arc<Table>>, usize),
-    /// It goes to another cluster as it is.
+    /// Move an unsharded table to this replica set.
     Whole(Arc<Table>, Arc<str>),
-    /// This cluster gets a copy.
+    /// Create a replica of a global table on this replica set.
     Copy(Arc<Table>, Arc<str>),
-    /// These have a copy that nobody wants.
+    /// Drop the replicas of a global table that these replica sets no longer need.
     Forget(Arc<Table>, Vec<Arc<str>>),
 }
 
-/// Tables that clusters which are to go have no part in any more, by their names. No step depends on such a cluster: it may be dead.
+/// Tables, by qualified name, that remain to be dropped from departing replica sets. No step depends on such a replica
+/// set, because it may be down.
 struct Left {
     clusters: Vec<Arc<str>>,
     names: Vec<String>,
@@ -86,7 +92,7 @@ impl Step {
         }
     }
 
-    /// The first thing to do, except for some tables.
+    /// Returns the next step, ignoring the tables in `except`.
     fn next(catalog: &Catalog, tiers: &[FarTier], except: &BTreeSet<Oid>) -> Option<Self> {
         let copies = catalog.tables().filter(|table| !except.contains(&table.oid));
         if let Some(copies) = copies.into_iter().find_map(|table| Self::copies_of(table, catalog, tiers)) {
@@ -108,14 +114,15 @@ impl Step {
         }
         let step = |((name, clusters, types), tables): (&Family<'_>, &Vec<Arc<Table>>)| {
             let (tier, mut tables) = (tiers.iter().find(|tier| tier.name == *name)?, tables.clone());
-            // Tables that come from another tier take the places of those that are there: so joins find their rows together.
+            // Tables that arrive from another tier adopt the placement of the tables already in this tier, so that
+            // joined rows are co-located.
             let is_there = |((own, others, alike), _): &(&Family<'_>, _)| {
                 (own, alike) == (name, types)
                     && others.iter().all(|one| tier.weight(one) > 0 && !clusters.contains(one))
             };
             let is_new = clusters.iter().all(|one| tier.clusters.iter().all(|(own, _)| own != one));
             let there = families.iter().find(is_there).filter(|_| is_new).map(|(_, tables)| &*tables[0]);
-            // Not all are spread in the same way: some may have come, or been left behind, while others moved.
+            // Placements can differ within a group: a table may have been added or skipped while the others moved.
             while let Some(spread) = tables.first().and_then(|table| table.spread.clone()) {
                 let alike = tables.extract_if(.., |table| table.spread.as_ref() == Some(&spread)).collect();
                 let step = Self::of_family(alike, &spread, clusters, tier, there);
@@ -128,7 +135,8 @@ impl Step {
         families.iter().find_map(step).or(whole)
     }
 
-    /// What to do next for tables that move together. `there`: they are to be spread as this one is, on other clusters.
+    /// Returns the next step for tables that move together. If `there` is set, they adopt that table's placement on
+    /// other replica sets.
     fn of_family(
         tables: Vec<Arc<Table>>,
         spread: &Spread,
@@ -150,7 +158,7 @@ impl Step {
     }
 
     fn copies_of(table: &Arc<Table>, catalog: &Catalog, tiers: &[FarTier]) -> Option<Self> {
-        // A cluster that is to lose its rows needs the copy until then.
+        // A replica set that is being drained needs its replica until its last row has moved.
         let has_rows = |cluster| catalog.tables().any(|other| other.clusters.contains(cluster));
         let all = || tiers.iter().flat_map(|tier| &tier.clusters);
         let all = || all().filter(|(cluster, weight)| *weight > 0 || has_rows(cluster)).map(|(cluster, _)| cluster);
@@ -160,7 +168,7 @@ impl Step {
         if !extra.is_empty() {
             return Some(Self::Forget(table.clone(), extra));
         }
-        // What it refers to comes first.
+        // Tables that this table references are replicated first.
         let is_ready = |target: &Table| all().all(|cluster| target.copies.contains(cluster));
         let mut targets = table.foreign_keys.iter().map(|key| key.target).filter(|target| *target != table.oid);
         if !wanted || !targets.all(|target| catalog.table(target).is_some_and(|target| is_ready(target))) {
@@ -186,7 +194,7 @@ pub(super) fn emptied_set(spread: &Spread, sets: &[Arc<str>], tier: &FarTier) ->
 }
 
 impl Core {
-    /// Lets rows of all databases go where they belong, until there is nothing left to do. To be called every now and then.
+    /// Rebalances all databases until no work is left. The server calls this periodically.
     pub async fn balance_tiers(self: &Rc<Self>) -> Result<(), SqlError> {
         loop {
             let (mut done, mut is_held) = (Ok(()), false);
@@ -200,16 +208,17 @@ impl Core {
             }
             done = done.and(self.forget_sets().await);
             let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
-            // No error is an empty text: what an earlier turn had to say is over.
+            // Success stores an empty string, which clears the error of an earlier round.
             self.undertakings.misplaced.replace(trouble.unwrap_or_default());
-            // A table that is much used is held often: it must not wait for the next call each time.
+            // A busy table is often locked. Retry it now instead of waiting for the next periodic call.
             if !is_held {
                 return done;
             }
         }
     }
 
-    /// Does everything that can be done in one database. Tables that others hold have another turn as long as somebody `waits`.
+    /// Rebalances one database. Tables that other transactions have locked are retried for as long as `waits` returns
+    /// true.
     pub(super) async fn balance(self: &Rc<Self>, database: &str, waits: impl Fn() -> bool) -> Result<(), SqlError> {
         loop {
             let mut held = BTreeSet::new();
@@ -220,10 +229,11 @@ impl Core {
         }
     }
 
-    /// One turn. Tables that others hold are left out, and come into `held`. The first error comes back at the end.
+    /// Runs one round. Tables that other transactions have locked are skipped and added to `held`. Returns the first
+    /// error at the end of the round.
     async fn balance_unless_held(self: &Rc<Self>, database: &str, held: &mut BTreeSet<Oid>) -> Result<(), SqlError> {
         let _alone = self.undertakings.balances.lock().await;
-        // What has failed waits for the next time.
+        // Tables whose step has failed are skipped until the next round.
         let mut stuck = BTreeSet::new();
         let mut done = Ok(());
         let mut session: Option<Session> = None;
@@ -259,7 +269,7 @@ impl Core {
                         stuck.extend(tables);
                         done = done.and(Err(error));
                     }
-                    // Rows that refer to it cannot go there before it.
+                    // Retry at once: rows that reference the global table cannot move to the replica set before it.
                     Step::Copy(..) => {}
                     _ => held.extend(tables),
                 }
@@ -274,14 +284,14 @@ impl Core {
         done
     }
 
-    /// A session for what the database does by itself, and how it is called.
+    /// Opens an internal session for background work, with `name` as its `application_name`.
     pub(super) fn session_of_its_own(self: &Rc<Self>, name: &str, database: &str) -> Result<Session, SqlError> {
         let settings = [
             ("application_name", name),
             ("default_transaction_isolation", "read committed"),
-            // Whoever uses the same tables does not wait for longer than this, and a moment.
+            // Roughly bounds how long clients queue behind the session's lock requests.
             ("lock_timeout", "300ms"),
-            // Nobody refers to rows that go together, and nothing follows them.
+            // Moved rows must not trigger foreign key checks, referential actions or triggers.
             ("session_replication_role", "replica"),
         ];
         let info = ConnectInfo {
@@ -309,7 +319,7 @@ impl Session {
         Ok(())
     }
 
-    /// Does something in a transaction of its own, which has the catalog's lock.
+    /// Runs `work` in a transaction of its own that holds the catalog lock.
     async fn with_catalog<T>(&mut self, work: impl AsyncFnOnce(&mut Self) -> Result<T, Failure>) -> Result<T, Failure> {
         self.note_time();
         self.ensure_transaction(None)?;
@@ -328,7 +338,7 @@ impl Session {
         }
     }
 
-    /// Lets a cluster drop tables, but for those that have come back since.
+    /// Drops tables from a replica set, except those that the catalog has placed on it again.
     async fn drop_left(&mut self, cluster: &Arc<str>, names: &[String]) -> Result<(), Failure> {
         let catalog = self.catalog();
         let there = catalog.tables().filter(|table| table.is_on(cluster));
@@ -338,8 +348,8 @@ impl Session {
         self.command_on(cluster, &commands, Some(self.core.moment() + DROPS)).await
     }
 
-    /// Returns the tables to drop after the commit. A step that closes the snapshot gate stores it in `gate`, which the
-    /// caller keeps until then.
+    /// Runs the next step, and returns the tables to drop after the commit. A step that closes the snapshot gate stores
+    /// the guard in `gate`, and the caller holds it until the commit.
     async fn take_step(
         &mut self,
         except: &BTreeSet<Oid>,
@@ -413,8 +423,8 @@ impl Session {
         Ok(None)
     }
 
-    /// Carries out a `change` of the catalog after which clusters have no part in these tables. Those that stay in their tiers drop them in
-    /// the same transaction: what is left behind there would be in the way of others.
+    /// Applies a catalog `change` that removes these tables from `clusters`. Replica sets that stay in their tier drop
+    /// the tables in the same transaction, because leftover tables would conflict with later DDL. Returns the others.
     async fn take_from(
         &mut self,
         clusters: Vec<Arc<str>>,
@@ -442,14 +452,14 @@ impl Session {
         Ok(())
     }
 
-    /// Nobody else uses these tables until the step ends. So it comes when all clusters that the step needs have answered: one that is just
-    /// starting, or looks for a leader, must not hold up those who use the others.
+    /// Locks the tables exclusively until the step ends. Call this only after every replica set that the step needs has
+    /// responded: one that is starting or electing a leader must not block the clients of the others.
     async fn shut_out_users(&mut self, tables: &[Arc<Table>]) -> Result<(), Failure> {
         let tables = if fault!(MoveUnderWriters) { &[] } else { tables };
         self.take_over(tables, None, async |_| Ok(())).await
     }
 
-    /// Says in the catalog where these tables' rows are now.
+    /// Stores the new placement of these tables in the catalog.
     async fn change_places(
         &mut self,
         tables: &[Arc<Table>],
@@ -511,7 +521,7 @@ impl Session {
         Ok(sum)
     }
 
-    /// Moves the rows of the next keys.
+    /// Moves the rows of the next key range.
     async fn move_some(&mut self, tables: &[Arc<Table>]) -> Result<(), Failure> {
         let Some(Spread { moving: Some(moving), .. }) = &tables[0].spread else { return Ok(()) };
         let ty = tables[0].columns[columns(&tables[0])[0]].ty.id;
@@ -538,7 +548,7 @@ impl Session {
         for table in tables {
             let moved = Arc::new(Table { spread: Some(spread.clone()), ..(**table).clone() });
             let range = (after.as_ref(), upto.as_ref().map(|(_, value)| value));
-            // First everything goes, then it comes: a row that has come is not to be taken for one that was there.
+            // Delete from all replica sets before inserting, so that a row that has just arrived is not scanned again.
             let (mut rows, mut scanned) = (Vec::new(), 0);
             for (at, set) in table.clusters.iter().enumerate() {
                 rows.extend(self.take_away(&moved, at, set, range, &mut scanned).await?);
@@ -556,7 +566,8 @@ impl Session {
         self.change_places(tables, |_| spread.clone(), &tables[0].clusters).await
     }
 
-    /// The first column of the key that ends a step's worth of rows on a cluster; `None`: there are fewer.
+    /// Returns the value of the first distribution column that ends one step's worth of rows on a replica set, or
+    /// `None` if fewer rows remain.
     async fn far_key(
         &mut self,
         table: &Table,
@@ -574,7 +585,8 @@ impl Session {
         Ok(found.into_iter().flatten().next())
     }
 
-    /// Deletes and returns the rows in a key range that now belong elsewhere. Counts the range's rows in `scanned`.
+    /// Deletes and returns the rows in a key range that now belong to another replica set. Adds the number of rows in
+    /// the range to `scanned`.
     async fn take_away(
         &mut self,
         table: &Table,
@@ -617,7 +629,7 @@ impl Session {
         Ok(rows)
     }
 
-    /// A condition on a column, and its parameters.
+    /// Builds a WHERE clause for the range `(after, upto]` of a column, with its parameters.
     fn between(
         &self,
         column: &str,
@@ -633,13 +645,13 @@ impl Session {
     }
 }
 
-/// The first column of a table's distribution key, quoted, and its type.
+/// Returns the quoted name and the type of the first column of a table's distribution key.
 fn first(table: &Table) -> (String, TypeId) {
     let column = &table.columns[columns(table)[0]];
     (quote_ident(&column.name), column.ty.id)
 }
 
-/// The greatest value of that column whose rows have moved.
+/// Returns the greatest value of the first distribution column whose rows have moved.
 fn last_moved(ty: TypeId, moving: &Moving) -> Result<Option<Datum>, SqlError> {
     match moving.upto.as_slice() {
         [] => Ok(None),

@@ -1,4 +1,4 @@
-//! Going through more rows than memory should hold, some at a time.
+//! Batched scans, for query results that may not fit in memory.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -10,11 +10,11 @@ use crate::failure::Failure;
 use crate::rest::Held;
 use crate::session::Session;
 
-/// Rows that are read at a time.
+/// Number of rows per batch.
 const ROWS_AT_ONCE: usize = 2_000;
 
 impl Session {
-    /// Works through what a cluster answers to a query, however much it is.
+    /// Runs a query on a replica set through a cursor, and calls `work` for each batch of rows.
     pub(super) async fn in_batches(
         &mut self,
         set: &Arc<str>,
@@ -36,7 +36,7 @@ impl Session {
         }
     }
 
-    /// The same for a query of rows that are here.
+    /// Runs a query on the coordinator's local tables, and calls `work` for each batch of rows.
     pub(super) async fn in_batches_here(
         &mut self,
         query: &str,
@@ -57,7 +57,7 @@ impl Session {
         work(self, rows).await
     }
 
-    /// Says something to a cluster as a part of the running transaction.
+    /// Runs a command on a replica set as part of the current transaction.
     pub(super) async fn command_in(
         &mut self,
         set: &Arc<str>,

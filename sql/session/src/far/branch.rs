@@ -1,4 +1,7 @@
-//! A session on another cluster that speaks for one here: PostgreSQL's protocol from the client's side.
+//! Remote session: the client side of the PostgreSQL protocol, with which the coordinator runs statements on another
+//! replica set.
+//!
+//! A remote session that is dropped with a request in flight cancels that request.
 
 use std::fmt::Display;
 use std::io::ErrorKind;
@@ -12,65 +15,67 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use crate::failure::try_again;
 use crate::witness::NAME;
 
-/// A connection to whoever leads the other cluster.
+/// A connection to the leader of another replica set.
 pub trait Line: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Line for T {}
 
-/// Rows that are asked for at a time.
+/// Number of rows requested per Execute message.
 const ROWS_AT_ONCE: i32 = 1_000;
-/// Longest message, as for clients.
+/// Maximum message size, the same as for clients.
 const MESSAGE_BYTES_MAX: usize = (1 << 30) - 1;
 /// Protocol 3.0.
 const VERSION: u32 = 3 << 16;
-/// The version that stands in a request to cancel.
+/// The code that replaces the protocol version in a CancelRequest.
 const CANCEL: u32 = 80_877_102;
 
-/// A row as it came: values in binary form.
+/// A row as received, with its values in binary format.
 pub(crate) type RawRow = Vec<Option<Vec<u8>>>;
 
-/// Sends a packet on another connection to the same cluster, and waits for nothing.
+/// Sends a packet to the same replica set on a new connection, without waiting for a response.
 pub(crate) type Aside = Box<dyn Fn(Vec<u8>)>;
 
-/// Asks that the running statement be cancelled. The request may come late, so the branch is of no use for another statement then.
+/// Requests cancellation of the running statement. The request may arrive late, so the remote session must not be
+/// reused afterwards.
 pub(crate) type Stopper = Rc<dyn Fn()>;
 
-/// How a statement goes on there.
+/// How a remote session executes a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Pace {
-    /// Rows come when they are asked for, and nothing counts before [`Branch::commit`]: not even a request that was long on its way.
+    /// Rows are fetched on demand, and nothing commits before [`Branch::commit`], even if the request is delayed in the
+    /// network.
     Asked,
-    /// It is a transaction of its own, and runs to its end: one message each way.
+    /// The statement runs to completion as a transaction of its own, in one round trip.
     Whole,
 }
 
-/// The session there.
+/// The coordinator's connection to a session on another replica set.
 pub(crate) struct Branch {
     line: BufReader<Box<dyn Line>>,
     output: Vec<u8>,
-    /// A transaction block is open there: between its statements, nothing ends.
+    /// A transaction block is open, so Sync does not commit.
     in_block: bool,
-    /// That of the statement that runs.
+    /// The execution mode of the running statement.
     pace: Pace,
-    /// It has more rows, for which nobody has asked.
+    /// The portal is suspended, and its next rows have not been requested yet.
     has_more: bool,
-    /// How many it has given to earlier requests.
+    /// Number of rows that earlier Execute messages of the statement have returned.
     given: usize,
-    /// Its process id.
+    /// The process id of the remote session.
     pub(crate) process: i32,
-    /// What a request to cancel its statement has to say.
+    /// The BackendKeyData, which a CancelRequest must contain.
     key: Vec<u8>,
     /// The last command tag.
     tag: String,
-    /// It was told to do something, and has not said how that ended.
+    /// A request was sent, and its ReadyForQuery has not been received.
     pub(crate) at_work: bool,
-    /// What it has told of the rows that it has changed.
+    /// The row-change reports received so far.
     pub(crate) told: Vec<String>,
     stopper: Stopper,
 }
 
 impl Drop for Branch {
-    /// Nobody listens any more: what it is doing has no use.
+    /// Cancels the running statement, whose result can no longer be read.
     fn drop(&mut self) {
         if self.at_work {
             (self.stopper)();
@@ -78,15 +83,15 @@ impl Drop for Branch {
     }
 }
 
-/// Some of a statement's rows.
+/// One batch of a statement's rows.
 pub(crate) struct Portion {
     pub(crate) rows: Vec<RawRow>,
-    /// The command tag, if these are the last.
+    /// The command tag, if this is the last batch.
     pub(crate) tag: Option<String>,
 }
 
 impl Branch {
-    /// Begins a session of this user in this database. Whoever has brought the connection has vouched for it.
+    /// Starts a session for this user and database. The connection must already be authenticated.
     pub(crate) async fn open(
         line: Box<dyn Line>,
         user: &str,
@@ -124,7 +129,7 @@ impl Branch {
         Ok(branch)
     }
 
-    /// Runs a command without parameters. Answers its rows as text.
+    /// Runs a command with the simple query protocol, and returns its rows as text.
     pub(crate) async fn command(&mut self, command: &str) -> Result<Vec<Vec<Option<String>>>, SqlError> {
         message(&mut self.output, b'Q', |out| text(out, command));
         let as_text = |value: Option<Vec<u8>>| value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
@@ -132,7 +137,7 @@ impl Branch {
         Ok(rows.into_iter().map(|row| row.into_iter().map(as_text).collect()).collect())
     }
 
-    /// Sends a statement with its parameters in binary form. [`Self::next`] has its rows.
+    /// Queues a statement with its parameters in binary format. [`Self::next`] returns its rows.
     pub(crate) fn start<'v>(
         &mut self,
         statement: &str,
@@ -149,7 +154,7 @@ impl Branch {
             types.iter().for_each(|ty| out.extend_from_slice(&ty.0.to_be_bytes()));
         });
         message(out, b'B', |out| {
-            // The unnamed portal of the unnamed statement; one format for all parameters: binary.
+            // Bind the unnamed statement to the unnamed portal, with all parameters in binary format.
             out.extend_from_slice(&[0, 0, 0, 1, 0, 1]);
             out.extend_from_slice(&(types.len() as u16).to_be_bytes());
             for value in values {
@@ -166,7 +171,7 @@ impl Branch {
         self.ask_for_rows();
     }
 
-    /// Commits the block, or the statement that has given all its rows.
+    /// Commits the transaction block, or the statement whose rows have all been fetched.
     pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
         match self.in_block {
             true => message(&mut self.output, b'Q', |out| text(out, "COMMIT")),
@@ -175,7 +180,8 @@ impl Branch {
         self.until_ready().await.map(drop)
     }
 
-    /// What an error means where a request that commits was sent: without the end of the answer nobody knows whether it has.
+    /// Translates an error that occurred after a committing request was sent. If the response is incomplete, the
+    /// outcome is unknown: 40003.
     pub(crate) fn after_commit(&self, error: SqlError) -> SqlError {
         if !self.at_work {
             return error;
@@ -184,12 +190,12 @@ impl Branch {
         SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
     }
 
-    /// For whoever goes on listening while it is cancelled.
+    /// Returns a handle that cancels the running statement while the caller keeps waiting for its response.
     pub(crate) fn stopper(&self) -> Stopper {
         self.stopper.clone()
     }
 
-    /// Runs COPY. Answers whether rows come from there (`false`: they are wanted), how many columns they have, and whether they are binary.
+    /// Starts a COPY. Returns whether it is a COPY TO, the number of columns, and whether the format is binary.
     pub(crate) async fn copy(&mut self, command: &str) -> Result<(bool, usize, bool), SqlError> {
         message(&mut self.output, b'Q', |out| text(out, command));
         self.flush().await?;
@@ -208,7 +214,7 @@ impl Branch {
         }
     }
 
-    /// The next piece of COPY TO; `None`: that was all.
+    /// Returns the next chunk of COPY TO data, or `None` at the end.
     pub(crate) async fn copied(&mut self) -> Result<Option<Vec<u8>>, SqlError> {
         loop {
             let (kind, body) = self.hear().await?;
@@ -224,13 +230,13 @@ impl Branch {
         }
     }
 
-    /// A piece for COPY FROM.
+    /// Sends a chunk of COPY FROM data.
     pub(crate) async fn copy_more(&mut self, data: &[u8]) -> Result<(), SqlError> {
         message(&mut self.output, b'd', |out| out.extend_from_slice(data));
         self.flush().await
     }
 
-    /// The end of COPY, either way. Answers the command tag.
+    /// Finishes a COPY and returns its command tag. `from` is true if the data came from the remote session.
     pub(crate) async fn copy_done(&mut self, from: bool) -> Result<String, SqlError> {
         if !from {
             bare(&mut self.output, b'c');
@@ -249,12 +255,12 @@ impl Branch {
         bare(&mut self.output, then);
     }
 
-    /// Does Sync follow a request for rows? Outside of a block that commits the statement.
+    /// Returns whether Sync follows each Execute. Outside a transaction block, Sync commits the statement.
     fn syncs(&self) -> bool {
         self.in_block || self.pace == Pace::Whole
     }
 
-    /// Lets the statement that was started go on, and does not wait.
+    /// Sends the queued statement, or the request for its next rows, without waiting for the response.
     pub(crate) async fn go_on(&mut self) -> Result<(), SqlError> {
         if std::mem::take(&mut self.has_more) {
             self.ask_for_rows();
@@ -262,7 +268,7 @@ impl Branch {
         self.flush().await
     }
 
-    /// The next rows of the statement that was started.
+    /// Returns the next batch of rows of the running statement.
     pub(crate) async fn next(&mut self) -> Result<Portion, SqlError> {
         self.go_on().await?;
         let mut rows = Vec::new();
@@ -296,7 +302,7 @@ impl Branch {
         }
     }
 
-    /// A tag counts only the rows of the last request.
+    /// Corrects the row count of a command tag, which covers only the last Execute.
     fn whole_tag(&self, tag: String, last: usize) -> String {
         match tag.rsplit_once(' ') {
             Some((words, _)) if self.given > 0 => format!("{words} {}", self.given + last),
@@ -304,7 +310,7 @@ impl Branch {
         }
     }
 
-    /// Sends what is due and listens until the other side waits for the next command.
+    /// Sends the queued messages and reads responses until ReadyForQuery.
     async fn until_ready(&mut self) -> Result<Vec<RawRow>, SqlError> {
         self.flush().await?;
         let (mut rows, mut failed) = (Vec::new(), None);
@@ -318,7 +324,8 @@ impl Branch {
                 b'Z' => return failed.map_or(Ok(rows), Err),
                 _ => {}
             }
-            // It ends the connection, and says no more. The client's own goes on.
+            // No ReadyForQuery follows a FATAL error. Report it as an ERROR, because the client's own connection stays
+            // open.
             if let Some(error) = failed.take_if(|error| error.fields().fatal) {
                 let (state, message) = (error.state(), error.fields().message.clone());
                 let was_let_in = !self.key.is_empty();
@@ -331,7 +338,7 @@ impl Branch {
         }
     }
 
-    /// Is somebody still there? One that has nothing to do hears nothing but the end.
+    /// Returns whether the connection is still open. An idle session receives data only when it is being terminated.
     pub(crate) fn is_open(&mut self) -> bool {
         self.line.read_u8().now_or_never().is_none()
     }
@@ -373,7 +380,7 @@ impl Branch {
     }
 }
 
-/// The connection is gone, and the session there with it. A new one may find a new leader.
+/// Returns the 40001 error for a lost connection and remote session. A retry may reach a new leader.
 fn lost(reason: impl Display) -> SqlError {
     try_again(format!("the connection to a replica set was lost: {reason}"))
 }
@@ -404,7 +411,7 @@ fn words(body: &[u8]) -> String {
     String::from_utf8_lossy(body.strip_suffix(&[0]).unwrap_or(body)).into_owned()
 }
 
-/// An ErrorResponse.
+/// Parses an ErrorResponse.
 fn error(body: &[u8]) -> SqlError {
     let mut error = SqlError::new(SqlState::INTERNAL_ERROR, "");
     for field in body.split(|byte| *byte == 0) {

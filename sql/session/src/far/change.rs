@@ -1,10 +1,10 @@
-//! Data definition for tables that other clusters keep.
+//! DDL for remote tables.
 //!
-//! A statement changes the catalog here, which has the whole definitions. Then each cluster is told what differs in those that it has
-//! ([`Outline`]), as a part of the same transaction.
+//! A statement first changes the coordinator's catalog, which has the complete definitions. Each replica set then
+//! receives the commands for the differences in its own tables ([`Outline`]), in the same transaction.
 //!
-//! None of these is a transaction of its own there, however easily it could be repeated. One that is held up on its way would arrive after
-//! its sender has given up and tried again, and replace a table that has rows by then.
+//! No such command commits on its own, even if it is idempotent. A command delayed in the network could otherwise
+//! arrive after the coordinator has given up and retried, and replace a table that has rows by then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -28,15 +28,15 @@ use crate::prepared::Prepared;
 use crate::session::Session;
 use crate::stages::part;
 
-/// By table and column.
+/// The initial values of added or retyped columns, by table and column.
 pub(super) type FirstValues = BTreeMap<(Oid, usize), FirstValue>;
 
-/// The clusters that have rows or copies of any table.
+/// Returns the replica sets that store rows or replicas of any table.
 fn clusters_of(catalog: &Catalog) -> BTreeSet<Arc<str>> {
     catalog.tables().flat_map(|table| table.clusters.iter().chain(&table.copies)).cloned().collect()
 }
 
-/// What gives a table its rows.
+/// Returns the query that populates the table of a CREATE TABLE AS or REFRESH.
 fn query_of(ddl: &Ddl) -> Option<&Query> {
     match ddl {
         Ddl::CreateTableAs { query, .. } | Ddl::Refresh { query, .. } => query.as_deref(),
@@ -45,7 +45,7 @@ fn query_of(ddl: &Ddl) -> Option<&Query> {
 }
 
 impl Session {
-    /// A change of the schema is about to run here; its query gets the rows of other clusters.
+    /// Prepares a DDL statement for local execution, by fetching the remote rows that its query reads.
     pub(super) async fn before_change(
         &mut self,
         prepared: Rc<Prepared>,
@@ -57,7 +57,7 @@ impl Session {
         if query_of(ddl).is_none() {
             return Ok(prepared);
         }
-        // With these rows in it, it cannot be bound again.
+        // Lock the catalog first: once the rows are embedded, the statement cannot be bound again.
         let prepared = self.claim_catalog(prepared, deadline).await?.prepared;
         let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
         let Some(query) = query_of(ddl) else { return Ok(prepared) };
@@ -69,7 +69,7 @@ impl Session {
         Ok(Rc::new(part(&brought, Statement::Ddl(ddl))?))
     }
 
-    /// It has run here, and has not committed: the other clusters follow.
+    /// Applies a DDL statement to the other replica sets, after it has run on the coordinator and before it commits.
     pub(crate) async fn after_change(&mut self, ddl: &Ddl, deadline: Option<Instant>) -> Result<(), Failure> {
         let Some(before) = self.far.before.clone() else { return Ok(()) };
         match ddl {
@@ -82,7 +82,7 @@ impl Session {
             }
             Ddl::Truncate { tables, .. } => return self.empty_there(tables, &before, deadline).await,
             Ddl::Reindex { tables, .. } => return self.reindex_there(tables, &before, deadline).await,
-            // They have told them already.
+            // These statements have already updated the replica sets.
             Ddl::SetTier(_) | Ddl::CreateTableAs { .. } => return self.keep_lists(true, deadline).await,
             _ => {}
         }
@@ -97,7 +97,7 @@ impl Session {
         self.check_new_references(ddl, deadline).await
     }
 
-    /// Makes a table of this name on its clusters, if it has any.
+    /// Creates the named table on its replica sets, if it is a remote table.
     pub(crate) async fn make_new(&mut self, schema: Oid, name: &str, deadline: Option<Instant>) -> Result<(), Failure> {
         let catalog = self.catalog();
         let made = catalog.relation(schema, name).and_then(|made| catalog.table(made.identity().2));
@@ -107,7 +107,8 @@ impl Session {
         }
     }
 
-    /// Lets all clusters have what has changed since an earlier catalog. `remade`: a table that is as it must be wherever it is now.
+    /// Sends all replica sets the changes since the catalog `before`. Skips the table `remade`, which already has its
+    /// new definition at its current location.
     pub(super) async fn follow(
         &mut self,
         before: &Catalog,
@@ -136,7 +137,8 @@ impl Session {
                 self.rewrite_copies(is, deadline).await?;
                 continue;
             }
-            // Its clusters have lost an old primary key by now, and have no new one yet.
+            // If the primary key changes, the replica sets have dropped the old one by now and have not created the new
+            // one yet.
             let key = if was.primary_key() == is.primary_key() { is.key.clone() } else { TableKey::RowId };
             self.fill_column(&Table { key, ..(**is).clone() }, *column, deadline).await?;
         }
@@ -146,7 +148,8 @@ impl Session {
         Ok(())
     }
 
-    /// The commands by which what this database has left behind on a cluster gives way to tables that are renamed.
+    /// Returns the commands that drop this database's leftover tables from a replica set, where renamed tables need
+    /// their names.
     async fn free_new_names(
         &mut self,
         was: Outline<'_>,
@@ -164,14 +167,15 @@ impl Session {
         Ok(commands)
     }
 
-    /// The command that frees a table's name on a cluster. 42P07 if somebody else has it there.
+    /// Returns the command that frees a table name on a replica set. Fails with 42P07 if this database did not create
+    /// the existing relation.
     async fn give_way(&mut self, cluster: &Arc<str>, name: &str, deadline: Option<Instant>) -> Result<String, Failure> {
         let mark = self.core.name_for_others().await?;
         self.check_free(cluster, name, &is_others("class", name, &mark), deadline).await?;
         Ok(format!("DROP TABLE IF EXISTS {name} CASCADE"))
     }
 
-    /// What the statement gives to the rows that other clusters have.
+    /// Returns the column values that an ALTER TABLE assigns to existing remote rows.
     fn first_values(&self, ddl: &Ddl) -> Result<FirstValues, SqlError> {
         let (catalog, settings, mut values) = (self.catalog(), self.bind_settings(), FirstValues::new());
         let Ddl::AlterTable { table, actions, .. } = ddl else { return Ok(values) };
@@ -213,7 +217,7 @@ impl Session {
         Ok(values)
     }
 
-    /// TRUNCATE
+    /// Truncates tables, and those that reference them, on their replica sets.
     async fn empty_there(
         &mut self,
         tables: &[Arc<Table>],
@@ -222,21 +226,21 @@ impl Session {
     ) -> Result<(), Failure> {
         let mut tables: Vec<Arc<Table>> =
             tables.iter().cloned().chain(referring_to(before, tables).into_iter().map(|(other, _)| other)).collect();
-        // New spaces here have new lists.
+        // TRUNCATE has allocated new spaces, so the tables need new global unique indexes.
         self.keep_lists(false, deadline).await?;
         tables.extend(self.lists_of(&tables));
         for cluster in clusters_of(before) {
             let names: Vec<String> =
                 tables.iter().filter(|table| table.is_on(&cluster)).map(|table| self.full_name(table)).collect();
             if !names.is_empty() {
-                // Who refers to them there is among them.
+                // CASCADE adds no table: all referencing tables are already listed.
                 self.command_on(&cluster, &[format!("TRUNCATE {} CASCADE", names.join(", "))], deadline).await?;
             }
         }
         Ok(())
     }
 
-    /// REINDEX
+    /// Rebuilds indexes on their replica sets.
     async fn reindex_there(
         &mut self,
         tables: &[Indexes],
@@ -253,18 +257,19 @@ impl Session {
             }
             self.command_on(&cluster, &commands, deadline).await?;
         }
-        // New spaces here have new lists.
+        // REINDEX has allocated new spaces, so the tables need new global unique indexes.
         self.keep_lists(true, deadline).await
     }
 
-    /// A statement is about to run: will it change rows?
+    /// Enables row-change capture for a statement that is about to run, if its local writes need it.
     pub(crate) fn note_writes(&mut self, prepared: &Prepared) {
         if prepared.tables().iter().any(|used| used.write) {
             self.note_near(prepared);
         }
     }
 
-    /// Makes tables at a new place, empty. What this database has left behind under their names gives way.
+    /// Creates empty tables on the replica sets of `seat`. Drops leftover tables of this database that have the same
+    /// names.
     pub(super) async fn make_there(
         &mut self,
         tables: &[Arc<Table>],
@@ -282,7 +287,7 @@ impl Session {
             let types = outline.types_lacking(tables);
             commands.extend(types.iter().flat_map(|ty| outline.make_type(ty)));
             commands.extend(self.mark_types(outline, &types, deadline).await?);
-            // Foreign keys come when all tables are there.
+            // Add foreign keys after all tables exist.
             let mut last = Vec::new();
             for table in tables {
                 let (own, references) =
@@ -297,8 +302,9 @@ impl Session {
         Ok(())
     }
 
-    /// The commands that mark new types as this database's, to be given together with those that make them: one without the mark is
-    /// somebody else's. 42P07 if there is one.
+    /// Returns the commands that mark new types as owned by this database. They must be sent together with the commands
+    /// that create the types, because an unmarked type counts as foreign. Fails with 42P07 if a foreign type has one of
+    /// the names.
     async fn mark_types(
         &mut self,
         outline: Outline<'_>,
@@ -314,7 +320,7 @@ impl Session {
         Ok(commands)
     }
 
-    /// 42P07 if the name of a new index is that of anything there but an index of its table.
+    /// Fails with 42P07 if a replica set uses the name of a new index for anything but an index of the same table.
     async fn check_index_free(&mut self, table: &Table, index: &str, deadline: Option<Instant>) -> Result<(), Failure> {
         let name = self.name_in(table.schema, index);
         let others = format!(
@@ -329,7 +335,7 @@ impl Session {
         Ok(())
     }
 
-    /// 42P07 if a name belongs to somebody else there, as this query finds out.
+    /// Fails with 42P07 if the query `others` returns a row on a replica set, meaning that the name is taken.
     async fn check_free(
         &mut self,
         cluster: &Arc<str>,
@@ -349,7 +355,7 @@ impl Session {
             .into())
     }
 
-    /// Has a cluster carry out these commands as a part of the running transaction.
+    /// Runs commands on a replica set as part of the current transaction.
     pub(super) async fn command_on(
         &mut self,
         cluster: &Arc<str>,
@@ -363,7 +369,7 @@ impl Session {
     }
 }
 
-/// The query for a `class` or a `type` of this name without the mark.
+/// Builds the query that finds a relation or type of this name without the ownership mark. `kind` is `class` or `type`.
 fn is_others(kind: &str, name: &str, mark: &str) -> String {
     let object = format!("to_reg{kind}({})", quoted(name));
     format!("SELECT 1 WHERE {object} IS NOT NULL AND obj_description({object}, 'pg_{kind}') IS DISTINCT FROM '{mark}'")

@@ -1,13 +1,17 @@
-//! When other cores may send [errands](super::errand) to the shards of this server without asking the core that has the catalog.
+//! Fast-path gate. While it is open, reader cores send single-shard statements directly to the shards of this server,
+//! without involving the primary core.
 //!
 //! ```text
-//!   home                                                        host
-//!   finds that no statement would have to wait: given --------> takes a pass, and sends
-//!   owes news, opens a moment, locks a table: withdrawn ------> sends nothing; what it was reading does not count
-//!   with a table's lock it waits <----------------------------- until the changes that are out have ended
+//!   primary core                                            reader core
+//!   no statement would have to wait: opens the gate ------> takes a permit, sends the statement
+//!   pending commit notification, distributed snapshot
+//!   or table lock: closes the gate -----------------------> sends nothing; discards reads in flight
+//!   after a table lock, waits <---------------------------- until the writes in flight have ended
 //! ```
-//! A statement at home waits for [news](super::news) and [moments](super::moment) only before it sets out. So one that sets out at an
-//! instant when there are none is as good. What it holds to its end is its table's lock, and a pass stands for that.
+//!
+//! On the primary core, a statement waits for commit notifications and distributed snapshots only before it is sent. A
+//! statement that is sent while none is pending is therefore equally safe. The only thing that a statement holds until
+//! it ends is its table lock, and a permit replaces that lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -24,17 +28,17 @@ use super::news::{Knows, Rows};
 use crate::core::Core;
 use crate::session::Session;
 
-/// Shared between the cores. Only home gives and withdraws it.
+/// The gate, shared by all cores. Only the primary core opens and closes it.
 #[derive(Debug, Default)]
 pub(crate) struct Clearance {
-    /// Odd while it is given.
+    /// A generation counter, which is odd while the gate is open.
     turn: AtomicU64,
-    /// Errands that are out and may change a row.
+    /// Number of fast-path writes in flight.
     changes: AtomicUsize,
     quiet: Notify,
 }
 
-/// The leave for one errand.
+/// The permit for one fast-path statement.
 pub(super) struct Pass<'a> {
     clearance: &'a Clearance,
     turn: u64,
@@ -50,16 +54,17 @@ impl Clearance {
         self.turn.fetch_or(1, Ordering::SeqCst);
     }
 
-    /// No errand sets out from now on.
+    /// Closes the gate: no further fast-path statement starts.
     pub(super) fn withdraw(&self) {
         if self.is_given() {
             self.turn.fetch_add(1, Ordering::SeqCst);
         }
     }
 
-    /// `None`: it is not given now.
+    /// Returns a permit, or `None` if the gate is closed.
     pub(super) fn pass(&self, changes: bool) -> Option<Pass<'_>> {
-        // First counted, then looked: an errand that does not see the withdrawal is seen by home.
+        // Increment before reading the generation: if this statement misses the closing of the gate, the primary core
+        // sees the count.
         if changes {
             self.changes.fetch_add(1, Ordering::SeqCst);
         }
@@ -67,7 +72,7 @@ impl Clearance {
             .filter(|pass| pass.turn % 2 == 1)
     }
 
-    /// After a withdrawal: waits until no errand can change anything any more.
+    /// Waits, after the gate has been closed, until no fast-path write is in flight.
     async fn until_quiet(&self) {
         loop {
             let quiet = self.quiet.notified();
@@ -80,7 +85,7 @@ impl Clearance {
 }
 
 impl Pass<'_> {
-    /// Has it been given all the time?
+    /// Returns whether the gate has stayed open since the permit was issued.
     pub(super) fn still_holds(&self) -> bool {
         self.clearance.turn.load(Ordering::SeqCst) == self.turn
     }
@@ -94,18 +99,18 @@ impl Drop for Pass<'_> {
     }
 }
 
-/// May errands meet rows of this table?
+/// Returns whether fast-path statements can access rows of this table.
 fn is_out(table: &Table) -> bool {
     !table.clusters.is_empty() || !table.copies.is_empty()
 }
 
 impl Core {
-    /// What its hosts ask before an errand.
+    /// Returns the gate that reader cores check before each fast-path statement.
     pub(crate) fn clearance(&self) -> &Arc<Clearance> {
         &self.undertakings.news.clearance
     }
 
-    /// Gives the clearance, unless a statement would have to wait for something now. Answers whether it is given.
+    /// Opens the gate, unless a statement would currently have to wait. Returns whether it is open.
     pub(crate) fn give_clearance(&self) -> bool {
         if !self.clearance().is_given() && self.shards_know_all() && self.tables_are_free() {
             self.clearance().give();
@@ -123,7 +128,7 @@ impl Core {
             && shards.all(|(name, _)| news.knows(name, news.count.get(), &Rows::any(), &running) == Knows::All)
     }
 
-    /// Would a statement get the lock of each table that errands may meet?
+    /// Returns whether a statement could lock, without waiting, every table that the fast path can access.
     fn tables_are_free(&self) -> bool {
         let databases = self.databases.borrow();
         let are_free = |shard: &mut Shard, txn: &mut Txn| {
@@ -147,7 +152,8 @@ impl Core {
 }
 
 impl Session {
-    /// The transaction has got a table for itself: errands, which take no locks here, keep away from now on.
+    /// Closes the gate and waits for fast-path writes after the transaction has locked a table exclusively. Fast-path
+    /// statements take no table locks on the coordinator.
     pub(crate) async fn shut_out_errands(&self, table: Oid, deadline: Option<Instant>) -> Result<(), SqlError> {
         if !self.database.catalog().table(table).is_some_and(|table| is_out(table)) {
             return Ok(());

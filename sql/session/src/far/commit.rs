@@ -1,15 +1,18 @@
-//! The end of a transaction in which other tiers take part: all of it happens, or nothing.
+//! Parallel two-phase commit of a distributed transaction.
 //!
 //! ```text
-//!   here        promise ====+            decide ====+
-//!   cluster 1   promise ====+            .          +--- it has committed ---> forgotten by all
-//!   cluster 2   promise ====+            .          |
-//!                           client is answered      ==== until the log has it
+//!   coordinator     prepare ====+            decide ====+
+//!   participant 1   prepare ====+            .          +--- COMMIT PREPARED ---> decision record deleted
+//!   participant 2   prepare ====+            .          |
+//!                               reply to the client     ==== waits for the WAL
 //! ```
-//! It has committed if and only if all have promised to, and everybody's log says so: nothing else decides. So the client waits for one write
-//! of the logs, all at the same time. Who is told what, and who finds out after a crash, is in `settle`.
 //!
-//! What cannot be promised (notifications, temporary tables) commits here when the others have promised.
+//! The transaction has committed if and only if the prepare records of the coordinator and of all participants are
+//! durable. They are written in parallel, so the client waits for one WAL write. The in-doubt resolver determines the
+//! outcome after a crash.
+//!
+//! If the coordinator's own part cannot be prepared (notifications, temporary tables), it commits after all
+//! participants have prepared, and that commit is the decision.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -34,17 +37,18 @@ use crate::failure::{Failure, catalog_error, try_again};
 use crate::session::Session;
 use crate::two_phase::Promise;
 
-/// Longest wait for the answer to a decision. Who has not heard it by then is told later.
+/// Timeout for a participant to acknowledge a decision. After it, the resolver delivers the decision.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Longest wait for the end of a commit that was interrupted.
+/// Timeout for learning the outcome of an interrupted commit.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// A setting by which the database says that a branch's `LOCK TABLE` is for work on all rows, so that an older snapshot will not do.
-/// Not of class `cairn`, in which older releases refuse what they do not know.
+/// The setting by which the coordinator marks a participant's `LOCK TABLE` as preceding work on all rows, for which an
+/// older snapshot is insufficient. It has no `cairn.` prefix, because older releases reject unknown settings with that
+/// prefix.
 pub(crate) const ALL_ROWS: &str = "cairn_branch.all_rows";
 
 impl Session {
-    /// COMMIT where branches take part.
+    /// Commits a transaction that has participants.
     pub(crate) async fn commit_over_tiers(&mut self, client: &mut impl Client) -> Result<(), SqlError> {
         if self.far.lost {
             self.abort(client);
@@ -55,7 +59,7 @@ impl Session {
         self.far.joined = others;
         let done = self.commit_parts(parts, client).await;
         if done.is_err() {
-            // Nothing is left of it where it has not committed.
+            // Abort whatever has not committed.
             self.abort(client);
         }
         done
@@ -67,7 +71,7 @@ impl Session {
         let deadline = self.deadline();
         let (only_reads, checks_reads) = (self.only_reads(), self.checks_reads());
         if only_reads || !checks_reads {
-            // Nothing depends on those that were only asked.
+            // Commit the participants that have only read: the outcome does not depend on them.
             let mut asked: Vec<Joined> = parts.extract_if(.., |part| !part.works).collect();
             self.order_all(&mut asked, "COMMIT", deadline).await?;
             asked.iter_mut().for_each(|part| part.takes_part = false);
@@ -79,7 +83,7 @@ impl Session {
             }
             for mut part in parts {
                 match only_reads {
-                    // Whatever becomes of it, nothing has happened.
+                    // The transaction has changed nothing, so a failure leaves no outcome in doubt.
                     true => self.hear_of(&[part.whereabouts()], deadline, part.branch.commit()).await??,
                     false => self.commit_on(&mut part, deadline).await?,
                 }
@@ -94,7 +98,8 @@ impl Session {
             return self.commit_by_promises(parts, undertaking, changed, client).await;
         }
         let name = undertaking.name.clone();
-        // Later nobody may wait for others' locks: they may wait for this transaction's news.
+        // Run deferred checks now. Waiting for a lock later could deadlock with a transaction that waits for this one's
+        // commit notification.
         self.settle_deferred().await?;
         let prepare = format!("PREPARE TRANSACTION '{name}'");
         if let Err(error) = self.order_all(&mut parts, &prepare, deadline).await {
@@ -105,7 +110,7 @@ impl Session {
         let clusters = names(&parts);
         core.with_shard(|shard| decided::note(shard, &mut active.txn, &name, &clusters)).map_err(catalog_error)?;
         core.between_moments().await;
-        // Whoever sees what has changed here must see it there.
+        // Queue the notifications first: a reader that sees the local changes must also see the remote ones.
         let before = core.undertakings.news.owe(&parts, &name, changed);
         let committed = self.commit_here(client).await;
         match &committed {
@@ -119,8 +124,10 @@ impl Session {
         committed
     }
 
-    /// Can one other cluster commit the transaction all by itself? That may happen after the session has given up, or this server has died.
-    /// So nothing may depend on a lock here, as a child does on its parent's; who takes a table [waits for it there](Self::outlast_commits).
+    /// Returns whether a single participant can commit the transaction in one phase. That commit may take effect after
+    /// the session has given up or this server has crashed. It must therefore not depend on any lock on the
+    /// coordinator, such as a foreign key's lock on the referenced row. Shared table locks are allowed, because DDL
+    /// [also locks the table on its replica sets](Self::outlast_commits).
     fn has_no_part_here(&self, checks_reads: bool) -> bool {
         let Some(active) = self.state.active_ref() else { return false };
         let has_reads = active.txn.has_reads() || (checks_reads && !active.read_later.is_empty());
@@ -131,8 +138,8 @@ impl Session {
             && self.core.with_shard(|shard| shard.locks_held(&active.txn).all(|lock| lock == use_of_table))
     }
 
-    /// Something is about to commit on one cluster alone, and comes after all that has committed so far. The log here has no part in that
-    /// commit, so it must have what the transaction rests on first.
+    /// Waits until a one-phase commit on a replica set may start, ordered after all earlier commits. The coordinator's
+    /// WAL is not part of that commit, so everything that the transaction depends on must be durable in it first.
     pub(super) async fn before_commit_on(&self, cluster: &str, deadline: Option<Instant>) -> Result<(), SqlError> {
         let (core, read) = (&self.core, self.state.active_ref().map(|active| active.txn.newest_read()));
         let basis = core.undertakings.defined.get().max(read.unwrap_or(LogIndex::ZERO));
@@ -149,7 +156,8 @@ impl Session {
         Ok(())
     }
 
-    /// Commits what a branch has done, all by itself. Only its cluster knows whether an interruption came in time.
+    /// Commits a participant in one phase. After an interruption it still waits for the response, because only the
+    /// participant knows whether the cancellation arrived in time.
     pub(super) async fn commit_on(&self, part: &mut Joined, deadline: Option<Instant>) -> Result<(), SqlError> {
         let (whereabouts, stop) = (part.whereabouts(), part.branch.stopper());
         let (said, reason) = {
@@ -170,8 +178,9 @@ impl Session {
         }
     }
 
-    /// Takes tables on their clusters, too, which are this transaction's alone here: for whoever must see all rows that they will ever have had.
-    /// A [commit](Self::commit_on) whose session has given up holds no lock here any more, and may still be on its way there.
+    /// Extends the exclusive lock on these tables to their replica sets, for work that must see every row. A [one-phase
+    /// commit](Self::commit_on) whose session has given up holds no lock on the coordinator, but may still be in
+    /// flight.
     pub(super) async fn outlast_commits(
         &mut self,
         tables: &[Arc<Table>],
@@ -180,7 +189,8 @@ impl Session {
         self.see_all_rows_there(tables, "ACCESS EXCLUSIVE", deadline).await
     }
 
-    /// Locks tables on their clusters, where the transaction then [sees all their rows](Self::see_all_rows).
+    /// Locks tables on their replica sets in this mode, and requires the participants' snapshots to include all
+    /// committed rows of those tables.
     pub(super) async fn see_all_rows_there(
         &mut self,
         tables: &[Arc<Table>],
@@ -193,8 +203,9 @@ impl Session {
         Ok(())
     }
 
-    /// 40001 if a SERIALIZABLE transaction has read rows of these tables that have changed since, as its commit would find out. It sees each
-    /// cluster from another moment on, so such rows may contradict those of the next one.
+    /// Fails with 40001 if a SERIALIZABLE transaction has read rows of these tables that have changed since, as its
+    /// commit would. Such a transaction has a different snapshot on each replica set, so stale rows can look like a
+    /// constraint violation.
     pub(super) async fn check_reads_of(&mut self, tables: [Oid; 2], deadline: Option<Instant>) -> Result<(), Failure> {
         if !self.state.active_ref().is_some_and(|active| active.isolation == IsolationLevel::Serializable) {
             return Ok(());
@@ -209,8 +220,9 @@ impl Session {
         Ok(tables.iter().try_for_each(|table| self.see_all_rows(table.oid))?)
     }
 
-    /// The same for `LOCK TABLE`, which takes no snapshot: where the transaction has not begun, such commits are only waited for. No new
-    /// one can set out.
+    /// Waits for one-phase commits in flight on behalf of `LOCK TABLE`, which must not take a snapshot. On a replica
+    /// set that is not yet a participant, the lock is taken and released at once. The coordinator's lock prevents new
+    /// commits.
     pub(crate) async fn wait_out_commits(
         &mut self,
         tables: &[Arc<Table>],
@@ -222,7 +234,7 @@ impl Session {
                     return Ok(session.order(joined, &lock, deadline).await?);
                 }
                 let waited = session.order(joined, &format!("BEGIN; {lock}; COMMIT"), deadline).await;
-                // One that is left in a block that has failed is given up.
+                // A remote session left in a failed transaction block is discarded.
                 joined.branch.at_work |= waited.is_err();
                 Ok(waited?)
             };
@@ -231,7 +243,7 @@ impl Session {
         Ok(())
     }
 
-    /// The clusters of these tables, each with the command that locks what it has of them.
+    /// Returns the replica sets of these tables, each with the `LOCK TABLE` command for the tables that it stores.
     fn words_to_lock(&self, tables: &[Arc<Table>]) -> Vec<(Arc<str>, String)> {
         let clusters: BTreeSet<&Arc<str>> = tables.iter().flat_map(|table| &table.clusters).collect();
         let words = |cluster: &Arc<str>| {
@@ -242,7 +254,8 @@ impl Session {
         clusters.into_iter().map(words).collect()
     }
 
-    /// All parts, the one here included, promise at the same time. That is the commit.
+    /// Prepares the coordinator and all participants in parallel. The transaction has committed once all have
+    /// succeeded.
     async fn commit_by_promises(
         &mut self,
         mut parts: Vec<Joined>,
@@ -253,7 +266,7 @@ impl Session {
         let (core, deadline) = (self.core.clone(), self.deadline());
         let name = undertaking.name.clone();
         self.settle_deferred().await?;
-        // With the promise here they all stay.
+        // No participant may have been removed. Once the coordinator has prepared, none can be.
         parts.iter().try_for_each(|part| part.departure.check(&part.tier))?;
         let Some(active) = self.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
         let id = active.txn.id();
@@ -265,7 +278,8 @@ impl Session {
         if let Err(error) = self.order_all(&mut parts, &prepare, deadline).await
             && !fault!(CountBeforeAllPromise)
         {
-            // The others may have promised. So the promise here must be gone for good before anybody hears that it has not happened.
+            // All participants may have prepared nevertheless. The coordinator's abort must therefore be durable before
+            // the failure is reported.
             core.take_back_here(number).await?;
             core.take_back(&mut parts, &name).await;
             return Err(error);
@@ -278,7 +292,8 @@ impl Session {
         }
         core.between_moments().await;
         let before = core.undertakings.news.owe(&parts, &name, changed);
-        // It has committed, whatever becomes of this process. If the log here takes nothing more, the next one to lead finds that out.
+        // The transaction has committed, even if this process crashes. If the WAL accepts no more records, the next
+        // leader resolves it.
         let decided = core.decide(number, Decision::Commit);
         core.services.kick();
         self.database.count(true);
@@ -295,8 +310,8 @@ impl Session {
         Ok(())
     }
 
-    /// Tells the other parts that it has committed, as soon as the log here says so, too. Nobody waits for that but those who speak to them
-    /// next. `before`: so many have committed before it.
+    /// Notifies the participants of the commit in the background, once the decision is durable on the coordinator. Only
+    /// later statements for those replica sets wait for this. `before` is the number of earlier distributed commits.
     fn pass_on(&mut self, parts: Vec<Joined>, undertaking: Undertaking, before: u64, decided: LogIndex) {
         let (core, free) = (self.core.clone(), self.far.free.clone());
         tokio::task::spawn_local(async move {
@@ -314,7 +329,7 @@ impl Session {
                 }
             });
             join_all(told).await;
-            // Who did not answer is asked: see `settle`.
+            // The resolver takes over for participants that did not respond.
             drop(undertaking);
             core.undertakings.news.changed();
         });
@@ -322,7 +337,7 @@ impl Session {
 }
 
 impl Core {
-    /// It has not happened. Who does not answer hears of that later.
+    /// Rolls back the prepared participants. The resolver later handles those that do not respond.
     async fn take_back(self: &Rc<Self>, parts: &mut [Joined], name: &str) {
         let back = format!("ROLLBACK PREPARED '{name}'");
         let told = parts.iter_mut().map(async |part| {
@@ -330,7 +345,7 @@ impl Core {
                 if part.branch.at_work { None } else { self.within(PATIENCE, part.branch.command(&back)).await.ok() };
             let knows = said.is_some_and(|said| match said {
                 Ok(_) => true,
-                // It had promised nothing.
+                // The participant had not prepared.
                 Err(error) => error.fields().state == SqlState::UNDEFINED_OBJECT,
             });
             (!knows).then(|| part.tier.clone())
@@ -339,7 +354,7 @@ impl Core {
         doubtful.iter().for_each(|cluster| self.undertakings.news.distrust(cluster));
     }
 
-    /// The promise here is taken back. An error: it may yet be found, and kept.
+    /// Durably aborts the coordinator's prepared transaction. After an error, recovery may still find it and commit it.
     async fn take_back_here(self: &Rc<Self>, number: u32) -> Result<(), SqlError> {
         let unknown = |reason: String| {
             let message = format!("{reason} while a transaction was taken back: it may or may not have happened");

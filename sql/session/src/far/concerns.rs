@@ -1,9 +1,9 @@
-//! Constraints about rows that may be on different clusters: which tables they concern, and what the clusters tell of them.
+//! Cross-shard constraints: finds the tables that have them, and processes the row changes that replica sets report.
 //!
 //! ```text
-//!   statement ---> cluster: runs it, and tells which rows it has changed (`witness`)
-//!                  here:    unique keys (`keys`): are they free?    foreign keys (`references`): are the others there?
-//!                           as parts of the same transaction, on the clusters that know
+//!   statement ---> replica set: runs it, and reports the changed rows (row-change capture)
+//!                  coordinator: updates global unique indexes and checks foreign keys,
+//!                               with further statements of the same transaction
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,46 +28,48 @@ use crate::prepared::Prepared;
 use crate::session::Session;
 use crate::witness::{TABLE, WORD};
 
-/// All of a database's.
+/// The cross-shard constraints of one database.
 #[derive(Default)]
 pub(super) struct Concerns {
-    /// Of the catalog, and the table whose rows may change their places.
+    /// The cache key: the catalog version, and the table whose distribution key the statement may change.
     version: (u64, Option<Oid>),
     pub(super) tables: BTreeMap<Oid, Rc<Concern>>,
-    /// Tables whose changes can change those: by a foreign key that their own cluster looks after.
+    /// The constrained tables, and all tables whose changes can cascade to them through foreign keys.
     near: BTreeSet<Oid>,
 }
 
-/// A table with such constraints.
+/// The cross-shard constraints of one table.
 pub(super) struct Concern {
     pub(super) table: Arc<Table>,
-    /// The columns that matter.
+    /// The columns that row-change reports must contain.
     columns: Vec<usize>,
-    /// Unique keys, each with the table that lists their values.
+    /// Unique keys, each with the table that stores its global index.
     pub(super) keys: Vec<(UniqueKey, Oid)>,
-    /// Foreign keys to rows on other clusters.
+    /// Foreign keys that reference rows on other replica sets.
     pub(super) parents: Vec<ForeignKey>,
-    /// Foreign keys from rows on other clusters, with their tables.
+    /// Foreign keys by which rows on other replica sets reference this table, each with its referencing table.
     pub(super) children: Vec<(Arc<Table>, ForeignKey)>,
 }
 
-/// A changed row, before and after: one value for each of the table's columns, NULL for those that do not matter.
+/// The old and new version of a changed row. Each has one value per table column, and NULL in the columns that were not
+/// captured.
 pub(super) struct Change {
     pub(super) before: Option<Vec<Datum>>,
     pub(super) after: Option<Vec<Datum>>,
-    /// If there is no row after: was it deleted? Or it has another primary key, and nobody knows which.
+    /// If there is no new version: whether the row was deleted. Otherwise its primary key has changed to an unknown
+    /// value.
     pub(super) deletes: bool,
 }
 
-/// What a cluster has told.
+/// A row-change report from one replica set.
 pub(super) struct Heard {
     pub(super) cluster: Arc<str>,
     pub(super) told: String,
-    /// The statement may delete rows.
+    /// The statement that caused the changes can delete rows.
     pub(super) deletes: bool,
 }
 
-/// A row whose primary key changes goes and comes: puts the two together where there is one.
+/// Pairs the deletion and the insertion that represent a primary key change, if there is exactly one of each.
 fn pair_up(changes: &mut Vec<Change>) {
     let goes = |change: &Change| change.after.is_none() && !change.deletes;
     let comes = |change: &Change| change.before.is_none();
@@ -108,7 +110,8 @@ impl Concerns {
         Self { version, tables, near }
     }
 
-    /// What a cluster, or this one (""), has to know of them: see `witness`.
+    /// Builds the `cairn.witness` value that names the tables and columns to capture on a replica set. An empty name
+    /// means the coordinator.
     fn words(&self, cluster: &str, catalog: &Catalog) -> String {
         let is_there = |table: &Table| match cluster {
             "" => table.clusters.is_empty(),
@@ -156,7 +159,7 @@ impl Concern {
         has_some.then(|| Self { table: table.clone(), columns, keys, parents, children })
     }
 
-    /// A row as it was told: which columns, see [`Concerns::words`].
+    /// Decodes one row version of a report. It has the columns that [`Concerns::words`] requested.
     fn row(&self, from: &mut Told<'_>, session: &Session) -> Result<Option<Vec<Datum>>, SqlError> {
         if from.take::<1>()? == [0] {
             return Ok(None);
@@ -173,7 +176,7 @@ impl Concern {
     }
 }
 
-/// The bytes of a message.
+/// A reader over the bytes of a row-change report.
 struct Told<'a>(&'a [u8]);
 
 impl<'a> Told<'a> {
@@ -210,24 +213,25 @@ impl Session {
         }
     }
 
-    /// What a cluster has to tell.
+    /// Returns the `cairn.witness` value for a replica set.
     pub(super) fn words_for(&mut self, cluster: &str) -> String {
         let concerns = self.concerns();
         if concerns.tables.is_empty() { String::new() } else { concerns.words(cluster, &self.catalog()) }
     }
 
-    /// Can a statement change rows that others have a say in?
+    /// Returns whether a statement can change rows that are subject to cross-shard constraints.
     pub(super) fn concerns_others(&mut self, prepared: &Prepared) -> bool {
         let concerns = self.concerns();
         prepared.tables().iter().any(|used| used.write && concerns.near.contains(&used.table))
     }
 
-    /// Are there any?
+    /// Returns whether the database has any cross-shard constraint.
     pub(crate) fn has_concerns(&mut self) -> bool {
         self.core.has_far_tiers() && !self.concerns().tables.is_empty()
     }
 
-    /// The running statement is about to change these rows: will anybody here have to look at them?
+    /// Enables row-change capture on the coordinator if the statement writes local tables that cross-shard constraints
+    /// depend on.
     pub(super) fn note_near(&mut self, prepared: &Prepared) {
         let concerns = self.concerns();
         let is_near = |used: &TableUse| {
@@ -239,7 +243,8 @@ impl Session {
         self.far.deletes = matches!(prepared.statement(), Some(Statement::Delete(_) | Statement::Merge(_)));
     }
 
-    /// Looks at what clusters have told of the running statement, and at what that brings.
+    /// Enforces cross-shard constraints for the reported row changes of the running statement, including the changes
+    /// that referential actions cause.
     pub(crate) async fn settle_heard(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
         loop {
             if self.far.hears_itself {
@@ -265,7 +270,7 @@ impl Session {
                 self.settle_references(concern, &changes, deadline).await?;
             }
         }
-        // No row has come for these.
+        // Release the index entries that were reserved for rows that were not written.
         for (list, keys) in std::mem::take(&mut self.far.claimed) {
             self.unlist(list, keys.into_iter().collect(), deadline).await?;
         }
@@ -273,7 +278,8 @@ impl Session {
         Ok(())
     }
 
-    /// What has been done stays, and what is read from now on is as new as the isolation level allows.
+    /// Starts a new command in the transaction: earlier writes stay, and later reads are as recent as the isolation
+    /// level allows.
     pub(super) fn look_again(&mut self) -> Result<(), SqlError> {
         let core = self.core.clone();
         match self.state.active() {
@@ -282,7 +288,7 @@ impl Session {
         }
     }
 
-    /// The changes that were heard of, by table, and rows that must go elsewhere.
+    /// Decodes the pending reports. Returns the changes by table, and the rows that must move to another replica set.
     fn read_heard(&mut self, concerns: &Concerns) -> Result<(BTreeMap<Oid, Vec<Change>>, Strayed), SqlError> {
         let (mut changes, mut strayed) = (BTreeMap::<Oid, Vec<Change>>::new(), Strayed::new());
         for Heard { cluster, told, deletes } in std::mem::take(&mut self.far.heard) {
@@ -307,10 +313,10 @@ impl Session {
         Ok((changes, strayed))
     }
 
-    /// Takes the shared lock of a table that the statement does not name, so that its rows stay where they are. Answers the table as it
-    /// is then.
+    /// Takes the shared lock on a table that the statement does not name, so that its rows cannot move. Returns the
+    /// table's definition as of the lock.
     pub(super) async fn share_table(&mut self, table: Oid, deadline: Option<Instant>) -> Result<Arc<Table>, Failure> {
-        // Nothing was written since the part began.
+        // Restarting is safe, because the current command has written nothing yet.
         let begin_again = |session: &mut Self| match session.state.active() {
             Some(active) => {
                 session.core.with_shard(|shard| shard.restart_statement(&mut active.txn)).map_err(txn_error)

@@ -1,7 +1,8 @@
-//! ON CONFLICT where the row that is in the way may be on another cluster.
+//! ON CONFLICT with a global unique index, where the conflicting row may be on another replica set.
 //!
-//! The keys of all new rows are put on their lists first. A row whose key is there already goes to the cluster that has the other one: there
-//! the statement finds it as if both belonged there. Or it goes nowhere (DO NOTHING).
+//! The coordinator first reserves the keys of all proposed rows in the global indexes. For DO UPDATE, a row whose key
+//! exists is sent to the replica set that stores the conflicting row, which then detects the conflict locally. For DO
+//! NOTHING, the row is skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -18,14 +19,14 @@ use super::spread::{Placed, set_at, whole_row};
 use crate::failure::{Failure, try_again};
 use crate::session::Session;
 
-/// How often somebody else may be quicker.
+/// Maximum number of attempts when concurrent transactions change the same keys.
 const TRIES: usize = 10;
 
-/// A key by its list.
+/// A global unique index and a key in it.
 type Key = (Oid, Vec<u8>);
 
 impl Session {
-    /// The rows that an INSERT has to send, and where to.
+    /// Reserves the arbiter keys of an INSERT. Returns the rows to send, each with its destination.
     pub(super) async fn claim_rows(
         &mut self,
         insert: &Insert,
@@ -64,7 +65,7 @@ impl Session {
         let updates = matches!(conflict.action, ConflictAction::Update { .. });
         let mut taken: BTreeMap<Key, Vec<u8>> = BTreeMap::new();
         for _ in 0..TRIES {
-            // Of two new rows with the same key the second is in conflict with the first.
+            // Of two proposed rows with the same key, the second conflicts with the first.
             let mut own: BTreeSet<&Key> = BTreeSet::new();
             for keys in &keys {
                 let meets = keys.iter().any(|key| own.contains(key));
@@ -118,7 +119,8 @@ impl Session {
         Err(try_again(message).into())
     }
 
-    /// Where the rows with these keys are, which stay there until the transaction ends.
+    /// Returns the distribution keys of the rows that have these index keys. Locks the index entries until the
+    /// transaction ends.
     pub(super) async fn places_of(
         &mut self,
         list: Oid,

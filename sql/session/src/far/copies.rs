@@ -1,7 +1,9 @@
-//! DISTRIBUTED GLOBALLY: a table is here, and all other clusters have a copy, so that joins with it stay where the other rows are.
+//! Global table replicas. A table that is `DISTRIBUTED GLOBALLY` is stored on the primary replica set and replicated to
+//! all others, so that joins with it run where the sharded rows are.
 //!
-//! Its rows change here, as those of any table. Before anybody else hears of the transaction, be it by a statement that runs elsewhere or by its
-//! commit, the changed rows go to all copies as parts of the same transaction. `balance` makes the copies.
+//! Writes apply on the coordinator, as for any local table. Before the transaction runs a remote statement or commits,
+//! the coordinator sends the changed rows to all replicas, in the same transaction. The rebalancer creates the
+//! replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,10 +24,11 @@ use crate::changes::key_values;
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Rows that are sent at a time.
+/// Maximum number of rows per statement.
 const ROWS_AT_ONCE: usize = 500;
 
-/// Should a table have copies? Those without a primary key, or with rows of other tables as values, cannot.
+/// Returns whether a table should have replicas. It needs a primary key, and no column may have the row type of a
+/// table.
 pub(super) fn wants_copies(table: &Table, catalog: &Catalog) -> bool {
     let has_key = matches!(table.key, TableKey::Primary { .. });
     table.distribution == Distribution::Globally
@@ -35,13 +38,13 @@ pub(super) fn wants_copies(table: &Table, catalog: &Catalog) -> bool {
         && table.live_columns().all(|(_, column)| !catalog.needs_relation(column.declared().id))
 }
 
-/// Does every cluster of a seat have a copy of a table?
+/// Returns whether every replica set of `seat` has a replica of the table.
 pub(super) fn is_copied_to(table: &Table, seat: &Seat) -> bool {
     !table.copies.is_empty() && seat.sets.iter().all(|set| table.copies.contains(set))
 }
 
 impl Session {
-    /// Lets all copies have what the running transaction has changed.
+    /// Sends the current transaction's changes of global tables to all replicas.
     pub(crate) async fn refresh_copies(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
         let has_writes = self.state.active_ref().is_some_and(|active| active.txn.has_writes());
         if !self.core.has_far_tiers() || !has_writes {
@@ -57,9 +60,9 @@ impl Session {
                 changed.push((table.clone(), keys));
             }
         }
-        // These rows are not those that the last statement was about.
+        // These writes are outside the row set recorded for the last statement.
         self.far.about = self.far.about.take().filter(|_| changed.is_empty());
-        // A table that refers to another one is younger, as a rule.
+        // Write referenced tables first. They are usually older than the tables that reference them.
         changed.sort_by_key(|(table, _)| table.oid);
         let mut gone = Vec::new();
         for (table, keys) in changed {
@@ -75,7 +78,8 @@ impl Session {
         Ok(())
     }
 
-    /// The schema has changed here: a table that has lost its primary key loses its copies, whose rows nothing would find.
+    /// Drops the replicas of tables that have lost their primary key, without which replicated rows cannot be
+    /// identified.
     pub(super) async fn give_up_copies(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
         let is_keyless = |table: &&Arc<Table>| !table.copies.is_empty() && table.primary_key().is_empty();
         loop {
@@ -84,8 +88,9 @@ impl Session {
         }
     }
 
-    /// Rows may exchange values that are unique, or have those of others that have gone. Then the old ones have to go first: those that come
-    /// again without anybody who refers to them noticing. Answers the keys of rows that have gone.
+    /// Writes changed rows to the replicas of a table that has unique indexes. Rows may have swapped unique values or
+    /// taken those of deleted rows. On a unique violation, the old versions are therefore deleted first, with foreign
+    /// keys disabled for the rows that are inserted again. Returns the keys of deleted rows.
     async fn exchange_copies(
         &mut self,
         table: &Table,
@@ -115,7 +120,7 @@ impl Session {
         Ok(gone)
     }
 
-    /// Deletes the rows with these keys everywhere but here.
+    /// Deletes the rows with these primary keys from all replicas.
     async fn delete_from_copies(
         &mut self,
         table: &Table,
@@ -130,7 +135,7 @@ impl Session {
         Ok(())
     }
 
-    /// The rows with these keys that there are, and the keys of those that have gone.
+    /// Returns the current rows for these primary keys, and the keys that no longer have a row.
     async fn rows_now(
         &mut self,
         table: &Table,
@@ -158,7 +163,7 @@ impl Session {
         Ok((rows, gone))
     }
 
-    /// Brings the rows with these keys to all copies. Answers the keys of those that have gone.
+    /// Upserts the rows with these primary keys on all replicas. Returns the keys that no longer have a row.
     async fn write_copies(
         &mut self,
         table: &Table,
@@ -240,7 +245,7 @@ impl Session {
     }
 }
 
-/// The key of a row that has the columns of [`Load`].
+/// Encodes the primary key of a row that has the columns of [`Load`].
 fn key_bytes(table: &Table, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
     let columns = Load::columns_of(table);
     let place = |column: &usize| columns.iter().position(|at| at == column).unwrap_or(0);

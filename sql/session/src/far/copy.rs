@@ -1,4 +1,4 @@
-//! COPY of what another cluster keeps: done there, word for word.
+//! COPY pushdown. A COPY whose tables are all on one remote replica set is forwarded to it unchanged.
 
 use std::time::Instant;
 
@@ -15,7 +15,8 @@ use crate::session::Session;
 use crate::tag::Tag;
 
 impl Session {
-    /// Does it mean the same there? The binary form has the numbers of users' types.
+    /// Returns whether a COPY has the same meaning on the replica set. Binary format may not, because it contains the
+    /// OIDs of user-defined types.
     fn is_whole_copy(&self, copy: &Copy, prepared: &Prepared) -> bool {
         let has_own_types = self.catalog().user_types().next().is_some();
         match &copy.source {
@@ -25,7 +26,7 @@ impl Session {
         }
     }
 
-    /// Runs a COPY that is about one other tier alone. `None`: it is not.
+    /// Forwards a COPY that involves a single remote replica set. Returns `None` if the coordinator must run it.
     pub(crate) async fn copy_far(
         &mut self,
         copy: &Copy,
@@ -38,7 +39,7 @@ impl Session {
         let catalog = self.catalog();
         let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table).filter(|_| used.write));
         let has_defaults = |column: &Column| column.default.is_some() || column.identity.is_some();
-        // These are computed and called here.
+        // The coordinator evaluates defaults and fires triggers.
         let is_of_here = tables.any(|table| table.columns.iter().any(has_defaults) || !table.triggers.is_empty());
         if is_of_here || !self.encoding().is_plain() || !self.is_whole_copy(copy, prepared) {
             return Ok(None);
@@ -50,7 +51,7 @@ impl Session {
             if from {
                 client.copy_out(columns, format);
                 while let Some(data) = session.hear_of(&there, deadline, branch.copied()).await?? {
-                    // The client may take its time.
+                    // The remote snapshot has been taken. A slow client must not delay commits on that replica set.
                     joined.glance = None;
                     client.copy_out_data(&data);
                     session.relieve(deadline, client).await?;

@@ -1,7 +1,7 @@
-//! Databases beside the first, on other clusters.
+//! Additional databases on remote replica sets.
 //!
-//! Each gets a name of its own for them when it is made, which no other database has and no rename changes. A cluster gets such a database
-//! when the first session needs it there, and loses it when it is dropped here.
+//! Each database gets a unique remote name when it is created, which a rename does not change. The coordinator creates
+//! the database on a replica set when a session first needs it, and drops it after DROP DATABASE has committed.
 
 use std::sync::Arc;
 
@@ -17,19 +17,20 @@ use crate::client::{Client, Severity};
 use crate::core::Core;
 use crate::session::Session;
 
-/// What these names begin with. Databases without one were made by hand on each cluster.
+/// The prefix of generated remote names. Databases without it were created manually on each replica set.
 const OWN: &str = "cairn_";
 
-/// A database that a transaction drops.
+/// A database that the current transaction drops.
 pub(crate) struct Dropped {
     oid: Oid,
     name_there: String,
-    /// Those that have it.
+    /// The replica sets that have the database.
     clusters: Vec<Arc<str>>,
 }
 
 impl Core {
-    /// Other clusters drop a database, if it has gone here. The client hears where it stays.
+    /// Drops a database from the other replica sets if it no longer exists on the coordinator. Warns the client about
+    /// each replica set on which that fails.
     pub(crate) async fn drop_there(&self, Dropped { oid, name_there, clusters }: Dropped, client: &mut impl Client) {
         if self.databases.borrow().contains_key(&oid) {
             return;
@@ -43,12 +44,12 @@ impl Core {
         }
     }
 
-    /// A name on other clusters for a new database.
+    /// Generates the remote name for a new database.
     pub(crate) fn new_name_there(&self) -> String {
         format!("{OWN}{:016x}", self.next_random())
     }
 
-    /// What other clusters call a database.
+    /// Returns the name of a database on the other replica sets.
     pub(crate) fn name_there(&self, database: Oid) -> String {
         let shared = self.shared.borrow();
         let made = shared.databases.iter().chain(&shared.first).find(|made| made.oid() == database);
@@ -56,7 +57,7 @@ impl Core {
         name.unwrap_or(&self.config.database).clone()
     }
 
-    /// A session of a user in a database on another cluster, which is made if it is not there.
+    /// Opens a remote session for a user and database. Creates the database on the replica set if it is missing.
     pub(super) async fn open_branch(
         &self,
         cluster: &str,
@@ -75,7 +76,8 @@ impl Core {
         let opened = match open().await {
             Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME && database != FIRST_DATABASE => {
                 let mut first = self.speak_to(cluster, &self.config.database).await?;
-                // Somebody else may have been quicker.
+                // CREATE DATABASE fails if another session has just created it, so the error counts only if connecting
+                // fails again.
                 let is_ascii = self.databases.borrow().get(&database).is_some_and(|own| own.home.ascii_ctype);
                 let ctype = if is_ascii { " LC_CTYPE 'C'" } else { "" };
                 let made = first.command(&format!("CREATE DATABASE {}{ctype}", quote_ident(&name))).await;
@@ -91,7 +93,7 @@ impl Core {
 }
 
 impl Session {
-    /// A database is being dropped: when that has committed, other clusters drop it, too.
+    /// Schedules a database to be dropped from the other replica sets after DROP DATABASE has committed.
     pub(crate) async fn drop_database_there(
         &mut self,
         database: Oid,
@@ -105,7 +107,7 @@ impl Session {
         let mut clusters: Vec<Arc<str>> = Vec::new();
         for (cluster, _) in tiers.iter().flat_map(|tier| &tier.clusters) {
             let is_ours = async {
-                // Until a cluster has heard how the last transaction ended, that one uses the database.
+                // A prepared transaction keeps the database in use until the replica set has received its outcome.
                 self.core.until_heard(cluster, &Rows::any()).await?;
                 self.core.check_marks(cluster, &name, &mark).await
             };

@@ -1,8 +1,9 @@
-//! Circles of waits that go through other tiers. Each tier sees only its own part.
+//! Distributed deadlock detection. Each replica set sees only its own part of the wait-for graph.
 //!
-//! A session that waits for its branch asks the tier, after a second and then every second, for whom the branch waits. The branches of other
-//! sessions here stand for these sessions; whoever they wait for is known here. For a stranger the tier is asked again: one of its own clients, or a
-//! branch that was given up and does not know yet.
+//! While a session waits for its remote session, it asks the replica set once per second for that session's blockers.
+//! It maps blockers that are remote sessions of this coordinator to their owners, whose waits are known locally. For
+//! any other blocker it follows the graph on the replica set. Such a blocker is a direct client of the replica set, or
+//! an abandoned remote session that has not ended yet.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,16 +19,16 @@ use super::join::Joined;
 use super::settle::Undertakings;
 use crate::session::Session;
 
-/// As PostgreSQL's `deadlock_timeout`.
+/// The interval between checks, equal to PostgreSQL's default `deadlock_timeout`.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// A branch, by its cluster and its process there.
+/// Identifies a remote session by its replica set and its process id.
 pub(super) type Whereabouts = (Arc<str>, i32);
 
-/// Which session here a branch speaks for.
+/// Maps each remote session to the process id of the coordinator session that owns it.
 pub(super) type Speakers = Rc<RefCell<BTreeMap<Whereabouts, i32>>>;
 
-/// One of them, as long as it does.
+/// An entry of [`Speakers`], which is removed on drop.
 pub(super) struct Speaks {
     speakers: Speakers,
     branch: Whereabouts,
@@ -54,12 +55,12 @@ impl Joined {
 }
 
 impl Session {
-    /// The next rows of a branch's statement, however long it has to wait for others.
+    /// Returns the next batch of rows of a remote statement, with deadlock detection while it waits.
     pub(super) async fn hear(&self, joined: &mut Joined, deadline: Option<Instant>) -> Result<Portion, SqlError> {
         self.hear_of(&[joined.whereabouts()], deadline, joined.branch.next()).await?
     }
 
-    /// Has a branch carry out a command that may have to wait for others.
+    /// Runs a command on a remote session, with deadlock detection while it waits.
     pub(super) async fn order(
         &self,
         joined: &mut Joined,
@@ -69,7 +70,7 @@ impl Session {
         self.order_all(std::slice::from_mut(joined), command, deadline).await
     }
 
-    /// The same for all at once. The first error comes back when all have answered.
+    /// Runs a command on several remote sessions in parallel. Returns the first error after all have responded.
     pub(super) async fn order_all(
         &self,
         parts: &mut [Joined],
@@ -81,7 +82,8 @@ impl Session {
         self.hear_of(&branches, deadline, answers).await?.into_iter().try_for_each(|answer| answer.map(drop))
     }
 
-    /// [`Self::interruptible`] for whatever may wait for a lock in these branches: it also ends when that closes a circle.
+    /// Awaits a response that may be blocked by a lock wait in these remote sessions. Fails on cancellation, on
+    /// timeout, or if the wait is part of a deadlock.
     pub(super) async fn hear_of<T>(
         &self,
         branches: &[Whereabouts],
@@ -97,13 +99,13 @@ impl Session {
         heard
     }
 
-    /// Ends only when there is one.
+    /// Polls the wait-for graph, and returns only when it finds a deadlock.
     async fn circle_through(&self, branches: &[Whereabouts]) -> SqlError {
         loop {
             self.core.pause(PATIENCE).await;
             let mut blockers = Vec::new();
             for (tier, process) in branches {
-                // Who cannot be asked now is asked in a second.
+                // An unreachable replica set is asked again in the next round.
                 blockers.extend(self.blockers_there(tier, *process).await.unwrap_or_default());
             }
             *self.presence.waits_there_for.borrow_mut() = blockers;
@@ -113,7 +115,8 @@ impl Session {
         }
     }
 
-    /// The sessions here whose branches block a branch, or block the strangers that it waits for.
+    /// Returns the coordinator sessions whose remote sessions block this one, directly or through other sessions of the
+    /// replica set.
     async fn blockers_there(&self, tier: &Arc<str>, process: i32) -> Result<Vec<i32>, SqlError> {
         let mut asked = self.core.speak_to(tier, &self.core.config.database).await?;
         let (mut waiting, mut seen, mut sessions) = (vec![process], BTreeSet::from([process]), Vec::new());

@@ -1,5 +1,5 @@
-//! What nobody here knows yet: whether transactions have committed that had promised to when the server ended. Statements about their tables
-//! wait until [`settle`](super::settle) has found out.
+//! In-doubt transactions: distributed transactions that the coordinator had prepared when it stopped, and whose outcome
+//! is not known yet. Statements on their tables wait until the resolver has decided them.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +17,12 @@ use crate::failure::try_again;
 use crate::prepared::Prepared;
 use crate::session::Session;
 
-/// Promises that were found at the start. Whether they hold is not known yet, so what they change is neither old nor new.
+/// The in-doubt transactions. Until one is resolved, neither the old nor the new versions of its rows may be read.
 #[derive(Default)]
 pub(crate) struct Doubts {
     promises: RefCell<BTreeSet<u32>>,
     change: Notify,
-    /// When rows of a space were last changed by one of them.
+    /// For each space, the commit timestamp of the last resolved transaction that changed it.
     late: RefCell<BTreeMap<SpaceId, Timestamp>>,
 }
 
@@ -45,30 +45,31 @@ impl Doubts {
         self.promises.borrow().contains(&promise)
     }
 
-    /// One of them has committed now, and has changed these spaces.
+    /// Records that an in-doubt transaction has committed and changed these spaces.
     pub(crate) fn note_late(&self, spaces: Vec<SpaceId>, at: Timestamp) {
         self.late.borrow_mut().extend(spaces.into_iter().map(|space| (space, at)));
     }
 }
 
 impl Session {
-    /// Is there anything that [`Self::until_certain`] might wait for?
+    /// Returns whether any transaction is in doubt, so that [`Self::until_certain`] may have to wait.
     pub(crate) fn has_doubts(&self) -> bool {
         !self.core.undertakings.doubts.are_none()
     }
 
-    /// May a promise of which nobody knows whether it holds have changed the schema?
+    /// Returns whether an in-doubt transaction contains DDL.
     fn is_shape_open(&self) -> bool {
         let promises = self.core.undertakings.doubts.promises.borrow();
         promises.iter().any(|one| self.core.prepared.table().get(one).is_some_and(|one| one.reshapes))
     }
 
-    /// A statement does not fit the schema. Where it may yet, the statement is bound again, by [`Self::until_shaped`]'s callers.
+    /// Handles a binding error. If in-doubt DDL could make the statement valid, returns the signal to call
+    /// [`Self::until_shaped`] and bind again.
     pub(crate) fn unfit_for_now(&self, error: SqlError) -> SqlError {
         if self.is_shape_open() { elsewhere() } else { error }
     }
 
-    /// Does a statement skip something, as IF EXISTS lets it, that may turn out to be otherwise?
+    /// Returns whether a statement skips an object because of IF EXISTS or IF NOT EXISTS while DDL is in doubt.
     pub(crate) fn skips_in_doubt(&self, prepared: &Prepared) -> bool {
         let Some(Statement::Ddl(ddl)) = prepared.statement() else { return false };
         let skips =
@@ -76,12 +77,12 @@ impl Session {
         skips && self.is_shape_open()
     }
 
-    /// May a statement's tables turn out to have other columns?
+    /// Returns whether in-doubt DDL may change the definitions of a statement's tables.
     pub(crate) fn may_be_reshaped(&self, prepared: &Prepared) -> bool {
         self.has_doubts() && self.is_shape_open() && self.is_doubtful(prepared)
     }
 
-    /// Waits until it is known what tables there are.
+    /// Waits until no DDL is in doubt.
     pub(crate) async fn until_shaped(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
         let doubts = &self.core.undertakings.doubts;
         loop {
@@ -93,7 +94,7 @@ impl Session {
         }
     }
 
-    /// Waits until it is known what a statement's tables hold. Answers whether that took a while.
+    /// Waits until no in-doubt transaction affects a statement's tables. Returns whether it had to wait.
     pub(crate) async fn until_certain(&self, prepared: &Prepared, deadline: Option<Instant>) -> Result<bool, SqlError> {
         let doubts = &self.core.undertakings.doubts;
         let mut waited = false;
@@ -107,8 +108,9 @@ impl Session {
         }
     }
 
-    /// 40001: a transaction whose client was answered before this one began has changed a statement's tables, and was in doubt until after
-    /// this one's snapshot.
+    /// Fails with 40001 if a transaction that changed the statement's tables was still in doubt when the current
+    /// snapshot was taken. Its commit may have been acknowledged before this transaction began, and the snapshot misses
+    /// it.
     pub(crate) fn check_late(&self, prepared: &Prepared) -> Result<(), SqlError> {
         let late = self.core.undertakings.doubts.late.borrow();
         let Some(active) = self.state.active_ref().filter(|_| !late.is_empty()) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! ALTER TABLE SET USING of a table that other clusters keep, [while it is used](crate::ddl::in_use).
+//! Online `ALTER TABLE ... SET USING` for remote tables.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::core::Core;
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// As long as this is there, a table's clusters may give it new spaces at any moment.
+/// Marks an engine change in progress. While it exists, the table's replica sets may replace its spaces at any time.
 struct ChangesEngine(Rc<Core>);
 
 impl Drop for ChangesEngine {
@@ -23,8 +23,8 @@ impl Drop for ChangesEngine {
 }
 
 impl Session {
-    /// Each cluster moves its rows by itself, beside the transaction here. Nothing but speed depends on their engine, so a
-    /// statement that was cut off only has to be said again.
+    /// Changes a table's engine on each of its replica sets, outside the current transaction. The engine affects only
+    /// performance, so an interrupted statement can simply be repeated.
     pub(crate) async fn change_engine_there(
         &mut self,
         table: &Arc<Table>,
@@ -33,7 +33,7 @@ impl Session {
     ) -> Result<(), Failure> {
         self.core.undertakings.changes_engine.replace(Some(table.clone()));
         let _changes = ChangesEngine(self.core.clone());
-        // They do not know of it.
+        // Wait for transactions that began to use the table before the change was registered.
         self.outlast_users(table, deadline).await?;
         let text = format!("ALTER TABLE {} SET USING {}", self.full_name(table), quote_ident(engine));
         for cluster in &table.clusters {
@@ -44,7 +44,8 @@ impl Session {
         Ok(())
     }
 
-    /// What a cluster has to be told before it holds a moment for the running statement: a table's new spaces do not have that moment.
+    /// Returns the `LOCK TABLE` command that a replica set needs before it holds a statement snapshot during an engine
+    /// change. The table's new spaces would not contain that snapshot.
     pub(super) fn words_to_keep_spaces(&mut self, cluster: &Arc<str>) -> Option<String> {
         let table = self.core.undertakings.changes_engine.borrow().clone()?;
         let (objects, key) = (self.database.home.objects, table_lock_key(table.oid));

@@ -1,11 +1,12 @@
-//! Errands: statements that a session on [another core](crate::guest) sends straight to the shard that has their rows.
+//! Single-shard fast path. A session on a reader core sends a statement directly to the shard that stores its rows.
 //!
 //! ```text
-//!   client ---> the session's double ---- statement, Sync ----> a shard of this server: on this core, or on another
-//!          <---                      <--- rows, tag ----------
+//!   client ---> offloaded session ---- statement, Sync ----> a shard of this server, on any core
+//!          <---                   <--- rows, tag ----------
 //! ```
-//! An errand is a transaction of its own, and all of it is on one shard: a query, or the change of one row that no constraint ties to others.
-//! Home hears nothing of it: see [`clearance`](super::clearance).
+//!
+//! A fast-path statement is a transaction of its own on one shard: a query, or a write of one row that no constraint
+//! ties to other rows. The primary core is not involved, and the fast-path gate makes that safe.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -33,13 +34,14 @@ use crate::prepared::Prepared;
 use crate::run::{Completed, Wish};
 use crate::session::Session;
 
-/// An errand waits no longer for a lock. Then it is for home, which finds circles of waits, and which may be waiting for it.
+/// The `lock_timeout` of a fast-path statement. After it the statement is retried on the primary core, which detects
+/// deadlocks and may itself be waiting for the permit.
 const PATIENCE: &str = "10ms";
 
-/// What a statement is that can be one.
+/// The kinds of statement that can take the fast path.
 #[derive(Debug)]
 pub(crate) enum Errand {
-    /// A query of these tables, and perhaps of copies.
+    /// A query of these tables, and possibly of global table replicas.
     Query(Vec<Mention>),
     /// UPDATE or DELETE.
     Change(Mention),
@@ -47,24 +49,24 @@ pub(crate) enum Errand {
     Insert,
 }
 
-/// What has come of one.
+/// The outcome of a statement on the single-shard fast path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Fared {
-    /// Its answer counts, also an error: it must not be done again.
+    /// The result is final, even if it is an error. The statement must not be run again.
     Answered,
-    /// Nothing has happened, because something else does just now.
+    /// The statement had no effect, because of a temporary conflict such as a lock or a closed gate.
     Hindered,
-    /// Nothing has happened, and it is for home.
+    /// The statement had no effect, and must run on the primary core.
     #[default]
     Refused,
 }
 
-/// What a host has for errands.
+/// The fast-path state of a reader core.
 pub(crate) struct Post {
     outlook: Arc<Outlook>,
-    /// Where it stands now.
+    /// The reader core's current snapshot guard.
     pub(crate) look: Cell<Option<Look>>,
-    /// One has begun, and nobody has asked since.
+    /// A fast-path statement has started since this flag was last read.
     began: Cell<bool>,
 }
 
@@ -74,29 +76,31 @@ impl Post {
     }
 }
 
-/// A double's session on a shard.
+/// An offloaded session's connection to one shard.
 pub(super) struct Runner {
     shard: Arc<str>,
     branch: Branch,
-    /// The catalog version for which it has received its `search_path`.
+    /// The catalog version for which the remote session has received its `search_path`.
     catalog_version: u64,
 }
 
 impl Core {
-    /// Has a guest of this host begun an errand since the last question? That needs nothing of the moment at which the host stands, and must
-    /// be awaited; then [`Session::fared`] says what has come of it.
+    /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
+    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its [`Fared`]
+    /// from the session.
     pub fn began_errand(&self) -> bool {
         self.post.as_ref().is_some_and(|post| post.began.take())
     }
 }
 
 impl Session {
-    /// What has come of the last errand.
+    /// Returns the outcome of the last fast-path statement.
     pub fn fared(&self) -> Fared {
         self.far.fared
     }
 
-    /// The shard that a statement goes to as an errand, if it is a transaction of its own; and whether it changes a row.
+    /// Returns the shard to which an autocommit statement can be sent on the fast path, and whether the statement
+    /// writes.
     pub(super) fn errand_to(&mut self, prepared: &Prepared, params: &[Datum]) -> Option<(Arc<str>, bool)> {
         match (prepared.errand.get_or_init(|| self.as_errand(prepared)).as_ref()?, prepared.statement()?) {
             (Errand::Query(mentions), _) => {
@@ -141,7 +145,8 @@ impl Session {
                 None
             }
             Statement::Update(_) | Statement::Delete(_) if mentions.len() == 1 => mentions.pop().map(Errand::Change),
-            // Its key is computed here and there, and must be the same; defaults are home's to compute.
+            // The coordinator and the shard both evaluate the key, so it must be immutable. Only the primary core
+            // evaluates defaults.
             Statement::Insert(insert) if mentions.is_empty() && !flags.stable && insert.defaults.is_empty() => {
                 (!insert.table.columns.iter().any(Column::draws)).then_some(Errand::Insert)
             }
@@ -149,7 +154,8 @@ impl Session {
         }
     }
 
-    /// Values that fail here fail at home, too, which says why.
+    /// Returns the only shard that can have the rows. Errors are ignored, because the primary core runs into them again
+    /// and reports them.
     fn only_shard(&self, mention: &Mention, params: &[Datum]) -> Option<Arc<str>> {
         let [shard] = self.route_of(mention, params).ok()?.sets.try_into().ok()?;
         Some(shard)
@@ -170,7 +176,7 @@ impl Session {
         table.clusters.get(set_of(table, &key).ok()?).cloned()
     }
 
-    /// Runs a guest's statement about tables that are not at home.
+    /// Runs an offloaded session's statement on remote tables.
     pub(crate) async fn run_errand(
         &mut self,
         prepared: Rc<Prepared>,
@@ -185,7 +191,8 @@ impl Session {
         let values = self.params_of(&prepared, params)?;
         post.began.set(true);
         self.far.fared = Fared::Hindered;
-        // In this order: tables may have changed, and the clearance been given again, since the host has looked.
+        // Take the permit before checking the snapshot guard: DDL may have closed and reopened the gate since the guard
+        // was taken.
         let pass = post.outlook.clearance.pass(changes);
         let pass = pass.filter(|_| post.look.get().is_some_and(|look| post.outlook.tide.still(look)));
         let pass = pass.ok_or_else(not_here)?;
@@ -194,7 +201,7 @@ impl Session {
         self.start_at(Pace::Whole, &mut runner.branch, (prepared.text_as_bound(), &values))?;
         let heard = self.hear_out(runner, changes).await;
         let was_locked = heard.as_ref().is_err_and(|error| error.state() == SqlState::LOCK_NOT_AVAILABLE);
-        // A query may have missed a transaction over several shards, and seen a later one.
+        // If the gate closed meanwhile, a query may have missed a multi-shard transaction and seen a later one.
         if was_locked || !(changes || pass.still_holds()) {
             self.far.fared = Fared::Hindered;
             return Err(not_here().into());
@@ -216,8 +223,8 @@ impl Session {
         Ok(answer.end())
     }
 
-    /// Takes the session on a shard. An offloaded session cannot change its settings, but a change of schemas, roles or
-    /// privileges can change how its `search_path` resolves.
+    /// Takes or opens the connection to a shard. An offloaded session cannot change its settings, but a change of
+    /// schemas, roles or privileges can change how its `search_path` resolves.
     async fn runner(&mut self, shard: &Arc<str>) -> Result<Runner, SqlError> {
         self.far.runners.retain_mut(|runner| runner.shard != *shard || runner.branch.is_open());
         // Read before any wait, during which the catalog may change.
@@ -239,7 +246,8 @@ impl Session {
         Ok(Runner { shard: shard.clone(), branch, catalog_version })
     }
 
-    /// Waits for the answer, also after a request to cancel: only the shard knows whether that came in time.
+    /// Waits for the response, even after a cancel request: only the shard knows whether the cancellation arrived in
+    /// time.
     async fn hear_out(&mut self, mut runner: Runner, changes: bool) -> Result<Portion, SqlError> {
         let (heard, is_stopped) = {
             let (stop, mut answer) = (runner.branch.stopper(), pin!(runner.branch.next()));
@@ -253,7 +261,7 @@ impl Session {
             }
         };
         let heard = heard.map_err(|error| if changes { runner.branch.after_commit(error) } else { error });
-        // More rows than an errand brings are given up, and the session there with them.
+        // If the result exceeds one batch, the remaining rows and the connection are discarded.
         if !runner.branch.at_work && !is_stopped {
             self.far.runners.push(runner);
         }

@@ -1,7 +1,7 @@
-//! Expressions that the coordinator evaluates for the rows of remote tables.
+//! Row-by-row expression evaluation on the coordinator, for remote tables.
 //!
-//! A call over a large value, or of a PL/pgSQL function, interrupts the evaluation: see [`crate::aside`] and
-//! [`crate::statement_calls`]. The coordinator then makes the call and evaluates the same row again.
+//! A call on a large value, which is offloaded to the worker pool, or a call of a PL/pgSQL function interrupts the
+//! evaluation. The coordinator then makes the call and evaluates the same row again.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! EXPLAIN of what other clusters keep.
+//! EXPLAIN for statements on remote tables.
 
 use std::time::Instant;
 
@@ -13,13 +13,14 @@ use crate::failure::Failure;
 use crate::prepared::Prepared;
 use crate::session::Session;
 
-/// How many clusters and buckets are asked.
+/// Describes how many replica sets and buckets a route accesses.
 fn asked(route: &Route, seat: &Seat) -> String {
     format!("clusters: {} of {}, buckets: {} of {BUCKETS}", route.sets.len(), seat.sets.len(), route.buckets)
 }
 
 impl Session {
-    /// Where a statement runs, and how, in the words of those who run it.
+    /// Returns the EXPLAIN lines that show where a statement runs. If it is pushed down, they include the plan of the
+    /// first replica set.
     pub(crate) async fn explain_far(
         &mut self,
         inner: &Prepared,

@@ -1,9 +1,9 @@
-//! Which rows of other clusters a query needs here.
+//! Semi-join reduction: fetches the remote rows that a query on the coordinator needs.
 //!
 //! ```text
 //!   SELECT ... FROM post JOIN person ON person.id = author WHERE post.id = 7
-//!   post      WHERE id = 7            first comes what the query says most about
-//!   person    WHERE id IN (31)        of the others only what can match it
+//!   post      WHERE id = 7            the most restricted table is fetched first
+//!   person    WHERE id IN (31)        later tables are filtered by the join keys found so far
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,27 +25,27 @@ use super::spread::{columns, parameters, set_of};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Values by which rows are asked for.
+/// Maximum number of join keys in an IN list.
 const VALUES_MAX: usize = 500;
 
-/// What has been asked, and the answer.
+/// A remote query with its result.
 type Answered = (Question, Arc<Fetched>);
 
-/// Whom, what, and with which parameters.
+/// A remote query: its replica sets, text and parameters.
 type Question = (Vec<Arc<str>>, String, Vec<Value>);
 
-/// Tables on their way here.
+/// The state of fetching one statement's remote tables.
 struct Fetch {
-    /// Tables that are here anyway, and say something about others.
+    /// Filtered local tables, which can supply join keys.
     near: Vec<Mention>,
-    /// Rows that the statement has with it.
+    /// Constant rows of the statement, which can supply join keys.
     given: BTreeMap<RelId, Vec<Vec<Datum>>>,
     found: BTreeMap<RelId, Arc<Fetched>>,
     answered: Vec<Answered>,
 }
 
 impl Fetch {
-    /// Less for those that come first.
+    /// Ranks a table for fetching. Lower ranks are fetched first.
     fn rank(&self, mention: &Mention) -> usize {
         let says = |(_, (rel, _)): &(usize, Place)| {
             self.found.contains_key(rel)
@@ -61,7 +61,7 @@ impl Fetch {
 }
 
 impl Session {
-    /// The rows of other clusters' tables that may count in a statement, as far as these are `wanted`.
+    /// Fetches the rows that a statement may need from the remote tables that satisfy `wanted`.
     pub(super) async fn fetch_tables(
         &mut self,
         statement: &mut Statement,
@@ -73,11 +73,11 @@ impl Session {
         let read = statement.columns_read();
         let is_far = |mention: &Mention| !mention.table.clusters.is_empty();
         let (mut left, mut near): (Vec<Mention>, Vec<Mention>) = statement.mentions().into_iter().partition(is_far);
-        // A subquery that was copied has the same relations in each place.
+        // The copies of a duplicated subquery share their relation ids.
         let mut seen = BTreeSet::new();
         left.retain(|mention| wanted(mention) && seen.insert(mention.rel));
         near.retain(|mention| !mention.conditions.is_empty() && !mention.table.is_temporary());
-        // Where a table stands twice, it may come once.
+        // Fetch the same columns for all references to a table, so that they can share one result.
         let mut columns: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
         let mut clusters = BTreeSet::new();
         for mention in &left {
@@ -152,7 +152,7 @@ impl Session {
         self.with_eval(|eval| Ok(Writer { catalog: &catalog, settings: &settings, eval, params }.conditions(mention)))
     }
 
-    /// A column whose values are known from rows that are here, if they are few.
+    /// Returns the join column with the fewest known values, and those values, if there are at most [`VALUES_MAX`].
     async fn matching(
         &mut self,
         mention: &Mention,
@@ -185,7 +185,8 @@ impl Session {
         Ok(fewest)
     }
 
-    /// The values of a column in those rows of a table here that may count, if they are few.
+    /// Returns the distinct values of a column in the qualifying rows of a local table, if there are at most
+    /// [`VALUES_MAX`] rows.
     async fn values_here(
         &mut self,
         near: &Mention,
@@ -197,7 +198,7 @@ impl Session {
         let (name, table) = (quote_ident(&near.table.columns[column].name), self.full_name(&near.table));
         let text = format!("SELECT {name} FROM {table} WHERE {filter} LIMIT {}", VALUES_MAX + 1);
         if self.prepare_one(&text, &[]).is_err() {
-            // Who reads a view may not read its tables.
+            // A user who may read a view can lack the privilege on its tables.
             return Ok(None);
         }
         let rows = self.run_own(&text, &[], &[], deadline).await?;
@@ -206,13 +207,13 @@ impl Session {
     }
 }
 
-/// Those of a table's columns that are read; its hidden row id last.
+/// Returns the columns to fetch from a table, with the hidden row id last.
 fn columns_there(table: &Table, read: &BTreeSet<usize>) -> Vec<usize> {
     let live = table.live_columns().map(|(at, _)| at);
     live.chain([ROW_ID_COLUMN]).filter(|column| read.contains(column)).collect()
 }
 
-/// The different values that can equal something, if they are few.
+/// Returns the distinct non-null values, if there are at most [`VALUES_MAX`].
 fn distinct<'a>(values: impl Iterator<Item = &'a Datum>, ty: TypeId) -> Result<Option<Vec<Datum>>, SqlError> {
     let mut known: BTreeMap<Vec<u8>, Datum> = BTreeMap::new();
     for value in values.filter(|value| !value.is_null()) {

@@ -1,4 +1,4 @@
-//! Rows of a table that have come from elsewhere, as a relation: in memory, or in a file where they are many.
+//! Fetched rows of a remote table, exposed as a relation. Large results spill to a file.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -13,22 +13,22 @@ use cairn_sql_types::{Datum, SqlError, Type};
 
 use crate::session::Session;
 
-/// Rows that are read at a time, and written to a file.
+/// Number of rows per read and per write of the spill file.
 const ROWS_AT_ONCE: usize = 4_096;
-/// Rows that stay in memory.
+/// Number of rows at which the buffer spills.
 const ROWS_IN_MEMORY: usize = 50_000;
 
-/// Rows that are gathered.
+/// A row buffer that spills to a file.
 #[derive(Debug, Default)]
 pub(super) struct Pile {
-    /// The first ones, where there are many.
+    /// The earliest rows, if the buffer has spilled.
     spool: Option<Arc<Mutex<Spool>>>,
     spooled: usize,
     rows: Vec<Vec<Datum>>,
 }
 
 impl Pile {
-    /// Adds some.
+    /// Appends rows, and spills them if the buffer is full.
     pub(super) async fn add(
         &mut self,
         rows: Vec<Vec<Datum>>,
@@ -53,7 +53,7 @@ impl Pile {
         session.interruptible(deadline, analytics.compute(write)).await??
     }
 
-    /// Some rows from this one on; none at the end. It may read a file.
+    /// Returns a batch of rows starting at `first`, which is empty at the end. May block on file I/O.
     pub(super) fn from(&self, first: usize) -> Result<Vec<Vec<Datum>>, SqlError> {
         match &self.spool {
             Some(spool) if first < self.spooled => {
@@ -65,18 +65,18 @@ impl Pile {
     }
 }
 
-/// The rows, with some of the table's columns.
+/// The fetched rows of a table, with a subset of its columns.
 #[derive(Debug)]
 pub(super) struct Fetched {
-    /// All that the table has, and its hidden row id.
+    /// All columns of the table, followed by its hidden row id.
     columns: Vec<(Arc<str>, Type)>,
-    /// Which of them they have.
+    /// The positions in `columns` of the fetched values.
     read: Vec<usize>,
     rows: Pile,
 }
 
 impl Fetched {
-    /// Rows of a table that have these columns.
+    /// Creates the relation for rows that contain the columns `read`.
     pub(super) fn new(table: &Table, read: &[usize], rows: Pile) -> Self {
         let own = table.columns.iter().map(|column| (column.name.clone(), column.ty));
         let columns = own.chain([("ctid".into(), ROW_ID_TYPE)]).collect();
@@ -84,7 +84,7 @@ impl Fetched {
         Self { columns, read: read.iter().map(place).collect(), rows }
     }
 
-    /// The values of a column, if they are in memory.
+    /// Returns the values of a column, if it was fetched and no row has spilled.
     pub(super) fn values(&self, column: usize) -> Option<impl Iterator<Item = &Datum>> {
         let place = self.read.iter().position(|read| *read == column).filter(|_| self.rows.spool.is_none())?;
         Some(self.rows.rows.iter().map(move |row| &row[place]))

@@ -1,10 +1,15 @@
-//! Writes to tables of other clusters that these cannot run as they are: the rows are found here, and changed where they are.
+//! Coordinator-driven writes, for statements that cannot be pushed down. The coordinator finds the target rows with a
+//! query, and then changes them by key on their replica sets.
 //!
 //! ```text
-//!   UPDATE far SET v = near.v FROM near WHERE near.id = far.id RETURNING far.v + near.w
-//!     here: a query for far.id, near.v, near.w  --->  there: rows by their keys (`keyed`)  --->  here: RETURNING of what they are now
+//!   UPDATE remote SET v = local.v FROM local WHERE local.id = remote.id RETURNING remote.v + local.w
+//!     coordinator:  queries remote.id, local.v, local.w
+//!     replica sets: update the rows by key, and return their new versions
+//!     coordinator:  evaluates RETURNING
 //! ```
-//! Under READ COMMITTED others may change these rows meanwhile. So they are locked first, and found again.
+//!
+//! Under READ COMMITTED, other transactions can change the rows between these steps. The coordinator therefore locks
+//! the rows and repeats the query before it writes.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -26,35 +31,35 @@ use crate::failure::Failure;
 use crate::prepared::Prepared;
 use crate::session::Session;
 
-/// What a write has done.
+/// The result of a write.
 #[derive(Default)]
 pub(crate) struct Written {
-    /// To so many rows.
+    /// Number of affected rows.
     pub(crate) count: u64,
-    /// What RETURNING says.
+    /// The rows of RETURNING.
     pub(crate) rows: Vec<Vec<Datum>>,
 }
 
-/// What a statement says about the rows that it has written.
+/// The RETURNING list and the checks that the coordinator evaluates on written rows.
 pub(super) struct Returning<'s> {
     pub(super) table: &'s Table,
     pub(super) rel: RelId,
     pub(super) targets: &'s [Target],
-    /// The table's clusters look after its constraints, but know no views.
+    /// Replica sets enforce table constraints, but only the coordinator knows the check options of views.
     pub(super) checks: &'s [BoundCheck],
 }
 
-/// Values of columns of other relations.
+/// Column values of the relations that a written row was joined with.
 pub(super) type Others<'a> = Vec<((RelId, usize), &'a Datum)>;
 
 impl Returning<'_> {
-    /// Does it look at the rows?
+    /// Returns whether the coordinator needs the written rows.
     pub(super) fn is_wanted(&self) -> bool {
         !self.targets.is_empty() || self.checks.iter().any(|check| check.view)
     }
 }
 
-/// Computes an expression whose columns have these values.
+/// Evaluates an expression, taking its column values from `column`.
 pub(super) fn value_of(
     expr: &Expr,
     column: &dyn Fn(RelId, usize) -> Option<Datum>,
@@ -74,7 +79,7 @@ pub(super) fn value_of(
 }
 
 impl Session {
-    /// Carries out a write to a table of other clusters, which has no stages.
+    /// Runs a write on a remote table. Its data-modifying CTEs must already have run.
     pub(crate) async fn write_far(
         &mut self,
         write: &Prepared,
@@ -89,14 +94,14 @@ impl Session {
             _ => return Err(SqlError::internal("no write").into()),
         };
         let mut rows = self.rows_to_change(table, &found.query, write, params, deadline, |_| true).await?;
-        // Of several rows that match one, the first counts.
+        // If a target row has several join matches, the first one is used.
         let keys = rows.iter().map(|row| Key(table).bytes(row)).collect::<Result<Vec<_>, _>>()?;
         let (mut keys, mut seen) = (keys.into_iter(), BTreeSet::new());
         rows.retain(|_| keys.next().is_some_and(|key| seen.insert(key)));
         self.write_found(write, rows, params, deadline).await
     }
 
-    /// The same for rows that are there, as the write's own query would find them.
+    /// Runs a write whose input rows are already known, in the form that its key query returns.
     pub(crate) async fn write_found(
         &mut self,
         write: &Prepared,
@@ -130,7 +135,8 @@ impl Session {
         self.written(&returning, &changed, params, deadline).await
     }
 
-    /// [`Self::change_by_key`], unless rows might have to go where foreign keys do not follow them.
+    /// Changes rows by key. Rejects distribution key changes that would break shard-local foreign keys, and updates
+    /// referenced primary keys one at a time.
     pub(super) async fn change_rows_far(
         &mut self,
         table: &Table,
@@ -154,7 +160,8 @@ impl Session {
         self.change_by_key(table, change, rows, returns, deadline).await
     }
 
-    /// A part of the running statement may send rows to other clusters: these have to tell of them.
+    /// Enables row-change capture for a write that may change distribution keys. Only one table per statement may do
+    /// so.
     pub(super) fn expect_moves(&mut self, write: Option<&Statement>) -> Result<(), SqlError> {
         match (self.far.relocates, write.and_then(moves_rows)) {
             (Some(one), Some(other)) if one != other => {
@@ -165,7 +172,8 @@ impl Session {
         Ok(())
     }
 
-    /// What a statement makes of the rows that it has written: all columns of each, and what it was joined with. 44000.
+    /// Evaluates RETURNING and view check options (44000) for written rows. Each row has all table columns, and the
+    /// values that it was joined with.
     pub(super) async fn written(
         &mut self,
         returning: &Returning<'_>,
@@ -195,7 +203,8 @@ impl Session {
         Ok(Written { count: changed.len() as u64, rows })
     }
 
-    /// The answer to a query whose rows begin with keys of a table. Nobody else changes those of the table that `changes`.
+    /// Runs a query whose rows begin with keys of `table`. Under READ COMMITTED it locks the rows that satisfy
+    /// `changes`, and repeats the query until all of them were locked beforehand.
     pub(super) async fn rows_to_change(
         &mut self,
         table: &Table,

@@ -1,4 +1,4 @@
-//! Queries about tables of several tiers: the others' rows come here first.
+//! Queries that run on the coordinator: each remote table is replaced by its fetched rows.
 
 use std::rc::Rc;
 use std::time::Instant;
@@ -18,11 +18,11 @@ use crate::prepared::Prepared;
 use crate::session::Session;
 use crate::stages::part;
 
-/// Rows of other clusters that are held in memory at a time.
+/// Maximum number of remote rows that one operation holds in memory.
 pub(super) const ROWS_MAX: usize = 1_000_000;
 
 impl Session {
-    /// Schema and name, quoted.
+    /// Returns the quoted, schema-qualified name of a table.
     pub(crate) fn full_name(&self, table: &Table) -> String {
         self.name_in(table.schema, &table.name)
     }
@@ -35,7 +35,7 @@ impl Session {
         quote_ident(self.catalog().schema_by_oid(schema).map_or("", |schema| &schema.name))
     }
 
-    /// The statement with the rows of other clusters' tables in their place.
+    /// Returns the statement with its remote tables replaced by their rows.
     pub(crate) async fn gather(
         &mut self,
         prepared: Rc<Prepared>,
@@ -48,7 +48,7 @@ impl Session {
         }
         self.bring_into(&mut statement, |_| true, params, deadline).await?;
         let rest = self.left_here(part(&prepared, statement)?);
-        // Only analytics reads those rows, and only the core makes these calls.
+        // Only the analytics executor can read fetched rows, and only the session's core can make these calls.
         if let Some(query) = rest.query().filter(|query| query.calls_apart().is_some_and(|apart| apart.has_calls()))
             && let Some(answer) = Box::pin(self.answer_found(&rest, params, deadline)).await?
         {
@@ -59,7 +59,7 @@ impl Session {
         Ok(rest)
     }
 
-    /// The answer to a query that is a part of a statement, wherever its tables are.
+    /// Runs a query that is part of another statement, on local and remote tables, and returns its rows.
     pub(crate) async fn rows_wherever(
         &mut self,
         query: Query,
@@ -76,7 +76,7 @@ impl Session {
         Ok(rows)
     }
 
-    /// Puts the rows of those tables into a statement that are elsewhere, and `wanted`.
+    /// Replaces the remote tables that satisfy `wanted` by their rows.
     async fn bring_into(
         &mut self,
         statement: &mut Statement,
@@ -92,8 +92,8 @@ impl Session {
         Ok(())
     }
 
-    /// A stage is about to write. The other parts of its statement must not see that, so they get now what they read of the tables that
-    /// it changes on other clusters.
+    /// Fetches, before a data-modifying CTE runs, the rows that the rest of the statement reads from the remote tables
+    /// that the CTE changes. The rest of the statement must not see those changes.
     pub(crate) async fn bring_before(
         &mut self,
         stage: &Statement,
@@ -129,14 +129,14 @@ impl Session {
         if target == Some(changed.oid) {
             return Err(refused("a second change in WITH of the rows of one table of another tier").into());
         }
-        // Foreign keys may follow.
+        // Referential actions may also change the referencing tables.
         let follows =
             |table: Oid| Some(table) != target && changed.referenced_by.iter().any(|(other, _)| *other == table);
         let is_changed = |mention: &Mention| mention.table.oid == changed.oid || follows(mention.table.oid);
         self.bring_into(statement, is_changed, params, deadline).await
     }
 
-    /// A part of a statement that has nothing to do with tables of other clusters any more.
+    /// Removes the remote tables from the table list of a statement that no longer accesses them.
     pub(super) fn left_here(&self, mut rest: Prepared) -> Rc<Prepared> {
         let catalog = self.catalog();
         if let Some(bound) = &mut rest.bound {
@@ -146,7 +146,8 @@ impl Session {
         Rc::new(rest)
     }
 
-    /// A query that stands in another command, such as a cursor's: with the rows of other tiers, if it reads any.
+    /// Fetches the remote rows of a query inside another command, such as DECLARE. Returns `None` if it reads no remote
+    /// table.
     pub(crate) async fn brought_here(
         &mut self,
         query: &Query,

@@ -1,7 +1,7 @@
-//! INSERT into tables of other clusters: the rows are computed here, and go where they belong.
+//! INSERT into remote tables. The coordinator computes the rows and sends each to the replica set that owns its key.
 //!
-//! ON CONFLICT and RETURNING go with them word for word, if they mean the same there. Otherwise ON CONFLICT is written anew, and RETURNING
-//! is computed here.
+//! The text of ON CONFLICT and RETURNING is forwarded unchanged if it has the same meaning on the replica sets.
+//! Otherwise the coordinator deparses ON CONFLICT and evaluates RETURNING itself.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -26,11 +26,11 @@ use crate::prepared::Prepared;
 use crate::run::{Completed, Wish};
 use crate::session::Session;
 
-/// What clusters have told of the rows of a COPY before somebody looks at it.
+/// Number of row-change reports that a COPY accumulates before they are processed.
 const MESSAGES_MAX: usize = 200;
 
 impl Session {
-    /// Do the clusters of its table understand ON CONFLICT and RETURNING as they are written?
+    /// Returns whether the text of ON CONFLICT and RETURNING can be forwarded unchanged.
     pub(super) fn has_plain_frame(&self, insert: &Insert, prepared: &Prepared) -> bool {
         *prepared.has_plain_frame.get_or_init(|| {
             let is_renamed =
@@ -41,7 +41,7 @@ impl Session {
         })
     }
 
-    /// An INSERT where they do.
+    /// Runs an INSERT for which [`Self::has_plain_frame`] holds.
     pub(super) async fn insert_far(
         &mut self,
         insert: &Insert,
@@ -61,7 +61,7 @@ impl Session {
         Ok(answer.end())
     }
 
-    /// Any other one.
+    /// Runs an INSERT whose ON CONFLICT or RETURNING text cannot be forwarded.
     pub(super) async fn insert_computed(
         &mut self,
         insert: &Insert,
@@ -76,7 +76,7 @@ impl Session {
         self.insert_found(&Insert { columns: into, ..insert.clone() }, write, rows, params, deadline).await
     }
 
-    /// Its rows are there, with values for all of `insert.columns`.
+    /// Inserts computed rows, which have values for all of `insert.columns`.
     pub(super) async fn insert_found(
         &mut self,
         insert: &Insert,
@@ -107,7 +107,7 @@ impl Session {
         let formats = Formats::default();
         let (mut answer, frame) = (Answer::kept(&columns, &formats), InsertFrame { alias: "own", tail: &tail });
         self.send_rows(table, into, rows, (frame, Vec::new()), &mut answer, deadline, &mut Nobody).await?;
-        // To RETURNING the proposed row is one column: `xmax`.
+        // In RETURNING, the relation of the proposed row has a single column: `xmax`.
         let proposed = insert.on_conflict.as_ref().and_then(|conflict| conflict.proposed());
         let rows: Vec<_> =
             answer.held.rows.iter().map(|row| whole_row(table, &live, row[1..].iter().cloned())).collect();
@@ -117,7 +117,7 @@ impl Session {
         Ok(Written { count: answer.rows.unwrap_or(0), ..written })
     }
 
-    /// The rows of an INSERT with their defaults, and the columns that they have values for.
+    /// Computes the rows of an INSERT, including defaults. Also returns the columns that they have values for.
     async fn new_rows(
         &mut self,
         insert: &Insert,
@@ -146,7 +146,7 @@ impl Session {
         self.with_defaults(insert, rows, params, deadline).await
     }
 
-    /// Adds the values of columns that are not given, for each row anew.
+    /// Appends the defaults of omitted columns, evaluated once per row.
     async fn with_defaults(
         &mut self,
         insert: &Insert,
@@ -168,7 +168,7 @@ impl Session {
         Ok((into, rows))
     }
 
-    /// Rows of COPY FROM, if other clusters keep their table. Answers whether they do.
+    /// Inserts rows of COPY FROM if their table is remote. Returns whether it is.
     pub(crate) async fn copied_far(
         &mut self,
         table: &Table,
@@ -179,7 +179,7 @@ impl Session {
         if Seat::of_table(table).is_none() {
             return Ok(false);
         }
-        // What an INSERT of these columns would do about the others.
+        // Bind an INSERT of these columns to obtain the defaults of the others.
         let nulls = vec!["NULL"; into.len()].join(", ");
         let text = format!("INSERT INTO {} ({}) VALUES ({nulls})", self.full_name(table), names(table, into));
         let prepared = self.prepare_one(&text, &[])?;
@@ -190,13 +190,13 @@ impl Session {
         self.send_silently(table, &into, rows, deadline).await?;
         let is_own = |key: &ForeignKey| key.target == table.oid;
         if self.far.heard.len() >= MESSAGES_MAX && !table.foreign_keys.iter().any(is_own) {
-            // The rows that are still to come change nothing about these.
+            // Without a self-referencing foreign key, later rows cannot affect the checks of these.
             self.settle_heard(deadline).await?;
         }
         Ok(true)
     }
 
-    /// Sends rows where they belong, and tells no client.
+    /// Inserts rows on their replica sets without sending a result to the client.
     pub(super) async fn send_silently(
         &mut self,
         table: &Table,
@@ -211,7 +211,8 @@ impl Session {
         self.send_rows(table, into, rows, nothing, &mut answer, deadline, &mut Nobody).await
     }
 
-    /// Sends rows where they belong, with what else their statement says, and the values of its parameters.
+    /// Inserts rows on their replica sets. Each INSERT gets the alias and trailing clauses of the original statement,
+    /// and the parameters `own` that they use.
     #[expect(clippy::too_many_arguments, reason = "two call sites")]
     pub(super) async fn send_rows(
         &mut self,
@@ -229,7 +230,7 @@ impl Session {
         for (at, (set, row)) in rows.into_iter().enumerate() {
             by_set.entry(set).or_default().push((at, row));
         }
-        // What several clusters return is put into the order of the rows.
+        // RETURNING rows from several replica sets are put back into input order.
         let types: Vec<TypeId> = answer.columns.iter().map(|column| column.ty.id).collect();
         let mut returned = (by_set.len() > 1 && !types.is_empty()).then(BTreeMap::<usize, Vec<Datum>>::new);
         let alias = if alias.is_empty() { String::new() } else { format!(" AS {alias}") };
@@ -249,7 +250,7 @@ impl Session {
                 };
                 let found = self.answers_of(set, (&text, &values), &types, rows.len(), deadline).await?;
                 answer.count(&format!("INSERT 0 {}", found.len()));
-                // Where some have returned nothing, it is not known which.
+                // If some input rows returned nothing, the results cannot be matched to them and go last.
                 let is_whole = found.len() == rows.len();
                 let places = rows.iter().map(|(at, _)| if is_whole { *at } else { count + at });
                 returned.extend(places.zip(found));

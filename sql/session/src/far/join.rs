@@ -1,4 +1,7 @@
-//! The session's branches: when they come, take part in a transaction, and go.
+//! Participant management: opens a session's remote sessions, enlists them in transactions and reuses them.
+//!
+//! A remote session that is interrupted during a request is discarded. If it was a participant, the transaction cannot
+//! commit.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,65 +30,66 @@ use crate::failure::{Failure, try_again};
 use crate::session::Session;
 use crate::witness::{FILLS, NAME};
 
-/// The session's branches.
+/// The distributed state of a session: its remote sessions, and the state of its transaction and statement.
 #[derive(Default)]
 pub(crate) struct Branches {
     pub(super) joined: Vec<Joined>,
-    /// Those that have heard how their last transaction ended.
+    /// Remote sessions that the background task has returned after delivering their commit notification.
     pub(super) free: Rc<RefCell<Vec<Joined>>>,
-    /// A branch that took part is gone, and what it has done with it.
+    /// A participant was lost, together with its work.
     pub(super) lost: bool,
-    /// SET CONSTRAINTS of the running transaction: for branches that come later, too.
+    /// The transaction's SET CONSTRAINTS commands, stored for participants that join later.
     pub(super) constraints: Vec<Constrain>,
-    /// The catalog as the running change of the schema has found it.
+    /// The catalog before the running DDL statement.
     pub(crate) before: Option<Arc<Catalog>>,
-    /// A database that is to go there once it has gone here.
+    /// A database to drop from the other replica sets after the commit.
     pub(crate) dropped: Option<Dropped>,
-    /// The running statement has done there what it had to do.
+    /// The remote part of the running statement has been handled, so the rest may run locally.
     pub(super) settled: bool,
-    /// The transaction was not READ ONLY at its first statement. One that says so later may have written.
+    /// The transaction was not READ ONLY at its first statement. It may have written, even if it is READ ONLY now.
     pub(super) began_writable: bool,
-    /// The transaction sees one moment of all clusters: none can come later.
+    /// The transaction has taken its distributed snapshot, so no further participant can join.
     pub(super) opened: bool,
-    /// Others may see it, too.
+    /// The registration of that snapshot, which lets other transactions import it.
     pub(super) shares: Option<Shares>,
-    /// It will see that of another one.
+    /// The distributed snapshot that the transaction will import.
     pub(crate) imports: Option<Names>,
-    /// The running statement sees one moment of all clusters.
+    /// The running statement holds a consistent snapshot on its replica sets.
     pub(super) holds: bool,
-    /// It fills a table that nobody else knows, with rows that constraints know already.
+    /// The running statement bulk-loads a table that is invisible to other transactions, with rows that already satisfy
+    /// the constraints.
     pub(super) fills: bool,
-    /// The transaction ends with the running statement, which is about no rows but those that it names.
+    /// The running statement is the whole transaction, and accesses only the rows that it names.
     pub(super) ends_here: bool,
-    /// Rows that the running statement is about, and whether it changes them.
+    /// The rows that the running statement accesses, and whether it changes them.
     pub(super) about: Option<(Rows, bool)>,
-    /// What clusters have told of rows that the running statement has changed.
+    /// The unprocessed row-change reports of the running statement.
     pub(super) heard: Vec<Heard>,
-    /// The table whose rows the running statement may send to other clusters.
+    /// The table whose distribution key the running statement may change.
     pub(super) relocates: Option<Oid>,
-    /// This cluster tells of changes, too.
+    /// Row changes are also captured on the coordinator's own tables.
     pub(super) hears_itself: bool,
-    /// What runs now may delete rows.
+    /// The current command can delete rows.
     pub(super) deletes: bool,
-    /// References to look at before the transaction commits.
+    /// Deferred foreign key checks.
     pub(super) due: Vec<Due>,
     pub(super) concerns: Option<Rc<Concerns>>,
     pub(super) search_path: Option<ResolvedPath>,
-    /// Keys that the running statement has put on lists for rows that it is about to write.
+    /// Keys that the running statement has reserved in global unique indexes for rows that it is about to write.
     pub(super) claimed: BTreeMap<Oid, BTreeSet<Vec<u8>>>,
-    /// Rows that the running transaction may have changed.
+    /// The rows that the current transaction may have changed.
     pub(super) changed: Rows,
-    /// What is bound now is the database's own.
+    /// An internal statement is being bound, with the privileges of the bootstrap superuser.
     pub(crate) as_owner: bool,
-    /// Another core could have sent the last statement to its shard.
+    /// The last statement was eligible for the single-shard fast path.
     pub(crate) is_errand: bool,
-    /// On another core: its sessions on shards...
+    /// On a reader core: the session's fast-path connections to shards.
     pub(super) runners: Vec<Runner>,
-    /// ... and what has come of its last errand.
+    /// On a reader core: the outcome of the last fast-path statement.
     pub(super) fared: Fared,
 }
 
-/// What is known of a statement while those of a function that it calls run.
+/// The saved state of a statement while a function that it calls runs nested statements.
 pub(crate) struct Interrupted {
     about: Option<(Rows, bool)>,
     heard: Vec<Heard>,
@@ -94,52 +98,53 @@ pub(crate) struct Interrupted {
     claimed: BTreeMap<Oid, BTreeSet<Vec<u8>>>,
 }
 
-/// A branch, and what the session remembers of it.
+/// A remote session, with the state that the coordinator tracks for it.
 pub(super) struct Joined {
     pub(super) tier: Arc<str>,
     pub(super) branch: Branch,
     pub(super) departure: Departure,
-    /// The followed settings there, and the session's own.
+    /// The settings last sent to the remote session.
     settings: Vec<(String, String)>,
     pub(super) savepoints: RemoteSavepoints,
-    /// It takes part in the running transaction.
+    /// The remote session is a participant of the current transaction.
     pub(super) takes_part: bool,
-    /// What had committed here before it began, and is known there.
+    /// The coordinator's newest commit when the participant joined. The participant's snapshot includes all commits up
+    /// to it.
     pub(super) newest: Timestamp,
-    /// It has changed or locked rows in the running transaction.
+    /// The participant has changed or locked rows in the current transaction.
     pub(super) works: bool,
-    /// Its statements see what an earlier one saw.
+    /// The participant's statements reuse a held snapshot.
     pub(super) holds: bool,
-    /// The running statement's snapshot there is still to be taken.
+    /// Set while the participant has yet to take the running statement's snapshot.
     pub(super) glance: Option<Glance>,
     _speaks: Speaks,
 }
 
 impl Joined {
-    /// It takes part from now on, and has done nothing yet.
+    /// Marks the remote session as a new participant of the current transaction.
     pub(super) fn begin(&mut self) {
         (self.takes_part, self.works, self.holds) = (true, false, false);
         self.savepoints = RemoteSavepoints::default();
     }
 
-    /// Its settings may have changed, so all that it has ever received are sent again.
+    /// Forgets the values of the remote session's settings, so that all of them are sent again.
     pub(super) fn invalidate_settings(&mut self) {
         self.settings.iter_mut().for_each(|(_, value)| value.clear());
     }
 }
 
 impl Branches {
-    /// Does any branch take part in the running transaction?
+    /// Returns whether the current transaction has any participant, including a lost one.
     pub(crate) fn take_part(&self) -> bool {
         self.lost || self.joined.iter().any(|joined| joined.takes_part)
     }
 
-    /// Does the one on this cluster?
+    /// Returns whether the transaction has a participant on this replica set.
     pub(super) fn takes_part_on(&self, cluster: &Arc<str>) -> bool {
         self.joined.iter().any(|joined| joined.tier == *cluster && joined.takes_part)
     }
 
-    /// The transaction is given up. The other sides notice that nobody speaks to them any more.
+    /// Aborts the participants by closing their connections.
     pub(crate) fn give_up(&mut self) {
         self.joined.retain(|joined| !joined.takes_part);
         self.lost = false;
@@ -147,7 +152,7 @@ impl Branches {
         self.end();
     }
 
-    /// Nothing is known of the next statement yet.
+    /// Resets the per-statement state.
     pub(crate) fn begin_statement(&mut self) {
         (self.settled, self.holds, self.ends_here, self.fills) = (false, false, false, false);
         (self.about, self.relocates, self.before) = (None, None, None);
@@ -155,7 +160,7 @@ impl Branches {
         self.forget();
     }
 
-    /// Other statements run in the middle of this one.
+    /// Saves the state of the running statement before nested statements run.
     pub(crate) fn interrupt(&mut self) -> Interrupted {
         Interrupted {
             about: self.about.take(),
@@ -166,7 +171,7 @@ impl Branches {
         }
     }
 
-    /// The statement goes on.
+    /// Restores the state of a statement after its nested statements have run.
     pub(crate) fn resume(&mut self, statement: Interrupted) {
         self.begin_statement();
         let Interrupted { about, heard, relocates, hears_itself, claimed } = statement;
@@ -174,29 +179,30 @@ impl Branches {
         (self.hears_itself, self.claimed) = (hears_itself, claimed);
     }
 
-    /// What was heard is of no interest.
+    /// Discards the pending row-change reports and key reservations.
     pub(super) fn forget(&mut self) {
         self.heard.clear();
         self.hears_itself = false;
         self.claimed.clear();
     }
 
-    /// Have clusters told of changes that nobody has looked at?
+    /// Returns whether there may be row changes or key reservations to process.
     pub(crate) fn has_heard(&self) -> bool {
         !self.heard.is_empty() || !self.claimed.is_empty() || self.hears_itself
     }
 
-    /// What SET CONSTRAINTS has said is over.
+    /// Discards the transaction's SET CONSTRAINTS commands.
     pub(crate) fn end_constraints(&mut self) {
         self.constraints.clear();
     }
 
-    /// A transaction begins. If the first tier is made meanwhile, its clusters are no part of the moment that it sees.
+    /// Starts a transaction. If there is no remote tier yet, replica sets that appear later cannot be part of its
+    /// snapshot.
     pub(crate) fn begin(&mut self, has_tiers: bool) {
         self.opened = !has_tiers;
     }
 
-    /// The transaction ends.
+    /// Resets the per-transaction state.
     pub(crate) fn end(&mut self) {
         (self.opened, self.began_writable) = (false, false);
         (self.shares, self.imports) = (None, None);
@@ -204,7 +210,7 @@ impl Branches {
         self.due.clear();
     }
 
-    /// The branches on some clusters: those that take part, where there are several.
+    /// Takes one remote session per replica set out of the list, preferring participants.
     pub(super) fn take_out(&mut self, clusters: &[Arc<str>]) -> Vec<Joined> {
         let best = |joined: &[Joined], cluster: &Arc<str>| {
             let of_cluster = joined.iter().enumerate().filter(|(_, joined)| joined.tier == *cluster);
@@ -214,13 +220,13 @@ impl Branches {
         taken.collect()
     }
 
-    /// Had the running transaction begun on one of these clusters before this moment?
+    /// Returns whether a participant on one of these replica sets joined before the commit at `at`.
     pub(super) fn began_before(&self, at: Timestamp, clusters: &[Arc<str>]) -> bool {
         let takes_part = |joined: &&Joined| joined.takes_part && clusters.contains(&joined.tier);
         self.joined.iter().filter(takes_part).any(|joined| joined.newest < at)
     }
 
-    /// A branch is not needed for now. One that was interrupted is of no use any more.
+    /// Returns a remote session to the list, or discards it if a request is still in flight.
     pub(super) fn put_back(&mut self, mut joined: Joined) {
         joined.glance = None;
         match joined.branch.at_work {
@@ -235,7 +241,8 @@ impl Branches {
 }
 
 impl Session {
-    /// Works with the branch on a tier: in the running transaction, or beside it.
+    /// Runs `work` with the remote session on a replica set. Unless `beside` is set, that session joins the current
+    /// transaction.
     pub(super) async fn with_branch<T>(
         &mut self,
         tier: &Arc<str>,
@@ -249,18 +256,19 @@ impl Session {
         done
     }
 
-    /// Takes the branch on a tier for a statement. [`Self::leave`] puts it back.
+    /// Takes the remote session on a replica set for one statement. [`Self::leave`] returns it.
     pub(super) async fn join_in(
         &mut self,
         tier: &Arc<str>,
         beside: bool,
         deadline: Option<Instant>,
     ) -> Result<Joined, SqlError> {
-        // The cluster hears of everything up to here before it is asked. What commits later it may know or not.
+        // The replica set is notified of all commits up to this one before it runs the statement. It may or may not
+        // know later ones.
         let newest = self.core.with_shard(|shard| shard.newest());
         let mut joined = self.reach(tier, beside, deadline).await?;
         let begun = if beside { Ok(()) } else { self.take_in(&mut joined, newest, deadline).await };
-        // Beside the transaction only the client's own statement shows anybody rows.
+        // Outside a transaction block, only the client's own statement needs a consistent snapshot.
         let needs_snapshot = if beside { self.far.ends_here } else { !joined.holds && !self.keeps_snapshots() };
         if !needs_snapshot {
             joined.glance = None;
@@ -280,7 +288,7 @@ impl Session {
         }
     }
 
-    /// The branch has answered, and may have told something.
+    /// Returns a remote session after its statement, and collects its row-change reports.
     pub(super) fn leave(&mut self, mut joined: Joined) {
         let (cluster, deletes) = (joined.tier.clone(), self.far.deletes);
         let told = joined.branch.told.drain(..).map(|told| Heard { cluster: cluster.clone(), told, deletes });
@@ -288,7 +296,8 @@ impl Session {
         self.far.put_back(joined);
     }
 
-    /// The branch on a tier, outside of transactions. It is the caller's until it is put back: one that is not is given up.
+    /// Takes or opens the remote session on a replica set, without enlisting it. The session is closed unless the
+    /// caller returns it.
     async fn reach(&mut self, tier: &Arc<str>, beside: bool, deadline: Option<Instant>) -> Result<Joined, SqlError> {
         let any = Rows::any();
         let about = match &self.far.about {
@@ -297,9 +306,9 @@ impl Session {
         };
         let glance = (!about.is_one()).then(|| Glance::begin(&self.core, tier, about.clone()));
         self.interruptible(deadline, self.core.until_heard(tier, about)).await??;
-        // One may still bring the news of the last transaction.
+        // Collect the returned sessions. Others may still be delivering the last commit notification.
         self.far.joined.extend(self.far.free.take());
-        // One that has ended while nobody needed it is not missed.
+        // A session that was closed while idle is replaced without an error.
         let is_there = |joined: &mut Joined| !joined.departure.has_happened() && joined.branch.is_open();
         self.far.joined.retain_mut(|joined| joined.tier != *tier || joined.takes_part || is_there(joined));
         let of_tier = |joined: &Joined| joined.tier == *tier;
@@ -354,18 +363,18 @@ impl Session {
         Ok(())
     }
 
-    /// Will later statements of the transaction see a cluster as the running one does, because it is the first there?
+    /// Returns whether the running statement takes the snapshot that later statements will use on this replica set.
     fn keeps_first_sight(&self, tier: &Arc<str>) -> bool {
         !self.far.ends_here && self.keeps_snapshots() && !self.far.takes_part_on(tier)
     }
 
-    /// Does a branch of the running transaction have its snapshot from when it begins?
+    /// Returns whether participants keep the snapshot that they take when they join.
     fn keeps_snapshots(&self) -> bool {
         let isolation = self.state.active_ref().map(|active| active.isolation);
         matches!(isolation, Some(IsolationLevel::RepeatableRead | IsolationLevel::Serializable))
     }
 
-    /// Lets a branch take part in the running transaction.
+    /// Enlists a remote session in the current transaction.
     async fn take_in(
         &mut self,
         joined: &mut Joined,
@@ -391,23 +400,24 @@ impl Session {
         self.sync_savepoints(joined, deadline).await
     }
 
-    /// Is the running transaction READ ONLY, and has always been?
+    /// Returns whether the current transaction has been READ ONLY since its first statement.
     pub(super) fn only_reads(&self) -> bool {
         !self.far.began_writable && self.state.active_ref().is_some_and(|active| active.access == Access::ReadOnly)
     }
 
-    /// Does the running transaction find out at its end whether what it has read still holds, if it writes?
+    /// Returns whether the current transaction validates its reads at commit if it writes.
     pub(super) fn checks_reads(&mut self) -> bool {
         match self.state.active_ref().map(|active| active.isolation) {
             Some(IsolationLevel::Serializable) => true,
-            // Constraints must not miss newer rows.
+            // Cross-shard constraint checks must not miss newer rows.
             Some(IsolationLevel::RepeatableRead) => self.has_concerns(),
             _ => false,
         }
     }
 
-    /// What begins a part of the running transaction elsewhere, with a snapshot that somebody else has. One that only reads must not say so
-    /// there: it would see what the log has, on other clusters and here what is newest, which need not be one moment.
+    /// Builds the commands that begin a participant, optionally with an exported snapshot. They always specify READ
+    /// WRITE. A READ ONLY participant would read only durable commits, which may be inconsistent with the newest
+    /// commits that the transaction reads on other replica sets.
     pub(super) fn words_to_begin(&mut self, snapshot: Option<&str>) -> Result<String, SqlError> {
         let Some(active) = self.state.active_ref() else {
             return Err(SqlError::internal("no transaction to take part in"));
@@ -418,7 +428,7 @@ impl Session {
             _ if !only_reads && self.checks_reads() => IsolationLevel::Serializable,
             _ => isolation,
         };
-        // `now()` is the same everywhere.
+        // `now()` must return the same value on all participants.
         let start = self.settings.decoded().eval.transaction_start;
         let snapshot = snapshot.map_or_else(String::new, |name| format!("SET TRANSACTION SNAPSHOT {}; ", quoted(name)));
         Ok(format!(
@@ -428,12 +438,12 @@ impl Session {
     }
 }
 
-/// 08000: nobody leads a cluster, or it lets nobody in.
+/// Returns the 08000 error for a replica set that has no leader or refuses connections.
 pub(super) fn unreachable(tier: &str, reason: &str) -> SqlError {
     SqlError::new(SqlState::CONNECTION_EXCEPTION, format!("replica set \"{tier}\" cannot be reached: {reason}"))
 }
 
-/// A string literal.
+/// Quotes a value as an SQL string literal.
 pub(super) fn quoted(value: &str) -> String {
     format!("E'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
 }

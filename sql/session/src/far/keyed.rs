@@ -1,7 +1,7 @@
-//! Rows of other clusters that are known by their keys: they are locked, changed or deleted where they are.
+//! Access to remote rows by key: locks, updates and deletes them on their replica sets.
 //!
-//! A table without a primary key has hidden row ids, which each cluster counts for itself and shows as `ctid`. Here a row's id has the
-//! cluster's place in the table's list in front of that.
+//! A table without a primary key has hidden row ids, which each replica set assigns independently and exposes as
+//! `ctid`. On the coordinator, the high bits of a row id hold the replica set's position in the table's list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -19,26 +19,27 @@ use crate::failure::Failure;
 use crate::prepare::default_of;
 use crate::session::Session;
 
-/// Bits of a row id that a cluster has.
+/// Number of low bits that hold a replica set's own row id.
 const ROW_ID_BITS: u32 = 47;
 
-/// The id of the row that has this `ctid` on one of its table's clusters.
+/// Returns the coordinator's row id for a `ctid` on the replica set at position `set`.
 pub(super) fn row_id(set: usize, address: &Datum) -> Result<i64, SqlError> {
     let Datum::Packed(_, address) = address else { return Err(SqlError::internal("a row without an address")) };
     let own = address.iter().fold(0, |own, byte| own << 8 | i64::from(*byte));
     Ok((set as i64) << ROW_ID_BITS | own)
 }
 
-/// How the rows of a table are told apart. The rows that its methods get begin with these values.
+/// The row identity of a table: its primary key, or else its row id. Rows passed to the methods begin with these
+/// values.
 pub(super) struct Key<'t>(pub(super) &'t Table);
 
 impl Key<'_> {
-    /// How many values that takes.
+    /// Returns the number of key values.
     pub(super) fn len(&self) -> usize {
         self.0.primary_key().len().max(1)
     }
 
-    /// The same for equal keys alone.
+    /// Encodes the key of a row. Two encodings are equal exactly if the keys are.
     pub(super) fn bytes(&self, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
         match (self.0.primary_key(), row) {
             ([], [Datum::Int8(id), ..]) => Ok(id.to_be_bytes().to_vec()),
@@ -46,7 +47,7 @@ impl Key<'_> {
         }
     }
 
-    /// As the clusters call them, where the table is `own`.
+    /// Returns the key columns for remote SQL, in which the table has the alias `own`.
     fn names(&self) -> Vec<String> {
         match self.0.primary_key() {
             [] => vec!["own.ctid".to_owned()],
@@ -61,14 +62,14 @@ impl Key<'_> {
         }
     }
 
-    /// The key and some columns as a list, and their types.
+    /// Returns a select list of the key and these columns, and its types.
     pub(super) fn and_columns(&self, columns: &[usize]) -> (String, Vec<TypeId>) {
         let mut names = self.names();
         names.extend(columns.iter().map(|column| format!("own.{}", quote_ident(&self.0.columns[*column].name))));
         (names.join(", "), [self.types(), types_of(self.0, columns)].concat())
     }
 
-    /// Makes the key that one of the clusters has sent what it is here.
+    /// Converts a key received from a replica set to the coordinator's form.
     pub(super) fn take_in(&self, set: usize, row: &mut [Datum]) -> Result<(), SqlError> {
         if self.0.primary_key().is_empty() {
             row[0] = Datum::Int8(row_id(set, &row[0])?);
@@ -76,7 +77,7 @@ impl Key<'_> {
         Ok(())
     }
 
-    /// The condition for so many rows of parameters, of which each has `width`.
+    /// Builds the condition that matches the keys of `rows` parameter rows, each `width` parameters wide.
     fn is_among(&self, rows: usize, width: usize) -> String {
         let key = |row: usize| parameters(1, self.len(), row * width);
         let keys = (0..rows).map(key).collect::<Vec<_>>().join(", ");
@@ -87,7 +88,7 @@ impl Key<'_> {
         }
     }
 
-    /// Rows by the clusters that may have them, with their keys as these have them.
+    /// Groups rows by the replica sets that may store them, and converts their keys to the remote form.
     fn by_set(&self, rows: impl Iterator<Item = Vec<Datum>>) -> Result<BTreeMap<usize, Vec<Vec<Datum>>>, SqlError> {
         let (table, key) = (self.0, self.0.primary_key());
         let mut by_set: BTreeMap<usize, Vec<Vec<Datum>>> = BTreeMap::new();
@@ -108,16 +109,16 @@ impl Key<'_> {
     }
 }
 
-/// What becomes of rows.
+/// The operation to apply to rows.
 #[derive(Clone, Copy)]
 pub(super) enum Change<'a> {
-    /// These columns get the values that stand behind the key.
+    /// Assigns these columns the values that follow the key.
     Update(&'a [usize]),
     Delete,
 }
 
 impl Session {
-    /// Locks rows. Answers the keys of those that it has got.
+    /// Locks rows, and returns the keys of those that were locked.
     pub(super) async fn lock_by_key(
         &mut self,
         table: &Table,
@@ -144,8 +145,8 @@ impl Session {
         Ok(locked.iter().map(|found| key.bytes(found)).collect::<Result<_, _>>()?)
     }
 
-    /// Runs a statement wherever rows with these keys may be. `text` gets the condition for them, in which the table is `own`. What it
-    /// returns has these types, and begins with the key.
+    /// Runs a statement on every replica set that may store rows with these keys. `text` receives the key condition,
+    /// which uses the table alias `own`. Result rows have the types `returned` and begin with the key.
     pub(super) async fn about_keys(
         &mut self,
         table: &Table,
@@ -168,7 +169,8 @@ impl Session {
         Ok(rows)
     }
 
-    /// What a statement returns on one of a table's clusters, or here where it has none. Its parameters have these types, again and again.
+    /// Runs a statement on one replica set of a table, or locally if the table is local, and returns its rows. `types`
+    /// repeats to cover all parameters.
     pub(super) async fn answers_at(
         &mut self,
         (table, set): (&Table, usize),
@@ -185,7 +187,7 @@ impl Session {
         self.answers_of(cluster, (text, &values), returned, usize::MAX, deadline).await
     }
 
-    /// Gives all rows the default of a new column.
+    /// Fills a new column of a remote table with its default, which the coordinator evaluates for each row.
     pub(super) async fn fill_column(
         &mut self,
         table: &Table,
@@ -206,13 +208,13 @@ impl Session {
             };
             self.in_batches(cluster, &query, &key.types(), deadline, fill).await?;
         }
-        // These rows were only written anew.
+        // The rows were only rewritten, so they need no constraint checks.
         self.far.forget();
         Ok(())
     }
 
-    /// Changes rows, of which none stands twice. Answers those that were there, in their order: which of `rows` it is; and, where
-    /// `returns`, all columns of the table as they are now, or were.
+    /// Updates or deletes rows, whose keys must be distinct. For each row that existed, returns its position in `rows`,
+    /// in ascending order. With `returns`, it also returns all columns of the new or deleted version.
     pub(super) async fn change_by_key(
         &mut self,
         table: &Table,
@@ -248,7 +250,8 @@ impl Session {
 }
 
 impl Change<'_> {
-    /// What a cluster is told about so many rows of parameters: key, new values, number. It returns the number and these columns.
+    /// Builds the remote statement for `rows` parameter rows, each with a key, new values and a row number. The
+    /// statement returns the row number and the columns `returned`.
     fn text(self, key: &Key<'_>, name: &str, rows: usize, returned: &[usize]) -> String {
         let quoted = |column: &usize| quote_ident(&key.0.columns[*column].name);
         let assigned = if let Change::Update(assigned) = self { assigned } else { &[] };

@@ -1,12 +1,14 @@
-//! Unique keys without the columns that decide where a row is: rows with equal keys could be on different clusters.
+//! Global unique indexes. They enforce unique keys that do not include the distribution key, so that duplicates could
+//! be on different replica sets.
 //!
 //! ```text
-//!   person (id, email)  DISTRIBUTED BY (id)          id = 7 is on cluster 1
-//!   its list            DISTRIBUTED BY (key)         'a@b.c' -> 7 is on cluster 2, and nowhere else
+//!   person (id, email)  DISTRIBUTED BY (id)          id = 7 is on replica set 1
+//!   its global index    DISTRIBUTED BY (key)         'a@b.c' -> 7 can only be on replica set 2
 //! ```
-//! Each such key has a list: a table in [`LISTS`], spread by the key, whose rows say where the key's row is. It is written in the
-//! transaction that writes the row, so its own primary key is what keeps the rows apart. A row's place in it are the values of its
-//! distribution key: they stay true when rows move to other clusters.
+//!
+//! Each such index is a table in the schema [`LISTS`], sharded by the unique key. It is written in the same transaction
+//! as the indexed row, so its own primary key enforces uniqueness. An entry stores the row's distribution key, which
+//! stays valid when rebalancing moves the row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,25 +27,26 @@ use super::spread::{as_key, columns, parameters, set_of};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Keys that one statement takes along.
+/// Maximum number of keys per statement.
 const KEYS_AT_ONCE: usize = 1_000;
 
-/// A key, and the place of its row.
+/// An index entry: the unique key, and the distribution key of its row.
 pub(super) type Listed = (Vec<u8>, Vec<u8>);
 
-/// The name of a key's list. Where the table is distributed in another way, or its rows are written anew, there is another list.
+/// Returns the name of the table that stores a key's global index. The name changes when the table is redistributed or
+/// rewritten, so that a new index is built.
 pub(super) fn list_name(table: &Table, key: &UniqueKey) -> String {
     let by: Vec<String> = columns(table).iter().map(usize::to_string).collect();
     format!("{}_{}_{}", key.oid().0, key.space().0, by.join("_"))
 }
 
-/// The values that decide where a row is, as one key.
+/// Encodes the distribution key of a row.
 pub(super) fn place_of(table: &Table, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
     as_key(table, columns(table), columns(table).iter().map(|column| &row[*column]))
 }
 
 impl Session {
-    /// Lists the keys of changed rows, or finds out that somebody else has them: 23505.
+    /// Updates the global unique indexes for changed rows. Fails with 23505 on a duplicate.
     pub(super) async fn settle_keys(
         &mut self,
         concern: &Concern,
@@ -74,7 +77,7 @@ impl Session {
             }
             let claimed = self.far.claimed.remove(list).unwrap_or_default();
             gone.retain(|key| !claimed.contains(key));
-            // What was claimed for rows that did not come after all is free again.
+            // Release the keys that were reserved for rows that were not written.
             gone.extend(claimed.iter().filter(|key| !new.contains_key(*key)).cloned());
             self.unlist(*list, gone.into_iter().collect(), deadline).await?;
             let wanted = new.iter().filter(|(key, _)| !claimed.contains(*key));
@@ -88,7 +91,7 @@ impl Session {
         Ok(())
     }
 
-    /// Puts keys on a list. Answers those that were there.
+    /// Inserts entries into a global index. Returns the keys that already existed.
     pub(super) async fn enlist(
         &mut self,
         list: Oid,
@@ -108,7 +111,7 @@ impl Session {
         Ok(taken)
     }
 
-    /// Takes keys from a list.
+    /// Deletes keys from a global index.
     pub(super) async fn unlist(
         &mut self,
         list: Oid,
@@ -120,7 +123,7 @@ impl Session {
         self.ask_list(list, rows, text, &[], deadline).await.map(drop)
     }
 
-    /// Says the same about some keys to the clusters that have their part of the list.
+    /// Runs a statement about some keys on the replica sets that store those keys of a global index.
     pub(super) async fn ask_list(
         &mut self,
         list: Oid,
@@ -155,7 +158,7 @@ impl Session {
         Ok(found)
     }
 
-    /// These rows of a table alone, which begin with its primary key.
+    /// Returns the row set for exactly these rows, each of which begins with the table's primary key.
     pub(super) fn rows_with_keys(&self, table: &Table, rows: &[Vec<Datum>]) -> Result<Rows, SqlError> {
         let mut about = Rows::default();
         for row in rows {

@@ -1,4 +1,4 @@
-//! The lists of unique keys (see `keys`) come and go with the definitions of their tables.
+//! DDL for global unique indexes: creates, fills and drops them as the definitions of their tables change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::spread::{columns, names, whole_row};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// The keys of a table that need a list: rows with equal values could be on different clusters.
+/// Returns the unique keys of a table that need a global index, because duplicates could be on different replica sets.
 fn keys_to_list(table: &Arc<Table>, session: &Session) -> Result<Vec<UniqueKey>, SqlError> {
     if table.spread.is_none() {
         return Ok(Vec::new());
@@ -34,7 +34,8 @@ fn keys_to_list(table: &Arc<Table>, session: &Session) -> Result<Vec<UniqueKey>,
 }
 
 impl Session {
-    /// The schema has changed here: keys that need a list get one, and lists that nobody needs go. `fills`: there are rows.
+    /// Creates the missing global indexes and drops the unused ones after DDL. With `fills`, new indexes are built from
+    /// existing rows.
     pub(super) async fn keep_lists(&mut self, fills: bool, deadline: Option<Instant>) -> Result<(), Failure> {
         let tables: Vec<Arc<Table>> = self.catalog().tables().filter(|table| table.spread.is_some()).cloned().collect();
         let mut wanted = BTreeSet::new();
@@ -53,14 +54,14 @@ impl Session {
         Ok(())
     }
 
-    /// The lists of some tables.
+    /// Returns the global index tables of these tables.
     pub(super) fn lists_of(&mut self, tables: &[Arc<Table>]) -> Vec<Arc<Table>> {
         let (concerns, catalog) = (self.concerns(), self.catalog());
         let lists = tables.iter().filter_map(|table| concerns.tables.get(&table.oid)).flat_map(|concern| &concern.keys);
         lists.filter_map(|(_, list)| catalog.table(*list).cloned()).collect()
     }
 
-    /// Makes the lists that a table lacks. Answers their names.
+    /// Creates the missing global indexes of a table, and returns their names.
     pub(super) async fn make_lists(
         &mut self,
         table: &Arc<Table>,
@@ -71,7 +72,7 @@ impl Session {
             let name = list_name(table, &key);
             if let Some(known) = self.list(&name) {
                 if known.tier != table.tier {
-                    // It goes where its table goes: see `balance`.
+                    // The index follows its table to the new tier. The rebalancer moves its rows.
                     self.put_apart(&Table { tier: table.tier.clone(), ..(*known).clone() }, deadline).await?;
                 }
                 continue;
@@ -95,7 +96,7 @@ impl Session {
         Ok(made)
     }
 
-    /// The list of this name.
+    /// Looks up a global index table by name.
     fn list(&self, name: &str) -> Option<Arc<Table>> {
         let catalog = self.catalog();
         match catalog.relation(catalog.schema(LISTS)?.oid, name) {
@@ -113,7 +114,7 @@ impl Session {
         Ok(())
     }
 
-    /// Changes the catalog for the database's own sake, whoever has the session.
+    /// Runs internal DDL with the privileges of the bootstrap superuser, whichever role the session has.
     async fn run_as_owner(&mut self, text: &str, deadline: Option<Instant>) -> Result<(), Failure> {
         (self.far.as_owner, self.far.settled) = (true, true);
         let done = Box::pin(self.run_own(text, &[], &[], deadline)).await;
@@ -121,7 +122,7 @@ impl Session {
         done.map(drop)
     }
 
-    /// Puts the keys of all rows of a table on new lists. 23505 where two are equal.
+    /// Builds new global indexes from all rows of a table. Fails with 23505 on a duplicate.
     pub(super) async fn fill_lists(
         &mut self,
         table: &Arc<Table>,

@@ -1,7 +1,7 @@
 //! Lock waits on other replica sets, for `pg_stat_activity`, `pg_locks` and `pg_blocking_pids`.
 //!
-//! A session does not know whether its remote session works or waits for a lock. So a statement that shows waits asks
-//! the replica sets, and translates the process ids in their answers to those of the coordinator's sessions.
+//! A session does not know whether its remote session is working or waiting for a lock. A statement that shows waits
+//! therefore queries the replica sets, and maps the returned process ids to those of the coordinator's sessions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -32,8 +32,9 @@ pub(crate) struct RemoteWait {
 }
 
 impl RemoteWait {
-    /// The rows that PostgreSQL has in `pg_locks` for such a wait: the waiter requests a lock on the blocker's
-    /// transaction, which the blocker holds. Transaction 0 stands for a blocker that is no session of the coordinator.
+    /// Returns the rows that PostgreSQL shows in `pg_locks` for such a wait: the waiter requests a lock on the
+    /// blocker's transaction, which the blocker holds. Transaction 0 represents a blocker that is not a session of the
+    /// coordinator.
     pub(crate) fn locks(&self, sessions: &[Rc<Presence>]) -> Vec<HeldLock> {
         let find = |process: &i32| sessions.iter().find(|session| session.process == *process);
         let Some(waiter) = find(&self.process) else { return Vec::new() };
@@ -53,7 +54,8 @@ impl RemoteWait {
     }
 }
 
-/// Asks the replica sets on which running statements have remote sessions. `asker` is the session that wants to know.
+/// Collects the lock waits from the replica sets on which running statements have remote sessions. Ignores the session
+/// `asker`.
 pub(super) async fn remote_waits(core: &Core, asker: i32) -> Vec<RemoteWait> {
     let sessions = core.sessions.all();
     let may_wait = |session: &&Rc<Presence>| session.doing.get() == Doing::Active && session.waits_for.get().is_none();

@@ -1,6 +1,8 @@
-//! FOR UPDATE and its kin in a query that no cluster can run as it is: the rows are found here, and locked where they are.
+//! Row locking (FOR UPDATE, FOR SHARE) for queries that cannot be pushed down. The coordinator finds the rows, and then
+//! locks them by key on their replica sets.
 //!
-//! Under READ COMMITTED a row may change between the two. So the query is asked again, until all rows of its answer were locked before.
+//! Under READ COMMITTED a row can change between these steps. The coordinator therefore repeats the query until every
+//! result row was locked before the query ran.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,24 +20,24 @@ use crate::prepared::Prepared;
 use crate::session::Session;
 use crate::stages::part;
 
-/// How often rows are found anew while others change them.
+/// Maximum number of attempts while concurrent transactions change the rows.
 pub(super) const TRIES: usize = 20;
 
-/// 40001
+/// Returns the 40001 error for rows that changed during every attempt.
 pub(super) fn changed_each_time() -> SqlError {
     try_again("rows changed each time that they were found")
 }
 
-/// For each lock of a query, the keys that were tried: has it got the row?
+/// For each locking clause of a query, the keys tried so far and whether their rows were locked.
 struct Tried(Vec<BTreeMap<Vec<u8>, bool>>);
 
-/// The key of the row that a lock is about. `None`: an outer join has found none.
+/// Returns the key of the row to lock, or `None` if an outer join found no match.
 fn key_in<'r>(lock: &NamedLock, row: &'r [Datum]) -> Option<&'r [Datum]> {
     Some(&row[lock.at..]).filter(|key| !key[0].is_null())
 }
 
 impl Tried {
-    /// Are all rows locked that a row of the answer is made of? `None`: that is not known yet.
+    /// Returns whether all source rows of a result row are locked, or `None` if some have not been tried.
     fn has(&self, locks: &[NamedLock], row: &[Datum]) -> Result<Option<bool>, SqlError> {
         let mut all = Some(true);
         for (lock, tried) in locks.iter().zip(&self.0) {
@@ -51,13 +53,13 @@ impl Tried {
 }
 
 impl Session {
-    /// Does each statement of the running transaction see what others have committed?
+    /// Returns whether each statement of the current transaction takes a new snapshot.
     pub(super) fn sees_each_commit(&self) -> bool {
         let level = self.state.active_ref().map(|active| active.isolation);
         matches!(level, Some(IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted))
     }
 
-    /// A query that needs no other cluster any more: it has their rows, and has locked those that it has to.
+    /// Returns a query that needs no further remote access: its remote rows have been fetched and, if required, locked.
     pub(crate) async fn with_far_rows(
         &mut self,
         prepared: Rc<Prepared>,
@@ -88,7 +90,7 @@ impl Session {
         for _ in 0..TRIES {
             let rows = self.rows_wherever(wanted.query.clone(), prepared, params, deadline).await?;
             let (mut answer, mut rest, mut is_sure) = (Vec::new(), &rows[..], true);
-            // Where some may be skipped, no more are locked than are wanted.
+            // Lock no more rows than the LIMIT still needs. SKIP LOCKED may make further batches necessary.
             while answer.len() < most && !rest.is_empty() {
                 let next;
                 (next, rest) = rest.split_at(rest.len().min(most - answer.len()));
@@ -107,7 +109,7 @@ impl Session {
         Err(changed_each_time().into())
     }
 
-    /// Tries those locks for some rows of the answer that were not tried before. Answers whether there were any.
+    /// Tries to lock the source rows of these result rows that have not been tried yet. Returns whether there were any.
     async fn try_locks(
         &mut self,
         locks: &[NamedLock],
@@ -148,7 +150,7 @@ impl Session {
     ) -> Result<Vec<bool>, Failure> {
         let locks = [NamedLock { at: 0, ..lock.clone() }];
         let keys: Vec<Vec<Datum>> = keys.iter().map(|key| key.to_vec()).collect();
-        // What was read counts, whatever has to be waited for.
+        // Earlier reads stay valid, so a lock wait must not restart the statement.
         self.keep_progress();
         loop {
             match self.on_core(|exec, _| lock_named(&locks, &keys, exec), params) {

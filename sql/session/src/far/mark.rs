@@ -1,7 +1,9 @@
-//! Marks: where all clusters stand at one moment. For copies of the whole database, which are taken of each cluster up to its place.
+//! Consistent backup points: one log position per replica set, which together form a consistent snapshot. A cluster
+//! backup copies each replica set up to its position.
 //!
-//! It is the moment that readers of several clusters see (`moment`), and nobody changes the schema meanwhile: other clusters do that before
-//! the catalog here has it. What is on its way between clusters is decided in the copy: [`cairn_sql_catalog::copied`] says how, and why.
+//! The point is taken like a distributed read snapshot. DDL is blocked meanwhile, because replica sets apply DDL before
+//! the coordinator's catalog commits it. Transactions in flight at that point are resolved in the restored cluster;
+//! [`cairn_sql_catalog::copied`] explains how.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,23 +19,23 @@ use crate::failure::Failure;
 use crate::own_statement::Nobody;
 use crate::session::Session;
 
-/// Has a cluster say what it has committed.
+/// Makes a replica set export a snapshot, whose name identifies its newest commit.
 const ASK: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT pg_export_snapshot(); COMMIT";
 
-/// Whoever says nothing for so long is not there.
+/// A replica set that does not respond within this time counts as unreachable.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The newest commit of each cluster at one moment. Those of others may yet be lost with a leader: then there is another one in that
-/// place.
+/// A consistent backup point: the newest commit of each replica set at one instant. A position on a remote replica set
+/// may not be durable yet. If its leader fails, a different commit can take that position.
 #[derive(Clone, Debug)]
 pub struct Mark {
-    /// The database's own.
+    /// The position of the primary replica set.
     pub home: Persisted,
-    /// Other clusters that have rows, by name.
+    /// The positions of the other replica sets that store rows, by name.
     pub others: Vec<(Arc<str>, Persisted)>,
 }
 
-/// Makes marks.
+/// An internal session that takes consistent backup points.
 pub struct Marker(Session);
 
 impl std::fmt::Debug for Marker {
@@ -49,12 +51,12 @@ impl Drop for Marker {
 }
 
 impl Marker {
-    /// One for this database.
+    /// Opens the session.
     pub fn new(core: &Rc<Core>) -> Result<Self, SqlError> {
         core.session_of_its_own("cairn copies all clusters", &core.config.database).map(Self)
     }
 
-    /// The next mark. `None`: the schema changes just now, ask again.
+    /// Takes a backup point. Returns `None` if concurrent DDL prevented it, in which case the caller should retry.
     pub async fn mark(&mut self) -> Result<Option<Mark>, SqlError> {
         let session = &mut self.0;
         if !session.core.has_far_tiers() {
@@ -89,7 +91,7 @@ impl Session {
             let there = core.within(PATIENCE, self.with_branch(cluster, true, None, async |_, _| Ok(()))).await;
             there.map_err(|_| unreachable(cluster, "it does not answer"))??;
         }
-        // Others change the schema while somebody is waited for, and not from here on.
+        // Lock the catalog only now, so that waiting for a replica set does not block DDL.
         self.lock_catalog(None).await?;
         if clusters != self.core.clusters_with_rows() {
             return Ok(None);
@@ -102,7 +104,7 @@ impl Session {
         let own = self.state.active_ref().and_then(|active| active.txn.exported());
         let home = own.ok_or_else(|| SqlError::internal("a statement without a snapshot"))?.newest();
         let place = |(cluster, name): &(Arc<str>, String)| {
-            // A cluster that has clusters of its own says more.
+            // A replica set that has tiers of its own appends further parts to the name.
             let own = name.match_indices('-').nth(2).map_or(&**name, |(end, _)| &name[..end]);
             let snapshot: Result<ExportedSnapshot, ()> = own.parse();
             let snapshot =

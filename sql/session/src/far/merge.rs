@@ -1,4 +1,5 @@
-//! MERGE into a table of other clusters: what to do is found here, and done there clause by clause.
+//! MERGE into a remote table. The coordinator determines the action for each row, and applies the actions clause by
+//! clause.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -16,7 +17,7 @@ use crate::failure::Failure;
 use crate::prepared::Prepared;
 use crate::session::Session;
 
-/// The columns that a clause gives values.
+/// Returns the columns that a clause assigns, with their expressions.
 fn given(action: &MergeAction) -> Vec<&(usize, Expr)> {
     match action {
         MergeAction::Update(values) => values.columns.iter().collect(),
@@ -57,7 +58,7 @@ impl Session {
             by_clause[at].push(self.evaluate_row(params, deadline, values).await?);
         }
         let mut count = 0;
-        // Rows that go make room for those that change, and these for new ones.
+        // Apply deletes, then updates, then inserts, so that keys are freed before they are reused.
         let mut clauses: Vec<_> = merge.clauses.iter().zip(by_clause).filter(|(_, rows)| !rows.is_empty()).collect();
         clauses.sort_by_key(|(clause, _)| (!clause.matched, !matches!(clause.action, MergeAction::Delete)));
         for (clause, rows) in clauses {
@@ -79,7 +80,7 @@ impl Session {
     }
 }
 
-/// The number of the clause that applies to a found row, and the inputs of that clause's expressions.
+/// Returns the number of the clause that applies to a joined row, and the inputs of that clause's expressions.
 fn clause_of(row: &[Datum]) -> Result<Option<(usize, Vec<&Datum>)>, SqlError> {
     let Some(Datum::Record(what)) = row.last() else { return Ok(None) };
     let mut fields = what.typed().map(|(_, field)| field);
@@ -87,7 +88,7 @@ fn clause_of(row: &[Datum]) -> Result<Option<(usize, Vec<&Datum>)>, SqlError> {
     Ok(Some((*at as usize, fields.collect())))
 }
 
-/// The key of a found row, unless the clause inserts it, followed by the values that the clause assigns.
+/// Returns the key of the target row, unless the clause inserts, followed by the values that the clause assigns.
 fn clause_values(
     merge: &Merge,
     clause: usize,

@@ -1,24 +1,32 @@
-//! Tables that other clusters keep: `CREATE TABLE ... IN TIER cold`.
+//! Distributed execution, for tables on other replica sets: `CREATE TABLE ... IN TIER cold`.
 //!
 //! ```text
-//!   session ---- statement about tables of `cold` -------> its branch there: runs it whole, sends rows
-//!           ---- query about tables here and there ------> the branches send these tables' rows, the rest runs here
-//!   COMMIT  ---- PREPARE TRANSACTION --------------------> every branch that took part, and the part here
-//!                all have: the transaction has committed
-//!           ---- COMMIT PREPARED ------------------------> every branch, now or when it is back: see `settle`
+//!   session ---- statement on tables of one replica set ----> its participant runs it and returns the result
+//!           ---- query on local and remote tables ----------> participants send rows; the coordinator runs the rest
+//!   COMMIT  ---- PREPARE TRANSACTION -----------------------> all participants, and the coordinator itself
+//!                once all have prepared, the transaction has committed
+//!           ---- COMMIT PREPARED ---------------------------> all participants, at once or after their recovery
 //! ```
-//! Several clusters may keep one tier. A table `DISTRIBUTED BY (k)` is then spread over them by the hash of `k`: see `spread.rs`.
 //!
-//! The catalog here has the whole definition of such a table, and its sequences. Statements that know nothing of branches refuse these
-//! tables ([`Session::claim`]).
+//! A tier can have several replica sets. A table that is `DISTRIBUTED BY (k)` is then sharded across them by the hash
+//! of `k`.
 //!
-//! Reading order: `seat` (who keeps a table), `branch` (the other end), `join` (when it takes part). Statements that run there: `spread`,
-//! `route`, `answer`, `partial`. Those that run here: `gather`, `fetch` and `fetched` (reads); `found_here`, `insert`, `merge`, `locking` and
-//! `keyed` (writes and locks). Then `moment` and `mark` (what is read or copied of several clusters), `commit`, `news`, `settle` and `doubts` (all or
-//! nothing), `deadlock`, `change`, `respread` and `databases` (the schema), `moved` and `transport` (to another tier), `engine`, `balance` (to
-//! other clusters), `copies`. Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`. From other cores: `errand`,
-//! `clearance`. Session state on participants: `savepoints`, `remote_settings`. Work that the coordinator does for each
-//! row: `evaluate`, `row_by_row`.
+//! The coordinator's catalog has the complete definition of each remote table, and its sequences. Commands that have no
+//! distributed implementation reject remote tables with 0A000.
+//!
+//! Reading order:
+//!
+//! 1. Placement: `seat`, `spread`, `route`.
+//! 2. Participants: `branch`, `join`, `savepoints`, `remote_settings`.
+//! 3. Pushdown: `answer`, `partial`.
+//! 4. Reads on the coordinator: `gather`, `fetch`, `fetched`.
+//! 5. Writes and row locks: `found_here`, `insert`, `merge`, `locking`, `keyed`, `evaluate`, `row_by_row`.
+//! 6. Snapshots: `moment`, `placement`, `mark`.
+//! 7. Commit and recovery: `commit`, `news`, `settle`, `doubts`, `tenure`, `deadlock`.
+//! 8. DDL: `change`, `respread`, `databases`, `engine`.
+//! 9. Data movement: `moved`, `transport`, `balance`, `progress`, `copies`.
+//! 10. Constraints: `concerns`, `keys`, `lists`, `conflicts`, `references`, `relocate`.
+//! 11. The single-shard fast path: `errand`, `clearance`.
 
 mod access;
 mod answer;
@@ -107,12 +115,13 @@ use crate::rest::Held;
 use crate::run::{Completed, Wish, is_plain_read};
 use crate::session::Session;
 
-/// 0A000
+/// Returns the 0A000 error for an unsupported feature.
 fn refused(what: &str) -> SqlError {
     SqlError::unsupported(what)
 }
 
-/// The table whose rows may have to go to other clusters, because the statement changes their distribution keys.
+/// Returns the table whose rows may have to move to other replica sets, because the statement changes their
+/// distribution keys.
 fn moves_rows(statement: &Statement) -> Option<Oid> {
     let (table, assignments) = match statement {
         Statement::Update(update) => (&update.table, &update.assignments),
@@ -128,7 +137,8 @@ fn moves_rows(statement: &Statement) -> Option<Oid> {
 }
 
 impl Session {
-    /// Runs a statement about tables of other tiers. What is left of it to do here comes back.
+    /// Runs a statement that may access remote tables. Returns its result, or, as the inner `Err`, the statement that
+    /// remains to be run locally.
     pub(crate) async fn run_far(
         &mut self,
         prepared: Rc<Prepared>,
@@ -166,7 +176,7 @@ impl Session {
             if let Some(merge) = self.merge_of(&mut statement, &prepared, params)? {
                 let sets = self.route_within(&seat, &mut statement, params)?.0.sets;
                 match Box::pin(self.run_merged((&sets, merge), &prepared, params, wish, deadline, client)).await {
-                    // Here they may lie in a file.
+                    // Too many rows to merge in memory. Fall back to fetching them, which can spill to a file.
                     Err(Failure::Sql(error)) if error.state() == SqlState::PROGRAM_LIMIT_EXCEEDED => {}
                     done => return done,
                 }
@@ -175,7 +185,7 @@ impl Session {
         Box::pin(self.run_here(prepared, params, wish, deadline, client)).await
     }
 
-    /// Clusters run a statement word for word, and their answers follow each other.
+    /// Pushes a statement down unchanged to these replica sets, and concatenates their results.
     async fn run_on(
         &mut self,
         sets: &[Arc<str>],
@@ -188,7 +198,7 @@ impl Session {
         let (text, values) = (prepared.text_as_bound(), self.params_of(prepared, params)?);
         let changes = prepared.query().is_none() || prepared.tables().iter().any(|used| used.write);
         let mut answer = Answer::begin(prepared, wish, client);
-        // What is a transaction of its own is one there, too.
+        // An autocommit statement on one replica set commits there in one phase.
         let alone = sets.len() == 1 && self.far.ends_here && !self.far.take_part();
         if alone && changes {
             self.before_commit_on(&sets[0], deadline).await?;
@@ -198,7 +208,7 @@ impl Session {
             self.send_to_all(sets, (text, &values), &mut answer, deadline, client).await?;
         } else {
             let alone = alone.then(|| if is_plain_read(prepared) && !changes { Pace::Whole } else { Pace::Asked });
-            // Whoever changes or locks rows goes from cluster to cluster in one order.
+            // Writes and locks visit the replica sets in a fixed order, to avoid deadlocks.
             for set in sets {
                 self.send(set, alone, (text, &values), &mut answer, deadline, client).await?;
             }
@@ -206,7 +216,7 @@ impl Session {
         Ok(answer.end())
     }
 
-    /// Clusters answer a query for their own rows, and that is put together.
+    /// Runs a query on each of these replica sets, and merges their partial results.
     async fn run_merged(
         &mut self,
         (sets, merge): (&[Arc<str>], Merge),
@@ -234,7 +244,7 @@ impl Session {
         Ok(Ok(answer.end()))
     }
 
-    /// Any other statement runs here: clusters give it rows, and take its changes.
+    /// Runs a statement that cannot be pushed down. The coordinator fetches remote rows, and sends changes by key.
     async fn run_here(
         &mut self,
         whole: Rc<Prepared>,
@@ -246,7 +256,7 @@ impl Session {
         if let Some(write) =
             whole.statement().filter(|_| self.writes_there(&whole) && whole.has_constants.get() != Some(&false))
         {
-            // A constant part that fails ends a write before it draws numbers, as in PostgreSQL.
+            // As in PostgreSQL, an error in a constant expression fails the write before it consumes sequence values.
             let computes = self.with_fold(|context| plan_constants(write, params, context))?;
             whole.has_constants.get_or_init(|| computes);
         }

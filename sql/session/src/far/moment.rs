@@ -1,16 +1,17 @@
-//! What is read of several clusters is one moment of all of them.
+//! Distributed snapshots. A read of several replica sets sees one consistent state of all of them.
 //!
 //! ```text
-//!   somebody who reads                          everybody else
-//!   ---- the newest rows here                   waits before it decides anything about other clusters,
-//!   ---- the newest of each cluster, together   or begins to change rows of one: for some messages
+//!   reader                                            other sessions
+//!   ---- takes a snapshot on the coordinator          delay commit decisions and one-phase commits
+//!   ---- takes one on each replica set, in parallel   until the reader has its responses
 //! ```
-//! So everything that was answered before is seen wherever it is, and nothing that comes later. Other cores keep away meanwhile: see
-//! `clearance`. SERIALIZABLE transactions that write need none of this: their commit finds out whether what they have seen was one
-//! moment.
 //!
-//! REPEATABLE READ and READ ONLY transactions open all snapshots with their first statement. Under READ COMMITTED each statement has its own:
-//! a cluster is told to hold one for what follows.
+//! The snapshot therefore includes, on every replica set, each commit that was acknowledged before it, and no later
+//! one. The fast-path gate is closed meanwhile. Read-write SERIALIZABLE transactions do not need this, because
+//! validation at commit detects inconsistent reads.
+//!
+//! REPEATABLE READ transactions and read-only SERIALIZABLE ones take all snapshots at their first statement. Under READ
+//! COMMITTED each statement takes its own, and the participants hold it for the remote queries of that statement.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,31 +36,32 @@ use crate::failure::{Failure, try_again, txn_error};
 use crate::prepared::Prepared;
 use crate::session::Session;
 
-/// The setting of a session whose statements go on seeing what the last one saw.
+/// The setting that makes a participant reuse its last snapshot for later statements.
 pub(crate) const NAME: &str = "cairn.moment";
-/// What others have to wait for at most until it is tried again.
+/// How long a reader may delay commits while it waits for pending commit notifications. After this time it lets them
+/// proceed and tries again.
 const NEWS: Duration = Duration::from_millis(100);
-/// Whoever opens no snapshot within this time is not there.
+/// A replica set that does not respond within this time counts as unreachable.
 const ANSWER: Duration = Duration::from_secs(1);
 
 impl Core {
-    /// Something is about to count on other clusters: not while somebody looks at several.
+    /// Waits, before a commit takes effect on other replica sets, until no distributed snapshot is being taken.
     pub(super) async fn between_moments(self: &Rc<Self>) {
         if !fault!(TwoMoments) {
             drop(self.undertakings.moments.write().await);
         }
-        // Who reads here later sees as much as they did.
+        // Later reads must see at least the local commits that those snapshots saw.
         self.read_at_home_until(self.undertakings.seen.get());
     }
 }
 
-/// A transaction's snapshot, with the names of its parts on the replica sets.
+/// A shared reference to a transaction's distributed snapshot.
 pub(crate) type Names = Rc<DistributedSnapshot>;
 
-/// The open snapshots, by the process id of the session that uses them: see `pg_export_snapshot()`.
+/// The open snapshots, by the process id of the session that uses them. Other sessions import them from this map.
 pub(crate) type Shared = Rc<RefCell<BTreeMap<i32, Names>>>;
 
-/// A session's entry in [`Shared`].
+/// A session's entry in [`Shared`], which is removed on drop.
 pub(super) struct Shares {
     shared: Shared,
     process: i32,
@@ -72,14 +74,14 @@ impl Drop for Shares {
     }
 }
 
-/// 40001: a statement looks for rows where they were, or will be.
+/// Returns the 40001 error for a statement whose snapshot does not match the current placement of its rows.
 pub(crate) fn has_moved(prepared: &Prepared) -> SqlError {
     let message = format!("rows moved to another replica set while the transaction ran: {}", prepared.text);
     try_again(message)
 }
 
 impl Session {
-    /// Does the running transaction see one moment all the time, without a check at its end?
+    /// Returns whether the current transaction relies on one distributed snapshot instead of validation at commit.
     fn lasts(&self) -> bool {
         match self.state.active_ref().map(|active| active.isolation) {
             Some(IsolationLevel::Serializable) => self.only_reads(),
@@ -88,8 +90,8 @@ impl Session {
         }
     }
 
-    /// A statement has its tables, which stay where they are from now on, and is about to read. `alone`: no other one follows it, outside of
-    /// a block.
+    /// Sets up the snapshot of a statement that has locked its tables and is about to read. `alone` means that no other
+    /// statement follows in the same implicit transaction.
     pub(crate) async fn begin_to_look(
         &mut self,
         prepared: &Prepared,
@@ -111,8 +113,8 @@ impl Session {
         Ok(())
     }
 
-    /// The catalog says where rows are now. A snapshot that is older than their last move has them somewhere else: it is renewed, or the
-    /// transaction ends.
+    /// Advances a snapshot that predates the last move of the statement's rows, because the catalog has only their
+    /// current placement. Fails with 40001 if the snapshot cannot advance.
     fn look_where_rows_are(&mut self, prepared: &Prepared) -> Result<(), SqlError> {
         let begins = !self.in_block() && !self.far.opened;
         if !self.has_old_places(prepared) {
@@ -125,8 +127,8 @@ impl Session {
         if self.has_old_places(prepared) { Err(has_moved(prepared)) } else { Ok(()) }
     }
 
-    /// Have rows of a statement's tables moved since the transaction's snapshot? One that checks at its end what it has read has a newer one
-    /// on clusters that it comes to now.
+    /// Returns whether rows of a statement's tables have moved since the transaction's snapshot. For a transaction that
+    /// validates its reads, only existing participants count, because new ones take newer snapshots.
     fn has_old_places(&self, prepared: &Prepared) -> bool {
         let Some(active) = self.state.active_ref() else { return false };
         let is_proven = active.isolation == IsolationLevel::Serializable && !self.lasts();
@@ -139,7 +141,8 @@ impl Session {
         !fault!(LookAtOldPlaces) && tables.any(|table| table.rewritten_at != Timestamp::MAX && is_old(table))
     }
 
-    /// Opens the snapshots of all clusters for a transaction that sees one moment. To be called when its first statement has begun: later it gets none, unless nothing has committed here since.
+    /// Takes the distributed snapshot of a transaction that needs one. Must be called when the first statement has
+    /// begun. A later call gets no snapshot, unless the coordinator has committed nothing in between.
     pub(crate) async fn open_moment(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
         let Some(active) = self.state.active_ref().filter(|_| self.core.has_far_tiers()) else { return Ok(()) };
         self.far.began_writable |= active.access == Access::ReadWrite;
@@ -150,7 +153,7 @@ impl Session {
         let mut tried = BTreeSet::new();
         let mut reached = self.connect_to_sets(&mut tried, deadline).await?;
         if reached.is_empty() {
-            // The rebalancer may still make replicas of global tables.
+            // Register the snapshot anyway: the rebalancer may still create replicas of global tables.
             if self.in_block() && self.only_reads() {
                 self.register_snapshot();
             }
@@ -158,19 +161,19 @@ impl Session {
         }
         let done = self.open_on(&mut tried, &mut reached, deadline).await;
         if let Some(active) = self.state.active() {
-            // Whatever it waits for, the rows here are those of this moment, too.
+            // Pin the local snapshot, so that a lock wait cannot advance it past the remote ones.
             self.core.with_shard(|shard| shard.begin_part(&mut active.txn)).map_err(txn_error)?;
             active.txn.keep_snapshot();
         }
         done
     }
 
-    /// The replica sets that store tables of this database.
+    /// Returns the replica sets that store tables of this database.
     fn sets_in_use(&self) -> BTreeSet<Arc<str>> {
         self.catalog().tables().flat_map(|table| table.clusters.clone()).collect()
     }
 
-    /// Connects to the replica sets in use that were not `tried` yet. Returns those that have answered.
+    /// Connects to the replica sets in use that were not `tried` yet. Returns those that responded.
     async fn connect_to_sets(
         &mut self,
         tried: &mut BTreeSet<Arc<str>>,
@@ -183,7 +186,7 @@ impl Session {
         for cluster in clusters {
             match core.within(ANSWER, self.with_branch(&cluster, true, deadline, async |_, _| Ok(()))).await {
                 Ok(Ok(())) => reached.push(cluster),
-                // It is missed when it is needed.
+                // An unreachable replica set causes an error only when a statement needs it.
                 Err(_) => {}
                 Ok(Err(Failure::Sql(error)))
                     if matches!(error.state(), SqlState::CONNECTION_EXCEPTION | SqlState::SERIALIZATION_FAILURE) => {}
@@ -253,7 +256,7 @@ impl Session {
         Ok(())
     }
 
-    /// Opens the snapshots that another transaction has.
+    /// Imports the snapshots that another transaction has exported on these replica sets.
     async fn see_others_moment(
         &mut self,
         names: &[(Arc<str>, String)],
@@ -274,7 +277,7 @@ impl Session {
         done
     }
 
-    /// Lets the running statement see one moment of these clusters, and of the rows here.
+    /// Gives the running READ COMMITTED statement a consistent snapshot of these replica sets and of the coordinator.
     pub(super) async fn see_one_moment(
         &mut self,
         clusters: &[Arc<str>],
@@ -290,12 +293,13 @@ impl Session {
             }
         }
         self.far.holds = true;
-        // The second command sees the newest rows, and so does what follows.
+        // The first command releases the previous snapshot. The second takes a new one and holds it.
         let hold = format!("SELECT set_config('{NAME}', '', true); SELECT set_config('{NAME}', 'held', true)");
         self.at_one_moment(clusters, &hold, deadline, |part| part.holds = true).await.map(drop)
     }
 
-    /// Says something to branches that opens their snapshots. Answers the last word of each.
+    /// Runs a command that takes a snapshot on each of these replica sets, while commits are paused. Returns the first
+    /// value of each one's last result row.
     pub(super) async fn at_one_moment(
         &mut self,
         clusters: &[Arc<str>],
@@ -325,7 +329,7 @@ impl Session {
         loop {
             self.interruptible(deadline, hear()).await??;
             let others_wait = self.interruptible(deadline, core.undertakings.moments.read()).await?;
-            // What was decided meanwhile, too.
+            // Also wait for the decisions that were made before the lock was acquired.
             if let Ok(heard) = self.interruptible(deadline, core.within(NEWS, hear())).await? {
                 heard?;
                 return Ok(others_wait);
@@ -333,7 +337,7 @@ impl Session {
         }
     }
 
-    /// The second half of [`Self::at_one_moment`].
+    /// Takes the snapshots for [`Self::at_one_moment`], and then releases the guard that pauses commits.
     async fn while_paused(
         &mut self,
         others_wait: RwLockReadGuard<'_, ()>,
@@ -351,7 +355,7 @@ impl Session {
                 (shard.newest(), shard.newest_index())
             });
             if lasts && active.txn.snapshot() < at {
-                // It has seen an older moment here.
+                // The transaction is already bound to an older local snapshot.
                 return Ok(Vec::new());
             }
             core.undertakings.seen.set(index);

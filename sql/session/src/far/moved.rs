@@ -1,9 +1,10 @@
-//! ALTER TABLE SET TIER: a table's rows move to other clusters, or back.
+//! `ALTER TABLE ... SET TIER`: moves a table to other replica sets, or back to the primary one.
 //!
-//! A table that is spread, and stays so, only gets its new tier here: its rows find their places step by step while it is used (`balance`).
+//! For a remote table that is sharded in its new tier, the statement only records that tier. The rebalancer then moves
+//! the rows in steps while the table stays in use.
 //!
-//! Any other one is made at its new place, in one transaction over all that take part. That one [brings the rows](super::transport) while the
-//! table is used, and says in the catalog where they are now: whoever waits for the table finds it whole in one place.
+//! Any other table is created at its new location and copied online, in one distributed transaction that also updates
+//! the catalog. A statement that waits for the table therefore finds all rows in one location.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,11 +23,11 @@ use crate::ddl::{Work, stop};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// How often somebody who waits for a table's rows looks how far they are.
+/// How often a session that waits for a move checks its progress.
 const LOOK: Duration = Duration::from_secs(1);
 
 impl Session {
-    /// All of it that happens in the statement's transaction. `users`: the tables that nobody may use at its end.
+    /// Runs the transactional part of SET TIER. `users` are the tables that it locks exclusively before it ends.
     pub(crate) async fn set_tier(
         &mut self,
         new: &SetTier,
@@ -45,7 +46,7 @@ impl Session {
         };
         let is_spread_anew = old.spread.is_some() && old.distribution != new.distribution;
         if !old.clusters.is_empty() && new.spread.is_some() {
-            // From there rows find their places by themselves.
+            // Keep the current placement. The rebalancer moves the rows from there.
             moved.clusters = old.clusters.clone();
             moved.spread = old.spread.clone().or_else(|| Some(Spread::at_rest(Shares::new(&[1]))));
         }
@@ -59,7 +60,7 @@ impl Session {
             .iter_mut()
             .for_each(|key| key.apart = target(key).is_none_or(|target| parts(&copy, key, target)));
         let moves = old.clusters != moved.clusters;
-        // A table takes the place of its copies, which whoever uses it counts on.
+        // Lock first if the table has replicas: the move replaces them, and running statements depend on them.
         if !moves || !old.copies.is_empty() {
             self.take_over(users, deadline, async |_| Ok(())).await?;
         }
@@ -103,8 +104,8 @@ impl Session {
         self.change_catalog(deadline, client, false, &[change]).await.map(drop)
     }
 
-    /// Makes a table at its new place, empty, for this transaction alone. Its foreign keys rest: a row may arrive before the one that it
-    /// refers to, and goes and comes again when it has changed.
+    /// Creates the empty table at its new location, visible only to this transaction. Its foreign keys are disabled,
+    /// because a row can arrive before the row that it references, and a changed row is deleted and inserted again.
     async fn make_room(
         &mut self,
         moved: &Table,
@@ -112,7 +113,8 @@ impl Session {
         client: &mut impl Client,
     ) -> Result<Arc<Table>, Failure> {
         let Some(seat) = Seat::of_table(moved) else {
-            // Not in the catalog's rows yet: who writes the table's row has its lock.
+            // Change only the transaction's in-memory catalog for now, because writing the table's catalog row would
+            // lock the table.
             let change = |work: &mut Work<'_>| {
                 let spaces = new_spaces(work.edit.shard, work.edit.txn, moved, moved.space.engine()).map_err(stop)?;
                 work.edit.catalog.put_table(Table { references_off: true, ..spaces.apply(moved) });
@@ -130,8 +132,8 @@ impl Session {
         Ok(new)
     }
 
-    /// The rest, for a table that has rows outside of its tier: the transaction commits, and the client waits until they have arrived.
-    /// They go on their way whatever becomes of it.
+    /// Finishes SET TIER for a table that still has rows outside its tier: commits, and waits until the rebalancer has
+    /// moved them. The move continues if the client stops waiting.
     pub(crate) async fn until_moved(
         &mut self,
         new: &SetTier,
@@ -160,7 +162,7 @@ impl Session {
             session.catalog().table(new.table.oid).map(|table| (table.clusters.clone(), table.spread.clone()))
         };
         let mut has_stood = Duration::ZERO;
-        // Other tables may go on moving for long, or not at all while somebody holds them.
+        // Wait only for this table. Other tables may take long, or be blocked by locks.
         let reason = loop {
             let (before, had_arrived) = (place(self), !is_outside(self));
             if let Ok(ended) = self.interruptible(deadline, self.core.within(LOOK, &mut moves)).await? {
@@ -179,7 +181,7 @@ impl Session {
         Ok(self.begin_statement()?)
     }
 
-    /// Writes rows of a table on the clusters that they belong to.
+    /// Inserts existing rows of a table on the replica sets that own them.
     pub(crate) async fn load(
         &mut self,
         load: &Load,
@@ -190,13 +192,13 @@ impl Session {
             return Ok(());
         }
         let sent = self.send_silently(&load.table, &load.columns, rows, deadline).await;
-        // Constraints know these rows.
+        // These rows have already passed the constraint checks.
         self.far.heard.clear();
         sent
     }
 }
 
-/// A table at its new place, and the columns that come with the rows.
+/// The target of moved rows: the table with its new placement, and the columns that the rows contain.
 pub(crate) struct Load {
     table: Arc<Table>,
     columns: Vec<usize>,
@@ -207,15 +209,15 @@ impl Load {
         Self { columns: Self::columns_of(&table), table }
     }
 
-    /// All that are not computed from others.
+    /// Returns all columns that are not generated.
     pub(super) fn columns_of(table: &Table) -> Vec<usize> {
         table.live_columns().filter(|(_, column)| !column.generated).map(|(position, _)| position).collect()
     }
 }
 
-/// Is a foreign key of a table that has moved one between clusters?
+/// Returns whether the coordinator must enforce a foreign key after one of its tables has moved.
 pub(crate) fn parts(own: &Table, key: &ForeignKey, target: &Table) -> bool {
     let is_here = own.clusters.is_empty() && target.clusters.is_empty();
-    // Where both were kept together, they are not any more, or their cluster has forgotten the constraint.
+    // Tables that were co-located are now either separated, or their replica set has dropped the constraint.
     !is_here && (key.target != own.oid || is_apart(own, key, target))
 }

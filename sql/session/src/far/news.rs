@@ -1,15 +1,17 @@
-//! What clusters have not heard yet.
+//! Pending commit notifications.
 //!
-//! A transaction has committed before the clusters that took part hear of it. So a statement for one of them waits until it has heard what was
-//! decided before about the rows that the statement is about; or all, where later statements of the same transaction will see no more.
+//! A distributed transaction commits before its participants are notified. A statement sent to a replica set therefore
+//! waits until that replica set has received all earlier commit decisions affecting the statement's rows. It waits for
+//! all decisions if later statements of its transaction will reuse its snapshot.
 //!
-//! What is decided while that statement is on its way it may see or not. But it must not miss one transaction and see another one that came
-//! after it. So as long as its snapshot is still to be taken ([`Glance`]), nothing commits on the cluster ahead of news about its rows:
+//! A statement may or may not see a transaction that commits while the statement is in flight. But it must not miss one
+//! transaction and see a later one. Until the statement has taken its snapshot ([`Glance`]), no commit on that replica
+//! set may therefore overtake a pending notification about the statement's rows:
 //!
 //! ```text
-//!   reader    has waited for all news ......................... snapshot: sees neither, the first, or both
-//!   first       commits, is answered ........ cluster hears
-//!   second                      begins, waits ............... commits
+//!   reader    has waited for all notifications ................. snapshot: sees neither, the first, or both
+//!   first       commits, is acknowledged ..... set is notified
+//!   second                      begins, waits ................ commits
 //! ```
 
 use std::cell::{Cell, RefCell};
@@ -25,7 +27,8 @@ use super::clearance::Clearance;
 use super::join::Joined;
 use crate::core::Core;
 
-/// Rows that a statement is about, or that a transaction may have changed: by table, and there by hashes of their keys; `None`: any.
+/// A conservative set of the rows that a statement accesses or a transaction has changed. It holds key hashes per
+/// table, where `None` means any row of that table.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Rows {
     any: bool,
@@ -33,12 +36,12 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Whatever there is.
+    /// Returns the set of all rows.
     pub(super) fn any() -> Self {
         Self { any: true, tables: BTreeMap::new() }
     }
 
-    /// One row of a table, by its key, or any of them.
+    /// Adds the row with this key, or all rows of the table if `key` is `None`.
     pub(super) fn add(&mut self, table: Oid, key: Option<&[u8]>) {
         match (self.tables.entry(table).or_insert_with(|| Some(BTreeSet::new())), key) {
             (Some(keys), Some(key)) => drop(keys.insert(crc32c::crc32c(key))),
@@ -57,7 +60,7 @@ impl Rows {
         }
     }
 
-    /// Is it a single row? Whoever sees no more sees a moment.
+    /// Returns whether the set is a single row. A read of one row is always consistent.
     pub(super) fn is_one(&self) -> bool {
         let is_one_key = |keys: &Option<BTreeSet<u32>>| keys.as_ref().is_some_and(|keys| keys.len() == 1);
         !self.any && self.tables.len() == 1 && self.tables.values().all(is_one_key)
@@ -73,38 +76,39 @@ impl Rows {
     }
 }
 
-/// A transaction that has committed.
+/// A committed transaction whose notification is pending.
 struct Committed {
     name: String,
     changed: Rc<Rows>,
 }
 
-/// Decisions on their way.
+/// The commit decisions that replica sets have not acknowledged yet.
 #[derive(Default)]
 pub(super) struct News {
-    /// By cluster: transactions that it has not heard of, in their order.
+    /// The pending notifications of each replica set, by commit sequence number.
     owed: RefCell<BTreeMap<Arc<str>, BTreeMap<u64, Committed>>>,
-    /// How many there were.
+    /// Number of distributed commits so far, which is also the last sequence number.
     pub(super) count: Cell<u64>,
-    /// Clusters that have said since the start what they have promised.
+    /// Replica sets whose prepared transactions have been resolved since startup, or since the last failed rollback.
     trusted: RefCell<BTreeSet<Arc<str>>>,
-    /// Clusters whose rows are known to be this database's.
+    /// Replica sets whose tables have been verified to belong to this database.
     ours: RefCell<BTreeSet<Arc<str>>>,
-    /// Statements that are on their way to a snapshot.
+    /// Statements in flight that have not taken their remote snapshot yet.
     glances: RefCell<Vec<Rc<Sight>>>,
     pub(super) change: Notify,
-    /// Other cores speak to shards only while there are none.
+    /// The fast-path gate, which is open only while no notification is pending for a shard of this server.
     pub(super) clearance: Arc<Clearance>,
 }
 
-/// What a statement is about to look at, and how many transactions had committed when it set out.
+/// The rows that a statement in flight will read, and the commit sequence number at which it was sent.
 struct Sight {
     cluster: Arc<str>,
     rows: Rows,
     upto: u64,
 }
 
-/// As long as this is there, a cluster may take the snapshot for a statement at any moment.
+/// Registers a statement in flight. While this guard exists, the replica set may take the statement's snapshot at any
+/// time.
 pub(super) struct Glance {
     core: Rc<Core>,
     sight: Rc<Sight>,
@@ -129,18 +133,18 @@ impl Drop for Glance {
     }
 }
 
-/// What a cluster knows.
+/// Whether a replica set has received the commit decisions that a statement needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Knows {
     All,
-    /// The rest is on its way.
+    /// The missing notifications are being delivered.
     Soon,
-    /// Nobody is about to tell it.
+    /// No task is delivering the missing notifications, or the replica set's state is unknown. The resolver must run.
     Perhaps,
 }
 
 impl News {
-    /// A transaction is about to commit, and these clusters must hear of it. Answers how many there were before it.
+    /// Queues the notifications for a transaction that is about to commit. Returns the number of earlier commits.
     pub(super) fn owe(&self, parts: &[Joined], name: &str, changed: Rows) -> u64 {
         self.clearance.withdraw();
         let before = self.count.replace(self.count.get() + 1);
@@ -153,7 +157,8 @@ impl News {
         before
     }
 
-    /// Waits until something may commit on a cluster that comes after so many transactions: nobody could see it and miss one of them.
+    /// Waits until a commit that follows the first `upto` may apply on a replica set, because no reader could see it
+    /// and miss one of those.
     pub(super) async fn until_in_turn(&self, cluster: &str, upto: u64) {
         loop {
             let change = self.change.notified();
@@ -164,7 +169,7 @@ impl News {
         }
     }
 
-    /// Might a statement that is on its way to a cluster miss one of the first so many transactions?
+    /// Returns whether a statement in flight to a replica set could miss one of the first `upto` commits.
     fn may_be_missed(&self, cluster: &str, upto: u64) -> bool {
         let owed = self.owed.borrow();
         let Some(owed) = owed.get(cluster) else { return false };
@@ -176,7 +181,7 @@ impl News {
         self.glances.borrow().iter().any(misses)
     }
 
-    /// It has not committed after all.
+    /// Cancels the notifications of a transaction that did not commit after all.
     pub(super) fn forgive(&self, name: &str) {
         self.owed.borrow_mut().values_mut().for_each(|names| names.retain(|_, owed| owed.name != name));
         self.changed();
@@ -193,23 +198,24 @@ impl News {
         self.change.notify_waiters();
     }
 
-    /// Has it been looked whether a cluster's rows are this database's?
+    /// Returns whether a replica set's tables have been verified to belong to this database.
     pub(super) fn is_ours(&self, cluster: &str) -> bool {
         self.ours.borrow().contains(cluster)
     }
 
-    /// They are.
+    /// Records that a replica set's tables belong to this database.
     pub(super) fn note_ours(&self, cluster: &Arc<str>) {
         self.ours.borrow_mut().insert(cluster.clone());
     }
 
-    /// A cluster may have promised something that nobody here counts on.
+    /// Records that a replica set may have a prepared transaction that the coordinator no longer tracks.
     pub(super) fn distrust(&self, cluster: &str) {
         self.clearance.withdraw();
         self.trusted.borrow_mut().remove(cluster);
     }
 
-    /// A cluster has been told everything up to this one, except for what somebody is at work on.
+    /// Records that the resolver has delivered all decisions up to `upto` to a replica set, except those of `running`
+    /// transactions.
     pub(super) fn trust(&self, cluster: &Arc<str>, upto: u64, running: &BTreeSet<String>) {
         if let Some(names) = self.owed.borrow_mut().get_mut(cluster) {
             names.retain(|number, owed| *number > upto || running.contains(&owed.name));
@@ -218,7 +224,7 @@ impl News {
         self.changed();
     }
 
-    /// Does a cluster know what has become of these rows up to this transaction?
+    /// Returns whether a replica set has received all decisions up to `upto` that affect these rows.
     pub(super) fn knows(&self, cluster: &str, upto: u64, rows: &Rows, running: &BTreeSet<String>) -> Knows {
         if !self.trusted.borrow().contains(cluster) {
             return Knows::Perhaps;

@@ -1,5 +1,5 @@
-//! Queries of one table, or of several whose rows stand together: every cluster answers for its own rows, and only the answers are put
-//! together here.
+//! Scatter-gather queries on one sharded table, or on co-located tables. Each replica set evaluates the query on its
+//! own rows, and the coordinator merges the partial results.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -25,20 +25,20 @@ use crate::prepared::Prepared;
 use crate::session::Session;
 use crate::stages::part;
 
-/// How the answers are put together.
+/// How the coordinator merges partial results.
 pub(super) enum Merge {
-    /// One after the other.
+    /// Concatenates them.
     Append,
-    /// In order, and no more than so many.
+    /// Sorts the rows and applies the limit.
     Sort { order: Vec<SortKey>, limit: Option<usize> },
-    /// Groups of all clusters, column by column.
+    /// Combines equal groups column by column, and sorts them.
     Groups { columns: Vec<Combine>, order: Vec<SortKey> },
-    /// Parts of groups, and the rest of the query over them.
+    /// Combines the partial aggregates of a rewritten query, and evaluates the rest of the query on them.
     Parts(GroupsApart),
 }
 
 impl Session {
-    /// How the answers of several clusters to a statement of this text make up the answer. `None`: not at all.
+    /// Returns how to merge the results of several replica sets for a statement, or `None` if they cannot be merged.
     pub(super) fn merge_of(
         &mut self,
         statement: &mut Statement,
@@ -55,7 +55,7 @@ impl Session {
         }
     }
 
-    /// Where the answers to the query as it stands are enough.
+    /// Plans a merge for which the replica sets run the unchanged query.
     fn merge_of_answers(&self, query: &Query, params: &[Datum]) -> Result<Option<Merge>, SqlError> {
         let Query { body: Body::Select(select), offset: None, with_ties: false, .. } = query else { return Ok(None) };
         let order = query.order_by.clone();
@@ -79,7 +79,7 @@ impl Session {
         })
     }
 
-    /// Where clusters can compute parts of a query's groups.
+    /// Plans a merge for which the replica sets compute partial aggregates.
     fn merge_of_parts(&mut self, query: &Query, prepared: &Prepared) -> Result<Option<Merge>, SqlError> {
         let text = prepared.text_as_bound();
         let (catalog, settings) = (self.catalog(), self.bind_settings());
@@ -89,13 +89,13 @@ impl Session {
         };
         let Some(apart) = apart.filter(has_keys) else { return Ok(None) };
         let types: Vec<TypeId> = prepared.params().iter().map(|ty| ty.id).collect();
-        // It is a new text: does it say what was meant?
+        // Bind the rewritten text to verify that it computes the intended partial aggregates.
         let asks = self.prepare_one(&apart.text, &types);
         let is_right = asks.is_ok_and(|asks| asks.query().is_some_and(|other| query.has_parts_in(other)));
         Ok((is_right && apart.rest(query, Vec::new())?.is_some()).then_some(Merge::Parts(apart)))
     }
 
-    /// The rest of a query whose groups clusters have computed in parts.
+    /// Fetches and combines partial aggregates. Returns the rest of the query, which reads the combined groups.
     pub(super) async fn rest_over_parts(
         &mut self,
         prepared: &Prepared,
@@ -116,7 +116,7 @@ impl Session {
         Ok(self.left_here(part(prepared, Statement::Query(Box::new(rest)))?))
     }
 
-    /// The answers of all clusters, put together.
+    /// Runs a query on these replica sets and merges the results.
     pub(super) async fn merged(
         &mut self,
         sets: &[Arc<str>],
@@ -137,7 +137,7 @@ impl Session {
         Ok(rows)
     }
 
-    /// What one cluster answers, as long as it is not too much.
+    /// Collects the rows that one replica set returns for a statement. Fails if there are more than `most`.
     pub(super) async fn answers_of(
         &mut self,
         set: &Arc<str>,
@@ -164,10 +164,11 @@ impl Session {
     }
 }
 
-/// Does each row that a query finds come from one table's rows, and all that they are joined with stand on the same cluster?
+/// Returns whether each row of the query's join derives from one row of a driving table, and only from rows on the same
+/// replica set.
 fn is_local(statement: &mut Statement) -> bool {
     let mut mentions = statement.mentions();
-    // They are everywhere.
+    // Every replica set has the global tables.
     mentions.retain(|mention| mention.table.copies.is_empty());
     let Statement::Query(query) = &*statement else { return false };
     let Query { with, body: Body::Select(select), .. } = &**query else { return false };
@@ -177,7 +178,7 @@ fn is_local(statement: &mut Statement) -> bool {
     mentions.len() == 1 || are_together(statement, &mentions)
 }
 
-/// Are the tables' rows spread alike, and joined by what decides where they are?
+/// Returns whether the tables have the same placement and are joined on their distribution keys.
 fn are_together(statement: &mut Statement, mentions: &[Mention]) -> bool {
     let first = &mentions[0].table;
     let is_alike = |mention: &Mention| mention.table.spread == first.spread && mention.table.clusters == first.clusters;
@@ -185,7 +186,8 @@ fn are_together(statement: &mut Statement, mentions: &[Mention]) -> bool {
     first.spread.is_some() && mentions.iter().all(is_alike) && statement.joins_by(&relations)
 }
 
-/// What becomes of each column, where all keys are among them and all aggregates can go on.
+/// Returns how to combine each output column, if the output has all grouping keys and all its aggregates can be
+/// combined.
 fn combined(select: &Select, grouping: &Grouping) -> Option<Vec<Combine>> {
     let mut keys = vec![false; grouping.keys.len()];
     let column = |target: &cairn_sql_binder::tree::Target| match &target.expr {

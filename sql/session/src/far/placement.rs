@@ -45,7 +45,8 @@ pub(crate) struct Placement {
 }
 
 impl Placement {
-    /// Has the rebalancer changed this table's catalog row since the snapshot? That is no serialization conflict.
+    /// Returns whether the rebalancer has changed this table's catalog row since the snapshot. That is not a
+    /// serialization conflict.
     pub(crate) fn covers(&self, table: Oid) -> bool {
         self.tables.contains(&table)
     }
@@ -57,18 +58,19 @@ impl DistributedSnapshot {
         Self { database, catalog, names: RefCell::default(), has_reader: Cell::new(false), cached }
     }
 
-    /// Does the snapshot find rows of this table on this replica set?
+    /// Returns whether the snapshot finds rows of this table on this replica set.
     pub(super) fn reads(&self, database: Oid, table: Oid, set: &Arc<str>) -> bool {
         let table = self.catalog.table(table).filter(|_| self.database == database);
         table.is_some_and(|table| without_empty_sets(table).clusters.contains(set))
     }
 
-    /// Is the snapshot open on this replica set?
+    /// Returns whether the snapshot is open on this replica set.
     pub(super) fn is_open_on(&self, set: &str) -> bool {
         self.catalog.has_rows_on(set)
     }
 
-    /// `None` if no table was rebalanced between the snapshot and the `newest` catalog.
+    /// Returns the snapshot's placement applied to the `newest` catalog, or `None` if no table was rebalanced in
+    /// between.
     fn placement(&self, newest: Arc<Catalog>) -> Option<Rc<Placement>> {
         let mut cached = self.cached.borrow_mut();
         if !Arc::ptr_eq(&cached.0, &newest) {
@@ -84,7 +86,8 @@ impl DistributedSnapshot {
         cached.1.clone()
     }
 
-    /// The newest definition of a table with its placement at the snapshot, if only the rebalancer has rewritten it.
+    /// Returns the newest definition of a table with its placement at the snapshot, if only the rebalancer has
+    /// rewritten it.
     fn restore(&self, now: &Table, newest: &Catalog) -> Option<Table> {
         let then = self.catalog.table(now.oid).filter(|then| then.rewritten_at < now.rewritten_at)?;
         if self.catalog.rewritten_by_ddl_at(then) != newest.rewritten_by_ddl_at(now)
@@ -99,7 +102,8 @@ impl DistributedSnapshot {
     }
 }
 
-/// The same placement without the replica sets that have no rows: the table may be dropped from those at any time.
+/// Returns the same placement without the replica sets that have no rows, from which the table may be dropped at any
+/// time.
 fn without_empty_sets(table: &Table) -> Table {
     let mut table = table.clone();
     let Some(spread) = &mut table.spread else { return table };
@@ -154,7 +158,7 @@ impl Drop for ClosedGate {
     }
 }
 
-/// The sessions whose READ ONLY snapshots satisfy a condition.
+/// Returns the sessions whose READ ONLY snapshots satisfy a condition.
 pub(super) fn snapshot_readers(core: &Core, matches: impl Fn(&Rc<DistributedSnapshot>) -> bool) -> Vec<i32> {
     let snapshots = core.undertakings.shared.borrow();
     let found = snapshots.iter().filter(|(_, snapshot)| snapshot.has_reader.get() && matches(snapshot));
@@ -188,7 +192,7 @@ pub(super) async fn outlast_snapshots(
 }
 
 impl Session {
-    /// The older placement that the running transaction reads with, if there is one.
+    /// Returns the older placement that the current transaction reads with, if there is one.
     #[inline]
     pub(crate) fn snapshot_placement(&self) -> Option<Rc<Placement>> {
         let own = self.far.shares.as_ref().filter(|_| self.far.opened).map(|shares| &shares.snapshot);
@@ -200,7 +204,7 @@ impl Session {
     }
 
     /// Requests a table lock. `LOCK TABLE ... IN ACCESS SHARE MODE NOWAIT`, which the workers of a parallel `pg_dump`
-    /// send, does wait if only the rebalancer is in its way: that holds or requests a lock for a short time.
+    /// send, does wait if the rebalancer is the only blocker, because its locks are short.
     pub(crate) fn request_table_lock(&mut self, table: Oid, mode: LockMode, wait: Wait) -> Result<Lock, TxnError> {
         let (key, objects) = (table_lock_key(table), self.database.home.objects);
         let is_rebalanced = self.snapshot_placement().is_some_and(|placement| placement.covers(table));

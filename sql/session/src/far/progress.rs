@@ -30,7 +30,7 @@ pub(super) struct Rebalancer {
     /// The transaction of the running step.
     pub(super) txn: Cell<Option<TxnId>>,
     pub(super) gate: SnapshotGate,
-    /// By database and table.
+    /// The record of each table, by database and table.
     records: RefCell<BTreeMap<(Oid, Oid), Record>>,
 }
 
@@ -46,7 +46,7 @@ struct Record {
     error: Option<String>,
 }
 
-/// How far the rebalancer has come through the rows of a table.
+/// The rebalancer's progress through the rows of a table.
 #[derive(Clone)]
 pub(super) struct Scan {
     /// The position that the counts belong to.
@@ -57,7 +57,7 @@ pub(super) struct Scan {
 }
 
 impl Rebalancer {
-    /// The counts for a table, unless they belong to another position, as after a failed commit.
+    /// Returns the counts for a table, unless they belong to another position, as after a failed commit.
     pub(super) fn scan(&self, database: Oid, table: Oid, position: &Moving) -> Option<Scan> {
         let scan = self.records.borrow().get(&(database, table))?.scan.clone();
         scan.filter(|scan| scan.position == *position)
@@ -75,7 +75,7 @@ impl Rebalancer {
         self.update(database, tables, |record| *record = Record { scan: record.scan.take(), ..Record::default() });
     }
 
-    /// `error` is `None` if the step only lost against other transactions.
+    /// Records a failed step. `error` is `None` if the step only conflicted with other transactions.
     pub(super) fn record_failure(&self, database: Oid, tables: &[Arc<Table>], error: Option<&str>) {
         self.update(database, tables, |record| (record.is_copying, record.error) = (false, error.map(str::to_owned)));
     }
@@ -102,7 +102,7 @@ impl Core {
         self.undertakings.rebalancer.update(database, tables, |record| record.blockers.clone_from(&blockers));
     }
 
-    /// Runs beside a step, and records whose locks it waits for.
+    /// Runs concurrently with a step, and records whose locks it waits for.
     pub(super) async fn watch_blockers(&self, database: Oid, tables: &[Arc<Table>]) -> Infallible {
         let mut previous: Vec<TxnId> = Vec::new();
         loop {
@@ -117,7 +117,7 @@ impl Core {
         }
     }
 
-    /// The tables of a database whose rows are moving or due to move.
+    /// Returns the tables of a database whose rows are moving or due to move.
     pub(crate) fn table_moves(&self, database: Oid, catalog: &Catalog) -> BTreeMap<Oid, TableMove> {
         let (tiers, sessions) = (self.far_tiers(), self.sessions.all());
         let records = self.undertakings.rebalancer.records.borrow();
@@ -144,12 +144,12 @@ impl Core {
         catalog.tables().filter_map(describe).collect()
     }
 
-    /// The tiers whose rows are moving or due to move.
+    /// Returns the tiers whose rows are moving or due to move.
     pub fn rebalancing(&self) -> Vec<Rebalancing> {
         self.moves_by_tier().into_iter().map(|(tier, moves)| summarize(tier, &moves)).collect()
     }
 
-    /// The lines of `cairn status` about rebalancing.
+    /// Returns the lines of `cairn status` about rebalancing.
     pub fn notes_on_tiers(&self) -> Vec<String> {
         let (mut notes, mut has_error) = (Vec::new(), false);
         for (tier, moves) in self.moves_by_tier() {
@@ -191,7 +191,7 @@ impl Core {
         by_tier
     }
 
-    /// One line for each of these sessions.
+    /// Returns one status line for each of these blocking sessions.
     fn describe_blockers(&self, subject: &str, processes: &[i32]) -> Vec<String> {
         let line = |session: &Presence| {
             let seconds = (self.now() - session.transaction_began.get()).max(0) / 1_000_000;
@@ -209,7 +209,7 @@ impl Core {
     }
 }
 
-/// What remains to be done for a table under the current weights.
+/// Returns what remains to be done for a table under the current weights.
 fn planned_move(table: &Table, tier: &FarTier, record: &Record) -> Option<TableMove> {
     let buckets = |sets: &[Arc<str>], sizes: Vec<u16>| -> Vec<_> { sets.iter().cloned().zip(sizes).collect() };
     match &table.spread {
@@ -238,7 +238,7 @@ fn planned_move(table: &Table, tier: &FarTier, record: &Record) -> Option<TableM
     }
 }
 
-/// The moves of one tier's tables, taken together.
+/// Summarizes the moves of one tier's tables.
 fn summarize(tier: String, moves: &[TableMove]) -> Rebalancing {
     let blockers: BTreeSet<i32> = moves.iter().flat_map(|one| one.blocking_pids.iter().copied()).collect();
     let total = TableMove {

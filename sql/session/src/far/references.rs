@@ -1,11 +1,12 @@
-//! Foreign keys whose rows may be on different clusters: looked after as PostgreSQL does, by statements of the same transaction.
+//! Cross-shard foreign keys. As in PostgreSQL, they are enforced by queries in the same transaction.
 //!
 //! ```text
-//!   child came, or refers to another   SELECT ... FROM parent ... FOR KEY SHARE     there it is, and stays until the end
-//!   parent went, or has another key    SELECT, DELETE or UPDATE ... of its children, on all their clusters
+//!   child inserted, or its key changed    SELECT ... FROM parent ... FOR KEY SHARE
+//!   parent deleted, or its key changed    SELECT, DELETE or UPDATE of its children, on all their replica sets
 //! ```
-//! Both meet in the lock on the parent's row: who takes it away waits for the transactions that refer to it, and sees their rows; who comes
-//! later finds no parent.
+//!
+//! The lock on the parent row serializes the two. A transaction that removes the parent waits for those that reference
+//! it, and then sees their rows. A transaction that comes later finds no parent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,36 +33,37 @@ use super::spread::{columns, names, parameters, set_of, whole_row};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Values that one statement takes along.
+/// Maximum number of keys per statement.
 const VALUES_AT_ONCE: usize = 1_000;
 
-/// The values of a key, by their bytes.
+/// A set of key values, indexed by their encoding.
 type Values = BTreeMap<Vec<u8>, Vec<Datum>>;
 
-/// A reference that has to hold when the transaction commits.
+/// A deferred foreign key check.
 pub(super) struct Due {
-    /// The foreign key and the table that has it.
+    /// The referencing table and its foreign key.
     key: (Oid, Oid),
     values: Values,
-    /// The parent went.
+    /// The check is for removed parent keys, not for new child rows.
     is_gone: bool,
-    /// It was found to hold behind so many savepoints. Going back to one of these may take back what made it hold.
+    /// The savepoint depth at which the check has passed, if it has. A rollback to one of those savepoints makes it
+    /// pending again.
     held: Option<usize>,
 }
 
 impl Branches {
-    /// How many references wait: for a savepoint to remember.
+    /// Returns the number of deferred checks, for a savepoint to record.
     pub(crate) fn count_due(&self) -> usize {
         self.due.len()
     }
 
-    /// The transaction goes back to one of its savepoints, which remembers this count.
+    /// Restores the deferred checks after a rollback to a savepoint, which recorded `count`.
     pub(crate) fn take_back_due(&mut self, savepoint: usize, count: usize) {
         self.due.truncate(count);
         self.due.iter_mut().for_each(|due| due.held = due.held.filter(|savepoints| *savepoints <= savepoint));
     }
 
-    /// Have references of changed rows of a table still to be looked at?
+    /// Returns whether changes of a table have pending deferred checks.
     pub(crate) fn has_due(&self, table: &Table) -> bool {
         let is_of_table =
             |due: &Due| if due.is_gone { table.referenced_by.contains(&due.key) } else { due.key.0 == table.oid };
@@ -69,10 +71,10 @@ impl Branches {
     }
 }
 
-/// A key that rows may refer to, and that its row has no more.
+/// A referenced key that was removed by deleting or updating its row.
 struct Gone {
     old: Vec<Datum>,
-    /// What the row has instead, if that is known.
+    /// The row's new key, if it is known.
     new: Option<Vec<Datum>>,
     /// The row was deleted.
     deletes: bool,
@@ -96,7 +98,8 @@ impl Gone {
 }
 
 impl Session {
-    /// Looks for the rows that changed ones refer to, and after those that refer to changed ones.
+    /// Enforces the foreign keys of changed rows: checks that their parents exist, and runs the referential actions on
+    /// their children.
     pub(super) async fn settle_references(
         &mut self,
         concern: &Concern,
@@ -132,7 +135,7 @@ impl Session {
         Ok(())
     }
 
-    /// The values by which a row refers to another; `None`: it refers to none.
+    /// Returns the foreign key values of a row, or `None` if it references no row. Enforces MATCH FULL.
     fn referring(&self, table: &Arc<Table>, key: &ForeignKey, row: &[Datum]) -> Result<Option<Vec<Datum>>, SqlError> {
         let values = values_of(row, &key.columns);
         if values.is_none() && key.match_full && key.columns.iter().any(|column| !row[*column].is_null()) {
@@ -142,7 +145,7 @@ impl Session {
         Ok(values)
     }
 
-    /// Leaves it for the end of the transaction, where the constraint says so.
+    /// Queues the check if the constraint is deferred. Returns whether it is.
     fn put_off(&mut self, table: &Table, key: &ForeignKey, values: &mut Values, is_gone: bool) -> bool {
         let deferred = |active: &crate::block::Active| active.deferrals.is_deferred(key.oid, key.deferral);
         if !self.state.active_ref().is_some_and(deferred) {
@@ -158,7 +161,7 @@ impl Session {
         true
     }
 
-    /// Looks at what was put off; `at_end`: whatever was set since.
+    /// Runs the deferred checks whose constraints are now immediate. With `at_end`, runs all of them.
     pub(crate) async fn settle_due_apart(&mut self, at_end: bool, deadline: Option<Instant>) -> Result<(), Failure> {
         let savepoints = self.state.active_ref().map_or(0, |active| active.savepoints.len());
         for at in 0..self.far.due.len() {
@@ -203,7 +206,7 @@ impl Session {
         self.with_eval(|context| Ok(apart::still_referenced(parent, values, child, key, &catalog, context)))
     }
 
-    /// Which of these values no row has that a foreign key refers to. The others' rows stay.
+    /// Returns the foreign key values that have no parent row. Locks the parents of the others.
     pub(super) async fn missing_parents(
         &mut self,
         key: &ForeignKey,
@@ -213,7 +216,7 @@ impl Session {
         let mut missing = wanted.clone();
         let target = self.share_table(key.target, deadline).await?;
         let types: Vec<TypeId> = key.target_columns.iter().map(|column| target.columns[*column].ty.id).collect();
-        // By the bytes that the target has for them.
+        // Index the values by their encoding in the referenced columns' types.
         let mut there: BTreeMap<Vec<u8>, (&Vec<u8>, Vec<Datum>)> = BTreeMap::new();
         for (own, values) in wanted {
             if let Some(values) = in_types(values, &types) {
@@ -271,7 +274,7 @@ impl Session {
         Ok(missing)
     }
 
-    /// Some values of these that a row refers to.
+    /// Returns one of these key values that a child row references, if there is any.
     async fn first_referring(
         &mut self,
         child: &Arc<Table>,
@@ -296,7 +299,7 @@ impl Session {
         Ok(None)
     }
 
-    /// Looks after the rows of a table that refer to changed ones.
+    /// Runs the referential actions of one foreign key for changed parent rows.
     async fn settle_children(
         &mut self,
         table: &Arc<Table>,
@@ -336,14 +339,15 @@ impl Session {
             let old = one(child, key, &own)?;
             self.update_children(child, key, own, &gone, &types, deadline).await?;
             if gone.action(key) == ForeignAction::SetDefault {
-                // The default may be the key that has gone.
+                // The default may equal the removed key.
                 self.check_no_children(table, child, key, old, false, deadline).await?;
             }
         }
         Ok(())
     }
 
-    /// 23503 if rows refer to keys that are gone. `restricts`: whoever has taken such a key meanwhile.
+    /// Fails with 23503 if child rows reference removed keys. With `restricts`, it does so even if another parent row
+    /// now has the key.
     async fn check_no_children(
         &mut self,
         table: &Arc<Table>,
@@ -356,14 +360,14 @@ impl Session {
         if gone.is_empty() || (!restricts && self.put_off(child, key, &mut gone, true)) {
             return Ok(());
         }
-        // Another row of the statement may have taken the key.
+        // Another row of the statement may now have the key.
         let missing = if restricts { gone } else { self.missing_parents(key, &gone, deadline).await? };
         let Some(values) = self.first_referring(child, key, &missing, deadline).await? else { return Ok(()) };
         self.check_reads_of([child.oid, table.oid], deadline).await?;
         Err(self.still_referenced(table, &values, child, key)?.into())
     }
 
-    /// Lets rows follow a key that has changed, or refer to nothing.
+    /// Applies ON UPDATE CASCADE, SET NULL or SET DEFAULT to the children of one removed key.
     async fn update_children(
         &mut self,
         child: &Arc<Table>,
@@ -402,11 +406,11 @@ impl Session {
                 SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
             })?);
         }
-        // New values have the types of the old ones.
+        // The new values have the same types as the old ones.
         self.ask_table(child, None, &key.columns, &text, types, &[values], &[], deadline).await.map(drop)
     }
 
-    /// Looks at the rows that were there before a foreign key, if their clusters cannot.
+    /// Validates existing rows against the cross-shard foreign keys that an ALTER TABLE adds, validates or retypes.
     pub(super) async fn check_new_references(&mut self, ddl: &Ddl, deadline: Option<Instant>) -> Result<(), Failure> {
         let Ddl::AlterTable { table, actions, .. } = ddl else { return Ok(()) };
         let catalog = self.catalog();
@@ -430,7 +434,8 @@ impl Session {
         for (table, key) in keys {
             self.outlast_commits(std::slice::from_ref(table), deadline).await?;
             self.see_all_rows(table.oid)?;
-            // Such a transaction sees each cluster from another moment on: parents must be no older than their children.
+            // A SERIALIZABLE transaction has a different snapshot on each replica set. That of the parents must not be
+            // older than that of the children.
             if self.state.active_ref().is_some_and(|active| active.isolation == IsolationLevel::Serializable) {
                 let parent = catalog.table(key.target).cloned();
                 self.see_all_rows_there(parent.as_slice(), "ACCESS SHARE", deadline).await?;
@@ -473,7 +478,8 @@ impl Session {
         Ok(())
     }
 
-    /// Runs a statement about one table wherever its rows are, or on one of its clusters.
+    /// Runs a statement on one table, locally or on all its replica sets. If `set` is given, runs it only on that
+    /// replica set.
     #[expect(clippy::too_many_arguments, reason = "a statement, its values, its answers")]
     async fn ask_table(
         &mut self,
@@ -500,7 +506,8 @@ impl Session {
         let values = self.binary(all_types.zip(rows.iter().flatten()))?;
         let mut found = Vec::new();
         let changes = !text.starts_with("SELECT");
-        // A parent must stay until its child has committed, also if its cluster dies meanwhile: so that takes part.
+        // The parent's lock must last until the child commits, even if its replica set crashes. That replica set must
+        // therefore prepare.
         let works = changes || text.ends_with("FOR KEY SHARE");
         let is_keyed = !changes && set.is_some() && key_columns == table.primary_key();
         self.far.about = match is_keyed {
@@ -521,12 +528,12 @@ impl Session {
     }
 }
 
-/// The values of a key's columns; `None` when one is NULL: such a row refers to nothing.
+/// Returns the values of a key's columns, or `None` if one is NULL and the row references nothing.
 fn values_of(row: &[Datum], columns: &[usize]) -> Option<Vec<Datum>> {
     columns.iter().map(|column| Some(row[*column].clone()).filter(|value| !value.is_null())).collect()
 }
 
-/// The same values in the types of other columns, if these can have them.
+/// Converts values to other types, if those can represent them exactly.
 fn in_types(values: &[Datum], types: &[TypeId]) -> Option<Vec<Datum>> {
     let exact = values.iter().zip(types).map(|(value, ty)| match KeyValue::of(value.clone(), *ty) {
         KeyValue::Exact(value) => Some(value),
@@ -535,7 +542,7 @@ fn in_types(values: &[Datum], types: &[TypeId]) -> Option<Vec<Datum>> {
     exact.collect()
 }
 
-/// The condition that rows refer to some keys.
+/// Builds the condition that matches the child rows of `keys` parameter rows.
 fn refer_to(child: &Table, key: &ForeignKey, keys: usize) -> String {
     format!("({}) IN ({})", names(child, &key.columns), parameters(keys, key.columns.len(), 0))
 }

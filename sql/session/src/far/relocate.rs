@@ -1,6 +1,7 @@
-//! Rows whose distribution key changes go to the cluster that has it now.
+//! Row movement after an update of the distribution key.
 //!
-//! The statement changes them where they are. Their cluster tells of them (see `concerns`), and they follow in the same transaction.
+//! The statement updates the rows in place, and their replica set reports the changes. The coordinator then moves the
+//! rows to their new owners in the same transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,13 +18,14 @@ use super::spread::{columns, names, parameters};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Rows that leave a cluster at a time.
+/// Maximum number of rows per DELETE.
 const ROWS_AT_ONCE: usize = 500;
 
-/// Rows that are not where they belong, by table and cluster: the values of their distribution keys.
+/// The distribution keys of misplaced rows, by table and current replica set.
 pub(super) type Strayed = BTreeMap<(Oid, Arc<str>), Vec<Vec<Datum>>>;
 
-/// 0A000 for a change of distribution keys while clusters look after foreign keys of their own rows.
+/// Fails with 0A000 if changing a table's distribution key could break a foreign key that its replica sets enforce
+/// locally.
 pub(super) fn check_free(table: &Table, session: &Session) -> Result<(), SqlError> {
     let catalog = session.catalog();
     let refers = |(other, key): &(Oid, Oid)| {
@@ -40,9 +42,9 @@ pub(super) fn check_free(table: &Table, session: &Session) -> Result<(), SqlErro
 }
 
 impl Session {
-    /// Brings rows where they belong.
+    /// Moves misplaced rows to the replica sets that own them.
     pub(super) async fn relocate(&mut self, strayed: Strayed, deadline: Option<Instant>) -> Result<(), Failure> {
-        // First all go, then all come: one may come to where another one was.
+        // Delete all rows before inserting any, because one may take the key that another had.
         let mut loads = Vec::new();
         for ((table, cluster), keys) in strayed {
             let Some(table) = self.catalog().table(table).cloned() else { continue };
@@ -69,7 +71,7 @@ impl Session {
         for (load, rows) in loads {
             self.load(&load, rows, deadline).await?;
         }
-        // That they went and came concerns nobody.
+        // Moving rows needs no constraint checks.
         self.far.heard.clear();
         Ok(())
     }

@@ -37,7 +37,7 @@ pub(super) struct ResolvedPath {
 }
 
 impl Session {
-    /// The settings for a remote session that has received `sent` so far.
+    /// Returns the settings for a remote session that has received `sent` so far.
     pub(super) fn remote_settings(&mut self, sent: &[(String, String)]) -> Result<Vec<(String, String)>, SqlError> {
         let forwarded = FORWARDED.iter().map(|name| Ok(((*name).to_owned(), self.settings.get(name)?)));
         let mut settings = forwarded.collect::<Result<Vec<_>, SqlError>>()?;
@@ -59,7 +59,7 @@ impl Session {
         {
             return Ok(known.resolved.clone());
         }
-        // The client's own identity, even while the session binds an internal statement as the owner.
+        // Use the client's own identity, even while the session binds an internal statement as the owner.
         let settings = BindSettings { identity: self.who().identity, ..self.bind_settings() };
         let catalog = self.catalog();
         let resolved =
@@ -70,7 +70,7 @@ impl Session {
     }
 }
 
-/// The command that gives a remote session these settings.
+/// Builds the command that applies these settings to a remote session.
 pub(super) fn set_command(settings: &[(String, String)]) -> String {
     let set = |(name, value): &(String, String)| format!("set_config({}, {}, false)", quoted(name), quoted(value));
     format!("SELECT {}", settings.iter().map(set).collect::<Vec<_>>().join(", "))

@@ -1,7 +1,8 @@
-//! What decides where a table's rows are has changed: a column of DISTRIBUTED BY has another type, or has gone. So all rows leave
-//! their clusters and go where they belong now, in the transaction that has changed it.
+//! Redistribution after DDL changes a table's distribution key, by retyping or dropping one of its columns. The
+//! coordinator removes all rows and inserts them at their new locations, in the transaction of the DDL.
 //!
-//! The same happens when a table `DISTRIBUTED BY PRIMARY KEY` gets its key after it was loaded, as in `pgbench -i`.
+//! The same happens when a table that is `DISTRIBUTED BY PRIMARY KEY` gets its key after it was loaded, as in `pgbench
+//! -i`.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -23,8 +24,8 @@ use crate::own_statement::Nobody;
 use crate::session::Session;
 
 impl Session {
-    /// The tables whose rows a statement has left at wrong places. Their clusters will not look after foreign keys any more, and they
-    /// are distributed by the columns that are left.
+    /// Returns the tables whose rows a DDL statement has left misplaced. Their distribution keys shrink to the
+    /// remaining columns, and the coordinator takes over their foreign keys.
     pub(super) async fn loosen_misplaced(
         &mut self,
         ddl: &Ddl,
@@ -54,8 +55,9 @@ impl Session {
         Ok(misplaced)
     }
 
-    /// A table that has just become sharded, placed like a new table with its key. `None` if its rows need not move, or
-    /// if the transaction has no snapshot of a replica set that it would need: then the rebalancer moves them later.
+    /// Places a table that has just become sharded like a new table with the same key. Returns `None` if its rows need
+    /// not move. Also returns `None` if the transaction lacks a snapshot of a required replica set; the rebalancer then
+    /// moves the rows later.
     fn first_placement(&self, table: &Table) -> Option<Table> {
         let (catalog, key) = (self.catalog(), types_of(table, columns(table)));
         let mut sharded = catalog.tables().filter(|other| other.spread.is_some() && other.oid != table.oid);
@@ -75,7 +77,7 @@ impl Session {
         (moves && can_write).then(|| Table { clusters, spread, ..table.clone() })
     }
 
-    /// Says in the catalog what decides from now on. Rows that were on their way will be at its end.
+    /// Stores a table's new distribution in the catalog. A rebalancing move in progress jumps to its target shares.
     pub(super) async fn distribute(
         &mut self,
         table: &Table,
@@ -88,7 +90,8 @@ impl Session {
             .await
     }
 
-    /// A table is somewhere else than those that foreign keys connect it with.
+    /// Stores a table's new placement in the catalog, and makes the coordinator enforce the foreign keys that are no
+    /// longer co-located.
     pub(super) async fn put_apart(&mut self, table: &Table, deadline: Option<Instant>) -> Result<(), Failure> {
         let change = |work: &mut Work<'_>| {
             let tag = work.set_tier(table, false)?;
@@ -97,13 +100,14 @@ impl Session {
         self.change_catalog(deadline, &mut Nobody, false, &[change]).await.map(drop)
     }
 
-    /// Brings all rows of a table where they belong. Where no column is left to say so, that is its first cluster.
+    /// Moves all rows of a table to the replica sets that own them. If no distribution column is left, all go to the
+    /// first replica set.
     pub(super) async fn spread_anew(&mut self, table: Oid, deadline: Option<Instant>) -> Result<(), Failure> {
         let before = self.catalog();
         let Some(mut table) = before.table(table).cloned() else { return Ok(()) };
         self.outlast_commits(std::slice::from_ref(&table), deadline).await?;
         let all = Load::columns_of(&table);
-        // Rows without columns are counted, too.
+        // Select a constant if there is no column, so that the number of rows is preserved.
         let (returned, types) = match all.is_empty() {
             true => ("true".to_owned(), vec![TypeId::BOOL]),
             false => (names(&table, &all), types_of(&table, &all)),
@@ -133,7 +137,7 @@ impl Session {
             let own = pile.clone();
             let rows = self.interruptible(deadline, self.core.analytics.compute(move || own.from(done))).await???;
             if rows.is_empty() {
-                // That they went and came concerns nobody.
+                // Moving rows needs no constraint checks.
                 self.far.forget();
                 return Ok(());
             }

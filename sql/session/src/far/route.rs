@@ -1,9 +1,9 @@
-//! Which clusters a statement has to ask, as far as it says which rows it is about.
+//! Shard pruning: derives from a statement's conditions which replica sets must run it.
 //!
 //! ```text
-//!   ... WHERE k = 7                 one cluster runs the statement
-//!   ... WHERE k IN (7, 8)           those that have these two buckets
-//!   UPDATE, DELETE of one table     every cluster runs it on its rows
+//!   ... WHERE k = 7                 one replica set runs the statement
+//!   ... WHERE k IN (7, 8)           the owners of these two buckets run it
+//!   UPDATE, DELETE of one table     every replica set runs it on its own rows
 //! ```
 
 use std::collections::BTreeSet;
@@ -25,19 +25,19 @@ use super::spread::{as_key, bucket_of, columns, set_at};
 use crate::prepared::Prepared;
 use crate::session::Session;
 
-/// Keys whose places are looked up one by one. More of them are in nearly all places.
+/// Maximum number of keys to route individually. More keys would reach nearly all replica sets anyway.
 const KEYS_MAX: usize = 1_000;
 
-/// Where the rows of a table are that may count.
+/// The location of the rows that a statement may need from a table.
 pub(super) struct Route {
-    /// At least one.
+    /// The replica sets. Never empty.
     pub(super) sets: Vec<Arc<str>>,
-    /// In how many buckets they may be.
+    /// Number of buckets that can contain the rows.
     pub(super) buckets: usize,
 }
 
 impl Session {
-    /// The rows that a statement is about, as far as it says.
+    /// Returns a conservative set of the rows that a statement accesses.
     pub(super) fn rows_of(&self, statement: &mut Statement, params: &[Datum]) -> Rows {
         let mut rows = Rows::default();
         let changes = match &*statement {
@@ -54,7 +54,7 @@ impl Session {
             _ => return Rows::any(),
         };
         if let Some((table, moves)) = changes {
-            // Foreign keys look at other tables, or change them.
+            // Foreign keys read or change other tables.
             if self.has_references_there(&table) {
                 return Rows::any();
             }
@@ -71,7 +71,7 @@ impl Session {
         rows
     }
 
-    /// Do the clusters of a table look after foreign keys that it has, or that others have to it?
+    /// Returns whether a table's replica sets locally enforce a foreign key from or to it.
     pub(super) fn has_references_there(&self, table: &Table) -> bool {
         let catalog = self.catalog();
         let is_there = |(other, key): &(Oid, Oid)| {
@@ -81,7 +81,8 @@ impl Session {
         table.foreign_keys.iter().any(|key| !key.apart) || table.referenced_by.iter().any(is_there)
     }
 
-    /// What some columns may be in the rows that count, as keys. `None`: nearly anything.
+    /// Returns the encoded keys that `columns` can have in qualifying rows, or `None` if they are unrestricted or too
+    /// many.
     pub(super) fn keys_named(&self, mention: &Mention, columns: &[usize], params: &[Datum]) -> Option<Vec<Vec<u8>>> {
         let mut keys = vec![Vec::new()];
         for column in columns {
@@ -96,7 +97,8 @@ impl Session {
         (!columns.is_empty()).then_some(keys)
     }
 
-    /// Those that a column can have. Values that cannot be computed fail where the statement runs, if at all.
+    /// Returns the values that a condition allows in a column. Returns `None` if one cannot be evaluated, and leaves
+    /// the error to the execution.
     fn values_named(&self, among: Among<'_>, column: &Column, params: &[Datum]) -> Option<Vec<Datum>> {
         let value = |value: &Expr| self.with_eval(|context| eval_constant(value, value.ty(), params, context)).ok();
         let is_alike = |ty| comparable(column.ty.id, ty);
@@ -115,7 +117,7 @@ impl Session {
         Some(values.into_iter().filter_map(exact).collect())
     }
 
-    /// Where a mention's rows are.
+    /// Returns the route for one table reference.
     pub(super) fn route_of(&self, mention: &Mention, params: &[Datum]) -> Result<Route, SqlError> {
         let table = &mention.table;
         let Some(keys) = table.spread.as_ref().and_then(|_| self.keys_named(mention, columns(table), params)) else {
@@ -123,14 +125,14 @@ impl Session {
         };
         let mut sets = keys.iter().map(|key| set_at(table, key)).collect::<Result<BTreeSet<usize>, _>>()?;
         if sets.is_empty() {
-            // No row counts, which any of them can say.
+            // No row qualifies, so any replica set can produce the result.
             sets.insert(0);
         }
         let buckets: BTreeSet<u16> = keys.iter().map(|key| bucket_of(key)).collect();
         Ok(Route { sets: sets.into_iter().map(|set| table.clusters[set].clone()).collect(), buckets: buckets.len() })
     }
 
-    /// The clusters of a seat that have anything that counts in a statement, and how many tables of theirs it mentions.
+    /// Returns the route of a statement within `seat`, and its number of table references, not counting global tables.
     pub(super) fn route_within(
         &self,
         seat: &Seat,
@@ -138,7 +140,7 @@ impl Session {
         params: &[Datum],
     ) -> Result<(Route, usize), SqlError> {
         let mut mentions = statement.mentions();
-        // They are everywhere.
+        // Every replica set has the global tables.
         mentions.retain(|mention| mention.table.copies.is_empty());
         let routes = mentions.iter().map(|mention| self.route_of(mention, params)).collect::<Result<Vec<_>, _>>()?;
         let is_asked = |set: &&Arc<str>| routes.is_empty() || routes.iter().any(|route| route.sets.contains(set));
@@ -147,7 +149,8 @@ impl Session {
         Ok((Route { sets, buckets }, mentions.len()))
     }
 
-    /// The clusters of a seat that run a statement word for word, each as if it were alone; if they can.
+    /// Returns the replica sets that can each run the unchanged statement independently, or `None` if it needs the
+    /// coordinator.
     pub(super) fn sets_for(
         &self,
         seat: &Seat,
@@ -156,7 +159,7 @@ impl Session {
         params: &[Datum],
     ) -> Result<Option<Vec<Arc<str>>>, SqlError> {
         match &*statement {
-            // Defaults are computed here: the sequences that count are those of this catalog.
+            // The coordinator evaluates defaults, because it owns the sequences.
             Statement::Insert(insert)
                 if !insert.defaults.is_empty() || insert.table.columns.iter().any(Column::draws) =>
             {
@@ -174,7 +177,7 @@ impl Session {
             _ => {}
         }
         let (route, mentions) = self.route_within(seat, statement, params)?;
-        // Rows of one table alone are changed wherever they are.
+        // A write that involves only one table can run independently on each replica set.
         let is_apart = mentions == 1 && !matches!(statement, Statement::Query(_));
         Ok((route.sets.len() == 1 || is_apart).then_some(route.sets))
     }

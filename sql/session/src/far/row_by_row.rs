@@ -24,7 +24,8 @@ use crate::prepared::Prepared;
 use crate::session::Session;
 use crate::stages::part;
 
-/// Does assigning these columns change a primary key while a cross-shard foreign key has an ON UPDATE action?
+/// Returns whether assigning these columns changes a primary key while a cross-shard foreign key has an ON UPDATE
+/// action.
 pub(super) fn changes_referenced_key(
     table: &Table,
     mut assigned: impl Iterator<Item = usize>,
@@ -37,7 +38,7 @@ pub(super) fn changes_referenced_key(
         })
 }
 
-/// The INSERT and the UPDATE that replace an ON CONFLICT DO UPDATE whose expressions a shard cannot evaluate.
+/// Returns the INSERT and the UPDATE that replace an ON CONFLICT DO UPDATE whose expressions a shard cannot evaluate.
 pub(super) fn coordinator_upsert(insert: &Insert) -> Option<Upsert> {
     let ConflictAction::Update { assignments, filter, .. } = &insert.on_conflict.as_ref()?.action else { return None };
     let mut values = assignments.iter().map(|(_, value)| value).chain(filter);
@@ -47,13 +48,13 @@ pub(super) fn coordinator_upsert(insert: &Insert) -> Option<Upsert> {
     if needs_coordinator && !has_generated { insert.upsert() } else { None }
 }
 
-/// 21000
+/// Returns the 21000 error for an upsert that affects a row twice.
 pub(super) fn affects_row_twice() -> SqlError {
     SqlError::new(SqlState::CARDINALITY_VIOLATION, "ON CONFLICT DO UPDATE command cannot affect row a second time")
         .hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }
 
-/// The value of the arbiter index for a proposed row. `None`: the row cannot conflict.
+/// Returns the arbiter index key of a proposed row, or `None` if the row cannot conflict.
 fn arbiter_key(insert: &Insert, row: &[Datum]) -> Result<Option<Vec<Option<Vec<u8>>>>, SqlError> {
     let table = &insert.table;
     let index = insert.on_conflict.as_ref().and_then(|conflict| table.index(conflict.arbiter?));
@@ -73,8 +74,8 @@ fn arbiter_key(insert: &Insert, row: &[Datum]) -> Result<Option<Vec<Option<Vec<u
 }
 
 impl Session {
-    /// Does [`Self::write_far`] run this write? It does for remote tables, and for key changes that other replica sets
-    /// must follow.
+    /// Returns whether [`Self::write_far`] runs this write. It does for remote tables, and for key changes that cascade
+    /// to other replica sets.
     pub(crate) fn writes_by_key(&self, prepared: &Prepared, params: &[Datum]) -> bool {
         self.writes_there(prepared)
             || self.core.has_far_tiers()
@@ -82,8 +83,8 @@ impl Session {
                 && !self.calls_triggers(prepared)
     }
 
-    /// Is this a write for which [`changes_referenced_key`] holds, and whose row-change report would be ambiguous?
-    /// That is an UPDATE of several rows, or a MERGE, whose report does not tell key changes from deletions.
+    /// Returns whether [`changes_referenced_key`] holds for a write whose row-change report would be ambiguous. That is
+    /// an UPDATE of several rows, or a MERGE, whose report does not distinguish key changes from deletions.
     pub(super) fn updates_referenced_keys(&self, statement: &Statement, params: &[Datum]) -> bool {
         let update = match statement {
             Statement::Update(update) => update,
@@ -105,8 +106,8 @@ impl Session {
         keys.is_none_or(|keys| keys.len() > 1)
     }
 
-    /// [`Self::change_by_key`] where [`changes_referenced_key`] holds. Rows whose keys change are updated in key order,
-    /// as on a single node, and the ON UPDATE actions run after each.
+    /// Updates rows by key where [`changes_referenced_key`] holds. Rows whose keys change are updated in key order, as
+    /// on a single node, and the ON UPDATE actions run after each.
     pub(super) async fn update_keys_in_order(
         &mut self,
         table: &Table,

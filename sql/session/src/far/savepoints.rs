@@ -18,7 +18,7 @@ use super::seat::Seat;
 use crate::block::Savepoint;
 use crate::session::Session;
 
-/// A SET CONSTRAINTS command, and the replica sets that have the constraint; `None`: ALL.
+/// A SET CONSTRAINTS command, and the replica sets that have the constraint. `None` means all of them.
 pub(super) struct Constrain {
     command: String,
     clusters: Option<Vec<Arc<str>>>,
@@ -30,7 +30,7 @@ impl Constrain {
     }
 }
 
-/// What one participant has received in the running transaction.
+/// The savepoint and constraint state of one participant in the current transaction.
 #[derive(Default)]
 pub(super) struct RemoteSavepoints {
     /// The savepoints that are open on it, outermost first.
@@ -42,12 +42,12 @@ pub(super) struct RemoteSavepoints {
 }
 
 impl RemoteSavepoints {
-    /// The pending ROLLBACK TO, which then counts as sent.
+    /// Returns the pending ROLLBACK TO, and marks it as sent.
     fn take_rollback(&mut self) -> Option<String> {
         std::mem::take(&mut self.needs_rollback).then(|| format!("ROLLBACK TO cairn_{}", self.open.len() - 1))
     }
 
-    /// The commands that give the participant the coordinator's state, which then count as sent.
+    /// Returns the commands that bring the participant to the coordinator's state, and marks them as sent.
     fn take_commands(&mut self, cluster: &Arc<str>, wanted: &[Savepoint], constraints: &[Constrain]) -> Vec<String> {
         let mut commands = Vec::from_iter(self.take_rollback());
         let common = self.open.iter().zip(wanted).take_while(|(open, wanted)| **open == wanted.id).count();
@@ -71,13 +71,13 @@ impl RemoteSavepoints {
 }
 
 impl Branches {
-    /// How many SET CONSTRAINTS commands are in effect, for a savepoint to record.
+    /// Returns how many SET CONSTRAINTS commands are in effect, for a savepoint to record.
     pub(crate) fn count_constraints(&self) -> usize {
         self.constraints.len()
     }
 
-    /// Records that the coordinator has rolled back to the savepoint at this position.
-    /// [`Session::roll_back_participants`] sends the rollback.
+    /// Records that the coordinator has rolled back to the savepoint at this position. `roll_back_participants` sends
+    /// the rollback.
     pub(crate) fn roll_back_to(&mut self, position: usize, savepoint: &Savepoint) {
         self.take_back_due(position, savepoint.due);
         self.constraints.truncate(savepoint.constraints);
@@ -117,7 +117,8 @@ impl Session {
         self.send_or_lose(joined, &commands, deadline).await
     }
 
-    /// After a failure the participant's savepoints are unknown. It counts as lost, so the transaction cannot commit.
+    /// Sends savepoint commands. After a failure the participant's savepoints are unknown, so it counts as lost and the
+    /// transaction cannot commit.
     async fn send_or_lose(
         &self,
         joined: &mut Joined,
@@ -161,7 +162,8 @@ impl Session {
         done
     }
 
-    /// The commands may find a violation, so the savepoints that can undo the error are sent first.
+    /// Sends SET CONSTRAINTS commands to one participant. They may raise a violation, so the savepoints that can undo
+    /// the error are sent first.
     async fn constrain_participant(
         &self,
         joined: &mut Joined,
@@ -178,7 +180,7 @@ impl Session {
         Ok(())
     }
 
-    /// The command for one constraint, if other replica sets enforce it.
+    /// Returns the command for one constraint, if other replica sets enforce it.
     fn constrain(&self, constraint: Oid, mode: &str) -> Option<Constrain> {
         let catalog = self.catalog();
         let of = |table: &Arc<Table>| {

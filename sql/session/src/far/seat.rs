@@ -1,4 +1,4 @@
-//! Where tables are, as far as other clusters keep them.
+//! Table placement: which replica sets store the tables of a statement, and whether it can be pushed down to them.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::refused;
 use crate::prepared::Prepared;
 use crate::session::Session;
 
-/// Who keeps a table: one cluster, or several that have its rows together.
+/// The location of a remote table: its tier, and the one or more replica sets that store its rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Seat {
     pub(super) tier: String,
@@ -24,28 +24,28 @@ impl Seat {
         (!clusters.is_empty()).then(|| Self { tier: tier.unwrap_or_default().to_owned(), sets: clusters.to_vec() })
     }
 
-    /// Other clusters of a table's tier.
+    /// Returns a location on these replica sets, in the table's tier.
     pub(super) fn beside(table: &Table, sets: Vec<Arc<str>>) -> Self {
         Self { tier: table.tier.as_deref().unwrap_or_default().to_owned(), sets }
     }
 
-    /// Who else keeps a table.
+    /// Returns the location of a table, or `None` if it is local.
     pub(super) fn of_table(table: &Table) -> Option<Self> {
         Self::of(table.tier.as_deref(), &table.clusters)
     }
 
-    /// Who else must know its definition: whoever keeps it, or has a copy.
+    /// Returns the remote replica sets that need a table's definition, because they store its rows or a replica.
     pub(super) fn of_definition(table: &Table) -> Option<Self> {
         Self::of_table(table).or_else(|| Self::of(table.tier.as_deref(), &table.copies))
     }
 }
 
-/// Where a statement's tables are.
+/// Where a statement's tables are stored.
 pub(super) enum Place {
     Here,
-    /// All of them in one seat.
+    /// All tables have the same remote location.
     Far(Seat),
-    /// Some here, or in several seats.
+    /// The tables are both local and remote, or have different remote locations.
     Scattered,
 }
 
@@ -57,7 +57,7 @@ impl Session {
         let other = others.next();
         let mut seats: Vec<Option<Seat>> = Vec::new();
         for (writes, table) in used() {
-            // A copy is as good, where the other tables are.
+            // A global table can be read from its replicas at the location of the other tables.
             if !writes && other.as_ref().is_some_and(|other| is_copied_to(table, other)) {
                 continue;
             }
@@ -73,7 +73,8 @@ impl Session {
         }
     }
 
-    /// Does a statement's text mean the same where its tables are?
+    /// Returns whether a statement's text has the same meaning on the replica sets of its tables, so that it can be
+    /// pushed down.
     pub(super) fn is_whole(&self, prepared: &Prepared, statement: &mut Statement) -> bool {
         let Some(Bound { flags, .. }) = &prepared.bound else { return false };
         if prepared.has_stale_literals(&self.settings) {
@@ -83,7 +84,7 @@ impl Session {
             let catalog = self.catalog();
             let tables: Vec<Arc<Table>> =
                 prepared.tables().iter().filter_map(|used| catalog.table(used.table)).cloned().collect();
-            // Triggers are called here.
+            // Triggers fire on the coordinator.
             let hides_writes = flags.staged || matches!(statement, Statement::Merge(_));
             let may_call = hides_writes && catalog.tables().any(|table| !table.triggers.is_empty());
             !(flags.sessions || flags.numbers_tables || flags.through_view || may_call || self.calls_triggers(prepared))
@@ -91,22 +92,23 @@ impl Session {
         })
     }
 
-    /// Does another cluster keep any of a statement's tables?
+    /// Returns whether a statement accesses any remote table.
     pub(crate) fn reaches_out(&self, prepared: &Prepared) -> bool {
         self.core.has_far_tiers() && self.is_far(prepared)
     }
 
-    /// The same for a host, which knows nothing of other clusters but what the catalog says.
+    /// Returns whether a statement accesses any remote table, judging only by the catalog. Reader cores use this,
+    /// because they have no list of tiers.
     pub(crate) fn is_far(&self, prepared: &Prepared) -> bool {
         !matches!(self.place(prepared), Place::Here)
     }
 
-    /// Does a statement itself, whatever its stages do, change a table that another cluster keeps?
+    /// Returns whether the target of a statement, ignoring its data-modifying CTEs, is a remote table.
     pub(crate) fn writes_there(&self, prepared: &Prepared) -> bool {
         prepared.statement().and_then(Statement::target).is_some_and(|table| !table.clusters.is_empty())
     }
 
-    /// 0A000 where other clusters keep a statement's tables, and the statement does not know.
+    /// Fails with 0A000 if a statement without a distributed implementation accesses a remote table.
     pub(crate) fn check_near(&self, prepared: &Prepared) -> Result<(), SqlError> {
         if self.far.settled || !self.reaches_out(prepared) {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Which clusters keep tiers of this one's tables: those that the configuration names, and replica sets that new instances have formed.
+//! Cluster topology: the tiers and their replica sets, both those named in the configuration and those formed by
+//! instances that joined.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -17,19 +18,20 @@ use super::placement::snapshot_readers;
 use crate::core::{Core, CoreConfig, LocalFuture};
 use crate::failure::{catalog_error, try_again};
 
-/// All of them, at one moment.
+/// A consistent view of all tiers and replica sets.
 #[derive(Clone, Default)]
 pub(crate) struct Sets {
-    /// Formed by instances.
+    /// The replica sets formed by instances that joined.
     pub(crate) formed: Arc<[ReplicaSet]>,
-    /// Tiers that commands have described.
+    /// The tiers defined with `cairn tier`.
     named: Arc<[NamedTier]>,
-    /// With those that the configuration names, tier by tier.
+    /// All remote tiers with their replica sets, including those from the configuration.
     pub(crate) tiers: Arc<[FarTier]>,
 }
 
 impl Sets {
-    /// `has_rows`: a cluster has some of ours. One that had all its copies once keeps its rows when it loses one.
+    /// Reads the topology. `has_rows` returns whether a replica set stores rows. Such a replica set stays in its tier
+    /// even if it has lost a replica.
     pub(crate) fn read(
         config: &CoreConfig,
         shard: &Shard,
@@ -38,7 +40,7 @@ impl Sets {
     ) -> Result<Self, CatalogError> {
         let (formed, named) = (replica_sets::read(shard, txn)?, replica_sets::read_tiers(shard, txn)?);
         let mut tiers = config.far_tiers.clone();
-        // The catalog stands in for a configuration that lacks a tier.
+        // The catalog supplies the setting for tiers that this instance's configuration lacks.
         for name in replica_sets::read_tiers_without_rows(shard, txn)? {
             if tiers.iter().all(|tier| tier.name != name) && formed.iter().any(|set| set.tier == name) {
                 FarTier::among(&mut tiers, &name).keeps_rows = false;
@@ -59,18 +61,19 @@ impl Sets {
         Ok(Self { formed: formed.into(), named: named.into(), tiers: tiers.into() })
     }
 
-    /// Do other clusters keep rows, or may some come to?
+    /// Returns whether remote replica sets store rows or may do so later.
     pub(crate) fn reach_out(&self) -> bool {
         self.tiers.iter().any(|tier| tier.keeps_rows || !tier.clusters.is_empty())
     }
 
-    /// Does anybody keep this cluster?
+    /// Returns whether this replica set belongs to any tier.
     pub(crate) fn has(&self, cluster: &str) -> bool {
         self.tiers.iter().flat_map(|tier| &tier.clusters).any(|(name, _)| **name == *cluster)
     }
 }
 
-/// Has a cluster left? Its process may still answer then, and its name may go to another one.
+/// A shared flag that is set when a replica set is removed. Its instances may still respond afterwards, and its name
+/// may be reused.
 #[derive(Clone, Default)]
 pub(super) struct Departure(Rc<Cell<bool>>);
 
@@ -79,7 +82,7 @@ impl Departure {
         self.0.get()
     }
 
-    /// 40001 if it has.
+    /// Fails with 40001 if the replica set has been removed.
     pub(super) fn check(&self, cluster: &str) -> Result<(), SqlError> {
         match self.has_happened() {
             true => Err(try_again(format!("replica set \"{cluster}\" was removed while the transaction ran"))),
@@ -89,33 +92,34 @@ impl Departure {
 }
 
 impl Core {
-    /// That of the cluster that has this name now.
+    /// Returns the removal flag of the replica set that currently has this name.
     pub(super) fn departure_of(&self, cluster: &str) -> Departure {
         self.undertakings.departures.borrow_mut().entry(cluster.to_owned()).or_default().clone()
     }
 
-    /// A cluster has left, and the next one of its name is another one.
+    /// Marks a replica set as removed. A later one with the same name gets a new flag.
     fn see_off(&self, cluster: &str) {
         if let Some(departure) = self.undertakings.departures.borrow_mut().remove(cluster) {
             departure.0.set(true);
         }
     }
 
-    /// These are the sets from now on.
+    /// Installs a new topology.
     pub(crate) fn take_sets(&self, sets: Sets) {
-        // Transactions that have reached out end as they have begun.
+        // The flag is never cleared, so that running distributed transactions finish on the distributed path.
         self.has_far_tiers.set(self.has_far_tiers.get() || sets.reach_out());
         let before = self.sets.replace(sets).formed;
         let now: Vec<String> = self.replica_sets().iter().map(ReplicaSet::name).collect();
         before.iter().map(ReplicaSet::name).filter(|name| !now.contains(name)).for_each(|name| self.see_off(&name));
     }
 
-    /// Copies that a command has given a tier.
+    /// Returns the replication factor that `cairn tier` has set for a tier.
     pub fn copies_of_tier(&self, name: &str) -> Option<u32> {
         self.sets.borrow().named.iter().find(|tier| tier.name == name).map(|tier| tier.copies)
     }
 
-    /// Makes a tier, or changes it. `keeps_rows`: `None` leaves that as it is.
+    /// Creates or changes a tier. `copies` is its replication factor. If `keeps_rows` is `None`, that setting stays
+    /// unchanged.
     pub async fn describe_tier(&self, name: &str, copies: u32, keeps_rows: Option<bool>) -> Result<(), SqlError> {
         let tiers = self.far_tiers();
         let known = tiers.iter().find(|tier| tier.name == name);
@@ -130,7 +134,7 @@ impl Core {
         self.read_sets().await
     }
 
-    /// Says how much of its tier's rows a set is to have, where others have 1.
+    /// Sets a replica set's rebalancing weight. The default is 1.
     pub async fn weigh_set(&self, name: &str, weight: u32) -> Result<(), SqlError> {
         self.change_sets(|sets| match sets.iter_mut().find(|set| set.name() == name) {
             Some(set) => {
@@ -143,17 +147,17 @@ impl Core {
         .await
     }
 
-    /// Tiers that other clusters keep.
+    /// Returns the remote tiers.
     pub(crate) fn far_tiers(&self) -> Arc<[FarTier]> {
         self.sets.borrow().tiers.clone()
     }
 
-    /// Replica sets that instances have formed.
+    /// Returns the replica sets formed by instances that joined.
     pub fn replica_sets(&self) -> Arc<[ReplicaSet]> {
         self.sets.borrow().formed.clone()
     }
 
-    /// A connection to whoever leads a cluster.
+    /// Connects to the leader of a replica set.
     pub(crate) fn reach(&self, cluster: &str) -> LocalFuture<Result<Box<dyn Line>, String>> {
         let formed = self.replica_sets();
         let set = formed.iter().find(|set| set.name() == cluster);
@@ -161,11 +165,11 @@ impl Core {
             let missing = "this database is a copy, and no instance has brought the rows of that replica set yet";
             return Box::pin(std::future::ready(Err(missing.to_owned())));
         }
-        // A cluster that is no formed set has its addresses in the configuration.
+        // A replica set that was not formed by joining has its addresses in the configuration.
         self.services.reach(cluster, set.map(ReplicaSet::addresses).unwrap_or_default())
     }
 
-    /// Gives a new instance of another tier its place.
+    /// Assigns a new instance of a remote tier to a replica set.
     pub async fn place_instance(&self, tier: &str, copies: u32, new: Applicant<'_>) -> Result<Place, SqlError> {
         self.place_instance_replacing(tier, copies, new, &[]).await
     }
@@ -185,14 +189,14 @@ impl Core {
         self.change_sets(|sets| Ok(replica_sets::place_replacing(sets, tier, copies, new, down))).await
     }
 
-    /// The names of all tiers besides that of the primary replica set.
+    /// Returns the names of all tiers except that of the primary replica set.
     pub fn tier_names(&self) -> Vec<String> {
         let (tiers, sets) = (self.far_tiers(), self.replica_sets());
         let names = tiers.iter().map(|tier| &tier.name).chain(sets.iter().map(|set| &set.tier));
         names.cloned().collect::<std::collections::BTreeSet<_>>().into_iter().collect()
     }
 
-    /// An instance has the rows of a set of the database that this one is a copy of.
+    /// Registers an instance that has restored the data of a replica set, in a cluster restored from a backup.
     pub async fn take_back_instance(
         &self,
         set: &str,
@@ -202,7 +206,7 @@ impl Core {
         self.change_sets(|sets| Ok(replica_sets::take_back(sets, set, copies, new))).await
     }
 
-    /// Lets an instance of another tier go. `None`: there is none of this name.
+    /// Expels an instance of a remote tier. Returns `None` if no instance has this name.
     pub async fn release_instance(&self, name: &str) -> Result<Option<Release>, SqlError> {
         self.change_sets(|sets| {
             let release = replica_sets::release(sets, name);
@@ -224,7 +228,7 @@ impl Core {
         for set in self.replica_sets().iter().filter(|set| set.leaves) {
             let name = set.name();
             if !self.is_used(&name) && snapshot_readers(self, |snapshot| snapshot.is_open_on(&name)).is_empty() {
-                // It may have promised something, or wait to hear what has become of that.
+                // It may still have prepared transactions to resolve.
                 self.settle_cluster(&name.as_str().into(), true).await?;
                 match self.forget_set(&name).await {
                     Err(error) if error.fields().state == SqlState::LOCK_NOT_AVAILABLE => {}
@@ -235,8 +239,9 @@ impl Core {
         Ok(())
     }
 
-    /// 55P03 while somebody changes tables, who may be about to bring some there. Nobody begins to until the log has the change: only then do
-    /// statements see that the set has gone. It stays while a promise here names it: after a crash only its word could decide that.
+    /// Removes a replica set from the catalog. Fails with 55P03 during DDL, which might place a table on it. The
+    /// catalog lock is held until the change is durable, because only then do statements see the removal. The replica
+    /// set stays while a prepared transaction names it as a participant, because recovery would have to query it.
     async fn forget_set(&self, name: &str) -> Result<(), SqlError> {
         let locked = self.with_shard(lock_catalog_at_once).map_err(catalog_error)?;
         let forget = |sets: &mut Vec<ReplicaSet>| {
@@ -246,7 +251,8 @@ impl Core {
         let has_a_say = self.prepared.table().values().any(|one| one.clusters.iter().any(|cluster| cluster == name));
         let mut done = Ok(());
         if !has_a_say && !self.is_used(name) {
-            // No promise names it from now on, and its name may be taken again before the sets are read anew.
+            // Set the flag first: no transaction may prepare with this replica set from now on, and its name can be
+            // reused before the topology is reloaded.
             self.departure_of(name).0.set(true);
             done = self.change_sets(forget).await;
             self.see_off(name);
@@ -255,7 +261,7 @@ impl Core {
         done
     }
 
-    /// Is a table to be made on a cluster that has gone since the statement was understood?
+    /// Returns whether DDL would create a table on a replica set that has been removed since the statement was bound.
     pub(crate) fn misses_cluster(&self, ddl: &Ddl) -> bool {
         let clusters = match ddl {
             Ddl::SetTier(new) => &new.clusters,
@@ -265,38 +271,39 @@ impl Core {
         clusters.iter().any(|cluster| !self.sets.borrow().has(cluster))
     }
 
-    /// Has a cluster rows of any table?
+    /// Returns whether a replica set stores rows of any table.
     pub fn is_used(&self, cluster: &str) -> bool {
         self.databases.borrow().values().any(|database| database.catalog().has_rows_on(cluster))
     }
 
-    /// Has it none, and is no transaction under way or undecided that it may be a part of?
+    /// Returns whether a replica set stores no rows, and no transaction that could involve it is committing or
+    /// prepared.
     pub fn can_do_without(&self, cluster: &str) -> bool {
         !self.is_used(cluster) && self.prepared.table().is_empty() && self.undertakings.running.borrow().is_empty()
     }
 
-    /// Sends packets to a cluster, each on a connection of its own.
+    /// Returns a function that sends packets to a replica set, each on a new connection.
     pub(super) fn aside(self: &Rc<Self>, cluster: &Arc<str>) -> Aside {
         let (core, cluster) = (self.clone(), cluster.clone());
         Box::new(move |packet| {
             let reached = core.reach(&cluster);
             tokio::task::spawn_local(async move {
                 if let Ok(mut line) = reached.await {
-                    // Where it does not get there, the statement ends by itself.
+                    // If the cancel request is lost, the statement runs to its end.
                     let _ = line.write_all(&packet).await;
                 }
             });
         })
     }
 
-    /// Other clusters that have rows of any table.
+    /// Returns the remote replica sets that store rows of any table.
     pub(super) fn clusters_with_rows(&self) -> Vec<Arc<str>> {
         let tiers = self.far_tiers();
         let clusters = tiers.iter().flat_map(|tier| &tier.clusters).map(|(name, _)| name);
         clusters.filter(|cluster| self.is_used(cluster)).cloned().collect()
     }
 
-    /// The databases that have rows on a cluster, by their names there.
+    /// Returns the remote names of the databases that have rows on a replica set.
     pub(super) fn databases_with_rows_on(&self, cluster: &str) -> Vec<String> {
         let databases = self.databases.borrow();
         let with_rows = databases.values().filter(|database| database.catalog().has_rows_on(cluster));
@@ -320,7 +327,8 @@ impl Core {
         Ok(answer)
     }
 
-    /// Somebody else may have been quicker to hear that a later change is kept.
+    /// Reloads the topology from the catalog. A caller cannot install its own version, because a later change may
+    /// already have been installed.
     async fn read_sets(&self) -> Result<(), SqlError> {
         let is_used = |cluster: &str| self.is_used(cluster);
         self.take_sets(self.in_transaction(|shard, txn| Sets::read(&self.config, shard, txn, is_used)).await?);

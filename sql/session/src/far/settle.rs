@@ -1,15 +1,16 @@
-//! What becomes of transactions over several tiers when somebody dies on the way.
+//! In-doubt resolver: completes distributed transactions after a crash or a lost connection.
 //!
 //! ```text
-//!   found here                                       so it
-//!   a promise, and everybody else has promised       has committed: as if it had been decided then
-//!   a promise, and somebody has not                  has not; when the promise here is gone, it never will
-//!   a note that it has committed                     has committed
-//!   nothing, and nobody is at work on it             has not
+//!   state on the coordinator                           outcome
+//!   prepared, and all participants have prepared       committed
+//!   prepared, and some participant has not             aborted; final once the coordinator's abort is durable
+//!   a decision record                                  committed
+//!   nothing, and no session is committing it           aborted
 //! ```
-//! The note is a row of the catalog ([`decided`]) that the part here writes. A cluster hears that a transaction has committed when the log
-//! here has the note, so a promise that stands here alone says that nobody was told yet. The note goes when the logs of all clusters have
-//! the decision.
+//!
+//! The decision record is a catalog row ([`decided`]) that the coordinator's part of the transaction writes.
+//! Participants are notified of a commit only after that record is durable. If the coordinator is merely prepared, no
+//! participant has therefore committed yet. The record is deleted once the commit is durable on all participants.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,46 +36,49 @@ use crate::core::Core;
 use crate::failure::{catalog_error, txn_error};
 use crate::two_phase::Shape;
 
-/// What the names of databases begin with: as comments they mark the tables that are kept for them.
+/// The prefix of a cluster id. Remote tables have the id of their owning cluster as their comment.
 const MARK: &str = "cairn:";
-/// A server that has died may have left something on its way. For so long it is looked for at every opportunity...
+/// For this long after startup, every resolver run polls all replica sets, because requests of a crashed coordinator
+/// may still be in flight.
 const ALERT: Duration = Duration::from_secs(30);
-/// ... and then this often.
+/// The polling interval after [`ALERT`] has elapsed.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// Transactions over several tiers.
+/// The coordinator's state for distributed transactions, snapshots and rebalancing.
 pub(crate) struct Undertakings {
-    /// What their names begin with.
+    /// The cluster id, which is the prefix of all global transaction ids.
     name: OnceCell<String>,
-    /// What tells this core's branches from those of earlier ones.
+    /// A random number that distinguishes this coordinator's remote sessions from those of its predecessors.
     pub(super) tenure: OnceCell<u32>,
-    /// Those that somebody is at work on.
+    /// The global transaction ids of the commits in progress.
     pub(super) running: Rc<RefCell<BTreeSet<String>>>,
     pub(super) speakers: Speakers,
     pub(super) news: News,
     pub(crate) doubts: Doubts,
-    /// What promised transactions make of the schema, by their numbers.
+    /// The schema changes of prepared transactions, by their numbers.
     pub(crate) shapes: RefCell<BTreeMap<u32, Shape>>,
-    /// The newest commit of a promise, which the log may not have yet.
+    /// The log index of the newest commit of a prepared transaction, which may not be durable yet.
     pub(crate) decided: Cell<LogIndex>,
-    /// The same for definitions and for numbers that sequences reserve: any row elsewhere may rest on these.
+    /// The log index of the newest DDL or sequence reservation, which may not be durable yet. Any remote row can depend
+    /// on it.
     pub(crate) defined: Cell<LogIndex>,
-    /// May there be notes that nobody needs?
+    /// Whether there may be decision records to delete.
     has_notes: Cell<bool>,
-    /// Whoever opens snapshots of several clusters reads it; whoever decides something about them waits to write.
+    /// Held shared while a distributed snapshot is taken. A commit acquires it exclusively before it takes effect on
+    /// other replica sets.
     pub(super) moments: tokio::sync::RwLock<()>,
-    /// The newest commit here that they have seen, which the log may not have yet.
+    /// The log index of the newest local commit that a distributed snapshot has seen, which may not be durable yet.
     pub(super) seen: Cell<LogIndex>,
     pub(crate) shared: Shared,
     looked: Cell<Option<Instant>>,
-    /// Whoever moves rows has it.
+    /// Held during a rebalancing round.
     pub(super) balances: tokio::sync::Mutex<()>,
     pub(super) rebalancer: Rebalancer,
-    /// The table whose clusters move it to another engine now.
+    /// The table whose replica sets are currently changing its engine.
     pub(super) changes_engine: RefCell<Option<Arc<Table>>>,
-    /// Why rows do not get to where they belong.
+    /// The error of the last rebalancing round, or an empty string.
     pub(super) misplaced: RefCell<String>,
-    /// By cluster: what tells its branches when it leaves.
+    /// The removal flag of each replica set, which its remote sessions share.
     pub(super) departures: RefCell<BTreeMap<String, Departure>>,
 }
 
@@ -104,7 +108,7 @@ impl Default for Undertakings {
     }
 }
 
-/// One of them, at work.
+/// Registers the global transaction id of a commit in progress, until it is dropped.
 pub(super) struct Undertaking {
     pub(super) name: String,
     running: Rc<RefCell<BTreeSet<String>>>,
@@ -116,36 +120,36 @@ impl Drop for Undertaking {
     }
 }
 
-/// Is this the name of a database that keeps tables on other clusters?
+/// Returns whether a text is a cluster id.
 fn is_mark(text: &str) -> bool {
     let digits = text.strip_prefix(MARK);
     digits.is_some_and(|digits| digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
 }
 
-/// Is this the name of a transaction over several tiers?
+/// Returns whether `gid` identifies a distributed transaction, as opposed to a client's own prepared transaction.
 pub(crate) fn is_undertaking(gid: &str) -> bool {
     gid.rsplit_once(':').is_some_and(|(database, _)| is_mark(database))
 }
 
 impl Core {
-    /// Do other clusters keep any tables?
+    /// Returns whether remote replica sets store tables or may do so.
     pub fn has_far_tiers(&self) -> bool {
         self.has_far_tiers.get()
     }
 
-    /// Databases of other clusters whose tables are kept here, by the names that they have given themselves.
+    /// Returns the ids of the clusters for which this replica set stores tables.
     pub fn keeps_for(&self) -> BTreeSet<String> {
         let catalogs: Vec<_> = self.databases.borrow().values().map(|database| database.catalog()).collect();
         let texts = catalogs.iter().flat_map(|catalog| catalog.comments().map(|(_, text)| &**text));
         texts.filter(|text| is_mark(text)).map(str::to_owned).collect()
     }
 
-    /// Will this core never commit anything again?
+    /// Returns whether the shard has failed permanently and can no longer commit.
     pub fn has_failed(&self) -> bool {
         self.with_shard(|shard| shard.poisoned().is_some())
     }
 
-    /// Begins one.
+    /// Allocates and registers a global transaction id.
     pub(super) async fn undertake(self: &Rc<Self>) -> Result<Undertaking, SqlError> {
         let name = format!("{}:{:016x}", self.name_for_others().await?, self.next_random());
         let running = self.undertakings.running.clone();
@@ -154,7 +158,8 @@ impl Core {
         Ok(Undertaking { name, running })
     }
 
-    /// The name by which other clusters know this database, with which those of all undertakings begin: chosen once, and kept.
+    /// Returns the cluster id, by which other replica sets identify this database. It is generated and stored on first
+    /// use, and is the prefix of all global transaction ids.
     pub async fn name_for_others(&self) -> Result<String, SqlError> {
         if let Some(name) = self.undertakings.name.get() {
             return Ok(name.clone());
@@ -164,7 +169,7 @@ impl Core {
         Ok(self.undertakings.name.get_or_init(|| name).clone())
     }
 
-    /// Works on the catalog's rows. What comes back is true for good.
+    /// Runs `work` on catalog rows in a transaction of its own, and returns once the result is durable.
     pub(super) async fn in_transaction<T>(
         &self,
         work: impl FnOnce(&mut Shard, &mut Txn) -> Result<T, CatalogError>,
@@ -193,7 +198,7 @@ impl Core {
         }
     }
 
-    /// Waits until a cluster has heard of everything that has committed before now and changed one of these rows.
+    /// Waits until a replica set has been notified of all earlier commits that changed any of these rows.
     pub(super) async fn until_heard(self: &Rc<Self>, cluster: &Arc<str>, rows: &Rows) -> Result<(), SqlError> {
         let Undertakings { news, running, .. } = &self.undertakings;
         let upto = news.count.get();
@@ -209,7 +214,8 @@ impl Core {
         }
     }
 
-    /// Finds out and tells what nobody else does. To be called every now and then; asks nobody when nothing is open.
+    /// Resolves in-doubt transactions and deletes obsolete decision records. The server calls this periodically. Apart
+    /// from occasional polling, it contacts only replica sets that have unresolved work.
     pub async fn settle_tiers(self: &Rc<Self>) -> Result<(), SqlError> {
         let Undertakings { news, running, has_notes, looked, .. } = &self.undertakings;
         let now = self.moment();
@@ -246,7 +252,8 @@ impl Core {
         done
     }
 
-    /// Asks a cluster what it has promised, and tells it what has become of that. `for_good`: until its log has it, too.
+    /// Commits or rolls back the abandoned prepared transactions on a replica set. With `for_good`, also waits until
+    /// the outcomes are durable there.
     pub(super) async fn settle_cluster(self: &Rc<Self>, cluster: &Arc<str>, for_good: bool) -> Result<(), SqlError> {
         let name = self.name_for_others().await?;
         let Undertakings { news, running, .. } = &self.undertakings;
@@ -258,7 +265,7 @@ impl Core {
             news.note_ours(cluster);
         }
         if self.is_copy {
-            // Only the leader knows who is at work: to a copy every promise on its way would look like one that was left.
+            // Only the leader knows which commits are in progress. To a follower, each of them would look abandoned.
             news.trust(cluster, news.count.get(), &running.borrow());
             return Ok(());
         }
@@ -273,7 +280,8 @@ impl Core {
                 prepared.entry(database.clone()).or_default().push(transaction.clone());
             }
         }
-        // First who is at work, then what is decided: whoever has ended meanwhile has left a decision.
+        // Read the running commits before the decisions: a transaction that commits in between has then left its
+        // decision record.
         let at_work = running.borrow().clone();
         let decided = self.in_transaction(|shard, txn| decided::all(shard, txn)).await?;
         let promised: BTreeSet<String> = self.promises(&name).into_iter().map(|promise| promise.name).collect();
@@ -282,7 +290,7 @@ impl Core {
             for transaction in transactions.iter().filter(|one| !at_work.contains(*one) && !promised.contains(*one)) {
                 let decision = if decided.contains_key(transaction) { "COMMIT" } else { "ROLLBACK" };
                 let said = branch.command(&format!("{decision} PREPARED '{transaction}'")).await;
-                // Its own session may have been quicker.
+                // The transaction's own session may have finished it first.
                 said.map(drop).or_else(|error| match error.fields().state {
                     SqlState::UNDEFINED_OBJECT => Ok(()),
                     _ => Err(error),
@@ -296,8 +304,8 @@ impl Core {
         Ok(())
     }
 
-    /// A copy of this database has another name, and its clusters know it by that. 55000 where a cluster has the rows of the other one:
-    /// whoever starts a copy may forget to say where its own clusters are.
+    /// Fails with 55000 if a replica set stores the tables of another cluster. A restored cluster has a new id, and may
+    /// mistakenly be configured with the replica sets of the original.
     async fn check_rows_of(&self, cluster: &Arc<str>, name: &str) -> Result<(), SqlError> {
         for database in self.databases_with_rows_on(cluster) {
             self.check_marks(cluster, &database, name).await?;
@@ -305,7 +313,7 @@ impl Core {
         Ok(())
     }
 
-    /// The same for one database there.
+    /// Fails with 55000 if the tables of one database on a replica set carry only other cluster ids.
     pub(super) async fn check_marks(&self, cluster: &str, database: &str, name: &str) -> Result<(), SqlError> {
         let mut asked = self.speak_to(cluster, database).await?;
         let query = format!("SELECT DISTINCT description FROM pg_description WHERE starts_with(description, '{MARK}')");
@@ -320,7 +328,7 @@ impl Core {
         Ok(())
     }
 
-    /// When this is done, everything that a cluster had done before is in its log.
+    /// Makes everything that a replica set has done so far durable, by preparing and rolling back an empty transaction.
     async fn write_through(self: &Rc<Self>, cluster: &mut Branch) -> Result<(), SqlError> {
         let mark = self.undertake().await?;
         cluster.command(&format!("BEGIN; PREPARE TRANSACTION '{}'", mark.name)).await?;
@@ -328,7 +336,7 @@ impl Core {
         Ok(())
     }
 
-    /// Promises of this database's own transactions here that nobody is at work on.
+    /// Returns the coordinator's prepared distributed transactions that no session is committing.
     fn promises(&self, own: &str) -> Vec<Left> {
         let running = self.undertakings.running.borrow();
         let table = self.prepared.table();
@@ -342,7 +350,7 @@ impl Core {
         left.collect()
     }
 
-    /// Decides what was promised here by somebody who has died, as far as this cluster took part.
+    /// Decides the coordinator's abandoned prepared transactions that have this replica set as a participant.
     async fn find_out(self: &Rc<Self>, cluster: &str) -> Result<(), SqlError> {
         let own = self.name_for_others().await?;
         for left in self.promises(&own).into_iter().filter(|left| left.clusters.iter().any(|other| other == cluster)) {
@@ -351,7 +359,7 @@ impl Core {
                 all = all && self.has_promised(other, &left.name).await?;
             }
             let decision = if all { Decision::Commit } else { Decision::Abort };
-            // Another session may have been quicker, and the number be somebody else's by now.
+            // Another session may have resolved it first, and its number may have been reused.
             if self.prepared.table().get(&left.number).is_none_or(|one| one.gid != left.name) {
                 continue;
             }
@@ -360,7 +368,7 @@ impl Core {
                     self.services.kick();
                     self.until_sure(index).await?;
                 }
-                // Another session was quicker.
+                // Another session has resolved it first.
                 Err(TxnError::NotPrepared) => {}
                 Err(error) => return Err(txn_error(error)),
             }
@@ -368,7 +376,7 @@ impl Core {
         Ok(())
     }
 
-    /// Has a cluster promised its part, so that it cannot forget it?
+    /// Returns whether a replica set has durably prepared a transaction.
     async fn has_promised(self: &Rc<Self>, cluster: &str, transaction: &str) -> Result<bool, SqlError> {
         let mut asked = self.speak_to(cluster, &self.config.database).await?;
         let found = asked.command(&format!("SELECT 1 FROM pg_prepared_xacts WHERE gid = '{transaction}'")).await?;
@@ -384,7 +392,7 @@ impl Core {
     }
 }
 
-/// A promise whose session has died.
+/// A prepared transaction on the coordinator whose session no longer exists.
 struct Left {
     number: u32,
     name: String,

@@ -1,4 +1,4 @@
-//! How much other clusters have of the tables: for `pg_relation_size`, `n_live_tup` and their kin.
+//! Sizes of remote tables, for `pg_relation_size`, `n_live_tup` and related statistics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use cairn_txn::SpaceId;
 
 use crate::session::Session;
 
-/// Schema, name, rows and bytes of users' tables and indexes.
+/// Selects the schema, name, row count and size of all user tables and indexes.
 const SIZES: &str = "SELECT nspname, relname, pg_stat_get_live_tuples(c.oid), pg_relation_size(c.oid) \
                      FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'i') AND c.oid >= 16384";
 
 impl Session {
-    /// Asks all clusters that have rows of the database.
+    /// Refreshes the cached sizes from all replica sets that store rows of the database.
     pub(super) async fn ask_sizes(&mut self, deadline: Option<Instant>) -> Result<(), SqlError> {
         let catalog = self.database.catalog();
         let mut spaces: BTreeMap<(&str, &str, &str), SpaceId> = BTreeMap::new();

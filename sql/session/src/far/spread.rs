@@ -1,9 +1,7 @@
-//! Tables whose rows several clusters keep together.
+//! Hash sharding: maps rows to buckets and replica sets. Also has helpers that build SQL text for remote statements.
 //!
-//! ```text
-//!   DISTRIBUTED BY (k)    bucket of a row = hash of k, one of 3000;    which cluster has it: `cairn_sql_catalog::spread`
-//! ```
-//! Which of them a statement goes to is in `route`.
+//! For a table that is `DISTRIBUTED BY (k)`, the hash of `k` selects one of 3,000 buckets.
+//! [`cairn_sql_catalog::spread`] assigns the buckets to replica sets.
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use cairn_sql_catalog::schema::{Distribution, Table};
@@ -12,13 +10,13 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::{decode_key, encode_key};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
-/// Values of one INSERT on its way.
+/// Maximum number of parameter values per remote statement.
 const VALUES_MAX: usize = 20_000;
 
-/// A new row, and which of its table's clusters it goes to.
+/// A new row, preceded by the position of its replica set in the table's list.
 pub(super) type Placed = (usize, Vec<Datum>);
 
-/// Values of some of a table's columns, as one key.
+/// Encodes the values of some of a table's columns as one key.
 pub(super) fn as_key<'a>(
     table: &Table,
     columns: &[usize],
@@ -31,19 +29,19 @@ pub(super) fn as_key<'a>(
     Ok(key)
 }
 
-/// A row of a table with these values; the other columns are NULL.
+/// Builds a table row with these values, and NULL in all other columns.
 pub(super) fn whole_row(table: &Table, columns: &[usize], values: impl IntoIterator<Item = Datum>) -> Vec<Datum> {
     let mut row = vec![Datum::Null; table.columns.len()];
     columns.iter().zip(values).for_each(|(column, value)| row[*column] = value);
     row
 }
 
-/// Which of its clusters has the row with these values in the distribution's columns.
+/// Returns the position of the replica set that owns these distribution key values.
 pub(super) fn set_of(table: &Table, values: &[Datum]) -> Result<usize, SqlError> {
     set_at(table, &as_key(table, columns(table), values)?)
 }
 
-/// Which of its clusters has the row whose values in the distribution's columns make up this key.
+/// Returns the position of the replica set that owns an encoded distribution key.
 pub(super) fn set_at(table: &Table, place: &[u8]) -> Result<usize, SqlError> {
     let Some(spread) = &table.spread else { return Ok(0) };
     let mut reader = KeyReader::new(place);
@@ -54,22 +52,22 @@ pub(super) fn set_at(table: &Table, place: &[u8]) -> Result<usize, SqlError> {
     Ok(spread.cluster(bucket_of(place), &place[..first]))
 }
 
-/// The bucket of that row.
+/// Returns the bucket of an encoded distribution key.
 pub(super) fn bucket_of(place: &[u8]) -> u16 {
     (crc32c::crc32c(place) % u32::from(BUCKETS)) as u16
 }
 
-/// Rows of so many columns that one statement takes along.
+/// Returns the maximum number of rows per remote statement for this number of columns.
 pub(super) fn rows_at_once(columns: usize) -> usize {
     (VALUES_MAX / columns.max(1)).max(1)
 }
 
-/// The types of some of a table's columns.
+/// Returns the types of some of a table's columns.
 pub(super) fn types_of(table: &Table, columns: &[usize]) -> Vec<TypeId> {
     columns.iter().map(|column| table.columns[*column].ty.id).collect()
 }
 
-/// The columns that decide where a row is.
+/// Returns the columns of a table's distribution key.
 pub(super) fn columns(table: &Table) -> &[usize] {
     match &table.distribution {
         Distribution::By(columns) => columns,
@@ -77,12 +75,12 @@ pub(super) fn columns(table: &Table) -> &[usize] {
     }
 }
 
-/// Rows with the clusters that they belong to.
+/// Pairs each new row with the replica set that owns it.
 pub(super) fn with_places(table: &Table, into: &[usize], rows: Vec<Vec<Datum>>) -> Result<Vec<Placed>, SqlError> {
     let places: Vec<Option<usize>> =
         columns(table).iter().map(|column| into.iter().position(|given| given == column)).collect();
     let placed = |row: Vec<Datum>| {
-        // Any of them refuses it in the usual words.
+        // A row with NULL in a NOT NULL key column goes to the first replica set, which raises the standard error.
         let lacks = |(place, column): (&Option<usize>, &usize)| {
             table.columns[*column].not_null
                 && place.is_none_or(|place| row[place].is_null())
@@ -98,13 +96,13 @@ pub(super) fn with_places(table: &Table, into: &[usize], rows: Vec<Vec<Datum>>) 
     rows.into_iter().map(placed).collect()
 }
 
-/// Names of columns, as a list.
+/// Returns the quoted names of columns, separated by commas.
 pub(super) fn names(table: &Table, columns: &[usize]) -> String {
     let names: Vec<String> = columns.iter().map(|column| quote_ident(&table.columns[*column].name)).collect();
     names.join(", ")
 }
 
-/// `($4, $5), ($6, $7)`: rows of parameters behind those that are taken.
+/// Builds parameter rows such as `($4, $5), ($6, $7)`, numbered after the first `taken` parameters.
 pub(super) fn parameters(rows: usize, width: usize, taken: usize) -> String {
     let row = |at: usize| {
         let values: Vec<String> = (1..=width).map(|column| format!("${}", taken + at * width + column)).collect();
@@ -113,7 +111,8 @@ pub(super) fn parameters(rows: usize, width: usize, taken: usize) -> String {
     (0..rows).map(row).collect::<Vec<_>>().join(", ")
 }
 
-/// What follows the table's name in an INSERT of so many rows of parameters, behind those that are taken.
+/// Builds the part of an INSERT that follows the table name, with parameter rows numbered after the first `taken`
+/// parameters.
 pub(super) fn new_rows(table: &Table, into: &[usize], rows: usize, taken: usize) -> String {
     match into {
         [] => format!("SELECT FROM generate_series(1, {rows})"),
@@ -121,7 +120,7 @@ pub(super) fn new_rows(table: &Table, into: &[usize], rows: usize, taken: usize)
     }
 }
 
-/// The values that decide where a row is.
+/// Returns the distribution key values of a row. Fails with 23502 if one is missing or NULL.
 fn key_of(table: &Table, row: &[Datum], places: &[Option<usize>]) -> Result<Vec<Datum>, SqlError> {
     let value = |(place, column): (&Option<usize>, &usize)| match place.map(|place| &row[place]) {
         Some(value) if !matches!(value, Datum::Null) => Ok(value.clone()),

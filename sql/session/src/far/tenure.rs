@@ -1,5 +1,8 @@
-//! A server that loses its power closes no connection, and its branches would keep their locks for ever. So each branch holds an advisory
-//! lock that names its database and the core that it works for, and whoever speaks for the database next ends those of all others.
+//! Coordinator fencing. A coordinator that loses power closes no connections, so its remote sessions would hold their
+//! locks forever.
+//!
+//! Each remote session therefore holds an advisory lock that identifies its cluster and its coordinator. A new
+//! coordinator terminates the sessions of all its predecessors.
 
 use cairn_sql_types::SqlError;
 
@@ -7,14 +10,15 @@ use super::branch::Branch;
 use crate::core::Core;
 
 impl Core {
-    /// The two keys of that lock.
+    /// Returns the two keys of the advisory lock: a hash of the cluster id, and this coordinator's random number.
     async fn tenure(&self) -> Result<(u32, u32), SqlError> {
         let database = crc32c::crc32c(self.name_for_others().await?.as_bytes());
         let core = *self.undertakings.tenure.get_or_init(|| self.next_random() as u32);
         Ok((database >> 1, core >> 1))
     }
 
-    /// A new branch shows whose it is. Those of a copy only read, and stay when the leader changes.
+    /// Makes a new remote session take the advisory lock. A follower's sessions do not, because they only read and
+    /// survive a leader change.
     pub(super) async fn mark_as_own(&self, branch: &mut Branch) -> Result<(), SqlError> {
         if !self.is_copy {
             let (database, core) = self.tenure().await?;
@@ -23,7 +27,7 @@ impl Core {
         Ok(())
     }
 
-    /// Ends the branches that earlier servers of this database have left on a cluster.
+    /// Terminates the remote sessions that earlier coordinators have left on a replica set.
     pub(super) async fn end_old_branches(&self, cluster: &mut Branch) -> Result<(), SqlError> {
         let (database, core) = self.tenure().await?;
         let old = format!("locktype = 'advisory' AND classid = {database} AND objid <> {core} AND objsubid = 2");

@@ -1,12 +1,15 @@
-//! A table's rows go from its old place to its new one [while it is used](crate::ddl::in_use). Either place is this cluster, or others.
+//! Online table migration: copies a table's rows to a new location while the table stays in use. Either location can be
+//! local or remote.
 //!
 //! ```text
-//!   old place                                  new place, which only the move's transaction knows
-//!   all rows, at one moment -----------------> come
-//!   keys that have changed since -------------> go        in rounds; the last one
-//!   their rows, at the next moment ----------> come      under the table's lock
+//!   source                                     destination, visible only to the migrating transaction
+//!   all rows, at one snapshot ---------------> insert
+//!   keys changed since then -----------------> delete    repeated in rounds; the last round
+//!   their rows, at the next snapshot --------> insert    runs under the table lock
 //! ```
-//! Unique keys are at work at the new place. They hold because each round leaves it as the old one was at one moment.
+//!
+//! Unique constraints stay enabled at the destination. They hold because after each round it equals one snapshot of the
+//! source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,22 +27,22 @@ use crate::changes::Changes;
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Rows that a statement names. So few may be left for the time in which others wait.
+/// Maximum number of rows per statement. Catching up ends once a round has no more changed rows than this.
 const ROWS_AT_ONCE: usize = 500;
-/// Keys that a cluster is asked for at a time.
+/// Number of changed keys fetched from a replica set at a time.
 const KEYS_AT_ONCE: usize = 5_000;
-/// The cursor for them.
+/// The name of the remote cursor that returns changed keys.
 const CHANGES: &str = "\"cairn follows\"";
 
-/// A table on its way.
+/// The state of one table migration.
 struct Transport<'a> {
     old: &'a Arc<Table>,
     new: &'a Table,
-    /// The columns that come with the rows, behind their keys.
+    /// The copied columns, which follow the key in each row.
     columns: Vec<usize>,
-    /// Of a table that is here. Other clusters have a cursor.
+    /// The change subscription of a local source. A remote source has a cursor instead.
     changes: Option<Changes>,
-    /// Without a primary key: the ids of the rows at the new place, by those at the old one.
+    /// For a table without a primary key: maps source row ids to destination row ids.
     ids: FxHashMap<i64, i64>,
 }
 
@@ -48,7 +51,7 @@ impl Transport<'_> {
         !self.old.primary_key().is_empty()
     }
 
-    /// The query for keys and rows at the old place, and its columns' types.
+    /// Returns the query for the source's keys and rows, and its column types.
     fn query(&self, name: &str) -> (String, Vec<TypeId>) {
         let (list, types) = Key(self.old).and_columns(&self.columns);
         (format!("SELECT {list} FROM {name} AS own"), types)
@@ -56,7 +59,8 @@ impl Transport<'_> {
 }
 
 impl Session {
-    /// Lets `new`, which is empty, have the rows of `old`. When that ends, `users` are this transaction's alone.
+    /// Copies the rows of `old` into the empty table `new`. On return, the transaction holds exclusive locks on
+    /// `users`.
     pub(super) async fn transport(
         &mut self,
         (old, new): (&Arc<Table>, &Table),
@@ -75,7 +79,7 @@ impl Session {
             let mut before = usize::MAX;
             loop {
                 let rows = session.copy_changed(&mut transport, deadline).await?;
-                // Where others write faster than this, they have to wait.
+                // If writers outpace the copy, stop catching up and block them.
                 if rows <= ROWS_AT_ONCE || rows >= std::mem::replace(&mut before, rows) {
                     return Ok(());
                 }
@@ -93,7 +97,7 @@ impl Session {
         Ok(())
     }
 
-    /// What is read of a table from now on is as it is now, wherever it is.
+    /// Takes a new snapshot of a local or remote table for the following reads.
     async fn see_table_now(&mut self, table: &Table, deadline: Option<Instant>) -> Result<(), Failure> {
         self.see_now()?;
         match table.clusters.is_empty() {
@@ -119,7 +123,7 @@ impl Session {
         Ok(())
     }
 
-    /// One round. Answers how many rows had changed.
+    /// Runs one catch-up round, and returns the number of changed rows.
     async fn copy_changed(
         &mut self,
         transport: &mut Transport<'_>,
@@ -128,7 +132,7 @@ impl Session {
         let (old, name) = (transport.old, self.full_name(transport.old));
         self.see_table_now(old, deadline).await?;
         let keys = self.changed_keys(transport, deadline).await?;
-        // First all go, then all come: rows may have exchanged values that are unique.
+        // Delete all rows before inserting any, because rows may have swapped unique values.
         for keys in keys.chunks(ROWS_AT_ONCE) {
             let there = match transport.has_key() {
                 true => keys.to_vec(),
@@ -146,7 +150,7 @@ impl Session {
         Ok(keys.len())
     }
 
-    /// Those of the rows that have changed between the last round and the moment that the transaction sees, each once.
+    /// Returns the distinct keys of the rows that changed between the last round and the current snapshot.
     async fn changed_keys(
         &mut self,
         transport: &mut Transport<'_>,
@@ -177,7 +181,7 @@ impl Session {
         Ok(changed.into_values().collect())
     }
 
-    /// Writes rows at the new place. Each begins with its key at the old one.
+    /// Inserts rows at the destination. Each row begins with its key at the source.
     async fn arrive(
         &mut self,
         transport: &mut Transport<'_>,
@@ -211,7 +215,7 @@ impl Session {
     }
 }
 
-/// The id that is the key of a row without a primary key.
+/// Returns the row id that serves as the key in a table without a primary key.
 fn id_of(key: &[Datum]) -> Option<i64> {
     match key {
         [Datum::Int8(id)] => Some(*id),
