@@ -142,7 +142,9 @@ impl Session {
                 looked_at += 1;
                 let Some(subject) = watched.tables.get(&write.space) else { continue };
                 if !subject.is_known {
-                    return Err(SqlError::internal("a table has other columns where it is kept").into());
+                    return Err(
+                        SqlError::internal("a table has different columns on the replica set that stores it").into()
+                    );
                 }
                 let before = match write.before {
                     Some(own) => own.map(<[u8]>::to_vec),

@@ -432,7 +432,7 @@ fn lock_timeout_ends_the_wait_for_rows_that_do_not_move() {
     let said =
         tiers.home.psql(&["-c", "set lock_timeout = '1s'", "-c", "alter table item set tier hot distributed by (id)"]);
     let warning = String::from_utf8_lossy(&said.stderr);
-    assert!(warning.contains("goes on moving") && warning.contains("within lock_timeout"), "{warning}");
+    assert!(warning.contains("is still being moved") && warning.contains("within lock_timeout"), "{warning}");
     tiers.far[1].instances[0].signal(libc::SIGCONT);
     eventually(60, "it has arrived", || client.ok(PLACE).text() == "memtx,{hot/1}");
     check(&mut client);

@@ -179,7 +179,7 @@ fn a_row_can_be_referred_to_as_soon_as_it_is_answered() {
         client.ok(&format!("insert into child values ({id}, 'p{id}')"));
     }
     let plan = client.ok("explain select * from parent where name = 'p7'").text();
-    assert!(plan.contains("(clusters: 1 of 2, buckets: 1 of 3000)"), "{plan}");
+    assert!(plan.contains("(replica sets: 1 of 2, buckets: 1 of 3000)"), "{plan}");
 }
 
 #[test]

@@ -62,7 +62,7 @@ fn tables_of_another_tier_are_like_others() {
     client.ok("begin; declare c cursor for select id from event order by id");
     assert_eq!(client.ok("fetch 2 from c").text(), "1;2");
     client.ok("commit");
-    assert!(client.ok("explain select * from event").text().starts_with("On cold (clusters: 1 of 1"));
+    assert!(client.ok("explain select * from event").text().starts_with("On cold (replica sets: 1 of 1"));
 
     client.ok("insert into event (person, note) select id, name from person where id < 3");
     assert_eq!(client.ok("select count(*) from event where note = 'Ann'").value(), "1");
@@ -564,7 +564,7 @@ fn small_tables_are_everywhere() {
     let joined = "select name, count(*) from person join country on country.id = country group by name order by name";
     assert_eq!(client.ok(joined).text(), "c1,200;c2,200;c3,200;c4,200;c5,200");
     let put_together =
-        "On hot/1, hot/2: each for its own rows, put together here (clusters: 2 of 2, buckets: 3000 of 3000)";
+        "On hot/1, hot/2: partial results merged on the coordinator (replica sets: 2 of 2, buckets: 3000 of 3000)";
     assert!(client.ok(&format!("explain {joined}")).text().starts_with(put_together));
     let one = "select name from person join country on country.id = country where person.id = 7";
     assert!(client.ok(&format!("explain {one}")).text().starts_with("On hot/"));

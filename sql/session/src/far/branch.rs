@@ -186,7 +186,7 @@ impl Branch {
         if !self.at_work {
             return error;
         }
-        let message = format!("{}: the commit there may or may not have happened", error.fields().message);
+        let message = format!("{}: the outcome of the commit on the replica set is unknown", error.fields().message);
         SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
     }
 

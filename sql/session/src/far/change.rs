@@ -187,7 +187,7 @@ impl Session {
                 AlterTable::AddColumn { column: new, exists: false } => {
                     let Some((at, column)) = now.column(&new.name) else { continue };
                     if catalog.needs_relation(column.declared().id) {
-                        return Err(super::refused("a column with rows of a table, in a table of another tier,"));
+                        return Err(super::refused("adding a column of a table's row type to a remote table"));
                     }
                     let is_of_here =
                         new.sequence.is_some() || new.default_expr.as_ref().is_some_and(|value| value.needs_here());
@@ -349,9 +349,10 @@ impl Session {
         if self.with_branch(cluster, true, deadline, ask).await?.is_empty() {
             return Ok(());
         }
-        let message = format!("replica set \"{cluster}\" has another relation or type {name}");
+        let message = format!("relation or type {name} already exists on replica set \"{cluster}\"");
         Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
-            .hint("Somebody else has made it there. Choose another name, or drop it there.")
+            .detail("The existing object was not created by this database.")
+            .hint("Choose another name, or drop the object on that replica set.")
             .into())
     }
 

@@ -52,8 +52,8 @@ impl Session {
     pub(crate) async fn commit_over_tiers(&mut self, client: &mut impl Client) -> Result<(), SqlError> {
         if self.far.lost {
             self.abort(client);
-            let message = "a connection that took part in the transaction is lost";
-            return Err(try_again(message));
+            let message = "could not commit distributed transaction";
+            return Err(try_again(message).detail("The connection to a participant was lost."));
         }
         let (parts, others) = std::mem::take(&mut self.far.joined).into_iter().partition(|joined| joined.takes_part);
         self.far.joined = others;
@@ -146,8 +146,10 @@ impl Session {
         if basis > core.waits.durable_now() && !fault!(RestOnUnstable) {
             core.services.kick();
             if self.interruptible(deadline, core.waits.durable(basis)).await? != Fate::Happened {
-                let message = "could not commit: the transaction log has lost what the transaction has read";
-                return Err(try_again(message));
+                let message = "could not commit distributed transaction";
+                return Err(
+                    try_again(message).detail("The transaction depends on a commit that did not become durable.")
+                );
             }
         }
         let news = &core.undertakings.news;
@@ -357,8 +359,9 @@ impl Core {
     /// Durably aborts the coordinator's prepared transaction. After an error, recovery may still find it and commit it.
     async fn take_back_here(self: &Rc<Self>, number: u32) -> Result<(), SqlError> {
         let unknown = |reason: String| {
-            let message = format!("{reason} while a transaction was taken back: it may or may not have happened");
+            let message = format!("could not roll back distributed transaction: {reason}");
             SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
+                .detail("The transaction may or may not have committed.")
         };
         let index = self.decide(number, Decision::Abort).map_err(|error| unknown(error.to_string()))?;
         self.services.kick();

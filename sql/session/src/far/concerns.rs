@@ -325,6 +325,6 @@ impl Session {
         };
         self.lock_table_as(table, LockMode::KeyShare, Wait::Wait, deadline, begin_again).await?;
         let known = self.catalog().table(table).cloned();
-        Ok(known.ok_or_else(|| SqlError::internal("a table has gone that others need"))?)
+        Ok(known.ok_or_else(|| SqlError::internal("a table required by a cross-shard constraint no longer exists"))?)
     }
 }

@@ -123,7 +123,7 @@ impl Session {
 }
 
 fn warn_that_it_stays(name: &str, cluster: &str, reason: &SqlError, client: &mut impl Client) {
-    let stays = format!("database {name} stays on replica set \"{cluster}\": {}", reason.fields().message);
+    let stays = format!("could not drop database {name} on replica set \"{cluster}\": {}", reason.fields().message);
     client.notice(Severity::Warning, &SqlError::new(reason.state(), stays));
 }
 

@@ -119,9 +119,9 @@ impl Session {
         match tables.find(|table| late.get(&table.space).is_some_and(|at| active.txn.snapshot() < *at)) {
             None => Ok(()),
             Some(table) => {
-                let message =
-                    format!("it was not known yet what table \"{}\" holds when the transaction began", table.name);
-                Err(try_again(message))
+                let message = format!("could not serialize access to table \"{}\"", table.name);
+                let detail = "The table had in-doubt distributed transactions when this snapshot was taken.";
+                Err(try_again(message).detail(detail))
             }
         }
     }

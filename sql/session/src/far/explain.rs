@@ -15,7 +15,7 @@ use crate::session::Session;
 
 /// Describes how many replica sets and buckets a route accesses.
 fn asked(route: &Route, seat: &Seat) -> String {
-    format!("clusters: {} of {}, buckets: {} of {BUCKETS}", route.sets.len(), seat.sets.len(), route.buckets)
+    format!("replica sets: {} of {}, buckets: {} of {BUCKETS}", route.sets.len(), seat.sets.len(), route.buckets)
 }
 
 impl Session {
@@ -27,13 +27,13 @@ impl Session {
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Vec<String>, Failure> {
-        let mut statement = inner.statement().cloned().ok_or_else(|| SqlError::internal("nothing to explain"))?;
+        let mut statement = inner.statement().cloned().ok_or_else(|| SqlError::internal("EXPLAIN has no statement"))?;
         let mut lines = Vec::new();
         if let (Place::Far(seat), true) = (self.place(inner), self.is_whole(inner, &mut statement)) {
             let (route, _) = self.route_within(&seat, &mut statement, params)?;
             let is_alone = self.sets_for(&seat, inner, &mut statement, params)?.is_some();
             if is_alone || self.merge_of(&mut statement, inner, params)?.is_some() {
-                let how = if route.sets.len() > 1 { ": each for its own rows, put together here" } else { "" };
+                let how = if route.sets.len() > 1 { ": partial results merged on the coordinator" } else { "" };
                 lines.push(format!("On {}{how} ({})", route.sets.join(", "), asked(&route, &seat)));
                 let (text, values) =
                     (format!("EXPLAIN (COSTS OFF) {}", inner.text_as_bound()), self.params_of(inner, params)?);
@@ -49,9 +49,9 @@ impl Session {
         }
         if let Some((table, seat)) = statement.target().and_then(|table| Some((table, Seat::of_table(table)?))) {
             let what = if matches!(statement, Statement::Insert(_)) {
-                "computed here and go to"
+                "computed on the coordinator and sent to"
             } else {
-                "found here and changed on"
+                "selected on the coordinator and changed on"
             };
             lines.push(format!("Rows of {} are {what} {}", table.name, seat.sets.join(", ")));
         }
@@ -59,7 +59,7 @@ impl Session {
             let Some(seat) = Seat::of_table(&mention.table) else { continue };
             let route = self.route_of(&mention, params)?;
             lines.push(format!(
-                "Rows of {} come here from {} ({})",
+                "Rows of {} are fetched from {} ({})",
                 mention.table.name,
                 route.sets.join(", "),
                 asked(&route, &seat)

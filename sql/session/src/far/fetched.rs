@@ -58,7 +58,7 @@ impl Pile {
         match &self.spool {
             Some(spool) if first < self.spooled => {
                 let rows = spool.lock().unwrap_or_else(PoisonError::into_inner).get(first, ROWS_AT_ONCE)?;
-                rows.ok_or_else(|| SqlError::internal("rows that were written are not there"))
+                rows.ok_or_else(|| SqlError::internal("spilled rows are missing from the spill file"))
             }
             _ => Ok(self.rows[first - self.spooled..].iter().take(ROWS_AT_ONCE).cloned().collect()),
         }
@@ -93,7 +93,7 @@ impl Fetched {
 
 impl FileRelation for Fetched {
     fn function(&self) -> &'static str {
-        "other clusters"
+        "remote rows"
     }
 
     fn columns(&self) -> &[(Arc<str>, Type)] {

@@ -70,7 +70,7 @@ pub(super) fn value_of(
         match expr {
             Expr::Column(rel, at, ty) if let Some(value) = column(rel, at) => Ok(Expr::Const(value, ty)),
             _ if expr.needs_query() || matches!(expr, Expr::Column(..)) => {
-                Err(refused("this expression for each changed row of a table of another tier"))
+                Err(refused("evaluating this expression for each changed row of a remote table"))
             }
             other => other.map_children(&mut |child| with_values(child, column)),
         }
@@ -91,7 +91,7 @@ impl Session {
             Some(Statement::Delete(delete)) => (&delete.table, delete.key_query()),
             Some(Statement::Merge(merge)) => return self.merge_far(merge, write, params, deadline).await,
             Some(Statement::Insert(insert)) => return self.insert_computed(insert, write, params, deadline).await,
-            _ => return Err(SqlError::internal("no write").into()),
+            _ => return Err(SqlError::internal("statement is not a write").into()),
         };
         let mut rows = self.rows_to_change(table, &found.query, write, params, deadline, |_| true).await?;
         // If a target row has several join matches, the first one is used.
@@ -118,7 +118,7 @@ impl Session {
                 (Returning { table: &it.table, rel: it.rel, targets: &it.returning, checks: &[] }, it.key_query())
             }
             Some(Statement::Insert(insert)) => return self.insert_found(insert, write, rows, params, deadline).await,
-            _ => return Err(SqlError::internal("no write of rows").into()),
+            _ => return Err(SqlError::internal("statement is not an INSERT, UPDATE or DELETE").into()),
         };
         let KeyQuery { key_columns, assigned, others, .. } = &found;
         let change = if assigned.is_empty() { Change::Delete } else { Change::Update(assigned) };
@@ -165,7 +165,7 @@ impl Session {
     pub(super) fn expect_moves(&mut self, write: Option<&Statement>) -> Result<(), SqlError> {
         match (self.far.relocates, write.and_then(moves_rows)) {
             (Some(one), Some(other)) if one != other => {
-                return Err(refused("changing columns of DISTRIBUTED BY of several tables in one statement"));
+                return Err(refused("changing the DISTRIBUTED BY columns of several tables in one statement"));
             }
             (known, new) => self.far.relocates = known.or(new),
         }

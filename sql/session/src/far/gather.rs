@@ -86,7 +86,7 @@ impl Session {
     ) -> Result<(), Failure> {
         let found = self.fetch_tables(statement, wanted, params, deadline).await?;
         if statement.locked_relations().iter().any(|rel| found.contains_key(rel)) {
-            return Err(refused("FOR UPDATE/SHARE in this subquery of a table of another tier").into());
+            return Err(refused("FOR UPDATE/SHARE on a remote table in this subquery").into());
         }
         statement.put_rows(&found);
         Ok(())
@@ -127,7 +127,7 @@ impl Session {
     ) -> Result<(), Failure> {
         let target = statement.target().filter(|_| !matches!(statement, Statement::Insert(_))).map(|table| table.oid);
         if target == Some(changed.oid) {
-            return Err(refused("a second change in WITH of the rows of one table of another tier").into());
+            return Err(refused("modifying the same remote table twice in a statement with WITH").into());
         }
         // Referential actions may also change the referencing tables.
         let follows =
@@ -167,5 +167,5 @@ impl Session {
 }
 
 pub(super) fn too_many() -> SqlError {
-    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("more than {ROWS_MAX} rows of other clusters at a time"))
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("cannot hold more than {ROWS_MAX} remote rows in memory"))
 }

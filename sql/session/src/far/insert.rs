@@ -139,7 +139,7 @@ impl Session {
                 computed
             }
             (query, _) => {
-                let query = query.ok_or_else(|| SqlError::internal("an INSERT without rows"))?;
+                let query = query.ok_or_else(|| SqlError::internal("INSERT has no row source"))?;
                 self.rows_wherever(query, prepared, params, deadline).await?
             }
         };
@@ -184,7 +184,7 @@ impl Session {
         let text = format!("INSERT INTO {} ({}) VALUES ({nulls})", self.full_name(table), names(table, into));
         let prepared = self.prepare_one(&text, &[])?;
         let Some(Statement::Insert(insert)) = prepared.statement() else {
-            return Err(SqlError::internal("an INSERT is one").into());
+            return Err(SqlError::internal("internal INSERT was bound as another kind of statement").into());
         };
         let (into, rows) = self.with_defaults(insert, rows.to_vec(), &[], deadline).await?;
         self.send_silently(table, &into, rows, deadline).await?;
@@ -224,7 +224,9 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
-        let Some(seat) = Seat::of_table(table) else { return Err(SqlError::internal("no table of others").into()) };
+        let Some(seat) = Seat::of_table(table) else {
+            return Err(SqlError::internal("target table is not remote").into());
+        };
         let mut by_set: BTreeMap<usize, Vec<(usize, Vec<Datum>)>> = BTreeMap::new();
         let count = rows.len();
         for (at, (set, row)) in rows.into_iter().enumerate() {

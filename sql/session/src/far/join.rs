@@ -420,7 +420,7 @@ impl Session {
     /// commits that the transaction reads on other replica sets.
     pub(super) fn words_to_begin(&mut self, snapshot: Option<&str>) -> Result<String, SqlError> {
         let Some(active) = self.state.active_ref() else {
-            return Err(SqlError::internal("no transaction to take part in"));
+            return Err(SqlError::internal("no transaction for a participant to join"));
         };
         let (isolation, only_reads) = (active.isolation, self.only_reads());
         let isolation = match isolation {

@@ -24,7 +24,7 @@ const ROW_ID_BITS: u32 = 47;
 
 /// Returns the coordinator's row id for a `ctid` on the replica set at position `set`.
 pub(super) fn row_id(set: usize, address: &Datum) -> Result<i64, SqlError> {
-    let Datum::Packed(_, address) = address else { return Err(SqlError::internal("a row without an address")) };
+    let Datum::Packed(_, address) = address else { return Err(SqlError::internal("remote row has no ctid")) };
     let own = address.iter().fold(0, |own, byte| own << 8 | i64::from(*byte));
     Ok((set as i64) << ROW_ID_BITS | own)
 }
@@ -238,7 +238,7 @@ impl Session {
                 for row in self.answers_at((table, set), &text, (&types, &rows.concat()), &answers, deadline).await? {
                     let mut row = row.into_iter();
                     let Some(Datum::Int8(number)) = row.next() else {
-                        return Err(SqlError::internal("a row without its number").into());
+                        return Err(SqlError::internal("remote row has no row number").into());
                     };
                     changed.push((number as usize, if returns { whole_row(table, &live, row) } else { Vec::new() }));
                 }

@@ -138,7 +138,9 @@ impl Session {
         }
         let about = self.far.about.take();
         let list = self.share_table(list, deadline).await?;
-        let Some(seat) = Seat::of_table(&list) else { return Err(SqlError::internal("a list is not spread").into()) };
+        let Some(seat) = Seat::of_table(&list) else {
+            return Err(SqlError::internal("global unique index is not sharded").into());
+        };
         let mut by_set: BTreeMap<usize, Vec<Vec<Datum>>> = BTreeMap::new();
         for row in rows {
             let row: Vec<Datum> = row.into_iter().map(|bytes| Datum::Bytea(Arc::from(bytes))).collect();

@@ -87,7 +87,7 @@ impl Session {
                 quote_ident(&table.engine)
             );
             self.run_as_owner(&text, deadline).await?;
-            let list = self.list(&name).ok_or_else(|| SqlError::internal("a list was not made"))?;
+            let list = self.list(&name).ok_or_else(|| SqlError::internal("global unique index was not created"))?;
             if let Some(seat) = Seat::of_table(&list) {
                 self.make_there(&[list], &seat, deadline).await?;
             }

@@ -25,7 +25,8 @@ pub(super) const TRIES: usize = 20;
 
 /// Returns the 40001 error for rows that changed during every attempt.
 pub(super) fn changed_each_time() -> SqlError {
-    try_again("rows changed each time that they were found")
+    try_again("could not serialize access due to concurrent update")
+        .detail("Other transactions changed the target rows during every attempt to lock them.")
 }
 
 /// For each locking clause of a query, the keys tried so far and whether their rows were locked.

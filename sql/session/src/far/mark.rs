@@ -79,7 +79,10 @@ impl Marker {
         };
         match session.core.waits.durable(mark.home.index).await {
             Fate::Happened => Ok(Some(mark)),
-            _ => Err(SqlError::new(SqlState::CONNECTION_EXCEPTION, "the database has lost its leader")),
+            _ => Err(SqlError::new(
+                SqlState::CONNECTION_EXCEPTION,
+                "could not take a backup point: the primary replica set has lost its leader",
+            )),
         }
     }
 }
@@ -89,7 +92,7 @@ impl Session {
         let (core, clusters) = (self.core.clone(), self.core.clusters_with_rows());
         for cluster in &clusters {
             let there = core.within(PATIENCE, self.with_branch(cluster, true, None, async |_, _| Ok(()))).await;
-            there.map_err(|_| unreachable(cluster, "it does not answer"))??;
+            there.map_err(|_| unreachable(cluster, "the request timed out"))??;
         }
         // Lock the catalog only now, so that waiting for a replica set does not block DDL.
         self.lock_catalog(None).await?;
@@ -99,10 +102,14 @@ impl Session {
         let deadline = Some(core.moment() + PATIENCE);
         let names = self.at_one_moment(&clusters, ASK, deadline, |_| ()).await?;
         if names.len() < clusters.len() {
-            return Err(SqlError::new(SqlState::CONNECTION_EXCEPTION, "a replica set has just disconnected").into());
+            return Err(SqlError::new(
+                SqlState::CONNECTION_EXCEPTION,
+                "could not take a backup point: a replica set has disconnected",
+            )
+            .into());
         }
         let own = self.state.active_ref().and_then(|active| active.txn.exported());
-        let home = own.ok_or_else(|| SqlError::internal("a statement without a snapshot"))?.newest();
+        let home = own.ok_or_else(|| SqlError::internal("statement has no snapshot"))?.newest();
         let place = |(cluster, name): &(Arc<str>, String)| {
             // A replica set that has tiers of its own appends further parts to the name.
             let own = name.match_indices('-').nth(2).map_or(&**name, |(end, _)| &name[..end]);

@@ -84,7 +84,7 @@ impl Session {
 fn clause_of(row: &[Datum]) -> Result<Option<(usize, Vec<&Datum>)>, SqlError> {
     let Some(Datum::Record(what)) = row.last() else { return Ok(None) };
     let mut fields = what.typed().map(|(_, field)| field);
-    let Some(Datum::Int4(at)) = fields.next() else { return Err(SqlError::internal("no clause of MERGE")) };
+    let Some(Datum::Int4(at)) = fields.next() else { return Err(SqlError::internal("MERGE row has no clause number")) };
     Ok(Some((*at as usize, fields.collect())))
 }
 

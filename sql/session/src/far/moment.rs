@@ -372,7 +372,7 @@ impl Session {
             opened(&mut part);
             self.far.put_back(part);
         }
-        let silent = |_| try_again(format!("not all of these replica sets answered in time: {}", clusters.join(", ")));
+        let silent = |_| try_again(format!("timed out taking a snapshot on replica sets {}", clusters.join(", ")));
         Ok(said?.map_err(silent)?.into_iter().collect::<Result<_, _>>()?)
     }
 }

@@ -122,7 +122,7 @@ impl Session {
             };
             self.change_catalog(deadline, client, false, &[change]).await?;
             let made = self.catalog().table(moved.oid).cloned();
-            return Ok(made.ok_or_else(|| SqlError::internal("a table has gone on its way"))?);
+            return Ok(made.ok_or_else(|| SqlError::internal("table disappeared during its migration"))?);
         };
         if moved.foreign_keys.iter().any(|key| key.target == moved.oid) {
             self.settings.set("session_replication_role", Some("replica"), true)?;
@@ -170,11 +170,11 @@ impl Session {
             }
             has_stood = if place(self) == before { has_stood + LOOK } else { Duration::ZERO };
             if had_arrived || patience.is_some_and(|patience| has_stood >= patience) {
-                break Some("None of its rows has moved within lock_timeout.".to_owned());
+                break Some("No rows have moved within lock_timeout.".to_owned());
             }
         };
         if let Some(reason) = reason.filter(|_| is_outside(self)) {
-            let message = format!("table \"{}\" has not arrived yet, and goes on moving", new.table.name);
+            let message = format!("table \"{}\" is still being moved in the background", new.table.name);
             client.notice(Severity::Warning, &SqlError::new(SqlState::WARNING, message).detail(reason));
         }
         self.ensure_transaction(None)?;

@@ -112,7 +112,7 @@ impl Session {
             Some(query) => apart.rest(query, groups)?,
             None => None,
         };
-        let rest = rest.ok_or_else(|| SqlError::internal("groups without a query"))?;
+        let rest = rest.ok_or_else(|| SqlError::internal("partial aggregates have no query"))?;
         Ok(self.left_here(part(prepared, Statement::Query(Box::new(rest)))?))
     }
 
@@ -130,7 +130,9 @@ impl Session {
             Merge::Append => (answers, &[][..], None),
             Merge::Sort { order, limit } => (answers, order.as_slice(), *limit),
             Merge::Groups { columns, order } => (groups(answers, columns, types)?, order.as_slice(), None),
-            Merge::Parts(_) => return Err(SqlError::internal("parts of groups are no answer").into()),
+            Merge::Parts(_) => {
+                return Err(SqlError::internal("partial aggregates cannot be returned as a result").into());
+            }
         };
         rows.sort_by(|one, other| in_order(one, other, order, types));
         rows.truncate(limit.unwrap_or(usize::MAX));
@@ -257,7 +259,7 @@ fn combine(column: Combine, ty: TypeId, one: Datum, other: Datum) -> Result<Datu
         }
         (Combine::Sum, Datum::Numeric(one), Datum::Numeric(other)) => Datum::Numeric(one.checked_add(other)?),
         (Combine::Sum, Datum::Float8(one), Datum::Float8(other)) => Datum::Float8(one + other),
-        (Combine::Sum, ..) => return Err(SqlError::internal("sums of different types")),
+        (Combine::Sum, ..) => return Err(SqlError::internal("partial sums have different types")),
     })
 }
 

@@ -248,7 +248,10 @@ impl Session {
                 None => 0,
                 Some(_) => {
                     let place: Option<Vec<Datum>> = columns(&target).iter().map(value_of).collect();
-                    set_of(&target, &place.ok_or_else(|| SqlError::internal("a key that no list has"))?)?
+                    set_of(
+                        &target,
+                        &place.ok_or_else(|| SqlError::internal("referenced key has no global unique index"))?,
+                    )?
                 }
             };
             by_set.entry(set).or_default().push(values.clone());
@@ -328,7 +331,7 @@ impl Session {
             |change| Gone::of(change, table, key).is_some_and(|gone| gone.action(key) == ForeignAction::Restrict);
         self.check_no_children(table, child, key, kept, changes.iter().any(restricts), deadline).await?;
         if self.first_referring(child, key, &unknown, deadline).await?.is_some() {
-            let what = "changing several keys at once that rows on other clusters follow (ON UPDATE CASCADE)";
+            let what = "cross-shard ON UPDATE CASCADE for several changed keys in one statement";
             return Err(refused(what).into());
         }
         for rows in deleted.chunks(VALUES_AT_ONCE) {
@@ -384,7 +387,7 @@ impl Session {
         if child.clusters.len() > 1 && set_columns.iter().any(|column| columns(child).contains(column)) {
             return match self.first_referring(child, key, &one(child, key, &own)?, deadline).await? {
                 None => Ok(()),
-                Some(_) => Err(refused("a foreign key that changes a column of DISTRIBUTED BY").into()),
+                Some(_) => Err(refused("a referential action that changes a DISTRIBUTED BY column").into()),
             };
         }
         let action = gone.action(key);

@@ -35,7 +35,7 @@ pub(super) fn check_free(table: &Table, session: &Session) -> Result<(), SqlErro
     match table.foreign_keys.iter().any(|key| !key.apart && to_rows_there(key.target))
         || table.referenced_by.iter().any(refers)
     {
-        true => Err(refused("changing a column of DISTRIBUTED BY that foreign keys contain")
+        true => Err(refused("changing a DISTRIBUTED BY column that is part of a foreign key")
             .hint("Delete the rows and insert them again.")),
         false => Ok(()),
     }

@@ -117,7 +117,9 @@ impl Session {
         let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
         match tables.find_map(|table| Some((Seat::of_table(table)?.tier, table.name.clone()))) {
             None => Ok(()),
-            Some((tier, table)) => Err(refused(&format!("this command on \"{table}\" of tier \"{tier}\""))),
+            Some((tier, table)) => {
+                Err(refused(&format!("this command on remote table \"{table}\" in tier \"{tier}\"")))
+            }
         }
     }
 }

@@ -142,7 +142,7 @@ impl Core {
                 Ok(())
             }
             None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("there is no replica set called {name}"))
-                .hint("The view cairn_replicaset names them. Clusters of cluster.tiers stand in cluster.weights.")),
+                .hint("See the view cairn_replicaset. For replica sets in cluster.tiers, set cluster.weights.")),
         })
         .await
     }
@@ -162,7 +162,8 @@ impl Core {
         let formed = self.replica_sets();
         let set = formed.iter().find(|set| set.name() == cluster);
         if set.is_some_and(ReplicaSet::is_awaited) {
-            let missing = "this database is a copy, and no instance has brought the rows of that replica set yet";
+            let missing =
+                "the cluster was restored from a backup, and no restored instance of this replica set has joined yet";
             return Box::pin(std::future::ready(Err(missing.to_owned())));
         }
         // A replica set that was not formed by joining has its addresses in the configuration.
@@ -218,7 +219,7 @@ impl Core {
             }
             let message = format!("{name} is the last instance of tier {} and has rows", leaving.tier);
             let error = SqlError::new(SqlState::OBJECT_IN_USE, message);
-            Err(error.hint("Start another one, or move the tables with ALTER TABLE ... SET TIER."))
+            Err(error.hint("Start another instance in this tier, or move the tables with ALTER TABLE ... SET TIER."))
         })
         .await
     }

@@ -320,9 +320,10 @@ impl Core {
         let marks = asked.command(&query).await?;
         let marks: Vec<String> = marks.into_iter().flatten().flatten().filter(|text| is_mark(text)).collect();
         if !marks.is_empty() && !marks.iter().any(|mark| mark == name) {
-            let message = format!("replica set \"{cluster}\" has the rows of another database");
+            let message = format!("replica set \"{cluster}\" stores the tables of another cluster");
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(
-                "Is one of them a copy? Then it has clusters of its own: see cluster.tiers, and the other directories of the backup.",
+                "A restored cluster needs its own replica sets. Restore the other directories of the backup, \
+                 and check cluster.tiers.",
             ));
         }
         Ok(())

@@ -126,7 +126,7 @@ fn key_of(table: &Table, row: &[Datum], places: &[Option<usize>]) -> Result<Vec<
         Some(value) if !matches!(value, Datum::Null) => Ok(value.clone()),
         _ => {
             let name = &table.columns[*column].name;
-            let message = format!("column \"{name}\" of DISTRIBUTED BY needs a value");
+            let message = format!("null value in DISTRIBUTED BY column \"{name}\"");
             Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message))
         }
     };
