@@ -1,13 +1,13 @@
-//! Advisory locks: numbers that clients lock for reasons of their own, until their transaction ends or until they unlock.
+//! Advisory locks. A lock is held until its transaction ends or until the session unlocks it.
 //!
 //! ```text
-//!   try_lock: free? ---> held (counted: as many unlocks as locks)
-//!        | taken
+//!   try_lock: free? ---> held (counted: each lock call needs one unlock)
+//!        | conflict
 //!        v
-//!   the statement ends ---> queue ---> granted by whoever lets go, in turn
+//!   the statement ends ---> wait queue ---> granted in queue order on release
 //! ```
-//! One table for all sessions, behind a mutex, because queries on the analytics threads lock, too. A function cannot wait:
-//! what is taken is asked for again when the statement has ended, see [`crate::asked`].
+//! All sessions share one table behind a mutex, because queries on the analytics threads also take locks. A function
+//! cannot block, so a conflicting request is deferred to the end of the statement: see `Asked`.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,32 +17,32 @@ use cairn_sql_catalog::system::activity::{HeldLock, Locked};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
-/// What is locked: a database's number pair. One 64-bit number is the pair of its halves, of another kind.
+/// An advisory lock tag: a database and two 32-bit numbers. A 64-bit key is split in two and has its own `kind`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Key {
     pub(crate) database: Oid,
     pub(crate) class: u32,
     pub(crate) object: u32,
-    /// 1: one number, 2: two. PostgreSQL's `objsubid`.
+    /// PostgreSQL's `objsubid`: 1 for one 64-bit key, 2 for two 32-bit keys.
     pub(crate) kind: i32,
 }
 
-/// How something is locked.
+/// The mode and scope of an advisory lock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Mode {
     pub(crate) shared: bool,
-    /// Until the transaction ends; otherwise until it is unlocked.
+    /// Whether the lock is transaction-level rather than session-level.
     pub(crate) transaction: bool,
 }
 
 impl Mode {
-    /// PostgreSQL's name of the lock.
+    /// Returns PostgreSQL's name of the lock mode.
     pub(crate) fn name(self) -> &'static str {
         if self.shared { "ShareLock" } else { "ExclusiveLock" }
     }
 }
 
-/// A session's holds on one key: how often, by `[shared][transaction]`.
+/// One session's hold counts on one key, indexed by `[shared][transaction]`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Holds([[u32; 2]; 2]);
 
@@ -55,7 +55,7 @@ impl Holds {
         self.0[usize::from(shared)] != [0, 0]
     }
 
-    /// Does it keep another session from locking?
+    /// Returns whether these holds conflict with another session's request.
     fn conflicts(self, shared: bool) -> bool {
         self.any(false) || !shared && self.any(true)
     }
@@ -66,7 +66,7 @@ struct Waiter {
     process: i32,
     mode: Mode,
     granted: Arc<Notify>,
-    /// When it began to wait.
+    /// The time at which the wait began.
     since: i64,
 }
 
@@ -77,7 +77,8 @@ struct Lock {
 }
 
 impl Lock {
-    /// May `process` have it now, with so many waiters before it? Who holds the key already need not queue.
+    /// Returns whether the lock can be granted to `process`, which has `ahead` waiters before it. A process that
+    /// already holds the key bypasses the queue.
     fn is_free(&self, process: i32, shared: bool, ahead: usize) -> bool {
         let held = self.holders.iter().any(|(holder, holds)| *holder != process && holds.conflicts(shared));
         let queued = || {
@@ -87,7 +88,7 @@ impl Lock {
         !held && !queued()
     }
 
-    /// Gives the lock to those in the queue who may have it.
+    /// Grants the lock to every waiter that no longer conflicts.
     fn grant(&mut self) {
         let mut at = 0;
         while let Some(Waiter { process, mode, .. }) = self.queue.get(at) {
@@ -107,7 +108,7 @@ impl Lock {
 #[derive(Debug, Default)]
 struct Table {
     locks: FxHashMap<Key, Lock>,
-    /// What each waiting session waits for.
+    /// The key that each waiting session waits for.
     waiting: FxHashMap<i32, Key>,
 }
 
@@ -131,7 +132,7 @@ impl Advisory {
         free
     }
 
-    /// Takes a lock, or a place in its queue.
+    /// Takes the lock, or joins its wait queue and returns the signal for the grant.
     pub(crate) fn queue(&self, process: i32, key: Key, mode: Mode, since: i64) -> Option<Arc<Notify>> {
         if self.try_lock(process, key, mode) {
             return None;
@@ -144,7 +145,7 @@ impl Advisory {
         Some(granted)
     }
 
-    /// The wait is over. `true`: the lock is held.
+    /// Leaves the wait queue. Returns whether the lock was granted.
     pub(crate) fn stop_waiting(&self, process: i32) -> bool {
         let mut table = self.table();
         let Some(key) = table.waiting.remove(&process) else { return true };
@@ -158,7 +159,7 @@ impl Advisory {
         granted
     }
 
-    /// Lets go once. `false`: it was not held so.
+    /// Releases one hold. Returns `false` if the lock was not held in this mode.
     pub(crate) fn unlock(&self, process: i32, key: Key, mode: Mode) -> bool {
         self.table().let_go(process, key, |holds| {
             let count = holds.of(mode);
@@ -168,18 +169,18 @@ impl Advisory {
         })
     }
 
-    /// How often it is held so.
+    /// Returns the hold count in this mode.
     pub(crate) fn holds(&self, process: i32, key: Key, mode: Mode) -> u32 {
         let holds = self.table().locks.get(&key).and_then(|lock| lock.holders.get(&process).copied());
         holds.map_or(0, |mut holds| *holds.of(mode))
     }
 
-    /// Is a key locked beyond the end of the transaction?
+    /// Returns whether the process holds a session-level lock on the key.
     pub(crate) fn is_held_beyond(&self, process: i32, key: Key) -> bool {
         [false, true].into_iter().any(|shared| self.holds(process, key, Mode { shared, transaction: false }) > 0)
     }
 
-    /// What one process holds belongs to another one from now on. Nobody can come between.
+    /// Atomically transfers one hold from `process` to `heir`.
     pub(crate) fn hand_over(&self, process: i32, heir: i32, key: Key, mode: Mode) {
         let mut table = self.table();
         if let Some(lock) = table.locks.get_mut(&key) {
@@ -191,7 +192,7 @@ impl Advisory {
         });
     }
 
-    /// Lets go of everything that is not the transaction's (`session_over`: of everything).
+    /// Releases all session-level locks, and also the transaction-level locks if `session_over` is set.
     pub(crate) fn unlock_all(&self, process: i32, session_over: bool) {
         let mut table = self.table();
         let held = table.locks.iter().filter(|(_, lock)| lock.holders.contains_key(&process));
@@ -209,17 +210,17 @@ impl Advisory {
         }
     }
 
-    /// Does anybody wait?
+    /// Returns whether any session is waiting for an advisory lock.
     pub(crate) fn has_waiters(&self) -> bool {
         !self.table().waiting.is_empty()
     }
 
-    /// Whom a session waits for.
+    /// Returns the processes that block a session.
     pub(crate) fn blockers(&self, process: i32) -> Vec<i32> {
         self.table().blockers(process)
     }
 
-    /// What a session waits for, in words.
+    /// Describes the lock that a session waits for, for a deadlock report.
     pub(crate) fn wanted(&self, process: i32) -> Option<String> {
         let table = self.table();
         let key = table.waiting.get(&process)?;
@@ -228,7 +229,7 @@ impl Advisory {
         Some(format!("{} on advisory lock [{},{class},{object},{kind}]", waiter.mode.name(), database.0))
     }
 
-    /// All locks, held and waited for.
+    /// Returns all granted and awaited locks, for `pg_locks`.
     pub(crate) fn seen(&self) -> Vec<HeldLock> {
         let table = self.table();
         let mut seen = Vec::new();
@@ -253,7 +254,7 @@ impl Advisory {
 }
 
 impl Table {
-    /// Whom a session waits for.
+    /// Returns the processes that block a session.
     fn blockers(&self, process: i32) -> Vec<i32> {
         let lock = self.waiting.get(&process).and_then(|key| self.locks.get(key));
         let Some(lock) = lock else { return Vec::new() };
@@ -302,7 +303,7 @@ mod tests {
         let locks = Advisory::default();
         assert!(locks.try_lock(1, KEY, SHARED));
         assert!(locks.queue(2, KEY, ALONE, 0).is_some());
-        // Who comes later does not pass the one that waits.
+        // A later request must not overtake the waiter.
         assert!(!locks.try_lock(3, KEY, SHARED));
         assert!(!locks.stop_waiting(2));
         assert!(locks.queue(3, KEY, SHARED, 0).is_none());

@@ -1,4 +1,5 @@
-//! What a transaction writes to tables and indexes that it has made itself goes to their engines at once: it may be more than memory holds.
+//! Bulk load. Writes to tables and indexes that the transaction itself created go to their engines before the commit,
+//! so they need not fit in memory.
 
 use std::time::Instant;
 
@@ -8,21 +9,22 @@ use cairn_sql_types::SqlError;
 use crate::failure::{catalog_error, txn_error};
 use crate::session::Session;
 
-/// Rows go when they are this part of what a transaction may hold. Others have the log and the core in between.
+/// Rows are flushed when they reach `1 / PART` of the transaction size limit. Other sessions can use the log and the
+/// core between flushes.
 const PART: usize = 128;
 
 impl Session {
-    /// Other clusters ask for all that was written.
+    /// Returns whether bulk load is allowed. Distributed transactions and row-change capture need the whole write set.
     pub(crate) fn sends_ahead(&self) -> bool {
         !self.core.has_far_tiers() && self.settings.decoded().witness.is_none()
     }
 
-    /// To be called where nothing that the statement has done so far will be done again.
+    /// Flushes bulk-load rows if that is allowed. Call it only where the statement's work so far will not be retried.
     pub(crate) async fn send_ahead(&mut self, deadline: Option<Instant>) -> Result<(), SqlError> {
         if self.sends_ahead() { self.send_rows_ahead(deadline).await } else { Ok(()) }
     }
 
-    /// The same for a transaction that no other cluster will ask about.
+    /// Flushes bulk-load rows. No other replica set may need this transaction's write set.
     pub(crate) async fn send_rows_ahead(&mut self, deadline: Option<Instant>) -> Result<(), SqlError> {
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
@@ -34,7 +36,7 @@ impl Session {
         let encoded = tokio::task::spawn_blocking(move || draft.encode()).await;
         let (encoded, going) = encoded.map_err(|error| SqlError::internal(format!("encoding rows failed: {error}")))?;
         let encoded = core.services.lay_by(encoded).await.map_err(SqlError::internal)?;
-        // Engines work at one part while the next one is being written.
+        // The engines apply one batch while the next one is being built.
         let (before, spaces) = (active.txn.ahead_index(), active.txn.ahead().to_vec());
         if !core.with_shard(|shard| shard.is_applied(before)) {
             self.wait_applied(before, &spaces, deadline).await?;

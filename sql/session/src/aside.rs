@@ -1,7 +1,8 @@
-//! Work that takes long and needs nothing of the core: done on the pool's threads, while others have the core.
+//! Offload to the worker pool. Expensive function calls that need no core state run on pool threads while the core
+//! serves other sessions.
 //!
 //! ```text
-//!   core    statement --> call over a large value: Stop::Aside     statement again: the result is here --> ...
+//!   core    statement --> call on a large value: Stop::Aside     statement is retried with the cached result --> ...
 //!   pool                          '---- Call::run ----------------------^
 //! ```
 
@@ -16,10 +17,11 @@ use crate::host::PoolHost;
 use crate::session::Session;
 use crate::statement_calls::StatementCalls;
 
-/// Results kept for one stretch of a statement. One that wants more has arguments that differ each time it runs.
+/// The maximum number of cached results per statement step. A statement that exceeds it passes different arguments on
+/// each retry, so further calls run inline.
 const RESULTS_MAX: usize = 64;
 
-/// Calls that were taken away from the running statement.
+/// The offloaded calls of the running statement, and their results.
 #[derive(Debug, Default)]
 pub(crate) struct Aside {
     wanted: RefCell<Option<Call>>,
@@ -28,7 +30,8 @@ pub(crate) struct Aside {
 }
 
 impl Aside {
-    /// The result of a call that was computed before; or the call is noted, and the statement has to stop.
+    /// Returns the cached result of a call. Otherwise records the call and returns the error that suspends the
+    /// statement.
     pub(crate) fn compute(&self, context: &EvalContext<'_>, call: Call) -> Result<Datum, SqlError> {
         let done = self.done.borrow();
         if let Some((_, result)) = done.iter().find(|(known, _)| known.is_same_as(&call)) {
@@ -41,13 +44,13 @@ impl Aside {
         Err(elsewhere())
     }
 
-    /// A turn has ended: what it has asked for is not asked for again.
+    /// Discards the results of a finished time slice, which will not be retried.
     pub(crate) fn end_turn(&self) {
         self.done.borrow_mut().clear();
         self.calls.leave_behind();
     }
 
-    /// What was computed is not asked for again.
+    /// Discards all cached results.
     pub(crate) fn forget(&self) {
         let mut done = self.done.borrow_mut();
         if !done.is_empty() {
@@ -57,19 +60,19 @@ impl Aside {
     }
 }
 
-/// What a thread does with calls that take long.
+/// How the current thread handles expensive calls.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Patience<'a> {
-    /// It computes them.
+    /// Runs them inline.
     Computes,
-    /// It refuses them: whoever asks can do without.
+    /// Rejects them, because the caller can do without the result.
     Refuses,
-    /// They are taken away.
+    /// Offloads them to the worker pool.
     Hands(&'a Aside),
 }
 
 impl Session {
-    /// Computes what the statement has stopped for.
+    /// Runs the call that suspended the statement on the worker pool, and caches its result.
     pub(crate) async fn compute_aside(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
         let call = self.aside.wanted.take().ok_or_else(|| SqlError::internal("nothing was taken away"))?;
         let away = call.clone();
@@ -78,8 +81,8 @@ impl Session {
         Ok(())
     }
 
-    /// Does something on a thread of the pool. Catalog and settings are there as they are now; nothing that changes the session.
-    /// A cancel request or the statement's deadline ends the waiting; the work goes on to its end.
+    /// Runs `work` on a pool thread, with read-only copies of the current catalog and settings. A cancel request or the
+    /// deadline ends the wait, but `work` still runs to completion.
     pub(crate) async fn elsewhere<T: Send + 'static>(
         &self,
         deadline: Option<Instant>,

@@ -1,6 +1,7 @@
-//! What functions of the running statement ask of their session: messages to others, advisory locks, sleep. A function
-//! cannot wait, nor change the session that evaluates it, and on the analytics threads it does not even see it. So it leaves a
-//! request, which is carried out when the statement has ended ([`Session::grant_requests`]).
+//! Deferred side effects of functions: notifications, advisory lock waits and sleeps.
+//!
+//! A function cannot block or modify its session, and on an analytics thread it has no access to the session. It
+//! records a request instead, which `grant_requests` applies when the statement ends.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,31 +18,31 @@ use crate::notify::{self, Notification};
 use crate::session::Session;
 use crate::sessions::{Backends, Scene};
 
-/// How often somebody looks whether a session has ended.
+/// The polling interval while waiting for a session to exit.
 pub(crate) const LEAVING: Duration = Duration::from_millis(20);
 
 /// The requests of one statement.
 #[derive(Debug, Default)]
 struct Ledger {
-    /// Those that stand, also when the statement starts again.
+    /// Requests that survive a restart of the statement.
     kept: Option<Requests>,
     since: Requests,
 }
 
-/// What some calls ask for.
+/// The side effects that a sequence of calls has requested.
 #[derive(Debug, Default)]
 struct Requests {
     notes: Vec<Notification>,
     warnings: Vec<SqlError>,
     /// Advisory locks that must be waited for.
     wanted: Vec<(Key, Mode)>,
-    /// Advisory locks that were taken at once: given back when the statement starts again.
+    /// Advisory locks that were granted immediately. A restart of the statement releases them.
     taken: Vec<(Key, Mode)>,
-    /// Advisory locks that were unlocked, and how often. They are still held, as the statement may start again.
+    /// Unlock counts of advisory locks. The locks are still held, because the statement may restart.
     released: FxHashMap<(Key, Mode), u32>,
-    /// Sessions that were told to end, and how long to wait for that.
+    /// Terminated sessions, and how long to wait for each to exit.
     farewells: Vec<(i32, Duration)>,
-    /// `pg_sleep`: slept when the statement ends.
+    /// The total `pg_sleep` time, spent when the statement ends.
     sleep: Duration,
 }
 
@@ -68,16 +69,16 @@ impl Ledger {
     }
 }
 
-/// The way from functions to their session. Any thread may call it.
+/// The handle through which functions record side effects for their session. It can be used from any thread.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
     pub(crate) process: i32,
     database: Oid,
     advisory: Advisory,
     backends: Backends,
-    /// What all sessions did when the statement began, where it asks.
+    /// The activity of all sessions at the start of the statement, if the statement reads it.
     pub(crate) scene: Option<Arc<Scene>>,
-    /// How other clusters were then.
+    /// The status of the other replica sets at that time.
     pub(crate) clusters: Vec<cairn_sql_catalog::system::cluster::ClusterNow>,
     /// The lock waits on other replica sets at that time.
     pub(crate) remote_waits: Vec<crate::far::RemoteWait>,
@@ -104,12 +105,12 @@ impl Asked {
         request(&mut ledger.since)
     }
 
-    /// Has nothing been asked for?
+    /// Returns whether no side effect is pending.
     pub(crate) fn is_silent(&self) -> bool {
         !self.any.load(Ordering::Acquire)
     }
 
-    /// The statement is over, however it went: it lets go of what it has unlocked. The rest is the caller's.
+    /// Ends the statement, successful or not: applies its advisory unlocks and returns the remaining requests.
     fn take(&self) -> Option<Requests> {
         if self.is_silent() {
             return None;
@@ -121,7 +122,7 @@ impl Asked {
         ledger.kept.take()
     }
 
-    /// Others may have the advisory locks that were unlocked. From now on that cannot be taken back.
+    /// Applies the pending advisory unlocks. A restart cannot undo this.
     pub(crate) fn let_go(&self) {
         if self.is_silent() {
             return;
@@ -134,14 +135,14 @@ impl Asked {
         }
     }
 
-    /// What was asked for so far stands.
+    /// Makes the requests so far survive a restart of the statement.
     pub(crate) fn keep(&self) {
         if !self.is_silent() {
             self.ledger().keep();
         }
     }
 
-    /// The statement starts again: what it asked for is forgotten, unless it was kept.
+    /// Undoes the requests since the last `keep`, for a restart of the statement.
     pub(crate) fn forget(&self) {
         if self.is_silent() {
             return;
@@ -155,8 +156,8 @@ impl Asked {
         }
     }
 
-    /// The statement has failed: what it asked for is not done. Advisory locks that it took stay, unless they were the
-    /// transaction's.
+    /// Discards the requests of a failed statement. The session-level advisory locks that it took remain held, and the
+    /// transaction-level ones are released.
     pub(crate) fn forget_requests(&self) {
         if let Some(requests) = self.take() {
             for (key, mode) in requests.taken.into_iter().filter(|(_, mode)| mode.transaction) {
@@ -165,8 +166,8 @@ impl Asked {
         }
     }
 
-    /// Calls a function that asks something of its session; `None`: it is none of those.
-    /// `now`: the wall clock.
+    /// Evaluates a function with a deferred side effect. Returns `None` if `name` is not such a function. `now` is the
+    /// wall-clock time.
     pub(crate) fn call(&self, name: &str, args: &[Datum], now: i64) -> Option<Answer> {
         match name {
             "pg_notify" => Some(self.notify(args)),
@@ -206,7 +207,7 @@ impl Asked {
         Datum::text("")
     }
 
-    /// 42501 for a call that stops a session which `who`, no superuser, may not stop.
+    /// Fails with 42501 if the call signals a session that `who`, who is not a superuser, may not signal.
     pub(crate) fn check_stop(&self, who: &Identity, function: &str, args: &[Datum]) -> Result<(), SqlError> {
         let (verb, what) = match function {
             "pg_cancel_backend" => (("cancel", "canceled"), "query"),
@@ -224,7 +225,7 @@ impl Asked {
         Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 
-    /// Cancels what a session runs, or ends it (`for_good`).
+    /// Cancels a session's statement, or terminates the session if `for_good` is set.
     fn stop(&self, for_good: bool, args: &[Datum]) -> Answer {
         let Some(Datum::Int4(process)) = args.first() else { return Ok(Datum::Null) };
         let patience = match args.get(1) {
@@ -258,7 +259,7 @@ impl Asked {
         Ok(Datum::text(""))
     }
 
-    /// `false`: it is not held so, or not any more when the statement has ended.
+    /// Records an unlock. Returns `false` if no hold in this mode remains after the unlocks already recorded.
     fn unlock(&self, key: Key, mode: Mode) -> bool {
         let holds = self.advisory.holds(self.process, key, mode);
         let mut ledger = self.ledger();
@@ -273,7 +274,7 @@ impl Asked {
         released < holds
     }
 
-    /// `pg_[try_]advisory_[xact_]{lock,unlock}[_shared]`
+    /// Evaluates `pg_[try_]advisory_[xact_]{lock,unlock}[_shared]`.
     fn lock(&self, name: &str, args: &[Datum]) -> Option<Answer> {
         let (tries, name) = match name.strip_prefix("pg_try_advisory_") {
             Some(rest) => (true, rest),
@@ -302,7 +303,7 @@ impl Asked {
 }
 
 impl Session {
-    /// Carries out what the statement's functions asked for. Most ask for nothing.
+    /// Applies the deferred side effects of the statement. Most statements have none.
     pub(crate) async fn grant_requests(
         &mut self,
         deadline: Option<Instant>,
@@ -335,11 +336,11 @@ impl Session {
             self.presence.waits_for.set(None);
             slept?;
         }
-        // It may have been this session that was told to stop.
+        // The statement may have signalled its own session.
         if self.cancel.is_raised() { Err(self.cancel.error()) } else { Ok(()) }
     }
 
-    /// Waits until a session has ended; warns where that takes too long.
+    /// Waits until a session has exited, and sends a warning if the wait times out.
     async fn see_off(
         &self,
         process: i32,
@@ -376,7 +377,7 @@ impl Session {
         let held = core.advisory.stop_waiting(self.process);
         match waited {
             Ok(Ok(())) => {
-                // Others have worked under the lock: their work is what the lock was waited for.
+                // Take a new snapshot, so that the transaction sees what the previous holder committed under the lock.
                 if let Some(active) = self.state.active() {
                     core.with_shard(|shard| shard.renew_snapshot(&mut active.txn));
                 }
@@ -392,7 +393,7 @@ impl Session {
         }
     }
 
-    /// The transaction, or its part since `mark`, is over: its advisory locks go.
+    /// Releases the transaction-level advisory locks taken since `mark`.
     pub(crate) fn release_transaction_locks(&mut self, mark: usize) {
         for (key, mode) in self.transaction_locks.drain(mark.min(self.transaction_locks.len())..) {
             self.core.advisory.unlock(self.process, key, mode);

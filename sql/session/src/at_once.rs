@@ -1,4 +1,4 @@
-//! The shortest way of a short read: it begins and ends in one go, before anybody else has had the core.
+//! Point-read fast path. A short autocommit read begins, runs and commits without yielding the core.
 
 use std::rc::Rc;
 
@@ -15,8 +15,8 @@ use crate::session::Session;
 use crate::settings::Executor;
 
 impl Session {
-    /// Runs a lone read that nothing is special about, with its transaction. `None`: nothing has happened, and [`Self::run`] does it. So
-    /// nothing here waits, or words an error.
+    /// Runs a plain autocommit read, including its transaction. This path never waits or reports an error: it returns
+    /// `None` with no effects, and the caller runs the statement on the general path.
     #[inline]
     pub(crate) fn read_at_once(
         &mut self,
@@ -25,7 +25,7 @@ impl Session {
         wish: Wish<'_>,
         client: &mut impl Client,
     ) -> Option<Completed> {
-        // Asked first, as nothing in a transaction block goes this way.
+        // Checked first, because statements in a transaction block never take this path.
         let is_lone = wish.alone && wish.rows_max.is_none() && matches!(self.state, State::Idle);
         if is_lone { self.read_lone(prepared, params, wish, client) } else { None }
     }
@@ -71,7 +71,7 @@ impl Session {
         Some(Completed::rows("SELECT", sent))
     }
 
-    /// The plan of a read that needs nothing but rows, all of them at once.
+    /// Returns the plan if the statement qualifies for the fast path.
     fn plan_at_once(&self, prepared: &Prepared) -> Option<Rc<ShortPlan>> {
         if !is_plain_read(prepared) {
             return None;

@@ -1,9 +1,9 @@
 //! The privileges that each command requires when it executes.
 //!
-//! [`Session::run`] calls [`authorize`] before a statement has any effect. The binder's `authorize` module has already
-//! checked the privileges on objects of the current database. This module checks the commands on roles, databases and
-//! parameters, which resolve their names only at execution. Every `match` on a command is exhaustive, so a new command
-//! does not compile until its requirements are stated here.
+//! The session calls [`authorize`] before a statement has any effect. The binder has already checked the privileges on
+//! objects of the current database. This module checks the commands on roles, databases and parameters, which resolve
+//! their names only at execution. Every `match` on a command is exhaustive, so a new command does not compile until its
+//! requirements are stated here.
 //!
 //! A name that does not resolve passes these checks, and the command then reports it. A command that waits for the
 //! catalog lock is authorized again once it holds the lock.
@@ -79,7 +79,7 @@ fn authorize_utility(session: &Session, utility: &Utility) -> Checked {
         Utility::Unlisten(_) => unrestricted("UNLISTEN"),
         Utility::Close(_) => unrestricted("CLOSE"),
         Utility::Declare { hold: true, .. } => unrestricted("DECLARE CURSOR WITH HOLD"),
-        // `check_parameter` and `Session::become_role` check each change, including those made by `set_config`.
+        // `check_parameter` and `become_role` check each change, including those made by `set_config`.
         Utility::Set { .. } | Utility::Reset(_) | Utility::SetSessionCharacteristics(_) => Ok(()),
         // Execution compares the current user with the role that prepared the transaction.
         Utility::CommitPrepared(_) | Utility::RollbackPrepared(_) => Ok(()),

@@ -1,4 +1,4 @@
-//! The transaction a session is in, and the block around it.
+//! Transaction state of a session: the implicit transaction or transaction block, and its savepoints.
 //!
 //! ```text
 //!           statement            BEGIN                    error
@@ -22,17 +22,17 @@ use crate::notify::TalkMark;
 use crate::settings::{Decoded, SettingsMark};
 use crate::temporary::Own;
 
-/// Where the session stands.
+/// The transaction state of a session.
 #[derive(Debug, Default)]
 pub(crate) enum State {
     /// Outside any transaction.
     #[default]
     Idle,
-    /// In a transaction that ends with the message(s).
+    /// In an implicit transaction, which ends with the Query message or at Sync.
     Implicit(Active),
     /// In a transaction block.
     Block(Active),
-    /// In a transaction block that failed. The transaction is kept if a savepoint can bring it back.
+    /// In a failed transaction block. The transaction is retained if ROLLBACK TO can recover it.
     Failed(Option<Active>),
 }
 
@@ -43,30 +43,30 @@ pub(crate) struct Active {
     pub(crate) isolation: IsolationLevel,
     pub(crate) access: Access,
     pub(crate) deferrable: bool,
-    /// Begun by AND CHAIN: then the next one gets the same characteristics even if this one fails. What BEGIN asked for ends with an error,
-    /// as in PostgreSQL.
+    /// Whether AND CHAIN started the transaction. If so, the next one inherits its characteristics even after a
+    /// failure. Modes given to BEGIN are lost on an error, as in PostgreSQL.
     pub(crate) chained: bool,
-    /// It is one plain read, so that its end changes nothing but itself.
+    /// Whether the transaction is a single plain read, whose commit has no side effects.
     pub(crate) only_reads: bool,
-    /// A statement has run: modes are fixed.
+    /// Whether a statement has run, which fixes the transaction's modes.
     pub(crate) begun: bool,
     /// The private catalog of a transaction with DDL.
     pub(crate) catalog: Option<Arc<Catalog>>,
-    /// What databases share, where this transaction has changed it.
+    /// The transaction's uncommitted changes to the shared catalog.
     pub(crate) shared: Option<SharedChange>,
-    /// The session's temporary objects, where this transaction has changed them.
+    /// The session's temporary objects, if this transaction has changed them.
     pub(crate) temporary: Option<Own>,
-    /// Sequences that it has changed, restarted or dropped, with their places before.
+    /// The sequences that it has altered, restarted or dropped, each with the OID of its previous counter.
     pub(crate) sequences: Vec<(Oid, Oid)>,
     pub(crate) savepoints: Vec<Savepoint>,
-    /// What queries read that go on after their statement: to be counted at the end.
+    /// The read logs of suspended queries. They are added to the read set at commit.
     pub(crate) read_later: Vec<Arc<ReadLog>>,
     pub(crate) deferrals: Deferrals,
-    /// What must be durable before anything of this transaction is answered, besides its own commit: sequences.
+    /// The log index of sequence updates that must be durable before the commit is acknowledged.
     pub(crate) wait: LogIndex,
 }
 
-/// What AND CHAIN hands on to the next transaction.
+/// The characteristics that AND CHAIN passes to the next transaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Characteristics {
     pub(crate) isolation: IsolationLevel,
@@ -74,13 +74,13 @@ pub(crate) struct Characteristics {
     pub(crate) deferrable: bool,
 }
 
-/// How a transaction runs.
+/// The modes of a transaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Modes {
     pub(crate) isolation: IsolationLevel,
     pub(crate) access: Access,
     pub(crate) deferrable: bool,
-    /// What `pg_export_snapshot()` answers.
+    /// The snapshot that `pg_export_snapshot()` returns.
     pub(crate) snapshot: Option<ExportedSnapshot>,
 }
 
@@ -92,21 +92,21 @@ pub(crate) struct Savepoint {
     pub(crate) settings: SettingsMark,
     pub(crate) catalog: Option<Arc<Catalog>>,
     pub(crate) shared: Option<SharedChange>,
-    /// READ ONLY or not: what was set since is taken back.
+    /// The access mode at the savepoint, which ROLLBACK TO and RELEASE restore.
     pub(crate) access: Access,
     pub(crate) temporary: Option<Own>,
     pub(crate) deferrals: Deferrals,
     pub(crate) talk: TalkMark,
-    /// How many advisory locks the transaction had.
+    /// The number of advisory locks that the transaction held.
     pub(crate) locks: usize,
-    /// References between clusters that were put off before it.
+    /// The number of deferred cross-shard foreign key checks that preceded it.
     pub(crate) due: usize,
     /// How many SET CONSTRAINTS commands for participants preceded it.
     pub(crate) constraints: usize,
 }
 
 impl State {
-    /// The running transaction, if it can go on.
+    /// Returns the running transaction, unless it has failed.
     pub(crate) fn active(&mut self) -> Option<&mut Active> {
         match self {
             State::Implicit(active) | State::Block(active) => Some(active),
@@ -114,7 +114,7 @@ impl State {
         }
     }
 
-    /// The same, to look at.
+    /// Returns a shared reference to the running transaction, unless it has failed.
     pub(crate) fn active_ref(&self) -> Option<&Active> {
         match self {
             State::Implicit(active) | State::Block(active) => Some(active),
@@ -122,7 +122,7 @@ impl State {
         }
     }
 
-    /// Modes of the running transaction, or of one that would begin now.
+    /// Returns the modes of the running transaction, or those that a new one would have.
     pub(crate) fn modes(&self, decoded: &Decoded) -> Modes {
         match self.active_ref() {
             Some(active) => Modes {
@@ -135,7 +135,7 @@ impl State {
         }
     }
 
-    /// Inside BEGIN ... COMMIT, failed or not.
+    /// Returns whether a transaction block is open, failed or not.
     pub(crate) fn in_block(&self) -> bool {
         matches!(self, State::Block(_) | State::Failed(_))
     }
@@ -155,7 +155,7 @@ impl Active {
         Characteristics { isolation: self.isolation, access: self.access, deferrable: self.deferrable }
     }
 
-    /// The savepoint of this name, newest first.
+    /// Returns the position of the newest savepoint with this name.
     pub(crate) fn savepoint(&self, name: &str) -> Result<usize, SqlError> {
         self.savepoints
             .iter()
@@ -164,7 +164,7 @@ impl Active {
     }
 }
 
-/// What every statement but the end of the block answers in a failed block.
+/// Returns error 25P02, for a statement in a failed transaction block.
 pub(crate) fn aborted() -> SqlError {
     SqlError::new(
         SqlState::IN_FAILED_SQL_TRANSACTION,
@@ -172,7 +172,7 @@ pub(crate) fn aborted() -> SqlError {
     )
 }
 
-/// SQL's name of a level.
+/// Returns the SQL name of an isolation level.
 pub(crate) fn isolation_name(isolation: IsolationLevel) -> &'static str {
     match isolation {
         IsolationLevel::Serializable => "serializable",
@@ -182,7 +182,7 @@ pub(crate) fn isolation_name(isolation: IsolationLevel) -> &'static str {
     }
 }
 
-/// How a level is kept.
+/// Maps an SQL isolation level to the level that implements it.
 pub(crate) fn isolation_of(level: IsolationLevel) -> Isolation {
     match level {
         IsolationLevel::ReadUncommitted | IsolationLevel::ReadCommitted => Isolation::ReadCommitted,

@@ -1,4 +1,4 @@
-//! The function call protocol: one function, by its number. libpq and pgjdbc read and write large objects with it.
+//! The FunctionCall protocol, which calls one function by OID. libpq and pgjdbc use it for large objects.
 
 use cairn_sql_types::functions::{by_oid, is_of_large_objects, quote_ident};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, io};
@@ -9,7 +9,7 @@ use crate::portal::read_params;
 use crate::session::Session;
 
 impl Session {
-    /// A FunctionCall message. Answers the result, `None` for NULL.
+    /// Handles a FunctionCall message. Returns the encoded result, or `None` for NULL.
     pub async fn call_function(
         &mut self,
         function: u32,

@@ -1,4 +1,4 @@
-//! Stopping a running statement from outside.
+//! Query cancellation and session termination, which any thread can request.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +34,7 @@ impl Termination {
     }
 }
 
-/// Raised by a cancel request, lowered when a statement begins.
+/// A flag that a cancel request sets and the start of a statement clears.
 #[derive(Clone, Debug, Default)]
 pub struct CancelFlag(Arc<Inner>);
 
@@ -47,39 +47,39 @@ struct Inner {
 }
 
 impl CancelFlag {
-    /// Asks the running statement to stop. Any thread.
+    /// Cancels the running statement. Can be called from any thread.
     pub fn raise(&self) {
         self.0.raised.store(true, Ordering::Release);
         self.0.waiting.wake();
     }
 
-    /// Asks the whole session to end (the server shuts down). Any thread.
+    /// Terminates the session by administrator command. Can be called from any thread.
     pub fn end_session(&self) {
         self.terminate(Termination::Administrator);
     }
 
-    /// Asks the whole session to end. The client is told the first reason that was given. Any thread.
+    /// Terminates the session. The client receives the first reason that was given. Can be called from any thread.
     pub fn terminate(&self, reason: Termination) {
         self.0.ended.get_or_init(|| reason);
         self.raise();
     }
 
-    /// A new statement begins: what was asked before does not concern it.
+    /// Clears the flag, because earlier cancel requests do not apply to a new statement.
     pub(crate) fn lower(&self) {
         self.0.raised.store(false, Ordering::Release);
     }
 
-    /// Has somebody asked?
+    /// Returns whether a cancel request is pending.
     pub fn is_raised(&self) -> bool {
         self.0.raised.load(Ordering::Acquire)
     }
 
-    /// Shall the session end?
+    /// Returns whether the session has been terminated.
     pub(crate) fn is_ended(&self) -> bool {
         self.0.ended.get().is_some()
     }
 
-    /// Waits until somebody asks. Only one task may wait at a time.
+    /// Waits for a cancel or termination request. Only one task may wait at a time.
     pub async fn raised(&self) {
         poll_fn(|context| {
             self.0.waiting.register(context.waker());
@@ -88,7 +88,7 @@ impl CancelFlag {
         .await;
     }
 
-    /// What a statement that was asked to stop answers.
+    /// Returns the error that an interrupted statement reports.
     pub fn error(&self) -> SqlError {
         if let Some(reason) = self.0.ended.get() {
             return reason.error();

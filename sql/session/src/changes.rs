@@ -1,5 +1,7 @@
-//! The keys of the rows that commits change in a table, for whoever copies it while it is used: a move here, or one that speaks through this
-//! session and says `DECLARE name CURSOR FOR CHANGES OF table`.
+//! Change subscriptions on a table: the keys of the rows that commits modify.
+//!
+//! A table migration uses them to copy a table that is in use, either locally or remotely through `DECLARE name CURSOR
+//! FOR CHANGES OF table`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,17 +17,17 @@ use cairn_txn::Trail;
 use crate::ddl::in_use::WRITES_AT_ONCE;
 use crate::session::Session;
 
-/// A table's changes from some moment on.
+/// A subscription to the changes of one table.
 #[derive(Debug)]
 pub(crate) struct Changes {
     table: Arc<Table>,
     trail: Trail,
-    /// Taken from the trail, and not asked for yet.
+    /// Keys read from the subscription but not yet returned.
     keys: VecDeque<Vec<Datum>>,
 }
 
 impl Changes {
-    /// The primary key's, or `ctid`.
+    /// Returns the result columns: the primary key, or `ctid`.
     pub(crate) fn columns(&self) -> Arc<[OutputColumn]> {
         let column = |name: &str, ty| OutputColumn { name: name.into(), ty, source: None };
         match self.table.primary_key() {
@@ -36,13 +38,13 @@ impl Changes {
 }
 
 impl Session {
-    /// Begins to hear of changes. Every statement that begins later sees all those that came before.
+    /// Subscribes to a table's changes. Every later statement sees all changes committed before the subscription.
     pub(crate) fn changes_of(&mut self, table: &Arc<Table>) -> Changes {
         let trail = self.in_txn(|shard, _| shard.trail(vec![table.space]));
         Changes { table: table.clone(), trail, keys: VecDeque::new() }
     }
 
-    /// The key of the next change. `None`: the transaction's last statement has seen no more.
+    /// Returns the key of the next change, or `None` if no more are visible to the transaction's last statement.
     pub(crate) async fn next_change(
         &mut self,
         Changes { table, trail, keys }: &mut Changes,
@@ -60,7 +62,7 @@ impl Session {
     }
 }
 
-/// The values of a row's primary key, or its `ctid`.
+/// Decodes a row's key into its primary key values or its `ctid`.
 pub(crate) fn key_values(table: &Table, key: &[u8]) -> Result<Vec<Datum>, SqlError> {
     let mut reader = KeyReader::new(key);
     let mut next = |ty| decode_key(ty, KeyOrder::ASC, &mut reader);
@@ -73,7 +75,7 @@ pub(crate) fn key_values(table: &Table, key: &[u8]) -> Result<Vec<Datum>, SqlErr
     }
 }
 
-/// The `ctid` of the row with this hidden id.
+/// Returns the `ctid` of the row with this hidden row ID.
 pub(crate) fn address(id: i64) -> Datum {
     Datum::Packed(TypeId::TID, id.to_be_bytes()[2..].into())
 }

@@ -1,4 +1,4 @@
-//! What a session says to its client. The wire implements it; tests implement it with vectors.
+//! The output interface of a session. The wire protocol implements it, and tests implement it with vectors.
 
 use std::io;
 use std::rc::Rc;
@@ -23,9 +23,9 @@ pub enum Format {
 /// Formats of a list of values, as Bind gives them: none (all text) or one for all, or one each.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Formats {
-    /// All values have this one.
+    /// One format for all values.
     All(Format),
-    /// Each has its own; there are two at least.
+    /// One format per value, for at least two values.
     Each(Rc<[Format]>),
 }
 
@@ -36,7 +36,7 @@ impl Default for Formats {
 }
 
 impl Formats {
-    /// The format of value `index`.
+    /// Returns the format of value `index`.
     pub fn of(&self, index: usize) -> Format {
         match self {
             Formats::All(format) => *format,
@@ -44,7 +44,7 @@ impl Formats {
         }
     }
 
-    /// For how many values it was given, where it was given for each.
+    /// Returns the number of formats, if one was given per value.
     pub fn count(&self) -> Option<usize> {
         match self {
             Formats::All(_) => None,
@@ -53,7 +53,7 @@ impl Formats {
     }
 }
 
-/// How loud a notice is.
+/// The severity of a notice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Severity {
     /// DEBUG1..5
@@ -69,7 +69,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// As in the `S` field of a NoticeResponse.
+    /// Returns the value of the `S` field of a NoticeResponse.
     pub fn as_str(self) -> &'static str {
         match self {
             Severity::Debug => "DEBUG1",
@@ -81,23 +81,23 @@ impl Severity {
     }
 }
 
-/// What arrives while the server waits for COPY data.
+/// A message that the client sends during COPY FROM STDIN.
 #[derive(Debug, PartialEq, Eq)]
 pub enum CopyInput {
-    /// A piece of data, cut anywhere.
+    /// CopyData, which need not end at a row boundary.
     Data(Vec<u8>),
-    /// The end.
+    /// CopyDone.
     Done,
-    /// The client gave up, with its reason.
+    /// CopyFail, with the client's reason.
     Fail(String),
 }
 
-/// The receiving end of a session's answers. Answers are buffered; only the async methods touch the connection.
+/// The receiver of a session's output. Output is buffered, and only the async methods use the connection.
 #[expect(async_fn_in_trait, reason = "sessions live on one thread; nobody needs the futures to be Send")]
 pub trait Client {
-    /// The columns of the rows that follow.
+    /// Sends RowDescription.
     fn row_description(&mut self, columns: &[OutputColumn], formats: &Formats);
-    /// One row of those columns. On an error nothing was added.
+    /// Sends DataRow. Adds nothing to the buffer on an error.
     fn row(
         &mut self,
         context: &EvalContext<'_>,
@@ -105,34 +105,34 @@ pub trait Client {
         formats: &Formats,
         row: &RowView<'_>,
     ) -> Result<(), SqlError>;
-    /// The statement is done.
+    /// Sends CommandComplete.
     fn command_complete(&mut self, tag: &Tag);
-    /// The text held no statement.
+    /// Sends EmptyQueryResponse.
     fn empty_query(&mut self);
-    /// The portal has more rows.
+    /// Sends PortalSuspended.
     fn portal_suspended(&mut self);
-    /// A notice or warning.
+    /// Sends NoticeResponse.
     fn notice(&mut self, severity: Severity, notice: &SqlError);
-    /// A reported setting has a new value.
+    /// Sends ParameterStatus.
     fn parameter_status(&mut self, name: &str, value: &str);
-    /// COPY FROM STDIN begins.
+    /// Sends CopyInResponse.
     fn copy_in(&mut self, columns: usize, format: Format);
-    /// COPY TO STDOUT begins.
+    /// Sends CopyOutResponse.
     fn copy_out(&mut self, columns: usize, format: Format);
-    /// One line of COPY TO STDOUT.
+    /// Sends one CopyData message of COPY TO STDOUT.
     fn copy_out_data(&mut self, data: &[u8]);
-    /// COPY TO STDOUT ends.
+    /// Sends CopyDone.
     fn copy_out_done(&mut self);
-    /// Where the buffer stands, for [`Self::rewind`].
+    /// Returns the current buffer position, for [`Self::rewind`].
     fn mark(&self) -> usize;
-    /// Takes back what was said since `mark`. Only valid when nothing was flushed since.
+    /// Discards the output since `mark`. Valid only if nothing has been flushed since.
     fn rewind(&mut self, mark: usize);
-    /// Would [`Self::relieve`] send anything?
+    /// Returns whether [`Self::relieve`] would flush anything.
     fn is_laden(&self) -> bool {
         true
     }
-    /// Sends what is buffered if it has grown large. Afterwards earlier marks are void.
+    /// Flushes the buffer if it is large. This invalidates earlier marks.
     async fn relieve(&mut self) -> io::Result<()>;
-    /// The next piece of COPY FROM STDIN; sends what is buffered first.
+    /// Flushes the buffer, then receives the next message of COPY FROM STDIN.
     async fn copy_input(&mut self) -> io::Result<CopyInput>;
 }

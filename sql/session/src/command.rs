@@ -1,9 +1,9 @@
-//! Names of commands, as messages say them.
+//! Command names for error messages.
 
 use cairn_sql_binder::ddl::{CollationDdl, Ddl, DropKind, GrantChange, RoutineDdl};
 use cairn_sql_binder::tree::{LockStrength, Query, Statement};
 
-/// What a statement that changes something is called.
+/// Returns the command name of a statement that writes or locks.
 pub(crate) fn command_name(statement: &Statement) -> &'static str {
     match statement {
         Statement::Query(query) => locking_name(query),
@@ -16,7 +16,7 @@ pub(crate) fn command_name(statement: &Statement) -> &'static str {
     }
 }
 
-/// `SELECT FOR UPDATE`
+/// Returns `SELECT` with the query's locking clause, such as `SELECT FOR UPDATE`.
 pub(crate) fn locking_name(query: &Query) -> &'static str {
     match query.locking.first().map(|locking| locking.strength) {
         None => "SELECT",

@@ -17,7 +17,8 @@ use crate::failure::Failure;
 use crate::session::Session;
 
 impl Session {
-    /// SET CONSTRAINTS. What becomes immediate is checked at once for all that the transaction did before.
+    /// Executes SET CONSTRAINTS. Constraints that become immediate are checked at once for the transaction's earlier
+    /// writes.
     pub(crate) async fn set_constraints(
         &mut self,
         names: Option<&[Vec<String>]>,
@@ -34,7 +35,8 @@ impl Session {
         self.settle_due_apart(false, deadline).await
     }
 
-    /// Looks at everything that is due; `at_end`: at what may wait, too. 23503 and 23505 as if it were a statement's.
+    /// Runs the pending constraint checks, including the deferred ones if `at_end` is set. Violations raise the usual
+    /// errors, such as 23503 and 23505.
     pub(crate) async fn settle_constraints(&mut self, at_end: bool, deadline: Option<Instant>) -> Result<(), Failure> {
         while let Some(due) = self.state.active_ref().and_then(|active| active.deferrals.next_due(at_end)) {
             while !self.try_settle(&due, deadline).await? {}
@@ -45,7 +47,7 @@ impl Session {
         Ok(())
     }
 
-    /// `false`: it had to wait for a lock, and begins again.
+    /// Runs one pending check. Returns `false` if it had to wait for a lock and must be retried.
     async fn try_settle(&mut self, due: &Due, deadline: Option<Instant>) -> Result<bool, Failure> {
         self.begin_statement()?;
         let Some(mut check) = DueCheck::new(due, &self.catalog())? else { return Ok(true) };
@@ -69,7 +71,7 @@ impl Session {
         }
     }
 
-    /// 55006 for a definition that would change a table under checks that are still due.
+    /// Fails with 55006 if DDL would change a table that has pending constraint checks.
     pub(crate) fn check_nothing_due(&self, command: &str, table: &Table) -> Result<(), SqlError> {
         match self.state.active_ref() {
             Some(active) if active.deferrals.concern(table.oid) || self.far.has_due(table) => Err(SqlError::new(
@@ -80,7 +82,8 @@ impl Session {
         }
     }
 
-    /// All constraints of these names in the first schema of the search path that has any.
+    /// Resolves constraint names. An unqualified name means all matches in the first schema of the search path that has
+    /// any.
     pub(crate) fn constraints_named(&self, names: &[Vec<String>], deferred: bool) -> Result<Vec<Oid>, SqlError> {
         let catalog = self.catalog();
         let path = search_path(&self.settings, &self.presence, &catalog);
@@ -117,7 +120,7 @@ impl Session {
     }
 }
 
-/// The constraints of this name that a table has.
+/// Returns the table's constraints with this name.
 fn constraints_of(table: &Table, name: &str) -> Vec<(Oid, Deferral)> {
     use cairn_sql_catalog::schema::TableKey;
     let primary = match &table.key {

@@ -1,4 +1,5 @@
-//! What the sessions of one core share: its transactions, its catalog, its plans; and what the server does for them.
+//! State that the sessions of one core share (the shard, catalogs and plan cache), and the services that the server
+//! provides to them.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
@@ -36,34 +37,34 @@ use crate::settings::{Settings, show_duration_ms};
 use crate::two_phase::PreparedTransactions;
 use crate::wait::Waits;
 
-/// A future of this core's thread.
+/// A boxed future that runs on this core's thread.
 pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// What the server does for sessions. All calls return at once.
+/// Services that the server provides to sessions. No method blocks.
 pub trait Services {
-    /// Something was submitted to the log, or a deadline of the shard may have moved.
+    /// Wakes the log driver, because a record was submitted or a deadline of the shard may have changed.
     fn kick(&self);
-    /// Does a read on the reader pool, to bring its blocks into memory.
+    /// Runs a read on the reader pool, to load its blocks into memory.
     fn fetch(&self, task: ReadTask) -> LocalFuture<Result<(), EngineError>>;
-    /// Does what can be done of a large commit before it has its turn in the log.
+    /// Writes as much of a large commit as is possible before it is appended to the log.
     fn lay_by(&self, encoded: Encoded) -> LocalFuture<Result<Encoded, String>>;
     /// Runs a checkpoint of all engines now (CHECKPOINT).
     fn checkpoint(&self) -> LocalFuture<Result<(), String>>;
     /// Collects old versions of all engines now (VACUUM).
     fn collect(&self) -> LocalFuture<Result<(), String>>;
-    /// A connection to whoever leads another cluster: the configuration knows where it is, or it has instances at these addresses.
+    /// Connects to the leader of another replica set, at its configured address or through `addresses`.
     fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>>;
-    /// Is this cluster a shard of one of the server's own cores?
+    /// Returns whether the named replica set is a shard on one of this server's own cores.
     fn has_shard(&self, _: &str) -> bool {
         false
     }
-    /// Says who keeps the data; a node that is alone names itself.
+    /// Returns the status of this replica set. A standalone instance reports only itself.
     fn cluster(&self) -> ClusterNow;
-    /// Asks the clusters that keep tiers how they are.
+    /// Fetches the status of the other replica sets.
     fn other_clusters(&self, _: &Core) -> LocalFuture<Vec<ClusterNow>> {
         Box::pin(std::future::ready(Vec::new()))
     }
-    /// Waits for so long.
+    /// Sleeps for `time`.
     fn pause(&self, time: Duration) -> LocalFuture<()> {
         Box::pin(tokio::time::sleep(time))
     }
@@ -78,26 +79,26 @@ pub struct EngineEntry {
     pub code: EngineCode,
 }
 
-/// How a core is set up.
+/// The configuration of a core.
 #[derive(Clone)]
 pub struct CoreConfig {
     /// The engines, in the order they are listed to users.
     pub engines: Vec<EngineEntry>,
-    /// The one that has large objects, which may be larger than memory.
+    /// The engine that stores large objects, which may exceed memory.
     pub large_objects: EngineEntry,
-    /// The tier of its own tables.
+    /// The tier of this core's own tables.
     pub tier: String,
-    /// Others that IN TIER may name, with the clusters that are configured to keep them.
+    /// The other tiers that IN TIER may name, with their configured replica sets.
     pub far_tiers: Vec<FarTier>,
-    /// How much each of several clusters of a tier is to have; 1 where nothing is said.
+    /// The rebalancing weight of each replica set. The default is 1.
     pub weights: Vec<(String, u32)>,
-    /// Rows of a table on one cluster that move to others at a time.
+    /// The number of a table's rows that rebalancing moves off a replica set in one batch.
     pub rows_moved: usize,
     /// Defaults of settings: (name, value).
     pub settings: Vec<(String, String)>,
-    /// May SQL read and write files of the server?
+    /// Whether SQL may read and write server files.
     pub files: bool,
-    /// Most sessions at a time, for SHOW max_connections. Whoever accepts connections keeps to it.
+    /// The connection limit, for SHOW max_connections. The listener enforces it.
     pub connections_max: usize,
     /// For SHOW authentication_timeout.
     pub authentication_timeout: Duration,
@@ -113,18 +114,18 @@ pub struct CoreConfig {
     pub started_at: i64,
 }
 
-/// One core, as its sessions see it.
+/// The state that all sessions of one core share.
 pub struct Core {
     pub(crate) config: CoreConfig,
-    /// What every session starts with.
+    /// The initial settings of every session.
     pub(crate) settings: Settings,
     pub(crate) shard: RefCell<Shard>,
-    /// The same engines as the shard's: for those who only ask how much is stored.
+    /// The shard's engines, for size statistics that do not borrow the shard.
     pub(crate) engines: Engines,
     pub(crate) waits: Waits,
-    /// By number.
+    /// The databases, by OID.
     pub(crate) databases: RefCell<FxHashMap<Oid, Rc<Database>>>,
-    /// What they have in common.
+    /// The committed shared catalog: roles, databases and stored defaults.
     pub(crate) shared: RefCell<Arc<Shared>>,
     pub(crate) sessions: Sessions,
     pub(crate) backends: Backends,
@@ -135,45 +136,45 @@ pub struct Core {
     pub(crate) domains: Arc<Domains>,
     pub(crate) analytics: Arc<Analytics>,
     pub(crate) clock: Rc<dyn Clock>,
-    /// A moment, and what the clock said then: see [`Core::moment`].
+    /// A reference `Instant` and the monotonic clock's reading at that instant: see `moment`.
     pub(crate) began: (Instant, u64),
     pub(crate) services: Rc<dyn Services>,
     pub(crate) advisory: Advisory,
     pub(crate) hub: RefCell<Hub>,
     pub(crate) prepared: PreparedTransactions,
-    /// Who keeps other tiers.
+    /// The replica sets of the other tiers.
     pub(crate) sets: RefCell<Sets>,
-    /// Does anybody, or may somebody come to?
+    /// Whether other replica sets exist or may join.
     pub(crate) has_far_tiers: Cell<bool>,
-    /// Transactions over several tiers.
+    /// The state of distributed transactions.
     pub(crate) undertakings: Undertakings,
-    /// Does it follow what another instance commits? Then nobody writes here.
+    /// Whether this core is read-only: on a follower, or a reader core.
     pub(crate) is_copy: bool,
-    /// Of a host.
+    /// The state of a reader core. `None` on the primary core.
     pub(crate) post: Option<Post>,
-    /// What its hosts know; empty: it has none.
+    /// The catalog snapshot published to reader cores. Unset if there are none.
     pub(crate) outlook: OnceCell<Arc<Outlook>>,
     pub(crate) random: Cell<u64>,
-    /// Counts changes of temporary objects.
+    /// The last version number given to a set of temporary objects.
     pub(crate) stamps: Cell<u64>,
 }
 
 /// PostgreSQL's epoch, 2000-01-01, in microseconds since 1970.
 const POSTGRES_EPOCH_MICROS: i64 = 946_684_800_000_000;
 
-/// Microseconds since 1970 as microseconds since 2000.
+/// Converts microseconds since 1970 to microseconds since 2000.
 pub fn to_postgres_micros(unix_micros: u64) -> i64 {
     unix_micros as i64 - POSTGRES_EPOCH_MICROS
 }
 
-/// The way back. Before 1970 nothing happened; infinity is the end of what a timestamp can say.
+/// Converts microseconds since 2000 to microseconds since 1970, clamped to the range of a commit timestamp.
 pub fn from_postgres_micros(micros: i64) -> u64 {
     let last = Timestamp::MAX.micros() - 1;
     u64::try_from(micros.saturating_add(POSTGRES_EPOCH_MICROS)).unwrap_or(0).min(last)
 }
 
 impl Core {
-    /// Takes over a recovered shard: creates the system spaces on the first start, loads the catalog on every one.
+    /// Opens a core on a recovered shard. Creates the system spaces on the first start, and loads the catalogs.
     pub fn open(
         config: CoreConfig,
         mut shard: Shard,
@@ -217,7 +218,8 @@ impl Core {
     ) -> Self {
         let waits = Waits::default();
         waits.deliver([Event::Durable(shard.durable_point().index)]);
-        // Copies on clusters that nobody names any more have to be given up before their tables change.
+        // Global table replicas on replica sets that are no longer configured must be dropped before their tables
+        // change.
         let has_copies = |database: &Rc<Database>| database.catalog().tables().any(|table| !table.copies.is_empty());
         Self {
             has_far_tiers: Cell::new(loaded.sets.reach_out() || loaded.databases.values().any(has_copies)),
@@ -252,7 +254,8 @@ impl Core {
         }
     }
 
-    /// Works on the shard, then passes on what happened. The server uses it to report durability and time.
+    /// Runs `work` on the shard, then wakes the sessions that wait for its events. The server also reports durability
+    /// and time through it.
     pub fn with_shard<T>(&self, work: impl FnOnce(&mut Shard) -> T) -> T {
         let mut shard = self.shard.borrow_mut();
         let result = work(&mut shard);
@@ -262,45 +265,47 @@ impl Core {
         result
     }
 
-    /// Where answers to its clients are counted: large queries give way to many of them.
+    /// Returns the counter of responses to clients. Analytical queries yield when it rises quickly.
     pub fn answers(&self) -> Arc<AtomicU64> {
         self.analytics.answers()
     }
 
-    /// Waits until a transaction that has ended holds nothing any more: whoever hears of the end finds the rows free.
+    /// Waits until an ended transaction has released all its locks, so that they are free when the client sees the
+    /// result.
     pub(crate) async fn release(&self, txn: TxnId) {
         while self.with_shard(|shard| shard.release_some(txn)) {
             tokio::task::yield_now().await;
         }
     }
 
-    /// Commits that wait when the shard stops are not given up: others know what became of them, and [`Self::settle`] will say it.
+    /// Keeps pending commits waiting when the shard stops, until [`Self::settle`] reports their outcome.
     pub fn tell_later(&self) {
         self.waits.tell_later();
     }
 
-    /// After the shard has stopped: this became of a commit. If it happened, so did everything before it; if not, nothing behind it did.
+    /// Reports a commit's outcome after the shard has stopped. If it committed, so did all earlier ones. If not, no
+    /// later one did.
     pub fn settle(&self, index: LogIndex, fate: Fate) {
         self.waits.settle(index, fate);
     }
 
-    /// Wall clock in PostgreSQL's microseconds.
+    /// Returns the wall-clock time in microseconds since 2000.
     pub(crate) fn now(&self) -> i64 {
         to_postgres_micros(self.clock.wall_micros())
     }
 
-    /// A number that no state of temporary objects has had.
+    /// Returns a new version number for a set of temporary objects.
     pub(crate) fn new_stamp(&self) -> u64 {
         self.stamps.set(self.stamps.get() + 1);
         self.stamps.get()
     }
 
-    /// The clock that the shard's deadlines are told in.
+    /// Reads the monotonic clock that the shard's deadlines use.
     pub fn monotonic_nanos(&self) -> u64 {
         self.clock.monotonic_nanos()
     }
 
-    /// A pseudo-random number (xorshift64*, Vigna 2016), for `random()`.
+    /// Returns a pseudo-random number (xorshift64*, Vigna 2016), for `random()`.
     pub(crate) fn next_random(&self) -> u64 {
         let mut state = self.random.get();
         state ^= state >> 12;
@@ -311,7 +316,8 @@ impl Core {
     }
 }
 
-/// The settings that every session starts with. A wrong one is found here, at the start, and not by the first client.
+/// Builds the initial settings of every session, so that an invalid value fails at startup and not at the first
+/// connection.
 pub(crate) fn initial_settings(config: &CoreConfig) -> Result<Settings, SqlError> {
     let mut settings = Settings::new(&config.settings)?;
     let engine = &settings.decoded().engine;
@@ -335,7 +341,7 @@ pub(crate) fn initial_settings(config: &CoreConfig) -> Result<Settings, SqlError
     Ok(settings)
 }
 
-/// Every table's engine must be here, and whoever else keeps rows be known: a server without them would serve a hole.
+/// Checks that every table's engine is available and its replica sets are known. Otherwise queries would miss rows.
 pub(crate) fn check_places(catalog: &Catalog, config: &CoreConfig, sets: &Sets) -> Result<(), SqlError> {
     for table in catalog.tables() {
         if let Some(cluster) = table.clusters.iter().find(|cluster| !sets.has(cluster)) {

@@ -1,9 +1,11 @@
 //! SQL cursors: DECLARE, FETCH, MOVE, CLOSE.
 //!
-//! A cursor reads the snapshot of its DECLARE, so later changes do not show. One that only goes forward takes its rows from the
-//! running query as they are fetched. `SCROLL` and `WITH HOLD` compute all rows at once, and keep them in a file where they are many.
-//! Where nothing is said, and PostgreSQL could read its plan backwards, the rows that were fetched are remembered as long as they are few.
-//! One for a table's [changes](crate::changes) never ends: a later FETCH may have more.
+//! A cursor reads the snapshot of its DECLARE, so it does not see later changes. A forward-only cursor pulls rows from
+//! the suspended query on demand. `SCROLL` and `WITH HOLD` cursors are materialized at once, and spill to a file if
+//! they are large.
+//!
+//! If neither SCROLL nor NO SCROLL is given and PostgreSQL could scan its plan backward, the fetched rows are buffered
+//! up to a limit. A cursor for a table's changes never ends: a later FETCH may return more rows.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,44 +28,44 @@ use crate::rest::Held;
 use crate::run::{Completed, Wish};
 use crate::session::Session;
 
-/// Most rows of a FETCH that are gathered before they are sent.
+/// The maximum number of rows that FETCH collects before it sends them.
 const ROWS_GATHERED: usize = 1024;
 
-/// Values of rows that a cursor without SCROLL remembers.
+/// The maximum number of values that a cursor without SCROLL buffers for backward scans.
 const REMEMBERED_MAX: usize = 20_000;
 
 /// A declared cursor.
 #[derive(Debug)]
 pub(crate) struct Cursor {
     pub(crate) columns: Arc<[OutputColumn]>,
-    /// The table whose rows these are: then each has its `ctid` behind its columns.
+    /// The table that the cursor scans, for WHERE CURRENT OF. If set, each row has its `ctid` as an extra last column.
     rows_of: Option<Oid>,
     rows: Rows,
-    /// 0: before the first row; n: on row n; one more than there are: after the last.
+    /// The position: 0 before the first row, n on row n, and the row count plus 1 after the last row.
     at: usize,
     pub(crate) scroll: bool,
     pub(crate) hold: bool,
-    /// Declared by the running transaction.
+    /// Whether the running transaction declared it.
     pub(crate) fresh: bool,
-    /// How many savepoints there were then: going back to one of them takes the cursor away.
+    /// The number of savepoints at DECLARE. A rollback to one of them closes the cursor.
     pub(crate) depth: usize,
     pub(crate) binary: bool,
-    /// A FETCH has failed: there is nothing more to be had.
+    /// Whether a FETCH has failed, which makes the cursor unusable.
     failed: bool,
     /// The statement that declared it.
     pub(crate) text: Rc<str>,
     pub(crate) declared: i64,
 }
 
-/// Where a cursor's rows are.
+/// The source of a cursor's rows.
 #[derive(Debug)]
 enum Rows {
-    /// To come from the query. The row that the cursor is on, where it is on one.
+    /// Streamed from the query. `current` is the row that the cursor is on, if any.
     Coming {
         held: Held,
         current: Option<Vec<Datum>>,
     },
-    /// To come, and all that came is still there.
+    /// Streamed from the query, with all earlier rows buffered.
     Remembered {
         held: Held,
         rows: Vec<Vec<Datum>>,
@@ -73,18 +75,18 @@ enum Rows {
     Changes(Changes),
 }
 
-/// What a FETCH or MOVE does: it goes over rows in one direction, or to one row.
+/// The movement of a FETCH or MOVE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
-    /// So many rows forward.
+    /// Forward by this many rows.
     Forward(usize),
-    /// So many rows backward.
+    /// Backward by this many rows.
     Backward(usize),
     /// To this row.
     To(usize),
 }
 
-/// What a DECLARE says.
+/// The arguments of a DECLARE.
 struct Declared<'a> {
     name: &'a str,
     query: &'a Query,
@@ -94,7 +96,7 @@ struct Declared<'a> {
     binary: bool,
 }
 
-/// Can PostgreSQL read the plan of such a query backwards? One of a single table, sorted or not.
+/// Returns whether PostgreSQL could scan the query's plan backward, as for a single table with or without a sort.
 fn goes_back(query: &Query) -> bool {
     let Body::Select(select) = &query.body else { return matches!(query.body, Body::Values(_)) };
     let sets = |target: &Target| target.expr.returns_set();
@@ -131,7 +133,7 @@ impl Session {
         self.check_new_cursor(name, hold)?;
         self.ensure_transaction(None)?;
         self.begin_statement()?;
-        // The query as the catalog has it now: it may have changed while it waited for its tables.
+        // Use the query as rebound after locking, because the catalog may have changed during the wait.
         let prepared = self.claim_wherever(prepared.clone(), deadline).await?;
         Box::pin(self.begin_to_look(&prepared, false, deadline)).await?;
         let Declared { name, query, rows_of, hold, scroll, binary } = declared(&prepared);
@@ -156,7 +158,7 @@ impl Session {
         Ok(())
     }
 
-    /// DECLARE ... FOR CHANGES OF
+    /// Executes DECLARE ... FOR CHANGES OF.
     pub(crate) async fn declare_changes(
         &mut self,
         name: &str,
@@ -165,7 +167,7 @@ impl Session {
     ) -> Result<(), Failure> {
         self.check_new_cursor(name, false)?;
         self.begin_statement()?;
-        // Its rows stay where they are from now on. Whoever is waited for may give its name to another table.
+        // The lock keeps the table in its spaces. Rebind after a wait, because the name may then mean another table.
         let table = loop {
             prepared = self.current(prepared).await?;
             let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for DECLARE") };
@@ -185,7 +187,7 @@ impl Session {
         Ok(())
     }
 
-    /// 25P01, 42P03
+    /// Fails with 25P01 outside a transaction block unless `hold` is set, and with 42P03 for a duplicate name.
     fn check_new_cursor(&self, name: &str, hold: bool) -> Result<(), SqlError> {
         if !hold && !self.in_block() {
             let message = "DECLARE CURSOR can only be used in transaction blocks";
@@ -197,7 +199,7 @@ impl Session {
         Ok(())
     }
 
-    /// One that goes forward, and ends with the running transaction.
+    /// Creates a forward-only cursor that ends with the running transaction.
     fn new_cursor(&self, prepared: &Prepared, columns: Arc<[OutputColumn]>, rows: Rows) -> Cursor {
         Cursor {
             columns,
@@ -215,7 +217,7 @@ impl Session {
         }
     }
 
-    /// Takes a query's rows to its end, into a file where they are many.
+    /// Materializes all rows of a query, spilling to a file if necessary.
     async fn keep_all(&mut self, mut running: Running, deadline: Option<Instant>) -> Result<Spool, Failure> {
         let mut spool = self.core.analytics.spool();
         while let Some(rows) = self.interruptible(deadline, running.rows.next()).await? {
@@ -238,7 +240,7 @@ impl Session {
         wish: Wish<'_>,
         client: &mut impl Client,
     ) -> Result<Completed, Failure> {
-        // Taken out, so that the session can be used meanwhile.
+        // Remove the cursor from the map, so that the session can be borrowed during the fetch.
         let mut cursor = self.cursors.remove(name).ok_or_else(|| no_cursor(name))?;
         let fetched = match cursor.failed {
             true => {
@@ -267,7 +269,7 @@ impl Session {
         }
         let step = cursor.step(direction)?;
         let columns = cursor.columns.clone();
-        // A client of the extended protocol says itself what it wants.
+        // With the extended protocol, the formats of Bind override BINARY.
         let binary = Formats::All(Format::Binary);
         let wish = if cursor.binary && wish.describe { Wish { formats: &binary, ..wish } } else { wish };
         if wish.describe && !is_move {
@@ -295,7 +297,7 @@ impl Session {
         Ok(count)
     }
 
-    /// The next row of a FETCH.
+    /// Returns the next row of a FETCH.
     async fn next_of(
         &mut self,
         cursor: &mut Cursor,
@@ -310,7 +312,7 @@ impl Session {
                 }
                 let mut spool_away = std::mem::replace(spool, self.core.analytics.spool());
                 let read = self.core.analytics.compute(move || (spool_away.get(row - 1, 1), spool_away));
-                // Not to be given up: the rows are with it.
+                // This wait is not interruptible, because the task owns the spool.
                 let (found, back) = read.await?;
                 *spool = back;
                 Ok(found?.and_then(|mut rows| rows.pop()))
@@ -354,7 +356,7 @@ impl Session {
                             }
                         }
                         None => {
-                            // Behind the last row, once.
+                            // Move past the last row, but only once.
                             cursor.at += usize::from(current.take().is_some() || cursor.at == 0);
                             walk.end();
                             return Ok(None);
@@ -365,7 +367,7 @@ impl Session {
         }
     }
 
-    /// Takes the rows that are still to come, to count from the last one.
+    /// Buffers all remaining rows, so that a position can be counted from the end.
     async fn remember_all(&mut self, cursor: &mut Cursor, deadline: Option<Instant>) -> Result<(), Failure> {
         let Rows::Remembered { held, rows, ended } = &mut cursor.rows else { return Ok(()) };
         while !*ended {
@@ -394,28 +396,28 @@ impl Session {
     }
 }
 
-/// A FETCH under way.
+/// A FETCH in progress.
 #[derive(Debug)]
 struct Walk {
     step: Step,
-    /// Rows to go, forward or backward.
+    /// The number of rows left to move.
     left: usize,
 }
 
-/// What a FETCH wants of rows that are still to come.
+/// The next action of a FETCH on a streamed result.
 #[derive(PartialEq, Eq, Debug)]
 enum Coming {
     Nothing,
-    /// The row that the cursor is on.
+    /// Return the current row.
     Current,
-    /// The next one; to be returned, or only to get past it.
+    /// Read the next row, and return it if `wanted`.
     Next {
         wanted: bool,
     },
 }
 
 impl Walk {
-    /// Moves over kept rows, `len` of them. Answers the number of the next row to return, from 1.
+    /// Advances over `len` materialized rows. Returns the 1-based number of the next row to return.
     fn next_kept(&mut self, at: &mut usize, len: usize) -> Option<usize> {
         if self.left == 0 {
             return None;
@@ -437,7 +439,7 @@ impl Walk {
         (1..=len).contains(at).then_some(*at)
     }
 
-    /// How many rows there must be to know where a cursor on row `at` goes.
+    /// Returns how many rows must be buffered for the next move from row `at`.
     fn wants(&self, at: usize) -> usize {
         match self.step {
             _ if self.left == 0 => 0,
@@ -447,7 +449,7 @@ impl Walk {
         }
     }
 
-    /// The same for a cursor on row `at` of rows that come one by one.
+    /// Returns the next action for a streaming cursor on row `at`.
     fn next_coming(&mut self, at: usize) -> Coming {
         if self.left == 0 {
             return Coming::Nothing;
@@ -475,7 +477,7 @@ impl Walk {
 }
 
 impl Cursor {
-    /// As `WHERE CURRENT OF` asks for it.
+    /// Returns the cursor's name, table and current `ctid`, for `WHERE CURRENT OF`.
     pub(crate) fn place(&self, name: &str) -> Vec<Datum> {
         let row = match (&self.rows, self.at.checked_sub(1)) {
             (_, None) | (Rows::Changes(_), _) => None,
@@ -495,7 +497,7 @@ impl Cursor {
         Walk { step, left }
     }
 
-    /// Where a FETCH goes. Errors: it would go back, and the cursor does not.
+    /// Translates a FETCH direction into a movement. Fails for a backward scan of a forward-only cursor.
     fn step(&self, direction: FetchDirection) -> Result<Step, SqlError> {
         let backward = match direction {
             FetchDirection::Forward(count) | FetchDirection::Relative(count) => count < 0,
@@ -536,7 +538,7 @@ fn no_cursor(name: &str) -> SqlError {
 }
 
 impl Session {
-    /// Cursors end with their transaction, except those WITH HOLD when it committed.
+    /// Closes the cursors that end with the transaction. Those WITH HOLD survive unless their own transaction aborted.
     pub(crate) fn close_transaction_cursors(&mut self, committed: bool) {
         self.cursors.retain(|_, cursor| cursor.hold && (committed || !cursor.fresh));
         self.cursors.values_mut().for_each(|cursor| cursor.fresh = false);
@@ -547,7 +549,7 @@ impl Session {
 mod tests {
     use super::*;
 
-    /// Numbers of the rows that a cursor over `len` kept rows returns, and where it is then.
+    /// Returns the row numbers that a cursor over `len` materialized rows yields, and its final position.
     fn fetched(at: usize, len: usize, step: Step) -> (Vec<usize>, usize) {
         let left = if let Step::Forward(count) | Step::Backward(count) = step { count } else { 1 };
         let (mut walk, mut at) = (Walk { step, left }, at);

@@ -1,4 +1,5 @@
-//! Databases: each has a catalog of its own, and a session sees one of them. They share transactions, the log and the engines.
+//! Databases. Each has its own catalog, and a session connects to one. All share the transaction manager, the log and
+//! the engines.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -26,25 +27,25 @@ use crate::run::Wish;
 use crate::session::Session;
 use crate::settings::Settings;
 
-/// How long DROP DATABASE waits for sessions that are about to leave. PostgreSQL's `CountOtherDBBackends`.
+/// How long a command waits for other sessions to leave a database, as in PostgreSQL's `CountOtherDBBackends`.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// A database that sessions can be in.
+/// A database that sessions can connect to.
 #[derive(Debug)]
 pub(crate) struct Database {
     pub(crate) oid: Oid,
-    /// Where its catalog is stored, and its tables are locked.
+    /// The spaces that store its catalog and hold its table locks.
     pub(crate) home: Home,
     catalog: RefCell<Arc<Catalog>>,
-    /// Sessions that are in it.
+    /// The number of connected sessions.
     pub(crate) present: Cell<i32>,
-    /// Sessions that there have been.
+    /// The total number of sessions so far.
     pub(crate) visits: Cell<i64>,
-    /// Transactions that have committed.
+    /// The number of committed transactions.
     pub(crate) commits: Cell<i64>,
-    /// Transactions that have not.
+    /// The number of aborted transactions.
     pub(crate) rollbacks: Cell<i64>,
-    /// What other clusters had of its tables when somebody last asked.
+    /// The sizes of its tables on other replica sets, as last fetched.
     pub(crate) sizes_there: RefCell<Arc<SizesThere>>,
 }
 
@@ -62,29 +63,29 @@ impl Database {
         })
     }
 
-    /// The newest committed catalog.
+    /// Returns the latest committed catalog.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         self.catalog.borrow().clone()
     }
 
-    /// Its version.
+    /// Returns the version of the latest committed catalog.
     pub(crate) fn version(&self) -> u64 {
         self.catalog.borrow().version
     }
 
-    /// A change has committed.
+    /// Publishes the catalog of a committed transaction.
     pub(crate) fn publish(&self, catalog: Catalog) {
         *self.catalog.borrow_mut() = Arc::new(catalog);
     }
 
-    /// A transaction has ended.
+    /// Counts a commit or rollback.
     pub(crate) fn count(&self, committed: bool) {
         let counter = if committed { &self.commits } else { &self.rollbacks };
         counter.set(counter.get() + 1);
     }
 }
 
-/// What a transaction has done to the databases.
+/// A transaction's uncommitted changes to the shared catalog.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedChange {
     pub(crate) shared: Arc<Shared>,
@@ -93,8 +94,8 @@ pub(crate) struct SharedChange {
 }
 
 impl Core {
-    /// The database that a client asks for. The first answers to its own name, to `postgres`, and to the user's name where no
-    /// database has that, because it is what clients ask for when nothing is said; once it was renamed, to its new name.
+    /// Finds the database that a client connects to. The first database matches its own name and `postgres`. Until it
+    /// is renamed, it also matches the user's name if no other database does, because clients default to that name.
     pub(crate) fn find_database(&self, asked: &str, user: &str) -> Result<Rc<Database>, SqlError> {
         let shared = self.shared.borrow();
         let fatal = |state, message: String| {
@@ -125,7 +126,7 @@ impl Core {
         Ok(found.clone())
     }
 
-    /// 42501 for a role that may not connect.
+    /// Fails with 42501 if the role lacks the CONNECT privilege.
     pub(crate) fn check_connects(&self, role: Oid, database: &Rc<Database>, name: &str) -> Result<(), SqlError> {
         let shared = self.shared.borrow();
         let identity = shared.identity(role, database.oid);
@@ -144,12 +145,13 @@ impl Core {
         }
     }
 
-    /// Does the first database answer to this name, where no other has it? `postgres` is where tools begin.
+    /// Returns whether `name` means the first database, provided that no other has it. Tools connect to `postgres` by
+    /// default.
     fn is_first(&self, shared: &Shared, name: &str) -> bool {
         name == shared.name_of_first().unwrap_or(&self.config.database) || name == "postgres"
     }
 
-    /// All databases as they are now.
+    /// Returns the current catalog and statistics of every database.
     pub(crate) fn databases_now(&self) -> Vec<DatabaseNow> {
         let now = |database: &Rc<Database>| DatabaseNow {
             catalog: database.catalog(),
@@ -161,14 +163,14 @@ impl Core {
         self.databases.borrow().values().map(now).collect()
     }
 
-    /// What databases share has changed: new ones open, old ones are gone.
+    /// Publishes a committed change to the shared catalog, opening new databases and closing dropped ones.
     pub(crate) fn publish_shared(&self, change: SharedChange) {
         let SharedChange { shared, catalogs } = change;
         let mut databases = self.databases.borrow_mut();
         databases.retain(|oid, database| {
             let stays = *oid == FIRST_DATABASE || shared.databases.iter().any(|made| made.oid() == *oid);
             if !stays {
-                // Whoever came while it was being dropped.
+                // Terminate the sessions that connected during the drop.
                 self.end_sessions_in(database);
             }
             stays
@@ -198,12 +200,12 @@ fn no_database(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
 }
 
-/// The settings that a session begins with: the most particular word counts.
+/// Applies the stored defaults to a new session's settings. The most specific one wins.
 pub(crate) fn begin_with(settings: &mut Settings, shared: &Shared, database: Oid, role: Oid) {
     let any = Oid(0);
     for (database, role) in [(any, any), (database, any), (any, role), (database, role)] {
         for (name, value) in shared.defaults_of(database, role) {
-            // It was valid when it was stored; if it is no more, the session begins without.
+            // The value was valid when it was stored. If it no longer is, the session starts without it.
             let _ = settings.set_default(name, value);
         }
     }
@@ -222,7 +224,7 @@ impl Session {
         changed.cloned().or_else(|| self.core.databases.borrow().get(&database).map(|found| found.catalog()))
     }
 
-    /// 25001 where a statement would be one of several in a transaction.
+    /// Fails with 25001 unless the statement is the only one in its transaction.
     pub(crate) fn check_outside_block(&self, command: &str, wish: Wish<'_>) -> Result<(), SqlError> {
         let refused = |how: &str| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{command} {how}")));
         match () {
@@ -232,8 +234,8 @@ impl Session {
         }
     }
 
-    /// Changes what databases share, in this transaction; `base` is the catalog that `change` edits. It
-    /// returns the catalog of another database if it has created or changed one.
+    /// Changes the shared catalog in this transaction. `change` edits the catalog `base`, and returns the catalog of
+    /// another database if it has created or changed one.
     pub(crate) async fn change_shared<T>(
         &mut self,
         base: &Catalog,
@@ -334,7 +336,7 @@ impl Session {
         Ok(tag)
     }
 
-    /// Waits until nobody is in the database that a command wants for itself, before anything is locked.
+    /// Waits, before taking any lock, until no other session uses the database that the command needs exclusively.
     async fn vacate(&mut self, command: &DatabaseCommand, deadline: Option<Instant>) -> Result<(), Failure> {
         let (kind, name) = match command {
             DatabaseCommand::Drop { name, .. } | DatabaseCommand::Rename { name, .. } => ("database", name),
@@ -377,7 +379,7 @@ impl Session {
         self.shared().database(name).map(cairn_sql_catalog::shared::Database::oid)
     }
 
-    /// The database of this name.
+    /// Returns the OID of the named database.
     pub(crate) fn made(&self, name: &str) -> Result<Oid, SqlError> {
         match self.find_made(name) {
             Some(oid) => Ok(oid),
@@ -389,7 +391,7 @@ impl Session {
 
     fn check_new_name(&self, name: &str) -> Result<(), SqlError> {
         let shared = self.shared();
-        // Once the first has another name, this one is free.
+        // The name `postgres` is free once the first database has been renamed.
         let free = name == "postgres" && shared.name_of_first().is_some();
         match self.find_made(name).is_some() || self.core.is_first(&shared, name) && !free {
             false => Ok(()),
@@ -436,7 +438,7 @@ impl Session {
         }
     }
 
-    /// The database that a new one shall be a copy of. Nobody else is in it.
+    /// Returns the template database, after checking that no other session uses it.
     async fn template(&mut self, name: &str, deadline: Option<Instant>) -> Result<Rc<Database>, Failure> {
         let oid = match self.find_made(name) {
             Some(oid) => oid,
@@ -450,12 +452,12 @@ impl Session {
         if database.catalog().tables().any(|table| !table.clusters.is_empty() || !table.copies.is_empty()) {
             return Err(SqlError::unsupported("a template database with rows on other clusters").into());
         }
-        // Whoever was in it has committed before: the copy shall have that.
+        // Take a new snapshot, so that the copy includes the commits of sessions that have just left.
         self.restart_statement()?;
         Ok(database)
     }
 
-    /// Copies the rows of a new database, and where its sequences stand.
+    /// Copies the template's rows and sequence positions into a new database.
     async fn copy_rows(&mut self, copied: Copied, deadline: Option<Instant>) -> Result<(), Setback> {
         for (from, to) in copied.spaces {
             self.carry_out_task(&Task::CopySpace { from, to }, deadline).await?;
@@ -466,7 +468,7 @@ impl Session {
         Ok(self.flush_sequences()?)
     }
 
-    /// 55006 where sessions are in a database and do not leave. `kind`: what the message calls it.
+    /// Fails with 55006 if other sessions remain in the database. `kind` names the database in the message.
     async fn check_nobody_in(
         &mut self,
         kind: &str,
@@ -524,12 +526,12 @@ impl Session {
         let remove = |shared: &mut Shared, edit: &mut Edit<'_>| shared.remove(edit, &own).map(|()| (None, ()));
         self.change_shared(&base, deadline, remove).await?;
         let active = self.state.active().expect("a transaction is running");
-        // No sequence of this database: it goes when the transaction has committed.
+        // OID 0 matches no sequence, so the counters are removed when the transaction commits.
         active.sequences.extend(dropped.places().map(|place| (Oid(0), place)));
         Ok(())
     }
 
-    /// `ALTER DATABASE ... SET`, `ALTER ROLE ... SET`
+    /// Executes `ALTER DATABASE ... SET` and `ALTER ROLE ... SET`.
     pub(crate) async fn change_defaults(
         &mut self,
         database: Option<&str>,
@@ -555,7 +557,7 @@ impl Session {
             DefaultsChange::Set(name, None) => values.retain(|(own, _)| !own.eq_ignore_ascii_case(name)),
             DefaultsChange::Set(name, Some(words)) => {
                 let value = crate::utility::joined(name, words)?;
-                // Is it one that a session could begin with?
+                // Check that the value is valid as a session default.
                 let value = self.settings.kept_as(name, Some(&value))?;
                 self.settings.clone().set_default(name, &value)?;
                 let name = crate::settings::definition(name).map_or(name.as_str(), |definition| definition.name);
@@ -590,7 +592,7 @@ fn ctype_of_copy(wanted: Option<bool>, template: Option<bool>) -> Result<bool, S
     }
 }
 
-/// Changes what options name.
+/// Applies the options that the statement specifies.
 fn apply(database: &mut cairn_sql_catalog::shared::Database, options: &DatabaseOptions) {
     database.template = options.template.unwrap_or(database.template);
     database.closed = options.closed.unwrap_or(database.closed);

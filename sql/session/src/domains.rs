@@ -1,4 +1,5 @@
-//! The rules of domains at work: bound and compiled when a value first meets them, kept while the catalog has the same definition.
+//! Domain constraint checking. A domain's constraints are compiled on first use and cached until its definition
+//! changes.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -14,19 +15,19 @@ use rustc_hash::FxHashMap;
 #[derive(Debug, Default)]
 pub(crate) struct Domains(Mutex<FxHashMap<TypeId, Arc<Rules>>>);
 
-/// All that a domain demands, those below it included.
+/// All constraints of a domain, including those of its base domains.
 #[derive(Debug)]
 struct Rules {
-    /// The definitions that these rules were made of: another one means other rules.
+    /// The definitions that were compiled. The cache entry is stale if they differ from the catalog's.
     made_of: Vec<Arc<UserType>>,
     not_null: bool,
     checks: Vec<(DomainCheck, Condition)>,
-    /// The innermost domain is one over an array of another domain's values.
+    /// The array type, if the innermost domain is over an array of another domain.
     elements: Option<TypeId>,
 }
 
 impl Domains {
-    /// The value, if the domain (or the domain of an array's elements) allows it.
+    /// Checks a value against the domain, or each element against the domain of an array type, and returns it.
     pub(crate) fn check(
         &self,
         catalog: &Catalog,

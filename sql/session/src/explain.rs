@@ -1,4 +1,5 @@
-//! EXPLAIN: which back end, which index, about how many rows; with ANALYZE the rows and the time, in analytics those of each operator.
+//! EXPLAIN. Shows the executor, the indexes and the row estimates. ANALYZE adds actual rows and time, per operator for
+//! analytical queries.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::run::{Completed, Wish};
 use crate::session::Session;
 use crate::write::{Manner, execute};
 
-/// Adds what PostgreSQL writes behind an operator, and the times at the end.
+/// Appends PostgreSQL's cost and actual figures to each operator, and the execution time at the end.
 fn annotate(lines: &mut Vec<String>, estimates: Option<&Estimates>, measured: Option<Measured>) {
     for (number, Estimate { startup, total, rows, width }) in estimates.into_iter().flatten() {
         lines[*number].push_str(&format!("  (cost={startup:.2}..{total:.2} rows={rows:.0} width={width})"));
@@ -87,7 +88,7 @@ impl Session {
             }
             measured = Some(Measured { nodes, millis });
         }
-        // Other clusters have not said what they expect.
+        // Distributed plans have no estimates.
         let estimates = (*costs && !is_far).then(|| estimates(&lines, &self.known(&inner, params)));
         match format {
             ExplainFormat::Text => annotate(&mut lines, estimates.as_ref(), measured),
@@ -99,7 +100,7 @@ impl Session {
         Ok(Completed::tag("EXPLAIN"))
     }
 
-    /// The statement inside, as if it had been bound by itself.
+    /// Returns the explained statement as if it had been bound on its own.
     fn explained(&self, prepared: &Prepared, statement: &Statement) -> Result<Prepared, SqlError> {
         let mut bound = prepared.bound.clone().ok_or_else(|| SqlError::internal("EXPLAIN was not bound"))?;
         bound.statement = statement.clone();
@@ -107,14 +108,14 @@ impl Session {
         Ok(Prepared::new(explained_text(prepared.text_as_bound())?.into(), Some(bound), prepared.catalog_version))
     }
 
-    /// Runs a statement as any other. Answers how many rows it has returned or changed.
+    /// Runs a statement and discards its output. Returns the number of rows returned or changed.
     async fn run_for_nobody(&mut self, prepared: Rc<Prepared>, params: &[Datum]) -> Result<u64, Failure> {
         let wish = Wish { formats: &Formats::default(), rows_max: None, describe: false, alone: false };
         let Completed::Tag(tag) = Box::pin(self.run(prepared, params, wish, &mut Nobody)).await? else { return Ok(0) };
         Ok(tag.parts().1.unwrap_or(0))
     }
 
-    /// What the estimates are made from.
+    /// Collects the inputs of the estimates.
     fn known(&self, prepared: &Prepared, params: &[Datum]) -> Known {
         let catalog = self.catalog();
         let rows = |table: &Table| {

@@ -1,8 +1,8 @@
-//! What EXPLAIN expects of each operator: rows, their width, and costs in PostgreSQL's units, for people and for programs that
-//! compare plans (`postgres_fdw` with `use_remote_estimate`).
+//! Estimates for EXPLAIN: rows, width and cost in PostgreSQL's units. They serve readers and programs that compare
+//! plans, such as `postgres_fdw` with `use_remote_estimate`.
 //!
-//! The engines know how many rows a table has. Of values nothing is known, so a condition keeps the share of rows that
-//! PostgreSQL takes for a table without statistics. No plan is chosen by these figures.
+//! The engines provide row counts but no value statistics, so conditions use PostgreSQL's default selectivities. The
+//! planner does not use these figures.
 
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::info::TypeInfo;
@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 use crate::explain_format::described;
 use crate::explain_tree::{Node, tree};
 
-/// What is expected of one operator.
+/// The estimate for one operator.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Estimate {
     /// Cost before the first row.
@@ -20,22 +20,22 @@ pub(crate) struct Estimate {
     /// Cost of all rows.
     pub(crate) total: f64,
     pub(crate) rows: f64,
-    /// Bytes of a row.
+    /// The row width in bytes.
     pub(crate) width: i64,
 }
 
-/// By the operator's line in the plan.
+/// Estimates by the operator's line number in the plan.
 pub(crate) type Estimates = FxHashMap<usize, Estimate>;
 
-/// What is known before a run.
+/// The inputs of the estimates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
     pub(crate) tables: Vec<KnownTable>,
-    /// LIMIT, where it is a number.
+    /// The LIMIT, if its value is known.
     pub(crate) limit: Option<f64>,
-    /// Rows of the statement's own VALUES.
+    /// The number of rows in the statement's own VALUES.
     pub(crate) values: Option<f64>,
-    /// Bytes of a row that the statement returns; `None`: it returns none.
+    /// The width of a result row in bytes, or `None` if the statement returns no rows.
     pub(crate) width: Option<i64>,
 }
 
@@ -65,20 +65,20 @@ impl KnownTable {
     }
 }
 
-/// Rows of an operator about which nothing is known.
+/// The default row estimate.
 const ROWS: f64 = 1000.0;
-/// Rows of a system relation.
+/// The row estimate for a system relation.
 const SYSTEM_ROWS: f64 = 300.0;
 /// PostgreSQL's `cpu_tuple_cost`, `cpu_operator_cost`, and `seq_page_cost` of a page of 8 KiB.
 const ROW: f64 = 0.01;
 const OPERATION: f64 = 0.0025;
 const BYTE: f64 = 1.0 / 8192.0;
-/// Different values of a column (`DEFAULT_NUM_DISTINCT`).
+/// The default number of distinct values in a column (`DEFAULT_NUM_DISTINCT`).
 const DISTINCT: f64 = 200.0;
-/// The share of rows that fulfil a condition other than `=` (`DEFAULT_INEQ_SEL`).
+/// The selectivity of a condition other than `=` (`DEFAULT_INEQ_SEL`).
 const OTHER: f64 = 1.0 / 3.0;
 
-/// About how many bytes a row of these types has (`get_typavgwidth`).
+/// Estimates the width of a row of these types in bytes (`get_typavgwidth`).
 pub(crate) fn width(types: impl Iterator<Item = Type>) -> i64 {
     let one = |ty: Type| match TypeInfo::of(ty.id).map(|info| i64::from(info.length)) {
         Some(fixed) if fixed > 0 => fixed,
@@ -100,7 +100,7 @@ pub(crate) fn estimates(lines: &[String], known: &Known) -> Estimates {
     all
 }
 
-/// `returned`: its rows are what the statement returns.
+/// Estimates a subtree. `returned` means that its rows are the statement's result.
 fn estimate(node: &Node, known: &Known, returned: bool, all: &mut Estimates) -> Estimate {
     let (kind, details) = described(&node.title);
     let passes = matches!(kind, "Limit" | "LockRows" | "Sort" | "Filter" | "Unique");
@@ -153,12 +153,12 @@ fn estimate(node: &Node, known: &Known, returned: bool, all: &mut Estimates) -> 
     own
 }
 
-/// Rows that are there already.
+/// Estimates a source of rows without inputs.
 fn fresh(rows: f64) -> Estimate {
     Estimate { startup: 0.0, total: ROW * rows, rows, width: 32 }
 }
 
-/// All rows of all inputs, one input after the other.
+/// Estimates the concatenation of the inputs.
 fn sum(inputs: &[Estimate]) -> Estimate {
     let Some(first) = inputs.first() else { return fresh(ROWS) };
     let all = |of: fn(&Estimate) -> f64| inputs.iter().map(of).sum();
@@ -189,7 +189,7 @@ fn scan(node: &Node, table: Option<&KnownTable>, index: &str) -> Estimate {
 }
 
 fn limited(below: Estimate, limit: Option<f64>) -> Estimate {
-    // PostgreSQL takes a tenth where the number is not known yet.
+    // PostgreSQL assumes 10 % of the rows if the limit is unknown.
     let rows = limit.unwrap_or((below.rows / 10.0).ceil()).min(below.rows).max(1.0);
     let total = below.startup + (below.total - below.startup) * rows / below.rows.max(1.0);
     Estimate { total, rows, ..below }

@@ -1,5 +1,4 @@
-//! EXPLAIN as JSON, XML and YAML, for programs: the lines of the text form as a tree of properties under the names that
-//! PostgreSQL gives them.
+//! EXPLAIN in JSON, XML and YAML. The text plan is converted to a tree of properties with PostgreSQL's names.
 
 use cairn_sql_analytics::Actual;
 use cairn_sql_binder::utility::ExplainFormat;
@@ -30,12 +29,12 @@ impl Value {
 /// Rows and time of EXPLAIN ANALYZE.
 #[derive(Clone, Debug)]
 pub(crate) struct Measured {
-    /// By the lines where operators begin.
+    /// The actual figures by the operator's line number.
     pub(crate) nodes: Vec<(usize, Actual)>,
     pub(crate) millis: f64,
 }
 
-/// A plan in one of the forms for programs. `None`: COSTS OFF.
+/// Formats a plan as JSON, XML or YAML. `estimates` is `None` for COSTS OFF.
 pub(crate) fn formatted(
     lines: &[String],
     format: ExplainFormat,
@@ -129,7 +128,7 @@ impl Node {
     }
 }
 
-/// The node's type and what its title says beside it.
+/// Parses a node's title into its node type and properties.
 pub(crate) fn described(title: &str) -> (&str, Vec<(&'static str, Value)>) {
     let text = |value: &str| Value::Text(value.to_owned());
     let relation = |rest: &str| {

@@ -1,16 +1,16 @@
-//! The lines of a plan as a tree.
+//! Parsing of an indented text plan into a tree.
 
-/// A line of a plan with what is indented below it.
+/// A plan node, with the properties and children indented below it.
 #[derive(Debug, Default)]
 pub(crate) struct Node {
     pub(crate) title: String,
-    /// Its place among the plan's lines.
+    /// Its line number in the plan.
     pub(crate) line: usize,
     pub(crate) properties: Vec<String>,
     pub(crate) children: Vec<Node>,
 }
 
-/// The nodes at the margin.
+/// Parses plan lines, and returns the top-level nodes.
 pub(crate) fn tree(lines: &[String]) -> Vec<Node> {
     let mut roots: Vec<Node> = Vec::new();
     // (indentation, node) from the root to the line before.

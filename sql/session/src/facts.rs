@@ -1,4 +1,4 @@
-//! What catalog functions may know about the session. Few statements ask, so the facts are made when the first one does.
+//! Session information for catalog functions. Few statements need it, so it is built on first use.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::role::{IS_SUPERUSER, OwnShared, Who, current_user, is_first, who};
 use crate::sessions::Presence;
 use crate::settings::{Settings, definition};
 
-/// Facts for one stretch of work against one catalog.
+/// Lazily built [`Facts`] for one execution step and one catalog.
 pub(crate) struct LazyFacts<'a> {
     core: &'a Core,
     catalog: &'a Catalog,
@@ -46,7 +46,7 @@ impl<'a> LazyFacts<'a> {
         self.made.get_or_init(|| Arc::new(self.make()))
     }
 
-    /// Who asks, where it is not the first role.
+    /// Returns the current user for privilege checks, or `None` for a superuser.
     pub(crate) fn guarded(&self) -> Option<&Identity> {
         if is_first(self.settings, self.presence) {
             None
@@ -60,12 +60,12 @@ impl<'a> LazyFacts<'a> {
         self.presence.participant.get()
     }
 
-    /// Is the transaction READ ONLY?
+    /// Returns whether the transaction is READ ONLY.
     pub(crate) fn is_read_only(&self) -> bool {
         self.modes.access == Access::ReadOnly
     }
 
-    /// `pg_stat_reset`
+    /// Resets the database's counters, for `pg_stat_reset`.
     pub(crate) fn forget_counts(&self) {
         let database = &self.presence.database;
         database.visits.set(0);
@@ -73,9 +73,9 @@ impl<'a> LazyFacts<'a> {
         database.rollbacks.set(0);
     }
 
-    /// The name of the transaction's snapshot, as others may ask for it.
+    /// Returns the identifier with which other sessions can import the transaction's snapshot.
     pub(crate) fn snapshot(&self) -> Option<String> {
-        // With the number of this process where other clusters have a part of it.
+        // Append the process ID if the snapshot spans other replica sets.
         let process = self.presence.process;
         let is_shared = self.core.undertakings.shared.borrow().contains_key(&process);
         self.modes.snapshot.map(|own| if is_shared { format!("{own}-{process}") } else { own.to_string() })
@@ -125,7 +125,8 @@ impl<'a> LazyFacts<'a> {
     }
 }
 
-/// Schemas of `search_path` that exist; those that it does not name first: the session's temporary one, then pg_catalog.
+/// Returns the existing schemas of `search_path`. The temporary schema and then `pg_catalog` come first unless the path
+/// lists them.
 pub(crate) fn search_path(settings: &Settings, presence: &Presence, catalog: &Catalog) -> Vec<Oid> {
     let (user, temporary) = (current_user(settings, presence), Oid::temporary_schema(presence.process));
     let switched = presence.switched.borrow();

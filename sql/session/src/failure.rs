@@ -1,4 +1,4 @@
-//! Errors of a session, and errors of the layers below in SQL's terms.
+//! Session errors, and the conversion of transaction and catalog errors to SQL errors.
 
 use std::io;
 
@@ -6,12 +6,12 @@ use cairn_sql_catalog::CatalogError;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::TxnError;
 
-/// Why a statement did not end well.
+/// The reason why a statement failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// The client is told; the session goes on (unless the error is fatal).
+    /// An error to report to the client. The session continues unless it is fatal.
     Sql(SqlError),
-    /// The connection is gone.
+    /// The connection was lost.
     Io(io::Error),
 }
 
@@ -42,19 +42,19 @@ impl From<TxnError> for Failure {
     }
 }
 
-/// A transaction's failure as the client sees it. When the log has failed there is nothing left for the connection to do.
+/// Converts a transaction error. A log failure is fatal to the connection.
 pub(crate) fn txn_error(error: TxnError) -> SqlError {
     let mut sql = cairn_sql_short::sql_error(&error);
     sql.fields_mut().fatal = matches!(error, TxnError::Poisoned { .. });
     sql
 }
 
-/// 40001: nothing has happened, and the next try may go well.
+/// Returns error 40001, for a transaction that had no effect and can be retried.
 pub(crate) fn try_again(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message).hint("The transaction might succeed if retried.")
 }
 
-/// A catalog's failure as the client sees it.
+/// Converts a catalog error.
 pub(crate) fn catalog_error(error: CatalogError) -> SqlError {
     match error {
         CatalogError::Txn(error) => txn_error(error),

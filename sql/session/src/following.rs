@@ -1,7 +1,7 @@
-//! Sessions that only read, over a shard that follows what another instance commits.
+//! Read-only sessions on a follower.
 //!
-//! Nobody tells them of a new table: the catalog is read again when a followed record has changed its rows. Queries see the newest state
-//! that has arrived, each of them one state.
+//! The catalog is reloaded when a replicated record changes its rows. Each query reads one snapshot of the latest
+//! replicated state.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::database::Database;
 use crate::failure::{catalog_error, txn_error};
 use crate::far::Sets;
 
-/// What all sessions need to know of the data.
+/// The metadata that a core loads from its shard.
 #[derive(Default)]
 pub(crate) struct Loaded {
     pub(crate) shared: Shared,
@@ -29,7 +29,7 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
-    /// Reads it at the transaction's snapshot.
+    /// Loads the metadata at the transaction's snapshot.
     pub(crate) fn read(config: &CoreConfig, shard: &Shard, txn: &Txn) -> Result<Self, SqlError> {
         let shared = Shared::load(shard, txn).map_err(catalog_error)?;
         let homes = std::iter::once(Home::default()).chain(shared.databases.iter().map(|made| made.home()));
@@ -51,17 +51,17 @@ impl Loaded {
     }
 }
 
-/// A shard that serves no readers: it comes back with the reason.
+/// The error of opening a follower for reads. It returns the shard to the caller.
 #[derive(Debug)]
 pub struct NoReaders {
-    /// The shard, as it was.
+    /// The unchanged shard.
     pub shard: Shard,
-    /// What is in the way.
+    /// The cause of the failure.
     pub reason: SqlError,
 }
 
 impl Core {
-    /// Lets sessions read from a shard that follows others' commits.
+    /// Opens a read-only core on a follower's shard.
     pub fn open_copy(
         mut config: CoreConfig,
         mut shard: Shard,
@@ -83,7 +83,7 @@ impl Core {
         Ok(Rc::new(Self { is_copy: true, ..core }))
     }
 
-    /// Records were followed. Where they have changed the catalog it is read again.
+    /// Reloads the catalogs if replicated records have changed them.
     pub fn refresh(&self) -> Result<(), SqlError> {
         let changed = self.with_shard(|shard| shard.take_followed());
         let databases = self.databases.borrow().clone();
@@ -116,16 +116,16 @@ impl Core {
         Ok(())
     }
 
-    /// Takes the shard away from its readers, who get `instead`.
+    /// Takes the shard from the read-only sessions, and replaces it with `instead`, which is poisoned.
     pub fn give_up(&self, mut instead: Shard) -> Shard {
         instead.poison("this instance leads the cluster now");
         let shard = self.shard.replace(instead);
-        // Whoever waits hears of it.
+        // Deliver the poison event to waiting sessions.
         self.with_shard(|_| ());
         shard
     }
 
-    /// 0A000 where a transaction that writes is asked of a copy.
+    /// Fails with 0A000 if a READ WRITE transaction is requested on a read-only core.
     pub(crate) fn check_access(&self, asked: Option<bool>) -> Result<(), SqlError> {
         if self.is_copy && asked == Some(false) {
             let message = "cannot set transaction read-write mode during recovery";

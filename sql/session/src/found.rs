@@ -1,5 +1,7 @@
-//! Queries that only the core can answer, over more rows than it should look for: analytics finds them, and the core locks what they
-//! name, or draws from sequences for them. Others have their turns in between.
+//! Split execution of large queries that need the core for row locks or calls such as `nextval`.
+//!
+//! The analytics executor finds the rows. The core then locks them or evaluates the calls in batches, and yields
+//! between batches.
 
 use std::time::Instant;
 
@@ -15,14 +17,14 @@ use crate::result::CollectSink;
 use crate::session::Session;
 use crate::stages::part;
 
-/// Rows for which calls are carried out before others may have the core.
+/// The number of rows whose calls are evaluated before the session yields the core.
 const CALLS_PER_TURN: usize = 512;
 
-/// The same for calls that run statements: after each of them the turn begins again.
+/// The batch size for calls that run statements. It is small because each such call restarts the batch.
 const PROCEDURES_PER_TURN: usize = 8;
 
 impl Session {
-    /// The answer to such a query. `None`: it cannot be taken apart.
+    /// Runs a query in split mode. Returns `None` if it cannot be split.
     pub(crate) async fn answer_found(
         &mut self,
         prepared: &Prepared,
@@ -40,7 +42,8 @@ impl Session {
         self.answer_apart(&apart, prepared, params, deadline).await.map(Some)
     }
 
-    /// The same for a query that the short executor does not take at all. `None`: it returns no such calls, or has others, too.
+    /// Runs in split mode a query that the short executor rejects. Returns `None` if it has no core-only calls, or has
+    /// some outside its select list.
     pub(crate) async fn answer_with_calls(
         &mut self,
         prepared: &Prepared,
@@ -66,7 +69,7 @@ impl Session {
         Ok(Held { rows: rows.into(), more: None })
     }
 
-    /// Carries out the calls for rows that were found.
+    /// Evaluates the core-only calls for rows that were already found.
     pub(crate) async fn with_core_calls(
         &mut self,
         apart: &CallsApart,
@@ -78,11 +81,11 @@ impl Session {
         if !apart.has_calls() {
             return Ok(rows);
         }
-        // What was read for the rows counts, also when a turn is taken back.
+        // Retain the reads that found the rows, even if a batch is rolled back.
         self.keep_progress();
         self.keep_effects();
         let mut answer = Vec::with_capacity(rows.len());
-        // Without the statement, which may hold many rows.
+        // Avoid cloning the statement for each batch, because it may contain many rows.
         let bare = part(prepared, Statement::Query(Box::new(apart.over(&[]))))?;
         for rows in rows.chunks(if prepared.calls_procedures() { PROCEDURES_PER_TURN } else { CALLS_PER_TURN }) {
             let calls = part(&bare, Statement::Query(Box::new(apart.over(rows))))?;
@@ -106,7 +109,7 @@ impl Session {
         Ok(answer)
     }
 
-    /// Takes one turn back. What the statement has asked for on its way to the rows stays.
+    /// Waits, then rolls back the current batch. The side effects of finding the rows are retained.
     async fn pause_turn(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
         self.wait_out(stop, deadline).await?;
         match self.resume_statement()? {

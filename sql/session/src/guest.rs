@@ -1,14 +1,16 @@
-//! Sessions that only read, on a core that has no shard of its own.
+//! Offloaded read-only sessions, which run on a reader core that has no shard of its own.
 //!
 //! ```text
-//!   home: the shard's core                              host: another core
-//!   session --- luggage: settings, statements --------> its double: plain reads, straight from the engines
-//!      ^ sleeps                                            | anything else, or anything odd
-//!      +-------------------------- comes back, says it again
+//!   primary core                                        reader core
+//!   session --- settings, prepared statements --------> offloaded session: plain reads from the engines
+//!      ^ sleeps                                            | any other statement, or any error
+//!      +-------------------------- returns and retries the statement
 //! ```
-//! A host needs no messages: [`Tide`] says up to which moment everything is in the engines, and [`Outlook`] has the tables' shape. While that
-//! changes nothing is read there. What a guest does has no effects, so at any difficulty it is given up and done again at home.
-//! Statements about the shards of the cores are its errands: see `far/errand.rs`.
+//! A reader core needs no messages from the primary core. It reads at the published watermark ([`Tide`]), up to which
+//! all commits are applied, using a shared catalog snapshot ([`Outlook`]). Reads are suspended during schema changes.
+//! Offloaded reads have no side effects, so any that cannot complete is retried on the primary core.
+//!
+//! Statements on the shards of the server's own cores use the single-shard fast path.
 
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -36,20 +38,20 @@ use crate::session::{ConnectInfo, Session};
 use crate::sessions::Origin;
 use crate::settings::Settings;
 
-/// More prepared statements than this stay at home, and their session with them.
+/// A session with more prepared statements than this is not offloaded.
 const STATEMENTS_MAX: usize = 256;
 
-/// What hosts must know of a core.
+/// The catalog snapshot and read watermark that the primary core publishes to reader cores.
 #[derive(Debug)]
 pub struct Outlook {
-    /// Up to where the engines can be read.
+    /// The watermark up to which the engines can be read.
     pub tide: Arc<Tide>,
-    /// Whether errands may set out.
+    /// The gate of the single-shard fast path.
     pub(crate) clearance: Arc<Clearance>,
     tables: Mutex<Tables>,
 }
 
-/// The tables' shape.
+/// The catalogs of all databases, and the shared catalog.
 #[derive(Clone, Debug)]
 struct Tables {
     catalogs: Vec<Arc<Catalog>>,
@@ -62,11 +64,12 @@ impl Outlook {
     }
 }
 
-/// A change of the tables' shape that hosts must not see half. Dropped without its end, it keeps them away for good.
+/// A schema change in progress, during which reader cores are suspended. Dropping it without `reshaped` suspends them
+/// permanently.
 #[must_use = "hosts stay away until it has ended"]
 pub(crate) struct Reshaping(Arc<Outlook>);
 
-/// What others see of a session that is elsewhere.
+/// The activity record through which an offloaded session appears in `pg_stat_activity`.
 #[derive(Debug, Default)]
 pub(crate) struct Postcard {
     pub(crate) works: AtomicBool,
@@ -74,7 +77,7 @@ pub(crate) struct Postcard {
     pub(crate) query: Mutex<String>,
 }
 
-/// What a session takes to another core.
+/// The session state that is transferred to a reader core.
 #[derive(Debug)]
 pub struct Luggage {
     user: String,
@@ -84,7 +87,8 @@ pub struct Luggage {
     cancel: CancelFlag,
     origin: Origin,
     settings: Settings,
-    /// Name, text and types. The text has standard-conforming strings, whatever the session's setting is now.
+    /// The name, text and types of each prepared statement. The text uses standard-conforming strings regardless of the
+    /// current setting.
     statements: Vec<(String, String, StatementTypes)>,
     postcard: Arc<Postcard>,
 }
@@ -102,7 +106,7 @@ impl Core {
         Tables { catalogs, shared: self.shared.borrow().clone() }
     }
 
-    /// Lets so many other cores read what this one has.
+    /// Publishes this core's data to `hosts` reader cores.
     pub fn share(&self, hosts: usize) -> Arc<Outlook> {
         let tide = Arc::new(Tide::new(hosts));
         let outlook = Arc::new(Outlook {
@@ -110,20 +114,20 @@ impl Core {
             clearance: self.clearance().clone(),
             tables: Mutex::new(self.tables()),
         });
-        // Once: the server does it at its start.
+        // The server calls this once, at startup.
         let _ = self.outlook.set(outlook.clone());
         self.with_shard(|shard| shard.share(tide));
         outlook
     }
 
-    /// A transaction that changes tables is about to commit.
+    /// Suspends reader cores before a schema change commits.
     pub(crate) fn reshape(&self) -> Option<Reshaping> {
         let outlook = self.outlook.get()?;
         outlook.tide.shut();
         Some(Reshaping(outlook.clone()))
     }
 
-    /// It is in the engines, or nothing has come of it.
+    /// Publishes the catalogs and resumes reader cores, after the schema change was applied or aborted.
     pub(crate) fn reshaped(&self, reshaping: Option<Reshaping>) {
         if let Some(Reshaping(outlook)) = reshaping {
             *outlook.tables() = self.tables();
@@ -131,7 +135,8 @@ impl Core {
         }
     }
 
-    /// Clients may hear of what the log has not got yet, up to here. Hosts read what it has, so until then they read nothing.
+    /// Suspends reader cores until `index` is durable. They read only durable data, but clients may already know of
+    /// commits up to `index`.
     pub(crate) fn read_at_home_until(self: &Rc<Self>, index: LogIndex) {
         let Some(outlook) = self.outlook.get().filter(|_| index > self.waits.durable_now()) else { return };
         let (core, tide) = (self.clone(), outlook.tide.clone());
@@ -143,7 +148,7 @@ impl Core {
         });
     }
 
-    /// A host: a core for guests. `shard` stands over the engines of the core that has given this outlook.
+    /// Opens a reader core. `shard` must use the engines of the core that published `outlook`.
     pub fn open_host(
         config: CoreConfig,
         shard: Shard,
@@ -159,12 +164,13 @@ impl Core {
         Ok(Rc::new(Self { is_copy: true, post: Some(Post::new(outlook.clone())), ..core }))
     }
 
-    /// Does it only serve the guests of another core of this server?
+    /// Returns whether this is a reader core.
     pub(crate) fn is_host(&self) -> bool {
         self.post.is_some()
     }
 
-    /// The host's next statement reads at this moment; `reshaped`: tables have changed since the last one.
+    /// Sets the snapshot for the reader core's next statement. `reshaped` means that the schema has changed since the
+    /// last one.
     pub fn stand_at(&self, look: Look, reshaped: bool, outlook: &Outlook) {
         if reshaped {
             self.catch_up(&outlook.tables().clone());
@@ -173,7 +179,7 @@ impl Core {
         self.with_shard(|shard| shard.stand_at(look.at));
     }
 
-    /// Takes copies, so that the cores do not count references on the same tables.
+    /// Copies the published catalogs, so that cores do not contend on the same reference counts.
     fn catch_up(&self, newest: &Tables) {
         let mut databases = self.databases.borrow_mut();
         let mut before: FxHashMap<Oid, Rc<Database>> = std::mem::take(&mut databases);
@@ -192,14 +198,14 @@ impl Core {
         *self.shared.borrow_mut() = Arc::new(Shared::clone(&newest.shared));
     }
 
-    /// Is a space's engine one that has everything as soon as it is durable?
+    /// Returns whether the engine applies commits as soon as they are durable.
     fn is_quick(&self, code: EngineCode) -> bool {
         self.engines.get(code).is_some_and(|engine| !engine.capabilities().slow_apply)
     }
 }
 
 impl Session {
-    /// What the session needs to read elsewhere; `None`: something ties it to this core.
+    /// Exports the session state for a reader core. Returns `None` if the session cannot leave this core.
     pub fn pack(&mut self) -> Option<Luggage> {
         self.reads_in_a_row = 0;
         let decoded = self.settings.decoded();
@@ -240,14 +246,14 @@ impl Session {
         Some(luggage)
     }
 
-    /// It is back, and has read so often.
+    /// Resumes the session on the primary core, and counts its offloaded reads as commits.
     pub fn return_home(&mut self, reads: u64) {
         *self.presence.elsewhere.borrow_mut() = None;
         let commits = &self.database.commits;
         commits.set(commits.get() + reads as i64);
     }
 
-    /// The double on a host. An error: it can do nothing here.
+    /// Creates the offloaded session on a reader core. On an error the session must stay on the primary core.
     pub fn unpack(core: &Rc<Core>, luggage: Luggage) -> Result<Self, SqlError> {
         let Luggage { user, role, database, process, cancel, origin, settings, statements, postcard } = luggage;
         let info = ConnectInfo { user, database: Some(database), settings: Vec::new(), origin, process, cancel };
@@ -268,7 +274,7 @@ impl Session {
         Ok(session)
     }
 
-    /// A host answers what it can tell from the engines' rows alone. `prepared` is a plain read.
+    /// Checks that a reader core can run the plain read `prepared`, which must depend only on rows in the engines.
     pub(crate) fn check_guest(&self, prepared: &Prepared) -> Result<(), SqlError> {
         let here = prepared.suits_hosts.get_or_init(|| self.suits_hosts(prepared));
         if *here && !prepared.escalated.is_noted() { Ok(()) } else { Err(not_here()) }
@@ -288,7 +294,7 @@ impl Session {
     }
 }
 
-/// Nobody reads this: the statement is done again at home.
+/// Returns the error that makes the primary core retry the statement. Clients never see it.
 pub(crate) fn not_here() -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "this core only reads")
 }

@@ -1,4 +1,5 @@
-//! Functions that need the session: sequences, settings, identity; and the catalog's own functions.
+//! [`Host`] implementations, which evaluate functions that need the session or the catalog: sequences, settings and
+//! identity.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -33,23 +34,23 @@ use crate::settings::{Definition, definitions};
 use crate::statement_calls::CALL_AS_ROLE;
 use crate::two_phase::PreparedTransactions;
 
-/// What a session remembers of the sequences it used, for `currval` and `lastval`.
+/// A session's sequence state, for `currval` and `lastval`.
 #[derive(Debug, Default)]
 pub(crate) struct SequenceMemory {
     last_of: FxHashMap<Oid, i64>,
     last_used: Option<Oid>,
-    /// Values that the present attempt of the statement has drawn.
+    /// The values that the current attempt of the statement has allocated.
     drawn: Vec<Drawn>,
 }
 
-/// A value, as it was drawn from a sequence.
+/// The undo record of one `nextval` call.
 #[derive(Debug)]
 struct Drawn {
     sequence: Oid,
     place: Oid,
     before: Position,
     after: Position,
-    /// What the session remembered until then, of this sequence and of all.
+    /// The session's previous `currval` of this sequence.
     last: Option<i64>,
     last_used: Option<Oid>,
 }
@@ -59,17 +60,18 @@ impl SequenceMemory {
         *self = Self::default();
     }
 
-    /// Has the statement drawn any?
+    /// Returns whether the statement has allocated any value.
     pub(crate) fn has_drawn(&self) -> bool {
         !self.drawn.is_empty()
     }
 
-    /// The statement has ended: what it drew is gone.
+    /// Makes the allocations so far permanent.
     pub(crate) fn keep_drawn(&mut self) {
         self.drawn.clear();
     }
 
-    /// The statement starts again: it shall find the values that it drew, unless others drew meanwhile.
+    /// Undoes the statement's allocations for a restart, so that it gets the same values unless another session has
+    /// allocated since.
     pub(crate) fn take_back_drawn(&mut self, sequences: &mut Sequences) {
         for drawn in self.drawn.drain(..).rev() {
             sequences.take_back(drawn.place, drawn.before, drawn.after);
@@ -88,11 +90,11 @@ pub(crate) struct SessionHost<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) facts: LazyFacts<'a>,
     pub(crate) memory: &'a RefCell<SequenceMemory>,
-    /// `set_config` calls of this statement, carried out when it ends.
+    /// The statement's `set_config` calls, applied when it ends.
     pub(crate) set_config: &'a RefCell<SettingWishes>,
-    /// What functions ask of their session.
+    /// The statement's deferred side effects.
     pub(crate) asked: &'a Asked,
-    /// What becomes of calls that take long.
+    /// How expensive calls are handled.
     pub(crate) patience: Patience<'a>,
 }
 
@@ -124,7 +126,7 @@ impl Caller<'_> {
 }
 
 impl SessionHost<'_> {
-    /// The value of a call that runs no statements.
+    /// Evaluates a call that runs no nested statements.
     fn answer(
         &self,
         caller: Caller<'_>,
@@ -176,7 +178,7 @@ impl SessionHost<'_> {
         }
     }
 
-    /// 42501 unless the caller has one of these privileges.
+    /// Fails with 42501 unless the caller has one of these privileges.
     fn check_sequence(&self, caller: Caller<'_>, sequence: &Sequence, wanted: Privileges) -> Result<(), SqlError> {
         if caller.guarded.is_none_or(|who| !self.catalog.held(who, Kind::Sequence, sequence.oid, wanted).0.is_empty()) {
             return Ok(());
@@ -185,7 +187,7 @@ impl SessionHost<'_> {
         Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 
-    /// 25006 for a sequence that others use, too, in a READ ONLY transaction.
+    /// Fails with 25006 for a non-temporary sequence in a READ ONLY transaction.
     fn check_movable(&self, sequence: &Sequence, function: &str) -> Result<(), SqlError> {
         if !self.facts.is_read_only() || sequence.schema.is_temporary_schema() {
             return Ok(());
@@ -262,7 +264,7 @@ impl SessionHost<'_> {
     }
 }
 
-/// The form in which a setting would keep this value, whatever the session has now.
+/// Returns the canonical form of a setting's value, independent of the session's current value.
 fn kept_as(name: &str, value: Option<&str>) -> Result<String, SqlError> {
     match (definition(name), value) {
         (Some(definition), Some(value)) => definition.check(value),
@@ -290,7 +292,7 @@ pub(crate) fn exhausted(sequence: &Sequence, end: Exhausted) -> SqlError {
     )
 }
 
-/// 42501 for functions that are about the server or other sessions. `who`: whoever asks, if it is no superuser.
+/// Checks the privilege to call functions that affect the server or other sessions. `who` is `None` for a superuser.
 fn check_call(who: Option<&Identity>, asked: &Asked, name: &str, args: &[Datum]) -> Result<(), SqlError> {
     let Some(who) = who else { return Ok(()) };
     if is_of_large_objects(name) {
@@ -305,7 +307,7 @@ fn check_call(who: Option<&Identity>, asked: &Asked, name: &str, args: &[Datum])
 impl Host for SessionHost<'_> {
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         let (definer, own) = run_as::split(function, args);
-        // Identity columns draw each value as the bootstrap superuser, so that case avoids the lookup.
+        // Identity columns allocate each value as the bootstrap superuser, so that case avoids the lookup.
         let identity = definer.filter(|role| *role != OWNER);
         let identity = identity.map(|role| self.facts.get().shared.identity(role, self.catalog.home.database));
         let guarded = match definer {
@@ -393,18 +395,18 @@ impl Host for SessionHost<'_> {
     }
 }
 
-/// The host on the analytics pool: catalog functions, but nothing that changes sequences.
+/// The host on the analytics pool. It evaluates catalog functions, but not sequence functions.
 #[derive(Debug)]
 pub(crate) struct PoolHost {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) facts: Arc<Facts>,
     pub(crate) asked: Asked,
-    /// What the session listens to.
+    /// The channels that the session listens on.
     pub(crate) channels: Vec<String>,
     pub(crate) prepared: PreparedTransactions,
     /// Positions of sequences, for a statement that reads them.
     pub(crate) positions: FxHashMap<Oid, (Position, i64)>,
-    /// Wall clock when the statement began, and since.
+    /// The wall-clock time at the start of the statement. It does not advance.
     pub(crate) clock: i64,
     pub(crate) seed: std::sync::atomic::AtomicU64,
     pub(crate) set_config: SetConfig,
@@ -412,7 +414,7 @@ pub(crate) struct PoolHost {
 }
 
 impl PoolHost {
-    /// `last_value`, `log_cnt`, `is_called`
+    /// Returns a sequence's `last_value`, `log_cnt` and `is_called`.
     fn sequence_row(&self, place: Oid) -> Vec<Datum> {
         let found = self.positions.get(&place).copied();
         let (position, left) = found.unwrap_or((Position { last: self.start_of(place), called: false }, 0));
@@ -458,7 +460,7 @@ impl Host for PoolHost {
             }
             name => match self.asked.call(name, args, self.clock) {
                 Some(answer) => {
-                    // The query may go on after its statement, for a cursor.
+                    // Apply unlocks now, because a cursor's query may outlive its statement.
                     self.asked.let_go();
                     answer
                 }
@@ -504,7 +506,7 @@ impl Host for PoolHost {
     }
 
     fn random(&self) -> u64 {
-        // SplitMix64 (Steele et al., 2014): a counter and a hash, so that threads need not agree on anything else.
+        // SplitMix64 (Steele et al., 2014) hashes a counter, so threads share only one atomic.
         let counter = self.seed.fetch_add(0x9E37_79B9_7F4A_7C15, std::sync::atomic::Ordering::Relaxed);
         let mixed = (counter ^ (counter >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
@@ -518,7 +520,7 @@ fn channel_rows(channels: &[String]) -> Vec<Vec<Datum>> {
 
 const PREPARED: &str = "pg_prepared_xacts";
 
-/// Rows of relations that the short executor reads, too.
+/// Returns the rows of the session views that both executors can read.
 fn rows_at_hand(
     relation: &str,
     catalog: &Catalog,

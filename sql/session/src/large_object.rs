@@ -1,13 +1,13 @@
-//! Large objects: numbered byte strings of up to 4 TB, read and written a piece at a time.
+//! Large objects: byte strings of up to 4 TB, identified by OID and accessed in pieces.
 //!
 //! ```text
 //!   lo_open -> descriptor (object, position) -> loread, lowrite, lo_lseek, lo_truncate -> rows of pg_largeobject
 //!
 //!   pg_largeobject   (17001, 0) 2048 bytes   (17001, 1) 2048 bytes   (17001, 9) 100 bytes      pages 2 to 8 are zeros
 //! ```
-//! The pages are rows of an ordinary table, so transactions, dumps and queries need nothing of their own for them.
+//! The pages are rows of an ordinary table, so transactions, dumps and queries need no special handling.
 //!
-//! The functions are called by the function call protocol ([`Session::call_function`]), or by any statement ([`crate::statement_calls`]).
+//! Clients call the functions through the FunctionCall protocol or from any statement (see `StatementCalls`).
 
 mod descriptors;
 mod pages;
@@ -28,7 +28,7 @@ const EXISTS: &str = "SELECT 1 FROM pg_catalog.pg_largeobject_metadata WHERE oid
 const CREATE: &str = "INSERT INTO pg_catalog.pg_largeobject_metadata (oid, lomowner) VALUES ($1, 10)";
 const UNLINK: &str = "DELETE FROM pg_catalog.pg_largeobject_metadata WHERE oid = $1";
 
-/// Those that a READ ONLY transaction may not call.
+/// Returns whether the function writes, and so is rejected in a READ ONLY transaction.
 fn writes(name: &str) -> bool {
     let words = ["lo_creat", "lo_create", "lo_from_bytea", "lo_put", "lo_unlink", "lo_truncate", "lo_truncate64"];
     name == "lowrite" || words.contains(&name)
@@ -42,7 +42,7 @@ fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message.into())
 }
 
-/// A place for a function whose result is only an int4.
+/// Converts an offset for a function that returns `int4`.
 fn narrow(value: i64, function: &str, descriptor: i32) -> Result<Datum, SqlError> {
     i32::try_from(value).map(Datum::Int4).map_err(|_| {
         let message = format!("{function} result out of range for large-object descriptor {descriptor}");
@@ -51,7 +51,7 @@ fn narrow(value: i64, function: &str, descriptor: i32) -> Result<Datum, SqlError
 }
 
 impl Session {
-    /// One of the functions, as a part of the statement that calls it.
+    /// Executes a large-object function as part of the calling statement.
     pub(crate) async fn large_object(
         &mut self,
         name: &str,
@@ -148,7 +148,7 @@ impl Session {
         })
     }
 
-    /// 42704 where there is no large object of this number.
+    /// Fails with 42704 if the large object does not exist.
     pub(crate) async fn check_object(&mut self, object: u32, deadline: Option<Instant>) -> Result<(), Failure> {
         match self.has_object(object, deadline).await? {
             true => Ok(()),
@@ -160,7 +160,7 @@ impl Session {
         Ok(!self.run_own(EXISTS, &[TypeId::OID], &[Datum::Oid(object)], deadline).await?.is_empty())
     }
 
-    /// Makes a large object with this number; 0: with any.
+    /// Creates a large object with this OID, or with a new one if `object` is 0.
     async fn create_object(&mut self, mut object: u32, deadline: Option<Instant>) -> Result<u32, Failure> {
         if object == 0 {
             loop {

@@ -1,11 +1,12 @@
-//! What was true of a statement a moment ago.
+//! Fast-path backoff for prepared statements.
 
 use std::cell::Cell;
 
-/// Executions for which it counts.
+/// The number of executions that skip the fast path after it has failed.
 const TIMES: u8 = 100;
 
-/// Did the short way not suffice lately? Parameters differ, and so does what a statement takes with them: after a while it is tried again.
+/// A countdown that starts when a fast path fails. The cost of a statement depends on its parameters, so the fast path
+/// is tried again when the countdown ends.
 #[derive(Debug, Default)]
 pub(crate) struct Lately(Cell<u8>);
 
@@ -18,7 +19,7 @@ impl Lately {
         self.0.get() > 0
     }
 
-    /// The same, for an execution that goes by it.
+    /// Returns whether the backoff is active, and counts one execution against it.
     pub(crate) fn counts(&self) -> bool {
         let left = self.0.get();
         self.0.set(left.saturating_sub(1));

@@ -1,5 +1,7 @@
-//! Long texts and parameters: read, bound and planned on the pool's threads, and thrown away there. The plan cache takes none of
-//! them, so a short statement pays one comparison for all this. Statements that read files are bound here, too, and those whose tables may yet come.
+//! Parsing, binding and planning on the worker pool, for long statements and parameters.
+//!
+//! Long statements are also dropped on the pool and bypass the plan cache, so a short statement pays for only one
+//! length comparison. Statements that read files or must wait for a schema change are bound on the pool too.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -20,11 +22,11 @@ use crate::portal::{Statement, read_params};
 use crate::prepared::Prepared;
 use crate::session::Session;
 
-/// Bytes from which on a text, or a message, is long.
+/// The size in bytes above which a text or message is processed on the worker pool.
 pub const LONG_BYTES: usize = 16 << 10;
 
 impl Session {
-    /// [`Self::simple_query`] for a long text.
+    /// Handles a Query message with a long text.
     pub(crate) async fn long_query(&mut self, text: &str, client: &mut impl Client) -> Result<(), Failure> {
         let statements = self.parse_away(text).await?;
         if statements.is_empty() {
@@ -58,7 +60,7 @@ impl Session {
         Ok(self.end_message(client).await?)
     }
 
-    /// Parse, for a long message, or one that has to wait.
+    /// Handles a Parse message that is long or must wait.
     pub async fn parse_long(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
         self.cancel.lower();
         self.check_new_statement(name)?;
@@ -77,7 +79,7 @@ impl Session {
         self.name_statement(name, prepared)
     }
 
-    /// Bind, for a long message: `values` says where in it the parameters stand.
+    /// Handles a long Bind message. `values` holds the byte range of each parameter in `message`.
     pub async fn bind_long(
         &mut self,
         portal: &str,
@@ -101,7 +103,7 @@ impl Session {
         Ok(())
     }
 
-    /// [`Self::bind_simple`]. A statement that reads files is bound on a thread that may look into them.
+    /// Binds a statement of a simple query, on the worker pool if it reads files.
     pub(crate) async fn bind_simple_wherever(&mut self, statement: &ParsedStatement) -> Result<Rc<Prepared>, SqlError> {
         match self.bind_simple(statement) {
             Err(error) if is_elsewhere(&error) => self.bind_away(statement, Vec::new(), true).await,
@@ -109,7 +111,7 @@ impl Session {
         }
     }
 
-    /// [`Self::prepare_one`], likewise.
+    /// Prepares a single statement, on the worker pool if it reads files.
     pub(crate) async fn prepare_wherever(&mut self, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
         match self.prepare_one(text, types) {
             Err(error) if is_elsewhere(&error) => self.prepare_away(text, types).await,
@@ -117,7 +119,7 @@ impl Session {
         }
     }
 
-    /// Prepares the one statement of a text that reads files.
+    /// Parses and binds a single statement on the worker pool.
     pub(crate) async fn prepare_away(&self, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
         let statements = self.parse_away(text).await?;
         let statement = statements.first().ok_or_else(|| SqlError::internal("a statement has vanished"))?;
@@ -125,13 +127,13 @@ impl Session {
     }
 
     async fn parse_away(&self, text: &str) -> Result<Vec<ParsedStatement>, SqlError> {
-        // Reading the message and copying this text take some time each, if it is very long.
+        // Yield first, because reading the message and copying a very long text each take time.
         tokio::task::yield_now().await;
         let text: Arc<str> = text.into();
         self.elsewhere(self.deadline(), move |_| parse(&text)).await?
     }
 
-    /// Binds and plans. `closed`: the statement has no parameters.
+    /// Binds and plans on the worker pool. `closed` means that the statement has no parameters.
     async fn bind_away(
         &self,
         statement: &ParsedStatement,
@@ -159,7 +161,7 @@ impl Session {
         Ok(Rc::new(Prepared::planned(statement.text().into(), bound, plan, version).bound_under(&self.settings)))
     }
 
-    /// Throws a long statement away, if nobody else has it: that takes long, too.
+    /// Drops a long statement on the worker pool if this is the last reference, because that is slow too.
     fn throw_away(&self, prepared: Rc<Prepared>) {
         if let Ok(prepared) = Rc::try_unwrap(prepared) {
             self.core.analytics.discard(prepared.into_remains());

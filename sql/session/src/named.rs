@@ -1,8 +1,8 @@
-//! What clients give names to: statements and portals. Nearly all drivers use the empty name, which has a place of its own.
+//! A map of prepared statements or portals by name. Most drivers use the empty name, which has a dedicated slot.
 
 use rustc_hash::FxHashMap;
 
-/// Things by name.
+/// Values by name.
 #[derive(Debug)]
 pub(crate) struct Named<T> {
     unnamed: Option<T>,
@@ -28,7 +28,7 @@ impl<T> Named<T> {
         self.get(name).is_some()
     }
 
-    /// Takes the place of the one that had the name.
+    /// Inserts a value, replacing any with the same name.
     pub(crate) fn insert(&mut self, name: &str, thing: T) {
         if name.is_empty() {
             self.unnamed = Some(thing);
@@ -58,7 +58,7 @@ impl<T> Named<T> {
         }
     }
 
-    /// Those that have a name.
+    /// Iterates over all entries except the unnamed one.
     pub(crate) fn with_names(&self) -> impl Iterator<Item = (&String, &T)> {
         self.named.iter()
     }

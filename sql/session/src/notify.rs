@@ -1,9 +1,9 @@
-//! LISTEN and NOTIFY: messages between sessions, sent by a transaction that commits, in the order of the commits.
+//! LISTEN and NOTIFY. Notifications are delivered in commit order, once their transaction is durable.
 //!
 //! ```text
-//!   NOTIFY ---> the transaction's own list ---COMMIT---> on their way ---durable---> queue ---> each listener, when it is idle
+//!   NOTIFY ---> transaction's pending list ---COMMIT---> in flight ---durable---> queue ---> each listener, when idle
 //! ```
-//! All listeners read one queue, each from its own place; what all have read goes.
+//! All listeners read one queue, each at its own position. An entry is removed when all have read it.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -16,21 +16,21 @@ use tokio::sync::Notify;
 
 use crate::session::Session;
 
-/// Bytes of messages that listeners may leave unread. PostgreSQL keeps 8 GB, on disk.
+/// The maximum size of unread notifications. PostgreSQL allows 8 GB, on disk.
 const QUEUE_BYTES_MAX: usize = 256 << 20;
-/// Bytes of a message, as in PostgreSQL.
+/// The maximum payload length, as in PostgreSQL.
 const PAYLOAD_BYTES_MAX: usize = 7999;
-/// Bytes of a channel's name.
+/// The maximum length of a channel name.
 const CHANNEL_BYTES_MAX: usize = 63;
 
-/// A message.
+/// A notification.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Notification {
-    /// Who sent it.
+    /// The sender's process ID.
     pub process: i32,
-    /// Where to.
+    /// The channel name.
     pub channel: String,
-    /// What it says.
+    /// The payload.
     pub payload: String,
 }
 
@@ -40,7 +40,7 @@ impl Notification {
     }
 }
 
-/// A change of what a session listens to.
+/// A LISTEN or UNLISTEN action.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
     Listen(String),
@@ -48,7 +48,7 @@ pub(crate) enum Change {
     UnlistenAll,
 }
 
-/// What a transaction does to channels, carried out when it commits.
+/// A transaction's pending LISTEN, UNLISTEN and NOTIFY actions, which take effect at commit.
 #[derive(Debug, Default)]
 pub(crate) struct Talk {
     pub(crate) changes: Vec<Change>,
@@ -56,7 +56,7 @@ pub(crate) struct Talk {
     known: FxHashSet<Notification>,
 }
 
-/// A place in a transaction to which its talk can return.
+/// A position in the pending actions, for savepoints.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TalkMark(usize, usize);
 
@@ -65,7 +65,7 @@ impl Talk {
         self.changes.is_empty() && self.notes.is_empty()
     }
 
-    /// The same words to the same channel are said once.
+    /// Queues a notification, unless an identical one is already pending.
     pub(crate) fn say(&mut self, note: Notification) {
         if self.known.insert(note.clone()) {
             self.notes.push(note);
@@ -84,7 +84,7 @@ impl Talk {
     }
 }
 
-/// 22023 for what cannot be sent.
+/// Fails with 22023 for an invalid channel name or payload.
 pub(crate) fn check(channel: &str, payload: &str) -> Result<(), SqlError> {
     let refused = |message: &str| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     match () {
@@ -99,25 +99,25 @@ pub(crate) fn check(channel: &str, payload: &str) -> Result<(), SqlError> {
 struct Listener {
     database: Oid,
     channels: FxHashSet<String>,
-    /// Number of the first message that it has not read.
+    /// The sequence number of its first unread notification.
     at: u64,
     mail: Rc<Notify>,
 }
 
-/// The messages of all sessions.
+/// The notification queue and the listeners of all sessions.
 #[derive(Debug, Default)]
 pub(crate) struct Hub {
-    /// Committed, but perhaps not durable: what must be durable first, and the messages.
+    /// Committed notifications, each batch with the log index that must be durable before delivery.
     on_their_way: VecDeque<(LogIndex, Oid, Vec<Notification>)>,
     queue: VecDeque<(Oid, Notification)>,
-    /// Number of the first in the queue.
+    /// The sequence number of the first entry in the queue.
     first: u64,
     bytes: usize,
     listeners: FxHashMap<i32, Listener>,
 }
 
 impl Hub {
-    /// Is there room for what a transaction wants to say? Asked before it commits.
+    /// Checks, before a commit, that the queue has room for the transaction's notifications.
     pub(crate) fn check_room(&self, talk: &Talk) -> Result<(), SqlError> {
         let wanted: usize = talk.notes.iter().map(Notification::bytes).sum();
         if !talk.notes.is_empty() && !self.listeners.is_empty() && self.bytes + wanted > QUEUE_BYTES_MAX {
@@ -127,7 +127,7 @@ impl Hub {
         Ok(())
     }
 
-    /// A transaction has committed; its messages leave when `index` is durable.
+    /// Applies a committed transaction's actions. Its notifications are delivered when `index` is durable.
     pub(crate) fn commit(&mut self, process: i32, database: Oid, mail: &Rc<Notify>, talk: Talk, index: LogIndex) {
         for change in talk.changes {
             match change {
@@ -152,7 +152,7 @@ impl Hub {
         }
     }
 
-    /// Everything up to `durable` may be read.
+    /// Delivers the notifications of all commits up to `durable`.
     pub(crate) fn release(&mut self, durable: LogIndex) {
         while let Some((index, ..)) = self.on_their_way.front()
             && *index <= durable
@@ -174,12 +174,12 @@ impl Hub {
         }
     }
 
-    /// Does this session listen at all?
+    /// Returns whether the session listens on any channel.
     pub(crate) fn listens(&self, process: i32) -> bool {
         self.listeners.contains_key(&process)
     }
 
-    /// What a session has not read yet.
+    /// Returns a session's unread notifications and marks them as read.
     pub(crate) fn take(&mut self, process: i32) -> Vec<Notification> {
         let end = self.first + self.queue.len() as u64;
         let Some(listener) = self.listeners.get_mut(&process) else { return Vec::new() };
@@ -192,17 +192,17 @@ impl Hub {
         notes
     }
 
-    /// The channels that a session listens to.
+    /// Returns the channels that a session listens on.
     pub(crate) fn channels(&self, process: i32) -> Vec<String> {
         self.listeners.get(&process).map(|listener| listener.channels.iter().cloned().collect()).unwrap_or_default()
     }
 
-    /// How full the queue is, from 0 to 1.
+    /// Returns the fraction of the queue that is in use.
     pub(crate) fn usage(&self) -> f64 {
         self.bytes as f64 / QUEUE_BYTES_MAX as f64
     }
 
-    /// A session listens no more.
+    /// Removes a session from all channels.
     pub(crate) fn leave(&mut self, process: i32) {
         self.listeners.remove(&process);
         self.forget_read();
@@ -219,7 +219,7 @@ impl Hub {
 }
 
 impl Session {
-    /// A transaction has committed: what it did to channels holds. Its messages leave when `index` is durable.
+    /// Applies the committed transaction's actions. Its notifications are delivered when `index` is durable.
     pub(crate) fn talk_out(&mut self, talk: Talk, index: LogIndex) {
         let mail = self.mail.take().unwrap_or_default();
         let mut hub = self.core.hub.borrow_mut();
@@ -227,19 +227,19 @@ impl Session {
         self.mail = hub.listens(self.process).then_some(mail);
     }
 
-    /// What this session listens to.
+    /// Returns the channels that this session listens on.
     pub(crate) fn channels(&self) -> Vec<String> {
         self.mail.as_ref().map_or_else(Vec::new, |_| self.core.hub.borrow().channels(self.process))
     }
 
-    /// LISTEN, UNLISTEN
+    /// Executes LISTEN or UNLISTEN.
     pub(crate) fn change_channels(&mut self, change: Change) -> Result<(), SqlError> {
         self.ensure_transaction(None)?;
         self.talk.changes.push(change);
         Ok(())
     }
 
-    /// NOTIFY
+    /// Executes NOTIFY.
     pub(crate) fn notify(&mut self, channel: &str, payload: &str) -> Result<(), SqlError> {
         check(channel, payload)?;
         self.ensure_transaction(None)?;

@@ -1,7 +1,8 @@
-//! Statements whose tables change while they wait for them.
+//! Revalidation of plans that concurrent DDL has invalidated.
 //!
-//! PostgreSQL locks a table before it looks at its definition. Here a statement is bound first, mostly long before, and bound again when it has
-//! its locks. If it then takes or gives other types, one that a client has prepared fails, as it does there. Any other begins anew from its text.
+//! PostgreSQL locks a table before it reads the definition. Cairn binds a statement first, often much earlier, and
+//! rebinds it once it holds the locks. If the parameter or result types have changed, a client's prepared statement
+//! fails, as in PostgreSQL. Any other statement is parsed and run again from its text.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,13 +27,14 @@ use crate::session::Session;
 const REVALIDATE: &str = "RevalidateCachedQuery";
 
 impl Session {
-    /// A statement's text as it is understood now. 0A000 if that gives other columns, or its literals have other types.
+    /// Rebinds a statement against the current catalog. Fails with 0A000 if its result columns or the types of its
+    /// parameterized literals have changed.
     pub(crate) async fn bind_again(&mut self, prepared: &Prepared) -> Result<Rc<Prepared>, SqlError> {
         let again = match self.prepare_again(prepared) {
             Err(error) if is_elsewhere(&error) => {
                 Box::pin(self.prepare_away(&prepared.text, &params_of(prepared))).await?
             }
-            // The error would speak of a text that nobody has written.
+            // The error would refer to the parameterized text, which the client did not write.
             Err(_) if prepared.lifted.is_some() => return Err(outdated()),
             again => again?,
         };
@@ -59,11 +61,12 @@ impl Session {
         }
     }
 
-    /// Has a statement failed, before it did anything, only because its text means something else now? Then it does not count.
+    /// Returns whether the statement failed, before any effect, only because DDL invalidated its plan. It can then be
+    /// retried.
     pub(crate) async fn is_overtaken(&mut self, prepared: &Prepared, failure: &Failure) -> bool {
         let is_overtaken = matches!(failure, Failure::Sql(error) if is_outdated(error))
             && !self.is_current(prepared)
-            // Or it was one that this one has called.
+            // Otherwise the error came from a nested statement.
             && self.bind_again(prepared).await.is_err_and(|error| is_outdated(&error));
         if is_overtaken {
             self.leave_snapshot_open();
@@ -71,7 +74,7 @@ impl Session {
         is_overtaken
     }
 
-    /// Goes on with a statement of a simple query that has failed, if it was overtaken. `mark`: where its answer has begun.
+    /// Retries a failed statement of a simple query if DDL invalidated its plan. `mark` is the start of its output.
     pub(crate) async fn run_if_overtaken(
         &mut self,
         (mut prepared, mut failure): (Rc<Prepared>, Failure),
@@ -91,7 +94,8 @@ impl Session {
         Err(failure)
     }
 
-    /// Would a statement wait for somebody who may change one of its tables? Then Parse cannot say yet what it takes and gives.
+    /// Returns whether the statement would wait for a transaction that may alter one of its tables. If so, Parse cannot
+    /// determine its types yet.
     pub(crate) fn would_wait(&mut self, prepared: &Prepared) -> bool {
         let has_types = prepared.columns().is_some() || !prepared.params().is_empty();
         if !has_types || self.core.is_host() || self.is_failed() {
@@ -102,7 +106,7 @@ impl Session {
         }
         let is_lone_read = matches!(self.state, State::Idle) && is_plain_read(prepared) && !self.reaches_out(prepared);
         if is_lone_read && !prepared.escalated.is_noted() && matches!(self.route(prepared), Ok(Route::Short(_))) {
-            // It takes no locks, as long as it does not go to analytics.
+            // The read takes no locks unless it escalates to the analytics executor.
             return false;
         }
         let (own, objects) = (self.state.active_ref().map(|active| &active.txn), self.database.home.objects);
@@ -110,8 +114,8 @@ impl Session {
         self.core.with_shard(|shard| keys.any(|key| shard.would_wait(own, objects, &key, LockMode::KeyShare)))
     }
 
-    /// Takes a statement's tables until the transaction ends, which is at the next Sync outside of a block. Answers the statement as it is
-    /// understood then.
+    /// Locks a statement's tables until the transaction ends, which outside a block is at the next Sync. Returns the
+    /// statement as bound under those locks.
     pub(crate) async fn after_waiting(
         &mut self,
         mut prepared: Rc<Prepared>,
@@ -139,7 +143,7 @@ pub(crate) fn params_of(prepared: &Prepared) -> Vec<TypeId> {
     prepared.params().iter().map(|ty| ty.id).collect()
 }
 
-/// Do two results have the same column names and types?
+/// Returns whether two results have the same column names and types.
 pub(crate) fn same_columns(one: Option<&[OutputColumn]>, other: Option<&[OutputColumn]>) -> bool {
     one.map(types_of) == other.map(types_of)
 }

@@ -1,4 +1,4 @@
-//! Statements that the session runs for itself, as parts of the client's: nobody hears of them.
+//! Internal statements, which the session runs as part of a client's statement without sending any output.
 
 use std::io;
 use std::time::Instant;
@@ -15,7 +15,7 @@ use crate::session::Session;
 use crate::tag::Tag;
 
 impl Session {
-    /// Runs one statement, whose text must name everything with its schema. Answers the rows that it returns.
+    /// Runs one internal statement and returns its rows. All names in `text` must be schema-qualified.
     pub(crate) async fn run_own(
         &mut self,
         text: &str,
@@ -50,7 +50,7 @@ impl Session {
     }
 }
 
-/// A client that is not there.
+/// A client that discards all output.
 pub(crate) struct Nobody;
 
 impl Client for Nobody {

@@ -1,13 +1,13 @@
-//! Bound and planned statements by their text, shared by all sessions of a core.
+//! The plan cache: bound and planned statements, shared by all sessions of a core.
 //!
-//! The key is the text with its literals lifted out (then they arrive as parameters), the types of the parameters, and the
-//! settings that change what a text means. An entry of an older catalog is bound again when it is used.
+//! The key consists of the text with its literals parameterized, the parameter types, and the settings that affect
+//! binding. An entry from an older catalog version is rebound on use.
 //!
 //! | Binding depends on | Checked by |
 //! |---|---|
 //! | the catalog, including the session's temporary objects | `Catalog::version` |
 //! | `search_path`, the current and the session role, the default engine | `Stamps::binding` |
-//! | the privileges of the current role | `Session::stamp_of_privileges` |
+//! | the privileges of the current role | `stamp_of_privileges` |
 //! | memberships of other roles, such as the owner of a view | [`roles_stamp`] |
 //! | `TimeZone`, `DateStyle` and the other formats of literals | `Stamps::formats` |
 //! | the current time, files, the session's temporary schema | such statements are not shared |
@@ -26,9 +26,9 @@ use rustc_hash::FxHashMap;
 
 use crate::prepared::Prepared;
 
-/// Statements kept. When the cache is full the older half goes.
+/// The maximum number of entries. A full cache evicts the less recently used half.
 const ENTRIES_MAX: usize = 4096;
-/// Longer texts are not kept.
+/// Longer texts are not cached.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// What a cached statement depends on besides the catalog.
@@ -37,7 +37,7 @@ pub(crate) struct PlanKey {
     pub(crate) text: Rc<str>,
     /// Declared parameter types, 0 where they are inferred.
     pub(crate) types: Vec<TypeId>,
-    /// The literals' kinds where they were lifted, one character each.
+    /// The kinds of the parameterized literals, one character each.
     pub(crate) literals: Rc<str>,
     /// Fingerprint of `search_path`, default engine, executor and the like.
     pub(crate) settings: u64,
@@ -81,7 +81,7 @@ impl PlanCache {
         }
     }
 
-    /// The statement for this key, if it was bound to this version of the catalog.
+    /// Returns the statement for this key, if it was bound to this catalog version.
     pub(crate) fn get(&mut self, key: &PlanKey, catalog_version: u64) -> Option<Rc<Prepared>> {
         self.clock += 1;
         let entry = self.entries.get_mut(key)?;
@@ -93,7 +93,7 @@ impl PlanCache {
         Some(entry.prepared.clone())
     }
 
-    /// Keeps a statement.
+    /// Caches a statement.
     pub(crate) fn insert(&mut self, key: PlanKey, prepared: Rc<Prepared>) {
         if key.text.len() > TEXT_BYTES_MAX {
             return;
@@ -113,7 +113,7 @@ impl PlanCache {
         self.entries.retain(|_, entry| entry.used > median);
     }
 
-    /// Forgets all of them.
+    /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.entries.clear();
     }

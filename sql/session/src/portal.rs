@@ -14,19 +14,19 @@ use crate::prepared::Prepared;
 use crate::rest::Held;
 use crate::session::Session;
 
-/// The columns that a statement returns; `None`: it returns no rows.
+/// The result columns of a statement, or `None` if it returns no rows.
 pub type Columns = Option<Arc<[OutputColumn]>>;
 
 /// A prepared statement of a session.
 #[derive(Debug)]
 pub(crate) struct Statement {
     pub(crate) prepared: std::cell::RefCell<Rc<Prepared>>,
-    /// What it returned when it was prepared: it must go on returning that.
+    /// The result columns at prepare time. They must not change.
     pub(crate) columns: Columns,
     pub(crate) params: Arc<[Type]>,
-    /// When it was prepared.
+    /// The time at which it was prepared.
     pub(crate) made: i64,
-    /// The text of the PREPARE that made it.
+    /// The text of the PREPARE statement that created it, if any.
     pub(crate) from_sql: Option<Rc<str>>,
 }
 
@@ -34,40 +34,41 @@ pub(crate) struct Statement {
 #[derive(Debug)]
 pub(crate) struct Portal {
     pub(crate) statement: Rc<Statement>,
-    /// Until it runs.
+    /// The parameter values. The first Execute takes them.
     pub(crate) params: Vec<Datum>,
     pub(crate) formats: Formats,
     pub(crate) progress: Progress,
-    /// WITH HOLD
+    /// Whether the portal is WITH HOLD.
     pub(crate) hold: bool,
 }
 
 impl Portal {
-    /// Outlives its transaction: a cursor WITH HOLD, whose rows are computed.
+    /// Returns whether the portal outlives its transaction.
     pub(crate) fn holds(&self) -> bool {
         self.hold
     }
 }
 
-/// How far a portal has come.
+/// The execution state of a portal.
 #[derive(Debug)]
 pub(crate) enum Progress {
-    /// Not run yet.
+    /// Not yet executed.
     New,
-    /// Rows that have not been asked for yet.
+    /// Suspended, with rows remaining.
     Rows(Held),
-    /// At its end.
+    /// Run to completion.
     Done,
 }
 
 impl Session {
-    /// Parse: prepares a statement.
+    /// Handles a Parse message.
     pub fn parse(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
         let prepared = self.parsed(name, text, types)?;
         self.name_statement(name, prepared)
     }
 
-    /// The same, but a statement whose tables somebody may be changing is left to [`Self::parse_long`].
+    /// Handles a Parse message without waiting. If DDL may be changing the statement's tables, returns the error that
+    /// tells the caller to use [`Self::parse_long`].
     pub fn parse_at_once(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
         let prepared = self.parsed(name, text, types)?;
         if self.would_wait(&prepared) { Err(large::elsewhere()) } else { self.name_statement(name, prepared) }
@@ -100,7 +101,8 @@ impl Session {
         Ok(Statement { params: prepared.params().into(), columns, prepared: prepared.into(), made, from_sql: None })
     }
 
-    /// What a statement returns. EXECUTE returns what its statement does, FETCH what its cursor does.
+    /// Returns a statement's result columns. For EXECUTE and FETCH, these are the columns of the prepared statement or
+    /// cursor.
     fn columns_of(&self, prepared: &Prepared) -> Columns {
         let Some(BoundStatement::Utility(utility)) = prepared.statement() else {
             return prepared.columns().map(Arc::from);
@@ -122,7 +124,7 @@ impl Session {
         })
     }
 
-    /// Bind: makes a portal of a statement and parameters. `values` yields `count` values.
+    /// Handles a Bind message. `values` yields `count` values.
     pub fn bind<'a>(
         &mut self,
         portal: &str,
@@ -148,7 +150,7 @@ impl Session {
         Ok(())
     }
 
-    /// Can `count` values be bound to this statement, under this portal's name?
+    /// Validates the parameter count, portal name and result formats of a Bind message, and returns its statement.
     pub(crate) fn check_bind(
         &self,
         portal: &str,
@@ -184,14 +186,14 @@ impl Session {
         self.portals.insert(name, portal);
     }
 
-    /// Describe of a statement: its parameters and columns.
+    /// Handles Describe for a statement. Returns its parameter types and result columns.
     pub fn describe_statement(&mut self, name: &str) -> Result<(Arc<[Type]>, Columns), SqlError> {
         let statement = self.statement(name)?;
         self.check_not_failed(&statement.prepared.borrow())?;
         Ok((statement.params.clone(), statement.columns.clone()))
     }
 
-    /// Describe of a portal: its columns and their formats. SQL's cursors are portals, too.
+    /// Handles Describe for a portal or an SQL cursor. Returns its columns and their formats.
     pub fn describe_portal(&mut self, name: &str) -> Result<(Columns, Formats), SqlError> {
         if let Some(cursor) = self.cursors.get(name) {
             return Ok((Some(cursor.columns.clone()), Formats::default()));
@@ -201,19 +203,19 @@ impl Session {
         Ok((portal.statement.columns.clone(), portal.formats.clone()))
     }
 
-    /// Close of a statement. Portals made of it stay.
+    /// Handles Close for a statement. Portals created from it remain open.
     pub fn close_statement(&mut self, name: &str) {
         self.statements.remove(name);
     }
 
-    /// Close of a portal.
+    /// Handles Close for a portal.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
         self.cursors.remove(name);
     }
 }
 
-/// The same where all of them are small numbers, as keys mostly are: these need to know nothing of the session.
+/// Decodes parameters without an evaluation context if all are plain integers in text format, as most keys are.
 fn plain_params<'a>(
     types: &[Type],
     values: impl Iterator<Item = Option<&'a [u8]>>,
@@ -229,7 +231,7 @@ fn plain_params<'a>(
     Some(params)
 }
 
-/// Reads the values of parameters of these types.
+/// Decodes parameter values of these types.
 pub(crate) fn read_params<'a>(
     context: &EvalContext<'_>,
     types: &[Type],
@@ -248,7 +250,7 @@ pub(crate) fn read_params<'a>(
     Ok(params)
 }
 
-/// A parameter's value, if the domain that it was declared with allows it.
+/// Checks a parameter value against its declared domain, if any.
 pub(crate) fn in_domain(context: &EvalContext<'_>, ty: Type, value: Datum) -> Result<Datum, SqlError> {
     match ty.said.domain {
         Some(domain) => context.host.check_domain(domain, value, context),
@@ -256,7 +258,7 @@ pub(crate) fn in_domain(context: &EvalContext<'_>, ty: Type, value: Datum) -> Re
     }
 }
 
-/// The same for a client of another encoding: text is text in both forms.
+/// Decodes parameters sent in another client encoding. Text types need conversion in binary format too.
 fn read_recoded<'a>(
     context: &EvalContext<'_>,
     types: &[Type],
@@ -283,7 +285,7 @@ pub(crate) fn no_portal(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_NAME, message)
 }
 
-/// A parameter's text: UTF-8 without zero bytes.
+/// Validates a text parameter as UTF-8 without zero bytes.
 fn text_of(bytes: &[u8]) -> Result<&str, SqlError> {
     cairn_sql_types::io::utf8(bytes)
 }

@@ -1,4 +1,4 @@
-//! From text to a prepared statement: the plan cache, the parser, the binder. The only file that talks to the binder.
+//! Statement preparation: looks a text up in the plan cache, or parses and binds it.
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -22,14 +22,15 @@ use crate::prepared::Prepared;
 use crate::role::{Who, current_user};
 use crate::session::Session;
 
-/// A statement of a simple query, ready to run with the literals that were lifted out of it.
+/// A statement of a simple query, with the values of its parameterized literals.
 pub(crate) struct Ready {
     pub(crate) prepared: Rc<Prepared>,
     pub(crate) params: Vec<Datum>,
 }
 
 impl Session {
-    /// A client's text as its settings mean it.
+    /// Rewrites string literals if `standard_conforming_strings` is off, so that the text no longer depends on that
+    /// setting.
     pub(crate) fn meant<'t>(&self, text: &'t str) -> Result<Cow<'t, str>, SqlError> {
         match self.settings.decoded().plain_escapes {
             false => Ok(text.into()),
@@ -37,7 +38,7 @@ impl Session {
         }
     }
 
-    /// The one statement of a Parse message or of PREPARE.
+    /// Prepares the single statement of a Parse message or of PREPARE.
     pub(crate) fn prepare_one(&mut self, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
         let key = self.key(text, types, "");
         if let Some(prepared) = self.cached(&key) {
@@ -56,7 +57,7 @@ impl Session {
         Ok(prepared)
     }
 
-    /// The same text again, against a newer catalog.
+    /// Prepares the same text against the current catalog.
     pub(crate) fn prepare_again(&mut self, prepared: &Prepared) -> Result<Rc<Prepared>, SqlError> {
         let text = prepared.text.clone();
         match prepared.lifted.clone() {
@@ -65,7 +66,7 @@ impl Session {
         }
     }
 
-    /// A simple query that was seen before, but for its literals, or as it stands.
+    /// Finds the plan of a simple query by its parameterized text, or else by its exact text.
     pub(crate) fn ready_from_cache(&mut self, text: &str) -> Option<Ready> {
         if self.is_failed() {
             return None;
@@ -84,8 +85,8 @@ impl Session {
         Some(Ready { prepared, params: Vec::new() })
     }
 
-    /// Can another plan be better with the literals in it? An index over an expression or a part of a table is recognised by
-    /// its constants.
+    /// Returns whether the literals should stay in the text, because expression and partial indexes are matched by
+    /// their constants.
     fn wants_literals(&self, prepared: &Prepared) -> bool {
         let catalog = self.catalog();
         let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
@@ -93,8 +94,8 @@ impl Session {
             && !self.short_plan(prepared, false).is_ok_and(|plan| plan.finds_by_key())
     }
 
-    /// A text without its literals. `None` on any error: the caller then binds the text as it was written, and the error
-    /// speaks of that.
+    /// Prepares a parameterized text. Returns `None` on any error, so that the caller binds the original text and
+    /// reports the error against that.
     fn ready_lifted(&mut self, lifted: &Lifted) -> Option<Ready> {
         let prepared = self.prepare_lifted(lifted).ok()?;
         let literals = lifted.literals.iter().zip(prepared.params());
@@ -119,7 +120,7 @@ impl Session {
         Ok(prepared)
     }
 
-    /// Keeps a simple query that was one statement for the next time.
+    /// Caches a simple query that consists of one statement.
     pub(crate) fn keep_simple(&self, text: &str, prepared: &Rc<Prepared>) {
         self.keep(self.key(text, &[], "simple"), prepared);
     }
@@ -182,7 +183,7 @@ impl Session {
         }
     }
 
-    /// The short plan of a statement.
+    /// Returns the statement's plan for the short executor.
     pub(crate) fn short_plan(&self, prepared: &Prepared, forced: bool) -> Result<Rc<ShortPlan>, NotShort> {
         let plan = prepared
             .short(|bound| {
@@ -204,7 +205,7 @@ impl Session {
         }
     }
 
-    /// The plan of a write; `away`: analytics finds its rows.
+    /// Returns the plan of a write. If `away` is set, the analytics executor finds its rows.
     pub(crate) fn write_plan(&self, prepared: &Prepared, away: bool) -> Result<Rc<ShortPlan>, SqlError> {
         let plan = match away {
             false => self.short_plan(prepared, false),
@@ -216,12 +217,12 @@ impl Session {
         plan.map_err(|reason| SqlError::unsupported(reason.0))
     }
 
-    /// What a statement was bound to: the catalog and [`Self::binding_stamp`].
+    /// Combines the catalog version with [`Self::binding_stamp`].
     pub(crate) fn version_of(&self, catalog: &Catalog) -> u64 {
         catalog.version ^ self.binding_stamp()
     }
 
-    /// A hash of the session state that binding depends on. See [`crate::plan_cache`].
+    /// Hashes the session state that binding depends on. The plan cache's documentation lists it.
     pub(crate) fn binding_stamp(&self) -> u64 {
         let roles = match self.own_shared() {
             Some(uncommitted) => roles_stamp(&uncommitted),
@@ -234,7 +235,7 @@ impl Session {
         PlanKey { text: text.into(), types: types.to_vec(), literals: literals.into(), settings: self.fingerprint() }
     }
 
-    /// Settings that change what a text means.
+    /// Hashes the session state that is part of a plan cache key.
     fn fingerprint(&self) -> u64 {
         let decoded = self.settings.decoded();
         let mut hasher = rustc_hash::FxHasher::default();
@@ -259,7 +260,7 @@ impl Session {
     }
 
     fn keep(&self, key: PlanKey, prepared: &Rc<Prepared>) {
-        // Constants that were read under this session's settings, or at this time, mean something else elsewhere.
+        // Constants that depend on this session's settings or on the current time must not be shared.
         let shareable = prepared.bound.as_ref().is_none_or(|bound| !bound.flags.session && !is_ddl(&bound.statement));
         if shareable && !self.has_private_catalog() {
             self.core.plans.borrow_mut().insert(key, prepared.clone());
@@ -276,7 +277,7 @@ fn is_ddl(statement: &Statement) -> bool {
     }
 }
 
-/// Parameters with these declared types; 0: it is inferred.
+/// Converts declared parameter types. OID 0 means that the type is inferred.
 pub(crate) fn parameters(types: &[TypeId]) -> Vec<Parameter> {
     let parameter = |id: &TypeId| match id.0 {
         0 => Parameter::Infer,
@@ -285,7 +286,7 @@ pub(crate) fn parameters(types: &[TypeId]) -> Vec<Parameter> {
     types.iter().map(parameter).collect()
 }
 
-/// The default of a column that has one, as a statement would bind it.
+/// Binds a column's default expression, which must exist.
 pub(crate) fn default_of(
     catalog: &Catalog,
     settings: &BindSettings,
@@ -297,12 +298,12 @@ pub(crate) fn default_of(
     default.ok_or_else(|| SqlError::internal("a column with a sequence has a default"))
 }
 
-/// Can a view's query still be bound?
+/// Returns whether a view's query still binds.
 pub(crate) fn binds(catalog: &Catalog, settings: &BindSettings, eval: &EvalContext<'_>, view: &View) -> bool {
     Binder::new(catalog, settings, eval, Vec::new()).check_view(view).is_ok()
 }
 
-/// What the names of a view's text mean, for a view that was stored without that.
+/// Resolves the names in the text of a view that was stored without its resolved form.
 pub(crate) fn view_source(
     catalog: &Catalog,
     settings: &BindSettings,

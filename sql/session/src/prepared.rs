@@ -1,4 +1,4 @@
-//! Statements made ready: bound to the catalog, planned for a back end, kept for the next time.
+//! Prepared statements: a bound statement with its lazily built plans.
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -18,52 +18,51 @@ use crate::far::Errand;
 use crate::lately::Lately;
 use crate::settings::Settings;
 
-/// A statement that was bound, with the plans made for it so far. Shared by all sessions of the core that prepare the
-/// same text.
+/// A bound statement and the plans built for it so far. All sessions of a core that prepare the same text share it.
 #[derive(Debug)]
 pub(crate) struct Prepared {
-    /// The text it came from, to bind it again when the catalog has changed.
+    /// The source text, for rebinding after a catalog change.
     pub(crate) text: Rc<str>,
-    /// What it means; `None` for an empty statement.
+    /// The bound statement, or `None` for an empty one.
     pub(crate) bound: Option<Bound>,
-    /// Version of the catalog and session state that it was bound to: see [`crate::plan_cache`]. Private catalogs never
-    /// reach the shared cache.
+    /// The version of the catalog and session state that it was bound to. Statements bound to a private catalog never
+    /// enter the shared cache.
     pub(crate) catalog_version: u64,
     /// The formats under which its literals were read, if their values depend on them.
     literal_formats: Option<u64>,
-    /// The literals that were lifted out of the text.
+    /// The literals that were replaced by parameters.
     pub(crate) lifted: Option<Rc<Lifted>>,
-    /// Its literals must stay in the text: see [`Session::wants_literals`](crate::session::Session).
+    /// Whether its literals must stay in the text: see `wants_literals`.
     pub(crate) as_written: bool,
-    /// A part of a statement on its way: see [`part`](crate::stages::part).
+    /// Whether it is a fragment of a running statement, which cannot be rebound: see `part`.
     pub(crate) is_part: bool,
     /// The short plan, or why there is none.
     short: OnceCell<Result<Rc<ShortPlan>, NotShort>>,
-    /// The same for a write whose rows analytics finds.
+    /// The short plan of a write whose rows the analytics executor finds.
     away: OnceCell<Result<Rc<ShortPlan>, NotShort>>,
     /// The analytics plan of the whole statement, or of the query inside it.
     pub(crate) analytics: RefCell<Option<Arc<PreparedQuery>>>,
-    /// Takes what its operators do, for EXPLAIN ANALYZE.
+    /// Collects operator statistics for EXPLAIN ANALYZE.
     pub(crate) measured: Option<Arc<Measured>>,
-    /// The core has found it too expensive: go to analytics at once.
+    /// Active if the statement was recently too expensive for the core, so it goes directly to the analytics executor.
     pub(crate) escalated: Lately,
-    /// It needed more than [`Session::read_at_once`](crate::session::Session) gives it.
+    /// Active if the point-read fast path recently failed.
     pub(crate) takes_longer: Lately,
-    /// Can analytics find the rows of this write?
+    /// Whether the analytics executor can find the rows of this write.
     pub(crate) is_found_away: OnceCell<bool>,
-    /// Does this write call triggers?
+    /// Whether this write fires triggers.
     pub(crate) calls_triggers: OnceCell<bool>,
     /// See [`Self::followers`].
     followers: OnceCell<Vec<Oid>>,
-    /// Does it compute something of constants?
+    /// Whether it has constant expressions to fold.
     pub(crate) has_constants: OnceCell<bool>,
-    /// Can a core that only reads answer it?
+    /// Whether a reader core can run it.
     pub(crate) suits_hosts: OnceCell<bool>,
-    /// Can such a core send it to a shard?
+    /// Its plan for the single-shard fast path, if it qualifies.
     pub(crate) errand: OnceCell<Option<Errand>>,
-    /// Does its text mean the same on other clusters that have its tables?
+    /// Whether its text has the same meaning on other replica sets that store its tables.
     pub(crate) stands_alone: OnceCell<bool>,
-    /// The same for ON CONFLICT and RETURNING alone.
+    /// Whether that holds for its ON CONFLICT and RETURNING clauses.
     pub(crate) has_plain_frame: OnceCell<bool>,
 }
 
@@ -94,7 +93,7 @@ impl Prepared {
         }
     }
 
-    /// A statement that was bound and planned elsewhere.
+    /// Creates a statement that was bound and planned on the worker pool.
     pub(crate) fn planned(
         text: Rc<str>,
         bound: Bound,
@@ -109,19 +108,19 @@ impl Prepared {
         Self { literal_formats: self.depends_on_session().then(|| settings.decoded().stamps.formats()), ..self }
     }
 
-    /// Could binding its text again give its literals other values? See `Flags::session`.
+    /// Returns whether rebinding could give its literals other values. See `Flags::session`.
     pub(crate) fn depends_on_session(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.session)
     }
 
-    /// Were its literals read under another `TimeZone` or `DateStyle` than the session has now? Then its text must not
-    /// be sent to a shard, which would read them under the current settings.
+    /// Returns whether its literals were read under another `TimeZone` or `DateStyle` than the current one. If so, its
+    /// text must not be sent to a shard, which would read them under the current settings.
     pub(crate) fn has_stale_literals(&self, settings: &Settings) -> bool {
         self.literal_formats.is_some_and(|formats| formats != settings.decoded().stamps.formats())
     }
 
-    /// Must it be the only statement of its transaction, like VACUUM and CREATE INDEX CONCURRENTLY? Returns the name of
-    /// the command.
+    /// Returns the command name if the statement must be alone in its transaction, like VACUUM and CREATE INDEX
+    /// CONCURRENTLY.
     pub(crate) fn non_transactional_command(&self) -> Option<&'static str> {
         match self.statement()? {
             Statement::Ddl(ddl) => ddl.runs_alone(),
@@ -138,38 +137,38 @@ impl Prepared {
         }
     }
 
-    /// What may take long to drop, for another thread.
+    /// Extracts the parts that are slow to drop, so that another thread can drop them.
     pub(crate) fn into_remains(self) -> (Option<Bound>, Option<ShortPlan>) {
         let short = self.short.into_inner().and_then(Result::ok);
         (self.bound, short.and_then(|plan| Rc::try_unwrap(plan).ok()))
     }
 
-    /// The statement.
+    /// Returns the bound statement.
     pub(crate) fn statement(&self) -> Option<&Statement> {
         self.bound.as_ref().map(|bound| &bound.statement)
     }
 
-    /// The text that has its parameters: with them in the place of literals that were lifted out.
+    /// Returns the text that was bound, with parameters in place of any parameterized literals.
     pub(crate) fn text_as_bound(&self) -> &str {
         self.lifted.as_ref().map_or(&self.text, |lifted| &lifted.text)
     }
 
-    /// Its parameters.
+    /// Returns the parameter types.
     pub(crate) fn params(&self) -> &[Type] {
         self.bound.as_ref().map_or(&[], |bound| &bound.params)
     }
 
-    /// The columns it returns; `None`: it returns no rows.
+    /// Returns the result columns, or `None` if it returns no rows.
     pub(crate) fn columns(&self) -> Option<&[OutputColumn]> {
         self.bound.as_ref()?.columns.as_deref()
     }
 
-    /// Tables it touches.
+    /// Returns the tables that it uses.
     pub(crate) fn tables(&self) -> &[TableUse] {
         self.bound.as_ref().map_or(&[], |bound| &bound.tables)
     }
 
-    /// Tables that it does not name, and whose rows foreign keys may make it look at or change.
+    /// Returns the additional tables that its foreign key checks and actions may read or write.
     pub(crate) fn followers(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> &[Oid] {
         self.followers.get_or_init(|| {
             let Some(bound) = &self.bound else { return Vec::new() };
@@ -180,12 +179,12 @@ impl Prepared {
         })
     }
 
-    /// What binding it had to say.
+    /// Returns the notices that the binder issued.
     pub(crate) fn notices(&self) -> &[Notice] {
         self.bound.as_ref().map_or(&[], |bound| &bound.notices)
     }
 
-    /// The short plan, made when it is first asked for.
+    /// Returns the short plan, building it on first use.
     pub(crate) fn short(
         &self,
         plan: impl FnOnce(&Bound) -> Result<ShortPlan, NotShort>,
@@ -194,37 +193,37 @@ impl Prepared {
         self.short.get_or_init(|| plan(bound).map(Rc::new)).as_ref().map_err(|reason| *reason)
     }
 
-    /// Does it lock rows by name, or write some inside a query?
+    /// Returns whether it has a locking clause or a write inside a query.
     pub(crate) fn locks(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.locking)
     }
 
-    /// May parts of it have to be carried out first?
+    /// Returns whether it may need staged execution.
     pub(crate) fn may_have_stages(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.locking || bound.flags.staged)
     }
 
-    /// Does it call functions that only the core can carry out?
+    /// Returns whether it calls functions that only the core can evaluate.
     pub(crate) fn calls_on_core(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.on_core)
     }
 
-    /// Does it call functions that run statements of their own?
+    /// Returns whether it calls functions that run nested statements.
     pub(crate) fn calls_procedures(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.procedures)
     }
 
-    /// Does it stop for calls? See [`crate::statement_calls`].
+    /// Returns whether it can be suspended for a PL/pgSQL or large-object call. See `StatementCalls`.
     pub(crate) fn stops_for_calls(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.procedures || bound.flags.large_objects)
     }
 
-    /// Do parts of it have to be carried out first?
+    /// Returns whether it needs staged execution.
     pub(crate) fn is_staged(&self) -> bool {
         self.bound.as_ref().is_some_and(|bound| bound.flags.staged)
     }
 
-    /// The plan of a write whose rows analytics finds, made when it is first asked for.
+    /// Returns the plan of a write whose rows the analytics executor finds, building it on first use.
     pub(crate) fn away(
         &self,
         plan: impl FnOnce(&Bound) -> Result<ShortPlan, NotShort>,
@@ -233,7 +232,7 @@ impl Prepared {
         self.away.get_or_init(|| plan(bound).map(Rc::new)).as_ref().map_err(|reason| *reason)
     }
 
-    /// The query of a SELECT.
+    /// Returns the query of a SELECT.
     pub(crate) fn query(&self) -> Option<&Query> {
         match self.statement()? {
             Statement::Query(query) => Some(query),
@@ -242,7 +241,7 @@ impl Prepared {
     }
 }
 
-/// May values go away that are in this column of a table that a statement writes?
+/// Returns whether the statement may update or delete existing values in this column of a table that it writes.
 fn may_change(statement: &Statement, table: &Table, column: usize) -> bool {
     let (target, assignments) = match statement {
         Statement::Update(update) => (&update.table, &update.assignments),

@@ -1,4 +1,4 @@
-//! PL/pgSQL: runs the steps of a block one after the other, in the transaction of the statement.
+//! The PL/pgSQL interpreter. It runs a block's statements in the transaction of the calling statement.
 
 mod call;
 mod inside;
@@ -19,17 +19,17 @@ use crate::failure::Failure;
 use crate::run::Completed;
 use crate::session::Session;
 
-/// How a list of steps ended.
+/// The control flow after a list of statements.
 #[derive(Clone, PartialEq, Eq)]
 enum Flow {
     On,
     Returned,
-    /// EXIT (`false`) or CONTINUE: on the way to this label, or to the innermost loop.
+    /// EXIT (`false`) or CONTINUE (`true`), targeting this label or else the innermost loop.
     Leaves(Option<String>, bool),
 }
 
 impl Session {
-    /// DO
+    /// Executes DO.
     pub(crate) async fn run_anonymous(
         &mut self,
         block: &Block,
@@ -45,7 +45,8 @@ impl Session {
         done.map(|()| Completed::tag(block.tag.unwrap_or("DO")))
     }
 
-    /// Savepoints need a block. An implicit transaction is one as long as statements of procedures run; answers whether it is one.
+    /// Temporarily turns an implicit transaction into a block, because savepoints require one. Returns whether the
+    /// transaction was implicit.
     pub(crate) fn open_block(&mut self) -> bool {
         match std::mem::take(&mut self.state) {
             State::Implicit(active) => {
@@ -59,7 +60,7 @@ impl Session {
         }
     }
 
-    /// Behind [`Self::open_block`], with its answer.
+    /// Undoes [`Self::open_block`], given its result.
     pub(crate) fn close_block(&mut self, implicit: bool) {
         if implicit {
             self.state = match std::mem::take(&mut self.state) {
@@ -69,7 +70,7 @@ impl Session {
         }
     }
 
-    /// Runs a function's or a statement's whole text. What it returns is in `inside`.
+    /// Runs the body of a function or DO statement. The return value is left in `inside`.
     pub(crate) async fn run_whole(
         &mut self,
         block: &Block,
@@ -106,7 +107,7 @@ impl Session {
         })
     }
 
-    /// The steps of a block, and what it does when they fail.
+    /// Runs a block's statements and, on an error, its EXCEPTION handlers.
     async fn run_guarded(
         &mut self,
         block: &Block,
@@ -244,7 +245,7 @@ impl Session {
         }
     }
 
-    /// RETURN: a record as it is, anything else computed.
+    /// Evaluates the operand of RETURN. A record variable is returned as is.
     async fn returned(&mut self, value: &str, inside: &mut Inside) -> Result<Value, Failure> {
         if !inside.returns {
             let message = "RETURN cannot have a parameter in function returning void";
@@ -263,7 +264,7 @@ impl Session {
         Ok(matches!(inside.answer.rows.first().and_then(|row| row.first()), Some(Datum::Bool(true))))
     }
 
-    /// The values of `SELECT list` as text.
+    /// Returns the values of `SELECT list` as text.
     async fn texts(&mut self, list: &str, inside: &mut Inside) -> Result<Vec<String>, Failure> {
         self.query(&format!("SELECT {list}"), 1, inside).await?;
         Ok(std::mem::take(&mut inside.answer.texts))
@@ -304,7 +305,7 @@ impl Session {
         Ok(flow)
     }
 
-    /// What a loop runs over, as far as that is known before its first round.
+    /// Evaluates a loop's bounds or query before the first iteration.
     async fn rounds(&mut self, over: &Over, inside: &mut Inside) -> Result<Rounds, Failure> {
         Ok(match over {
             Over::Nothing | Over::While(_) => Rounds::Open,
@@ -362,7 +363,7 @@ impl Session {
         }
     }
 
-    /// Sets the loop's variables for its next round. `false`: there is none.
+    /// Sets the loop variables for the next iteration. Returns `false` if the loop has ended.
     async fn next_round(&mut self, over: &Over, rounds: &mut Rounds, inside: &mut Inside) -> Result<bool, Failure> {
         match (rounds, over) {
             (_, Over::While(condition)) => self.holds(condition, inside).await,
@@ -370,7 +371,7 @@ impl Session {
                 if if *by > 0 { *next > *last } else { *next < *last } {
                     return Ok(false);
                 }
-                // It may be changed by the steps; the next round does not mind.
+                // The body may assign to the variable, but that does not affect the next iteration.
                 inside.scope.find(variable)?.value = Value::Plain(TypeId::INT4.into(), Datum::Int4(*next as i32));
                 *next += *by;
                 Ok(true)
@@ -441,14 +442,14 @@ impl Session {
     }
 }
 
-/// What is left of a loop.
+/// The remaining iterations of a loop.
 enum Rounds {
     Open,
     Numbers { next: i64, last: i64, by: i64 },
     Rows(std::vec::IntoIter<Vec<Datum>>, Vec<(String, cairn_sql_types::Type)>),
 }
 
-/// The value of an expression: one row of one column.
+/// Returns the value of an expression, whose result must have one column and at most one row.
 fn one_value(inside: &mut Inside) -> Result<(cairn_sql_types::Type, Datum), SqlError> {
     let answer = &mut inside.answer;
     if answer.columns.len() != 1 {
@@ -489,7 +490,7 @@ fn catches(handler: &Handler, error: &SqlError) -> bool {
     }
 }
 
-/// The message with a value for each `%`.
+/// Substitutes a value for each `%` of a RAISE format.
 fn filled(format: &str, values: &[String]) -> Result<String, SqlError> {
     let mut values = values.iter();
     let wrong =

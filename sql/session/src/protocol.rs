@@ -1,4 +1,4 @@
-//! The two protocols' ways of running statements: one text of several statements, or portals up to a Sync.
+//! Statement execution in the simple and the extended query protocol.
 
 use std::rc::Rc;
 
@@ -17,7 +17,7 @@ use crate::session::Session;
 use crate::tag::Tag;
 
 impl Session {
-    /// A Query message: statements in one text. They share an implicit transaction unless they begin or end blocks.
+    /// Handles a Query message. Its statements share an implicit transaction unless they begin or end blocks.
     pub async fn simple_query(&mut self, text: &str, client: &mut impl Client) -> Result<(), Failure> {
         self.cancel.lower();
         self.series_began = None;
@@ -69,11 +69,12 @@ impl Session {
                 }
             },
         };
-        // A violation of a deferred constraint must not take back the notices that the statement has sent.
+        // A violation of a deferred constraint must not discard the notices that the statement has sent.
         if alone && matches!(&self.state, State::Implicit(active) if active.deferrals.next_due(true).is_some()) {
             Box::pin(self.settle_constraints(true, self.deadline())).await?;
         }
-        // A lone statement is answered when it is durable; its answer is still in the buffer when the commit fails.
+        // Commit a single statement before completing it. Its output is still buffered, and is discarded if the commit
+        // fails.
         if alone && let Err(error) = self.end_message(client).await {
             client.rewind(mark);
             return Err(error.into());
@@ -86,7 +87,7 @@ impl Session {
         Ok(())
     }
 
-    /// The end of a Query message, or a Sync: the implicit transaction ends.
+    /// Commits the implicit transaction, at the end of a Query message or at Sync.
     pub(crate) async fn end_message(&mut self, client: &mut impl Client) -> Result<(), cairn_sql_types::SqlError> {
         self.series_began = None;
         match &self.state {
@@ -96,7 +97,7 @@ impl Session {
         }
     }
 
-    /// Execute: runs a portal, or goes on with it. `last`: a Sync follows directly.
+    /// Handles an Execute message, which starts or resumes a portal. `last` means that Sync follows directly.
     pub async fn execute(
         &mut self,
         name: &str,
@@ -183,13 +184,14 @@ impl Session {
         })
     }
 
-    /// Sync: the implicit transaction ends. `failed`: an error has ended it already.
+    /// Handles a Sync message, which ends the implicit transaction. `failed` means that an error has already aborted
+    /// it.
     pub async fn sync(&mut self, failed: bool, client: &mut impl Client) -> Result<(), Failure> {
         debug_assert!(!failed || !matches!(self.state, State::Implicit(_)), "the error has aborted it");
         Ok(self.end_message(client).await?)
     }
 
-    /// Portals end with their transaction.
+    /// Closes the portals that end with the transaction.
     pub(crate) fn close_transaction_portals(&mut self) {
         self.portals.retain(Portal::holds);
     }

@@ -1,4 +1,4 @@
-//! SELECT: on the core where the short executor can, on the analytics pool otherwise.
+//! SELECT execution. A query runs on the core if the short executor accepts it, and on the analytics pool otherwise.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -28,23 +28,22 @@ use crate::session::Session;
 use crate::set_config::SetConfig;
 use crate::settings::Executor;
 
-/// Rounds of fetching blocks after which a query that still misses memory runs whole in the pool. A join takes one for each
-/// of its tables.
+/// The number of block fetches after which a query moves to the analytics pool. A join needs one for each table.
 const FETCH_ROUNDS_MAX: u32 = 4;
 
-/// Time after which a query leaves the core for analytics.
+/// The time after which a query moves from the core to the analytics pool.
 pub(crate) const CORE_TIME_MAX: Duration = Duration::from_millis(5);
 
-/// The same where the core was asked for by name.
+/// The time limit on the core when `cairn.executor` is `short`.
 const FORCED_TIME_MAX: Duration = Duration::from_millis(300);
 
-/// Time after which a query ends that nobody but the core can run.
+/// The time limit of a query that can run only on the core.
 const ALONE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Rows made ready for the client before others may have the core.
+/// The number of rows encoded for the client before the session yields the core.
 pub(crate) const ROWS_AT_ONCE: usize = 128;
 
-/// Where a query can run.
+/// The executor chosen for a query.
 pub(crate) enum Route {
     Short(Rc<ShortPlan>),
     Analytics,
@@ -53,9 +52,9 @@ pub(crate) enum Route {
 /// How a query on the core ended.
 enum Outcome {
     Completed(Completed),
-    /// It reads too many rows.
+    /// It read too many rows.
     TooLarge,
-    /// It reads too much that is not in memory.
+    /// It was too slow, or read too much data that is not in memory.
     Cold,
 }
 
@@ -74,13 +73,13 @@ impl Session {
         }
         if let Route::Short(plan) = self.route(&prepared)? {
             let columns: &[OutputColumn] = prepared.columns().unwrap_or(&[]);
-            // Functions like nextval, and locks, are for the core alone; but others can find the rows.
+            // Row locks and functions like nextval need the core, but the analytics executor can still find the rows.
             let needs_core = needs_core(&prepared, &plan);
             if !(needs_core && prepared.escalated.is_noted()) {
                 match self.run_short_query(&plan, true, params, columns, wish, deadline, client).await? {
                     Outcome::Completed(completed) => return Ok(completed),
                     Outcome::TooLarge => prepared.escalated.note(),
-                    // The next time it may be in memory.
+                    // No backoff, because the data may be in memory next time.
                     Outcome::Cold => {}
                 }
             }
@@ -109,7 +108,7 @@ impl Session {
         self.stream(rows, columns, wish, deadline, client).await
     }
 
-    /// Sends as many of a query's rows as the client wants.
+    /// Sends a query's buffered rows, up to the portal's row limit.
     async fn send_found(
         &mut self,
         mut held: Held,
@@ -123,7 +122,7 @@ impl Session {
         Ok(if held.rows.is_empty() { Completed::rows("SELECT", found) } else { Completed::Suspended(held) })
     }
 
-    /// A READ ONLY transaction locks no rows.
+    /// Rejects row locks and nested writes in a READ ONLY transaction.
     pub(crate) fn check_reads_only(&self, prepared: &Prepared) -> Result<(), SqlError> {
         match &prepared.bound {
             Some(bound) if bound.flags.locking => self.check_writes(command_name(&bound.statement), &bound.tables),
@@ -131,14 +130,14 @@ impl Session {
         }
     }
 
-    /// Decides where a statement's reading runs.
+    /// Chooses the executor for a statement's reads.
     pub(crate) fn route(&mut self, prepared: &Prepared) -> Result<Route, SqlError> {
         let executor = self.settings.decoded().executor;
         let locking = prepared.query().is_some_and(|query| !query.locking.is_empty());
         if executor == Executor::Analytics && prepared.query().is_some() && !locking {
             return Ok(Route::Analytics);
         }
-        // What is left behind stages reads their rows, which only analytics can.
+        // The remainder of a staged statement reads the stages' rows, which only the analytics executor can do.
         let forced = executor == Executor::Short && !prepared.is_part || locking;
         if !forced && prepared.escalated.counts() {
             return Ok(Route::Analytics);
@@ -182,7 +181,7 @@ impl Session {
             rounds += u32::from(matches!(stop, Stop::Fetch(_)));
             let outcome = match stop {
                 Stop::Escalate => Outcome::TooLarge,
-                // The next time it may be quick.
+                // No backoff, because it may be fast next time.
                 Stop::Slow => Outcome::Cold,
                 Stop::Aside if can_leave => Outcome::Cold,
                 _ if rounds > FETCH_ROUNDS_MAX && can_leave => Outcome::Cold,
@@ -196,7 +195,7 @@ impl Session {
         }
     }
 
-    /// Runs a query for the session itself and keeps its rows.
+    /// Runs a query for internal use and returns its rows.
     pub(crate) async fn collect_query(
         &mut self,
         prepared: &Prepared,
@@ -225,7 +224,7 @@ impl Session {
         self.collect(rows, deadline).await
     }
 
-    /// The same on the core. `None`: it takes too long there.
+    /// Collects a query's rows on the core. Returns `None` if it takes too long.
     async fn collect_short(
         &mut self,
         plan: &ShortPlan,
@@ -252,7 +251,7 @@ impl Session {
         Ok(None)
     }
 
-    /// One synchronous stretch of a statement on the core.
+    /// Runs one synchronous step of a statement on the core.
     pub(crate) fn on_core<T>(
         &mut self,
         work: impl FnOnce(&mut ExecContext<'_>, &EvalContext<'_>) -> T,
@@ -261,7 +260,7 @@ impl Session {
         self.on_core_in(None, work, params)
     }
 
-    /// The same in a transaction that is not the session's.
+    /// Runs one synchronous step in the transaction `own`, or in the session's if that is `None`.
     pub(crate) fn on_core_in<T>(
         &mut self,
         own: Option<(&mut Txn, &mut Deferrals)>,
@@ -304,7 +303,7 @@ impl Session {
         }
     }
 
-    /// Starts a query on the pool: plans it, waits until its snapshot is in the engines, lets it run.
+    /// Starts a query on the analytics pool, after planning it and waiting for the engines to apply its snapshot.
     pub(crate) async fn start_analytics(
         &mut self,
         prepared: &Prepared,
@@ -315,7 +314,7 @@ impl Session {
         self.start_query(query, prepared, params, deadline).await
     }
 
-    /// The same for a query that stands inside another statement.
+    /// Starts `query`, which may be nested in the statement `prepared`, on the analytics pool.
     pub(crate) async fn start_query(
         &mut self,
         query: &Query,
@@ -420,7 +419,7 @@ impl Session {
         Ok(Completed::rows("SELECT", sent))
     }
 
-    /// Takes a running query's rows to its end.
+    /// Collects all rows of a running query.
     pub(crate) async fn collect(&mut self, mut running: Running, deadline: Option<Instant>) -> Result<Held, Failure> {
         let mut sink = CollectSink::default();
         while let Some(batch) = self.interruptible(deadline, running.rows.next()).await? {
@@ -432,7 +431,7 @@ impl Session {
         Ok(sink.held)
     }
 
-    /// A query on the pool has ended: what it read, and what its functions asked for, is the transaction's.
+    /// Adds a finished analytical query's reads and `set_config` calls to the transaction.
     pub(crate) fn finish(&mut self, running: &Running) {
         self.absorb(&running.reads);
         if let Ok(mut asked) = running.set_config.lock() {
@@ -440,7 +439,7 @@ impl Session {
         }
     }
 
-    /// What was read on the pool counts as read by the transaction.
+    /// Adds reads made on the pool to the transaction's read set.
     pub(crate) fn absorb(&mut self, reads: &ReadLog) {
         let core = self.core.clone();
         if let Some(active) = self.state.active() {
@@ -449,7 +448,7 @@ impl Session {
     }
 }
 
-/// Does it lock rows, or call what only the core can carry out?
+/// Returns whether the query locks rows or calls functions that only the core can evaluate.
 pub(crate) fn needs_core(prepared: &Prepared, plan: &ShortPlan) -> bool {
     !plan.can_escalate() || prepared.calls_on_core()
 }
@@ -459,7 +458,8 @@ fn too_long_alone() -> SqlError {
         .hint("Find the rows first, and use it for each of them then.")
 }
 
-/// Runs a query once and sends its rows: how it went, how many, and those that were not asked for yet.
+/// Makes one attempt at a query and sends its rows. Returns the outcome, the number of rows sent, and the rows beyond
+/// the limit.
 pub(crate) fn answer(
     plan: &ShortPlan,
     exec: &mut ExecContext<'_>,
@@ -475,7 +475,7 @@ pub(crate) fn answer(
     (done, sink.sent, sink.held)
 }
 
-/// Says how long a query may take on the core: shortly where others can go on with it.
+/// Sets a query's limits on the core. They are tight if `can_leave` allows it to move to the analytics pool.
 fn leave_core(limits: &mut Limits, can_leave: bool) {
     let most = if can_leave { CORE_TIME_MAX } else { ALONE_TIME_MAX };
     limits.time_max = Some(limits.time_max.unwrap_or(most));
@@ -483,7 +483,7 @@ fn leave_core(limits: &mut Limits, can_leave: bool) {
     limits.rows_visited_max = limits.rows_visited_max.filter(|_| can_leave);
 }
 
-/// A query on the pool and where its reads are remembered.
+/// A query that is running on the analytics pool, with its read log.
 #[derive(Debug)]
 pub(crate) struct Running {
     pub(crate) rows: Rows,

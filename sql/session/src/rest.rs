@@ -1,5 +1,5 @@
-//! Queries whose rows are taken a few at a time: portals with a row limit, and cursors. The query waits on its thread until
-//! somebody wants more; nothing is computed ahead but a batch or two.
+//! Suspended queries, for cursors and for portals with a row limit. A suspended query computes at most a batch or two
+//! ahead of the client.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -16,21 +16,21 @@ use crate::failure::Failure;
 use crate::query::{ROWS_AT_ONCE, Running};
 use crate::session::Session;
 
-/// Rows that were not asked for yet: some at hand, and the query that has more.
+/// The unsent rows of a result: a buffer, and the suspended query that produces the remainder.
 #[derive(Debug, Default)]
 pub(crate) struct Held {
     pub(crate) rows: VecDeque<Vec<Datum>>,
     pub(crate) more: Option<Rest>,
 }
 
-/// A query that goes on after its statement.
+/// A query that outlives its statement.
 #[derive(Debug)]
 pub(crate) struct Rest {
     running: Running,
     _pin: Pin,
 }
 
-/// Keeps the versions that a query reads, though its transaction may take newer snapshots.
+/// Pins the query's snapshot against garbage collection, because its transaction may take newer ones.
 struct Pin {
     core: Rc<Core>,
     at: Timestamp,
@@ -49,7 +49,7 @@ impl Drop for Pin {
 }
 
 impl Session {
-    /// Lets a query of the running statement go on after it. What it reads counts when the transaction commits.
+    /// Lets a query outlive the running statement. Its reads join the read set at commit.
     pub(crate) fn keep_running(&mut self, running: Running) -> Rest {
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
@@ -58,7 +58,7 @@ impl Session {
         Rest { running, _pin: Pin { core, at } }
     }
 
-    /// The next row. `None`: there is none any more.
+    /// Returns the next row, or `None` at the end.
     pub(crate) async fn next_row(
         &mut self,
         held: &mut Held,
@@ -75,7 +75,7 @@ impl Session {
         Ok(held.rows.pop_front())
     }
 
-    /// Sends up to `most` rows; answers how many. Where these are fewer, there are no more.
+    /// Sends up to `most` rows and returns their number. A smaller number means that the result is exhausted.
     pub(crate) async fn send_held(
         &mut self,
         held: &mut Held,

@@ -1,4 +1,4 @@
-//! Rows on their way to the client: sent as they come, or held for a portal that was asked for a few at a time.
+//! Row sinks, which send rows to the client or buffer them for a portal with a row limit.
 
 use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_short::{Flow, RowSink, RowView};
@@ -8,12 +8,13 @@ use cairn_sql_types::{Datum, SqlError, SqlState, large};
 use crate::client::{Client, Formats};
 use crate::rest::Held;
 
-/// Most rows that a statement keeps for itself (10 million).
+/// The maximum number of rows that a statement may buffer.
 const HELD_ROWS_MAX: usize = 10_000_000;
-/// Most bytes of rows that the short executor computes for a portal beyond those that were asked for. Analytics computes none.
+/// The maximum size of the rows that the short executor buffers beyond a portal's row limit. A larger result moves to
+/// the analytics executor, which can be suspended.
 const HELD_BYTES_MAX: usize = 4 << 20;
 
-/// Sends rows to the client until a limit, holds the rest.
+/// Sends rows to the client up to a limit, and buffers the remainder.
 pub(crate) struct ClientSink<'a, C: Client> {
     pub(crate) client: &'a mut C,
     pub(crate) context: &'a EvalContext<'a>,
@@ -23,7 +24,7 @@ pub(crate) struct ClientSink<'a, C: Client> {
     pub(crate) sent: u64,
     pub(crate) held: Held,
     held_bytes: usize,
-    /// Could analytics run the statement?
+    /// Whether the statement can move to the analytics executor.
     can_escalate: bool,
 }
 
@@ -68,7 +69,7 @@ impl<C: Client> RowSink for ClientSink<'_, C> {
     }
 }
 
-/// Keeps every row, for statements that use them themselves (INSERT ... SELECT, cursors, COPY TO).
+/// Buffers every row, for statements that consume the rows themselves (INSERT ... SELECT, cursors, COPY TO).
 #[derive(Debug, Default)]
 pub(crate) struct CollectSink {
     pub(crate) held: Held,
@@ -81,7 +82,7 @@ impl RowSink for CollectSink {
     }
 }
 
-/// About how much memory a value takes.
+/// Estimates the memory used by a value.
 fn bytes_of(value: &Datum) -> usize {
     let own = match value {
         Datum::Text(text) => text.len(),

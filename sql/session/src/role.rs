@@ -1,8 +1,8 @@
-//! Who asks, and the roles there are.
+//! Roles: the session's identity, and the commands that manage roles.
 //!
-//! A client comes in as the role of its name. A name that is no role's stands for the first role, which may do everything. From there SET
-//! SESSION AUTHORIZATION and SET ROLE lead to others; they are settings, and go back with the transaction as settings do. What they say
-//! counts only as far as it is allowed, whoever set them.
+//! A client logs in as the role with its user name. A name that matches no role maps to the bootstrap superuser. SET
+//! SESSION AUTHORIZATION and SET ROLE are stored as settings, so they roll back with the transaction. Their values take
+//! effect only if the login role is allowed to use them, however they were set.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -28,7 +28,7 @@ use crate::session::Session;
 use crate::sessions::Presence;
 use crate::settings::Settings;
 
-/// Who a session is.
+/// The session user and the current user.
 #[derive(Clone, Debug)]
 pub(crate) struct Who {
     /// `session_user`
@@ -37,7 +37,7 @@ pub(crate) struct Who {
     /// `current_user`
     pub(crate) identity: Identity,
     pub(crate) name: String,
-    /// Whether the role chosen by SET ROLE is a superuser. A [role switch](crate::role_switch) does not change this.
+    /// Whether the role chosen by SET ROLE is a superuser. A `RoleSwitch` does not change this.
     is_superuser: bool,
 }
 
@@ -51,10 +51,11 @@ impl Who {
 /// The parameter that shows [`Who::is_superuser_setting`].
 pub(crate) const IS_SUPERUSER: &str = "is_superuser";
 
-/// No role: may do nothing.
+/// The OID of a nonexistent role, which has no privileges.
 const NOBODY: Oid = Oid(0);
 
-/// The role of a name. The first one answers to the name under which the session came in, to that of the configuration, and to `postgres`.
+/// Resolves a role name. The bootstrap superuser matches its configured name, `postgres`, and the name under which this
+/// session logged in as it.
 fn named(shared: &Shared, presence: &Presence, owner: &str, name: &str) -> Option<Oid> {
     let made = shared.role(name).map(Role::oid);
     let first = || {
@@ -63,7 +64,7 @@ fn named(shared: &Shared, presence: &Presence, owner: &str, name: &str) -> Optio
     made.or_else(first).or_else(|| predefined(name))
 }
 
-/// `owner`: the configuration's name for the first role.
+/// Computes the session's identity. `owner` is the configured name of the bootstrap superuser.
 pub(crate) fn who(settings: &Settings, presence: &Presence, shared: &Shared, owner: &str) -> Who {
     let decoded = settings.decoded();
     let database = presence.database.oid;
@@ -90,14 +91,14 @@ pub(crate) fn who(settings: &Settings, presence: &Presence, shared: &Shared, own
     Who { login, login_name: login_name.to_owned(), identity, name: name.to_owned(), is_superuser }
 }
 
-/// The name of the current user outside any role switch. Cache keys can use it together with
-/// [`Session::stamp_of_privileges`], which identifies a switch.
+/// Returns the name of the current user outside any role switch. Cache keys can use it together with
+/// `stamp_of_privileges`, which identifies a switch.
 pub(crate) fn current_user<'a>(settings: &'a Settings, presence: &'a Presence) -> &'a str {
     let decoded = settings.decoded();
     decoded.role.as_deref().or(decoded.login.as_deref()).unwrap_or(&presence.user)
 }
 
-/// Is this the first role, which may do everything, so that nobody needs to ask further?
+/// Returns whether the session acts as the bootstrap superuser, in which case privilege checks can be skipped.
 pub(crate) fn is_first(settings: &Settings, presence: &Presence) -> bool {
     let decoded = settings.decoded();
     presence.role.get() == OWNER
@@ -106,7 +107,7 @@ pub(crate) fn is_first(settings: &Settings, presence: &Presence) -> bool {
         && presence.switched.borrow().is_none()
 }
 
-/// 42501 for a change of `role` or `session_authorization` during a role switch.
+/// Returns error 42501, for a change of `role` or `session_authorization` during a role switch.
 pub(crate) fn role_is_fixed(parameter: &str, restricted: bool) -> SqlError {
     let place = if restricted { "security-restricted operation" } else { "security-definer function" };
     denied(format!("cannot set parameter \"{parameter}\" within {place}"))
@@ -120,12 +121,12 @@ fn no_role(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
 }
 
-/// 0LP01: the one would be its own member.
+/// Returns error 0LP01, for a circular membership.
 fn circle(group: &str, member: &str) -> SqlError {
     SqlError::new(SqlState::of(b"0LP01"), format!("role \"{group}\" is a member of role \"{member}\""))
 }
 
-/// Whoever owns the database is the only member of `pg_database_owner`, which is no member of others.
+/// Rejects explicit memberships that involve `pg_database_owner`, and memberships of predefined roles in others.
 fn check_members(name: &str, member: Option<Oid>, group: Option<Oid>) -> Result<(), SqlError> {
     let refused = |why: &str| Err(SqlError::new(SqlState::INTERNAL_ERROR, format!("role \"pg_database_owner\" {why}")));
     match (member, group) {
@@ -156,12 +157,12 @@ impl Session {
         who(&self.settings, &self.presence, &self.shared(), &self.core.config.owner)
     }
 
-    /// What the running transaction has changed of what databases share.
+    /// Returns the shared catalog if the running transaction has changed it.
     pub(crate) fn own_shared(&self) -> OwnShared {
         self.state.active_ref().and_then(|active| active.shared.as_ref()).map(|own| own.shared.clone())
     }
 
-    /// Tells apart what is prepared with different privileges; 0: with all of them.
+    /// Hashes the current user's privileges, for plan cache keys. Returns 0 for a superuser.
     pub(crate) fn stamp_of_privileges(&self) -> u64 {
         use std::hash::{Hash, Hasher};
         if is_first(&self.settings, &self.presence) {
@@ -216,7 +217,7 @@ impl Session {
         Ok(())
     }
 
-    /// The role of a name, or of a word that stands for one.
+    /// Resolves a role name, or a specifier such as CURRENT_USER.
     pub(crate) fn role(&self, name: &str) -> Result<Oid, SqlError> {
         match name {
             "current_user" | "current_role" => Ok(self.who().identity.role),
@@ -288,7 +289,7 @@ impl Session {
         Ok(tag)
     }
 
-    /// The roles of DROP OWNED and REASSIGN OWNED.
+    /// Resolves the roles of DROP OWNED and REASSIGN OWNED.
     fn own_roles(&self, names: &[String]) -> Result<Vec<Oid>, SqlError> {
         let one = |name: &String| {
             let role = self.role(name)?;
@@ -359,7 +360,7 @@ impl Session {
         }
     }
 
-    /// What the options say about a role.
+    /// Applies the options to a role.
     fn apply(&mut self, role: &mut Role, options: &RoleOptions) -> Result<(), SqlError> {
         let set = |own: &mut bool, new: Option<bool>| *own = new.unwrap_or(*own);
         set(&mut role.superuser, options.superuser);
@@ -392,7 +393,7 @@ impl Session {
     ) -> Result<(), Failure> {
         let oid = self.role(name)?;
         let Some(mut role) = self.shared().role_by_oid(oid).cloned() else {
-            // A dump of another server says of its first role what holds here as well.
+            // Accept attributes that the bootstrap superuser already has, because dumps set them.
             let holds = |said: Option<bool>| said != Some(false);
             let same = [options.superuser, options.create_role, options.create_db, options.login, options.replication];
             let plain = options.password.is_none() && options.valid_until.is_none() && options.sessions_max.is_none();
@@ -428,7 +429,7 @@ impl Session {
         check_new_name(to)?;
         self.check_free_role(to)?;
         to.clone_into(&mut role.name);
-        // The name was hashed with it.
+        // An MD5 hash includes the role name.
         if role.password.as_ref().is_some_and(|password| password.starts_with("md5")) {
             role.password = None;
             let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, "MD5 password cleared because of role rename");
@@ -482,7 +483,7 @@ impl Session {
         self.change_roles(deadline, |shared, edit| gone.iter().try_for_each(|oid| shared.remove_role(edit, *oid))).await
     }
 
-    /// What is a role's own or granted to it, in any database.
+    /// Describes the objects that the role owns or has privileges on, in all databases.
     fn dependents(&self, role: Oid) -> Vec<String> {
         let (catalog, shared) = (self.catalog(), self.shared());
         let of = |rights: &Rights| if rights.owner == role.0 { "owner of" } else { "privileges for" };
@@ -504,7 +505,7 @@ impl Session {
         all
     }
 
-    /// An object as messages name it.
+    /// Describes an object for messages.
     fn described(&self, catalog: &Catalog, rights: &Rights) -> String {
         let (of, object) = rights.subject();
         let name = |ty| {
@@ -575,7 +576,7 @@ impl Session {
 }
 
 impl crate::core::Core {
-    /// What is kept of a role's password, while it is valid; `None`: there is no such role.
+    /// Returns a role's password verifier. The outer `None` means no such role, and the inner one no valid password.
     pub fn verifier(&self, role: &str) -> Option<Option<password::Verifier>> {
         let shared = self.shared.borrow();
         let role = shared.role(role)?;
@@ -583,7 +584,7 @@ impl crate::core::Core {
         Some(role.password.as_deref().filter(|_| valid).and_then(password::Verifier::parse))
     }
 
-    /// The role that a client comes in as.
+    /// Returns the role that a client logs in as, after checking LOGIN and the connection limit.
     pub(crate) fn role_of_client(&self, user: &str) -> Result<Oid, SqlError> {
         let shared = self.shared.borrow();
         let no_login =
@@ -603,7 +604,7 @@ impl crate::core::Core {
     }
 }
 
-/// Statements that drop everything of these roles in this database.
+/// Builds the statements that drop all objects that these roles own in this database.
 fn drops(catalog: &Catalog, roles: &[Oid], cascade: bool) -> Vec<Step> {
     let schema = |oid: Oid| catalog.schema_by_oid(oid).map(|schema| quote_ident(&schema.name)).unwrap_or_default();
     let mut found: Vec<(u8, &str, String)> = Vec::new();
@@ -661,7 +662,7 @@ impl Work<'_> {
         Ok(String::new())
     }
 
-    /// The other half of DROP OWNED: what was granted to these roles.
+    /// Revokes the privileges granted to or by these roles, for DROP OWNED.
     fn revoke_all(&mut self, roles: &[Oid]) -> Result<String, cairn_sql_short::Stop> {
         let of = |role: u32| roles.contains(&Oid(role));
         let all: Vec<_> = self.catalog().all_rights().cloned().collect();
@@ -681,5 +682,5 @@ impl Work<'_> {
     }
 }
 
-/// What a transaction has changed of what databases share, for whoever looks names up in it.
+/// The shared catalog as the running transaction has changed it, or `None` if it is unchanged.
 pub(crate) type OwnShared = Option<Arc<Shared>>;

@@ -1,4 +1,4 @@
-//! Running one statement: its transaction, its locks, its back end, its restarts, its end.
+//! Execution of one statement: starts its transaction, locks its tables, dispatches it, and restarts it after waits.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -30,29 +30,29 @@ use crate::session::Session;
 use crate::tag::Tag;
 use crate::wait::LockOutcome;
 
-/// How long an engine may take to catch up before somebody looks whether it can.
+/// The interval at which a wait for an engine checks whether its disk has failed.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
-/// How a statement's answer is wanted.
+/// Options for returning a statement's result.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wish<'a> {
     /// Formats of the result columns.
     pub(crate) formats: &'a Formats,
-    /// Most rows now; the rest is held.
+    /// The row limit of this execution. Further rows are retained in the portal.
     pub(crate) rows_max: Option<u64>,
-    /// Send a RowDescription first (simple protocol).
+    /// Whether to send RowDescription first, as in the simple protocol.
     pub(crate) describe: bool,
-    /// Nothing else will run in this implicit transaction.
+    /// Whether no other statement will run in this implicit transaction.
     pub(crate) alone: bool,
 }
 
 impl Wish<'_> {
-    /// Does the statement share the text of a Query message with others?
+    /// Returns whether the statement is one of several in a Query message.
     pub(crate) fn is_one_of_several(&self) -> bool {
         self.describe && !self.alone
     }
 
-    /// Tells the client which columns will come, if any do and it wants to know.
+    /// Sends RowDescription if it was requested and the statement returns rows.
     pub(crate) fn describe_to(&self, prepared: &Prepared, client: &mut impl Client) {
         if let Some(columns) = prepared.columns().filter(|_| self.describe) {
             client.row_description(columns, self.formats);
@@ -60,14 +60,14 @@ impl Wish<'_> {
     }
 }
 
-/// A statement that ended well.
+/// The result of a successful statement.
 #[derive(Debug)]
 pub(crate) enum Completed {
-    /// With this command tag.
+    /// It completed with this command tag.
     Tag(Tag),
-    /// More rows are there than were wanted.
+    /// It reached the row limit.
     Suspended(Held),
-    /// It was empty.
+    /// The statement was empty.
     Empty,
 }
 
@@ -82,8 +82,7 @@ impl Completed {
 }
 
 impl Session {
-    /// Runs a statement. Whoever calls tells the client how it ended and, on an error, calls
-    /// [`Session::statement_failed`].
+    /// Runs a statement. The caller reports the result to the client, and calls `statement_failed` on an error.
     pub(crate) async fn run(
         &mut self,
         prepared: Rc<Prepared>,
@@ -115,7 +114,7 @@ impl Session {
         done.map_err(|failure| redact(self, Some(&prepared), failure))
     }
 
-    /// What functions said that the statement has called.
+    /// Sends the notices that functions raised during the statement.
     pub(crate) fn tell_late(&mut self, client: &mut impl Client) {
         for (severity, notice) in self.told.drain(..) {
             client.notice(severity, &notice);
@@ -130,7 +129,7 @@ impl Session {
         }
     }
 
-    /// In a failed block only the statements that end it, or lead back to a savepoint, may run.
+    /// Fails with 25P02 in a failed block, unless the statement ends the block or rolls back to a savepoint.
     pub(crate) fn check_not_failed(&self, prepared: &Prepared) -> Result<(), SqlError> {
         use cairn_sql_binder::utility::Utility;
         if !self.is_failed() {
@@ -157,7 +156,7 @@ impl Session {
         let reaches_out = self.reaches_out(&prepared);
         let lone_read = wish.alone && matches!(self.state, State::Idle) && is_plain_read(&prepared) && !reaches_out;
         if self.has_doubts() && matches!(self.state, State::Idle) {
-            // What is decided later would come after the transaction's snapshot.
+            // Resolve in-doubt transactions first, or they would commit after this transaction's snapshot.
             self.until_certain(&prepared, self.deadline()).await?;
         }
         self.ensure_transaction(lone_read.then_some(Access::ReadOnly))?;
@@ -217,9 +216,9 @@ impl Session {
             None => Completed::Empty,
         };
         if lone_read && self.asked.is_silent() {
-            // What goes on in the pool may yet have something to say.
+            // A query that is still running on the pool may yet have side effects.
             if let (Completed::Tag(_), State::Implicit(active)) = (&completed, &mut self.state) {
-                // Bound anew, it may have turned out to be about other clusters.
+                // After rebinding, the statement may have used other replica sets.
                 active.only_reads = active.read_later.is_empty() && !self.far.take_part();
             }
         } else if self.leaves_work() {
@@ -228,8 +227,8 @@ impl Session {
         Ok(completed)
     }
 
-    /// A message with work has come: this is the statement's time, and that of a transaction which begins with it. Literals like
-    /// `'now'` are read by it before the transaction has begun.
+    /// Records the arrival of a message as the statement timestamp, and as the timestamp of a transaction that starts
+    /// with it. Literals such as `'now'` need it before the transaction has begun.
     pub(crate) fn note_time(&mut self) {
         self.time_noted.set(true);
         let now = self.core.now();
@@ -242,7 +241,7 @@ impl Session {
         }
     }
 
-    /// The same for a message that mostly comes together with one that has been noted, and that nobody has carried out since.
+    /// Records the statement timestamp for Execute, unless an unused one from the preceding Parse or Bind is available.
     pub(crate) fn note_time_again(&mut self) {
         if !self.time_noted.take() {
             self.note_time();
@@ -250,7 +249,7 @@ impl Session {
         }
     }
 
-    /// Marks the beginning of a statement in the transaction.
+    /// Starts a statement in the running transaction.
     pub(crate) fn begin_statement(&mut self) -> Result<(), SqlError> {
         self.scratch.begin_again();
         self.before_stages = None;
@@ -261,9 +260,9 @@ impl Session {
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction was begun");
         active.begun = true;
-        // A statement that failed keeps what it drew, as in PostgreSQL.
+        // A failed statement does not return its sequence values, as in PostgreSQL.
         self.sequences.borrow_mut().keep_drawn();
-        // Functions see what the statement sees that calls them.
+        // Functions use the snapshot of the calling statement.
         let holds = self.settings.decoded().holds_moment || self.calls > 0;
         let begun = core.with_shard(|shard| match holds {
             true => shard.begin_part(&mut active.txn),
@@ -274,15 +273,15 @@ impl Session {
         Ok(())
     }
 
-    /// The statement has only taken locks: the transaction may still see what is newest when the next one begins.
+    /// Lets the next statement take a new snapshot, because this one has only taken locks.
     pub(crate) fn leave_snapshot_open(&mut self) {
         if let Some(active) = self.state.active() {
             self.core.with_shard(|shard| shard.leave_snapshot_open(&mut active.txn));
         }
     }
 
-    /// Takes the shared lock of every table that the statement or its foreign keys touch, so that no DDL changes it until the transaction ends; and
-    /// binds the statement again where the catalog has changed meanwhile.
+    /// Takes a shared lock on every table that the statement or its foreign keys use, which blocks DDL until the
+    /// transaction ends. Rebinds the statement if the catalog has changed. Fails if a table is remote.
     pub(crate) async fn claim(
         &mut self,
         prepared: Rc<Prepared>,
@@ -296,7 +295,7 @@ impl Session {
         }
     }
 
-    /// The same for a statement that may be about tables of other tiers.
+    /// Locks and rebinds like `claim`, but allows tables in other tiers.
     pub(crate) async fn claim_wherever(
         &mut self,
         mut prepared: Rc<Prepared>,
@@ -348,13 +347,13 @@ impl Session {
         prepared.catalog_version == self.catalog_version() || prepared.is_part || prepared.bound.is_none()
     }
 
-    /// The statement as the newest catalog has it.
+    /// Returns the statement, rebound if the catalog has changed.
     pub(crate) async fn current(&mut self, prepared: Rc<Prepared>) -> Result<Rc<Prepared>, SqlError> {
         if self.is_current(&prepared) { Ok(prepared) } else { self.bind_again(&prepared).await }
     }
 
-    /// For a write that has failed, or found no row. A constant part that fails ends a write before it begins, as in PostgreSQL: the numbers
-    /// that it drew are free again, and it fails without a row, too.
+    /// Emulates plan-time constant folding for a write that failed or matched no row. In PostgreSQL a failing constant
+    /// expression stops the write before it starts, so it consumes no sequence values and fails even without rows.
     fn as_if_planned(
         &self,
         prepared: &Prepared,
@@ -382,7 +381,7 @@ impl Session {
         }
     }
 
-    /// Takes a statement back, to run it again.
+    /// Rolls back the statement so that it can run again.
     pub(crate) fn restart_statement(&mut self) -> Result<(), SqlError> {
         self.take_back_effects();
         self.aside.calls.begin_again();
@@ -391,21 +390,22 @@ impl Session {
         core.with_shard(|shard| shard.restart_statement(&mut active.txn)).map_err(txn_error)
     }
 
-    /// What the statement's functions have drawn and asked for so far stands: those calls are not made again.
+    /// Makes the sequence allocations and side effects so far survive a restart, because those calls will not be
+    /// repeated.
     pub(crate) fn keep_effects(&self) {
         self.sequences.borrow_mut().keep_drawn();
         self.set_config.borrow_mut().keep();
         self.asked.keep();
     }
 
-    /// What they have drawn and asked for since then goes.
+    /// Undoes the sequence allocations and side effects since `keep_effects`.
     pub(crate) fn take_back_effects(&self) {
         self.set_config.borrow_mut().forget();
         self.asked.forget();
         self.sequences.borrow_mut().take_back_drawn(&mut self.core.sequences.borrow_mut());
     }
 
-    /// Is there anything for [`Self::end_statement`]? Most statements save themselves the call.
+    /// Returns whether `end_statement` has work to do. Most statements can skip it.
     fn leaves_work(&self) -> bool {
         self.sequences.borrow().has_drawn()
             || self.core.sequences.borrow().has_unsaved()
@@ -415,7 +415,8 @@ impl Session {
             || !self.asked.is_silent()
     }
 
-    /// Carries out what the statement's functions asked for: sequence positions, settings, and see [`crate::asked`].
+    /// Ends a statement: stores sequence positions, reports captured row changes, and applies settings and other
+    /// deferred side effects.
     pub(crate) async fn end_statement(
         &mut self,
         deadline: Option<Instant>,
@@ -433,7 +434,7 @@ impl Session {
         Ok(())
     }
 
-    /// Changes a setting and tells the client where it follows that setting.
+    /// Changes a setting, and sends ParameterStatus if it is a reported one.
     pub(crate) fn set(
         &mut self,
         name: &str,
@@ -447,7 +448,7 @@ impl Session {
         if let Some(notice) = self.settings.no_effect_notice(name) {
             client.notice(Severity::Notice, &notice);
         }
-        // The running transaction has a copy of this one.
+        // The running transaction has its own copy of the lock timeout.
         let timeout = self.settings.decoded().lock_timeout_ms;
         if let Some(active) = self.state.active() {
             active.txn.set_lock_timeout((timeout > 0).then(|| Duration::from_millis(timeout)));
@@ -458,7 +459,7 @@ impl Session {
         Ok(())
     }
 
-    /// The client, and whoever looks at this session, follow some settings.
+    /// Sends ParameterStatus, and updates `application_name` in the session's activity record.
     pub(crate) fn tell(&self, name: &str, value: &str, client: &mut impl Client) {
         if name == "application_name" {
             value.clone_into(&mut self.presence.application.borrow_mut());
@@ -466,13 +467,13 @@ impl Session {
         client.parameter_status(name, value);
     }
 
-    /// When `statement_timeout` ends this statement.
+    /// Returns the deadline that `statement_timeout` gives a statement that starts now.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let timeout = self.settings.decoded().statement_timeout_ms;
         (timeout > 0).then(|| self.core.moment() + Duration::from_millis(timeout))
     }
 
-    /// Waits for something, or for a cancel request, or for the statement's deadline.
+    /// Awaits `work`, unless a cancel request or the deadline comes first.
     pub(crate) async fn interruptible<T>(
         &self,
         deadline: Option<Instant>,
@@ -496,7 +497,7 @@ impl Session {
     pub(crate) async fn wait_for_lock(&mut self, ticket: Ticket, deadline: Option<Instant>) -> Result<(), SqlError> {
         let granted = self.core.waits.lock(ticket);
         self.core.services.kick();
-        // Circles of row locks are found by the lock table. One may go through an advisory lock.
+        // The lock table detects deadlocks among row locks, but a cycle may also include an advisory lock.
         if self.core.advisory.has_waiters()
             && let Some(deadlock) = self.core.deadlock(self.process)
         {
@@ -524,15 +525,14 @@ impl Session {
         }
     }
 
-    /// Does what a stopped statement waits for, then takes it back so that it can run again.
+    /// Resolves the condition that stopped a statement, then rolls the statement back for a retry.
     pub(crate) async fn pause(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
         self.wait_out(stop, deadline).await?;
         self.restart_statement()?;
         Ok(())
     }
 
-    /// Sends what has gathered for the client, if it is much. A client that does not read cannot hold the statement beyond its
-    /// time.
+    /// Flushes the client's output buffer if it is large. The deadline still applies if the client does not read.
     pub(crate) async fn relieve(&self, deadline: Option<Instant>, client: &mut impl Client) -> Result<(), Failure> {
         match client.is_laden() {
             true => Ok(self.interruptible(deadline, client.relieve()).await??),
@@ -540,7 +540,7 @@ impl Session {
         }
     }
 
-    /// Gives the core to others for a moment, in the middle of something long.
+    /// Yields the core to other sessions, then checks for memory shortage, cancellation and the deadline.
     pub(crate) async fn breathe(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
         tokio::task::yield_now().await;
         large::check_shortage()?;
@@ -553,7 +553,7 @@ impl Session {
         }
     }
 
-    /// Waits until the engines of some spaces have everything up to a commit.
+    /// Waits until the engines of these spaces have applied the log up to `upto`.
     pub(crate) async fn wait_applied(
         &self,
         upto: LogIndex,
@@ -571,14 +571,14 @@ impl Session {
         self.interruptible(deadline, caught_up).await?.map_err(txn_error)
     }
 
-    /// What the statement has done so far need not be done again.
+    /// Marks the statement's progress, so that a later wait does not repeat the work so far.
     pub(crate) fn keep_progress(&mut self) {
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
         core.with_shard(|shard| shard.keep_progress(&mut active.txn));
     }
 
-    /// Back to where the statement last kept its progress; `false`: it must begin again.
+    /// Rolls back to the last progress mark. Returns `false` if the whole statement must restart.
     pub(crate) fn resume_statement(&mut self) -> Result<bool, SqlError> {
         self.aside.calls.begin_again();
         let core = self.core.clone();
@@ -586,7 +586,7 @@ impl Session {
         core.with_shard(|shard| shard.resume_statement(&mut active.txn)).map_err(txn_error)
     }
 
-    /// Does what a stopped statement waits for. Its work is as it stopped: it has to be taken back.
+    /// Resolves the condition that stopped a statement. The caller must roll back its partial work.
     pub(crate) async fn wait_out(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
         match stop {
             Stop::Wait(ticket) => self.wait_for_lock(ticket, deadline).await?,
@@ -614,7 +614,7 @@ impl Session {
         Ok(())
     }
 
-    /// Evaluates something outside a statement: parameters, EXECUTE's arguments.
+    /// Runs `work` in an evaluation context outside a statement, as for parameters and the arguments of EXECUTE.
     pub(crate) fn with_eval<T>(
         &self,
         work: impl FnOnce(&EvalContext<'_>) -> Result<T, SqlError>,
@@ -622,7 +622,7 @@ impl Session {
         self.with_patience(Patience::Computes, work)
     }
 
-    /// The same for the binder, which computes constants where that is quickly done.
+    /// Runs `work` in the binder's evaluation context, which folds only cheap constants.
     pub(crate) fn with_fold<T>(
         &self,
         work: impl FnOnce(&EvalContext<'_>) -> Result<T, SqlError>,
@@ -648,13 +648,13 @@ impl Session {
         work(&EvalContext { settings: &self.settings.decoded().eval, host: &host })
     }
 
-    /// What functions may know about this session.
+    /// Returns the session information for catalog functions.
     pub(crate) fn facts<'a>(&'a self, catalog: &'a Catalog) -> LazyFacts<'a> {
         LazyFacts::new(&self.core, catalog, &self.settings, &self.presence, self.modes(), self.own_shared())
     }
 }
 
-/// A SELECT that neither locks nor changes anything.
+/// Returns whether the statement is a SELECT without row locks or volatile functions.
 pub(crate) fn is_plain_read(prepared: &Prepared) -> bool {
     prepared.query().is_some()
         && prepared.bound.as_ref().is_some_and(|bound| !bound.flags.volatile && !bound.flags.locking)

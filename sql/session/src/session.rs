@@ -1,4 +1,4 @@
-//! A session: its settings, its transaction, its prepared statements and portals.
+//! Session state: settings, the transaction, prepared statements and portals.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -37,20 +37,20 @@ use crate::settings::Settings;
 use crate::temporary::OwnObjects;
 use crate::witness::Witness;
 
-/// What the client said when it connected.
+/// The parameters of a new connection.
 #[derive(Debug)]
 pub struct ConnectInfo {
-    /// User.
+    /// The user name.
     pub user: String,
-    /// Database; the user's name where absent.
+    /// The database name. Defaults to the user name.
     pub database: Option<String>,
     /// Initial settings.
     pub settings: Vec<(String, String)>,
-    /// Where it is.
+    /// The connection's addresses and TLS details.
     pub origin: Origin,
-    /// The session's "process id".
+    /// The session's process ID, as `pg_backend_pid()` reports it.
     pub process: i32,
-    /// Raised by cancel requests.
+    /// The flag that cancel requests set.
     pub cancel: CancelFlag,
 }
 
@@ -58,41 +58,41 @@ pub struct ConnectInfo {
 pub struct Session {
     pub(crate) core: Rc<Core>,
     pub(crate) database: Rc<Database>,
-    /// What others see of this session.
+    /// The activity record that other sessions can read.
     pub(crate) presence: Rc<Presence>,
     pub(crate) process: i32,
     pub(crate) cancel: CancelFlag,
     pub(crate) settings: Settings,
     pub(crate) state: State,
-    /// BEGIN's modes are over with the transaction; SET SESSION CHARACTERISTICS lives in the settings.
+    /// The prepared statements.
     pub(crate) statements: Named<Rc<Statement>>,
     pub(crate) portals: Named<Portal>,
     pub(crate) cursors: FxHashMap<String, Cursor>,
     pub(crate) sequences: RefCell<SequenceMemory>,
-    /// When the first message of those came that one Sync will end: they share a transaction, and so its time.
+    /// The arrival time of the first message since the last Sync, which is the timestamp of their shared transaction.
     pub(crate) series_began: Option<i64>,
-    /// Is the time of the message that came last also that of the next? See [`Session::note_time_again`].
+    /// Whether the next Execute can reuse the recorded statement timestamp. See `note_time_again`.
     pub(crate) time_noted: Cell<bool>,
-    /// Settings that a failure has taken back, or a function has changed, and the client has not heard of.
+    /// Settings that a failure or a function has changed and that still need a ParameterStatus message.
     pub(crate) news: Vec<&'static str>,
     /// The transaction has changed the role, so `is_superuser` may differ from the value last reported.
     pub(crate) role_changed: bool,
     pub(crate) set_config: RefCell<SettingWishes>,
-    /// What else the statement's functions ask for.
+    /// The statement's other deferred side effects.
     pub(crate) asked: Asked,
-    /// Advisory locks that end with the transaction, in the order they were taken.
+    /// The transaction-level advisory locks, in acquisition order.
     pub(crate) transaction_locks: Vec<(Key, Mode)>,
-    /// What the transaction does to channels.
+    /// The transaction's pending LISTEN, UNLISTEN and NOTIFY actions.
     pub(crate) talk: Talk,
-    /// Raised when there are notifications to pass on; `None`: the session does not listen.
+    /// Signals that notifications are available. `None` if the session does not listen.
     pub(crate) mail: Option<Rc<Notify>>,
     pub(crate) scratch: Scratch,
-    /// What the transaction had written when a statement with stages began: see `stages.rs`.
+    /// The transaction's own writes at the start of a staged statement, which are all that its stages may see.
     pub(crate) before_stages: Option<SnapshotView>,
     pub(crate) aside: Aside,
-    /// The newest commit of this session: later reads must see it even when it is not answered yet.
+    /// The session's latest commit. Later reads must see it even if it has not been acknowledged yet.
     pub(crate) last_commit: LogIndex,
-    /// What AND CHAIN hands on from a block that has failed and whose transaction is gone; `None`: the defaults.
+    /// The characteristics for AND CHAIN after a failed block's transaction was aborted. `None` means the defaults.
     pub(crate) failed_block: Option<Characteristics>,
     pub(crate) proof: Proof,
     /// Temporary tables, views and sequences.
@@ -100,32 +100,33 @@ pub struct Session {
     pub(crate) large_objects: Descriptors,
     /// The access rule denies this client the server's files.
     pub(crate) files_denied: bool,
-    /// Functions in PL/pgSQL that it has called.
+    /// The cache of parsed PL/pgSQL functions, by OID.
     pub(crate) procedures: FxHashMap<u32, Known>,
-    /// How many of them are at work.
+    /// The current nesting depth of PL/pgSQL calls.
     pub(crate) calls: usize,
-    /// What they said, for the client.
+    /// Notices that functions have raised and that are not yet sent.
     pub(crate) told: Vec<(Severity, SqlError)>,
-    /// Sessions on other tiers.
+    /// The participant sessions on other replica sets.
     pub(crate) far: Branches,
     pub(crate) witness: Witness,
-    /// Statements since the last one that was no short read.
+    /// The number of consecutive short reads.
     pub(crate) reads_in_a_row: u32,
-    /// What others see of it, where it is the double of a session on another core.
+    /// The activity record shared with the primary core, if this is an offloaded session.
     pub(crate) postcard: Option<Arc<Postcard>>,
 }
 
-/// A commit that the log has proves that everything read before it was true. A server that others may have replaced needs that.
+/// Evidence of leadership. A durable commit proves that the reads before it were not stale, which matters on a leader
+/// that may have been replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Proof {
-    /// Commits of this session that wrote something.
+    /// The number of this session's commits that wrote something.
     pub commits: u64,
-    /// Nothing was read since the last one.
+    /// Whether nothing has been read since the last of them.
     pub fresh: bool,
 }
 
 impl Session {
-    /// Opens a session, or says why not.
+    /// Opens a session, after checking the role, the database and the startup settings.
     pub fn open(core: Rc<Core>, info: ConnectInfo) -> Result<Self, SqlError> {
         let database_name = info.database.clone().unwrap_or_else(|| info.user.clone());
         let role = core.role_of_client(&info.user)?;
@@ -207,8 +208,8 @@ impl Session {
         })
     }
 
-    /// From now on what only reads sees the newest rows, too, and waits for the log where it has to. For sessions by which another cluster
-    /// works here: its clients may have seen these rows, together with rows elsewhere.
+    /// Makes this a participant session. Its read-only transactions see the newest commits and wait for the log if
+    /// necessary, because the coordinator's clients may already have seen those commits on other replica sets.
     pub fn show_newest(&mut self) {
         self.last_commit = LogIndex::MAX;
         self.presence.participant.set(true);
@@ -219,27 +220,28 @@ impl Session {
         self.files_denied = true;
     }
 
-    /// The settings that clients follow, with their values.
+    /// Returns the settings that are reported by ParameterStatus, with their values.
     pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
         self.settings.reported().into_iter().map(|(definition, value)| (definition.name, value)).collect()
     }
 
-    /// What the client speaks.
+    /// Returns the client encoding.
     pub fn encoding(&self) -> Encoding {
         self.settings.decoded().encoding
     }
 
-    /// `tcp_keepalives_idle`, `_interval` and `_count`; 0: as the system has it.
+    /// Returns `tcp_keepalives_idle`, `_interval` and `_count`. 0 means the system default.
     pub fn keepalive(&self) -> [u32; 3] {
         self.settings.decoded().keepalive
     }
 
-    /// Is there perhaps anything that the client has not asked for? [`Self::take_news`] and [`Self::take_mail`] have it.
+    /// Returns whether asynchronous messages may be pending. [`Self::take_news`] and [`Self::take_mail`] return them.
     pub fn has_word(&self) -> bool {
         !self.news.is_empty() || self.mail.is_some() || self.role_changed
     }
 
-    /// Settings that clients follow and that have changed without an answer: told before the client is asked for more.
+    /// Returns the reported settings that have changed without a ParameterStatus. The caller sends them before
+    /// ReadyForQuery.
     pub fn take_news(&mut self) -> Vec<(&'static str, String)> {
         if self.role_changed {
             // The end of the transaction can restore the previous role.
@@ -259,36 +261,36 @@ impl Session {
         news
     }
 
-    /// Notices below this are not for the client.
+    /// Returns `client_min_messages`.
     pub fn min_messages(&self) -> Severity {
         self.settings.decoded().min_messages
     }
 
-    /// How many short reads and errands it has run since anything else.
+    /// Returns the number of consecutive short reads and single-shard fast-path statements.
     pub fn reads_in_a_row(&self) -> u32 {
-        // Another core would not know that an answer has to wait.
+        // A reader core would not know that it must wait for in-doubt transactions.
         if !self.core.undertakings.doubts.are_none() {
             return 0;
         }
         self.reads_in_a_row
     }
 
-    /// What this session's commits prove.
+    /// Returns the evidence of leadership that this session's commits provide.
     pub fn proof(&self) -> Proof {
         self.proof
     }
 
-    /// Inside BEGIN ... COMMIT?
+    /// Returns whether a transaction block is open.
     pub fn in_block(&self) -> bool {
         self.state.in_block()
     }
 
-    /// Inside a failed block?
+    /// Returns whether the transaction block has failed.
     pub fn is_failed(&self) -> bool {
         matches!(self.state, State::Failed(_))
     }
 
-    /// Waits for a reason to end while the client is silent: shutdown, or too long in a transaction.
+    /// Waits, while the client is idle, for termination or an idle timeout. Returns the FATAL error.
     pub async fn idle(&self) -> SqlError {
         self.rest();
         let decoded = self.settings.decoded();
@@ -312,12 +314,12 @@ impl Session {
             if self.cancel.is_ended() {
                 return self.cancel.error();
             }
-            // A cancel request that comes between statements has nothing to cancel.
+            // Ignore a cancel request that arrives between statements.
             self.cancel.lower();
         }
     }
 
-    /// Waits for notifications. In a transaction none are passed on.
+    /// Waits for notifications. They are not delivered inside a transaction.
     pub async fn mail_comes(&self) {
         match &self.mail {
             Some(mail) if matches!(self.state, State::Idle) => mail.notified().await,
@@ -325,7 +327,7 @@ impl Session {
         }
     }
 
-    /// Notifications to pass on now.
+    /// Returns the notifications that can be delivered now.
     pub fn take_mail(&mut self) -> Vec<Notification> {
         match self.mail.is_some() && matches!(self.state, State::Idle) {
             true => self.core.hub.borrow_mut().take(self.process),
@@ -333,7 +335,7 @@ impl Session {
         }
     }
 
-    /// The client has gone or the server ends: gives up the transaction.
+    /// Closes the session: aborts its transaction, releases its locks and drops its temporary objects.
     pub fn close(&mut self) {
         if let Some(active) = self.state.take() {
             self.core.with_shard(|shard| shard.abort(active.txn));
@@ -344,17 +346,17 @@ impl Session {
         if self.mail.take().is_some() {
             self.core.hub.borrow_mut().leave(self.process);
         }
-        // Where the log has failed nobody is told: the next start removes them.
+        // If the log has failed, the next startup removes them.
         let _ = self.drop_own_objects();
     }
 
-    /// Does the next statement see a catalog that nobody else sees?
+    /// Returns whether the next statement sees a catalog that other sessions do not share.
     pub(crate) fn has_private_catalog(&self) -> bool {
         self.state.active_ref().is_some_and(|active| active.catalog.is_some() || active.temporary.is_some())
             || self.snapshot_placement().is_some()
     }
 
-    /// Modes of the running transaction, or of the next.
+    /// Returns the modes of the running transaction, or of the next one.
     pub(crate) fn modes(&self) -> Modes {
         self.state.modes(self.settings.decoded())
     }

@@ -1,5 +1,5 @@
-//! The sessions of a core as others see them: who they are, what they do, for whom they wait. `pg_stat_activity`, `pg_locks`,
-//! `pg_blocking_pids`, and deadlocks that advisory locks take part in.
+//! The session registry of a core. It provides `pg_stat_activity`, `pg_locks` and `pg_blocking_pids`, and detects
+//! deadlocks that involve advisory locks.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -30,31 +30,31 @@ use crate::prepared::Prepared;
 use crate::role_switch::Switched;
 use crate::session::Session;
 
-/// What others see of a statement's text, as PostgreSQL's `track_activity_query_size` has it.
+/// The maximum length of the recorded query text, like PostgreSQL's `track_activity_query_size`.
 const QUERY_BYTES_MAX: usize = 1023;
 
-/// Where a client is.
+/// The addresses and TLS details of a connection.
 #[derive(Clone, Debug, Default)]
 pub struct Origin {
-    /// Its address; `None`: it came by a Unix socket.
+    /// The client's address, or `None` for a Unix socket.
     pub client: Option<SocketAddr>,
-    /// The server's address that it came to.
+    /// The server address that the client connected to.
     pub server: Option<SocketAddr>,
-    /// The encryption's version, cipher and bits.
+    /// The TLS version, cipher and key size in bits.
     pub tls: Option<(String, String, i32)>,
 }
 
-/// What a session does now.
+/// The `state` of a session in `pg_stat_activity`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Doing {
-    /// Runs a statement.
+    /// Running a statement.
     Active,
-    /// Waits for its client, outside of a transaction.
+    /// Waiting for the client outside a transaction.
     #[default]
     Idle,
-    /// Waits for its client in a transaction.
+    /// Waiting for the client in a transaction.
     InTransaction,
-    /// The same, and the transaction has failed.
+    /// Waiting for the client in a failed transaction.
     InFailed,
 }
 
@@ -69,44 +69,44 @@ impl Doing {
     }
 }
 
-/// One session as others see it. The session keeps it up to date; that costs a few stores a statement.
+/// The activity record of a session, which other sessions can read. Updating it costs a few stores per statement.
 #[derive(Debug)]
 pub(crate) struct Presence {
     pub(crate) process: i32,
     pub(crate) user: String,
-    /// The role that it came in as.
+    /// The role that the client logged in as.
     pub(crate) role: Cell<Oid>,
     /// The role that temporarily replaces its current user.
     pub(crate) switched: RefCell<Option<Switched>>,
     /// It is a participant in a coordinator's transactions, not a client's session.
     pub(crate) participant: Cell<bool>,
     pub(crate) database: Rc<Database>,
-    /// What the client calls the database.
+    /// The database name that the client used.
     pub(crate) database_name: String,
     pub(crate) origin: Origin,
     pub(crate) began: i64,
     pub(crate) application: RefCell<String>,
     pub(crate) doing: Cell<Doing>,
-    /// Since when it does that.
+    /// The time of the last state change.
     pub(crate) changed: Cell<i64>,
     pub(crate) statement_began: Cell<i64>,
     pub(crate) transaction_began: Cell<i64>,
     /// The running transaction, or the last.
     pub(crate) txn: Cell<TxnId>,
-    /// The beginning of its last statement.
+    /// The text of its last statement, truncated.
     pub(crate) query: RefCell<String>,
-    /// Sessions that its branch on another tier waits for.
+    /// The sessions that block its participant on another replica set.
     pub(crate) waits_there_for: RefCell<Vec<i32>>,
-    /// `wait_event_type`, `wait_event`, and since when.
+    /// `wait_event_type`, `wait_event`, and the start of the wait.
     pub(crate) waits_for: Cell<Option<(&'static str, &'static str, i64)>>,
-    /// Triggers at work, each called by what the one before did.
+    /// The nesting depth of triggers.
     pub(crate) trigger_depth: Cell<i32>,
-    /// Where the session is on another core: what it does there.
+    /// The session's activity on a reader core, while it is offloaded.
     pub(crate) elsewhere: RefCell<Option<Arc<Postcard>>>,
 }
 
 impl Presence {
-    /// It begins to run a statement.
+    /// Records the start of a statement.
     pub(crate) fn work(&self, text: &str, now: i64) {
         let mut query = self.query.borrow_mut();
         query.clear();
@@ -116,17 +116,17 @@ impl Presence {
         self.doing.set(Doing::Active);
     }
 
-    /// Is this the statement that it ran last?
+    /// Returns whether `text` is the recorded query.
     fn shows(&self, text: &str) -> bool {
         *self.query.borrow() == shorten(text)
     }
 
-    /// The text that it runs, where all of it is known.
+    /// Returns the recorded query, unless it may have been truncated.
     pub(crate) fn whole_query(&self) -> Option<String> {
         Some(self.query.borrow().clone()).filter(|query| query.len() + 4 <= QUERY_BYTES_MAX)
     }
 
-    /// Takes over what a session on another core does.
+    /// Copies the activity of an offloaded session into this record.
     fn read_postcard(&self) {
         let elsewhere = self.elsewhere.borrow();
         let Some(postcard) = elsewhere.as_ref() else { return };
@@ -171,12 +171,12 @@ impl Presence {
     }
 }
 
-/// As much of a statement as others see.
+/// Truncates a query text for the activity record.
 fn shorten(text: &str) -> &str {
     &text[..text.floor_char_boundary(QUERY_BYTES_MAX)]
 }
 
-/// All sessions of a core, by process number.
+/// All sessions of a core, by process ID.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions(RefCell<BTreeMap<i32, Rc<Presence>>>);
 
@@ -195,14 +195,14 @@ impl Sessions {
         }
     }
 
-    /// Sessions of a database, but for one.
+    /// Returns the process IDs of the sessions in a database, except `but`.
     pub(crate) fn in_database(&self, database: &Rc<Database>, but: i32) -> Vec<i32> {
         let sessions = self.0.borrow();
         let others = sessions.values().filter(|other| Rc::ptr_eq(&other.database, database) && other.process != but);
         others.map(|other| other.process).collect()
     }
 
-    /// How many sessions came in as this role.
+    /// Returns the number of sessions logged in as this role.
     pub(crate) fn of_role(&self, role: Oid) -> usize {
         self.0.borrow().values().filter(|other| other.role.get() == role).count()
     }
@@ -212,14 +212,14 @@ impl Sessions {
     }
 }
 
-/// How to stop each session. Any thread may ask.
+/// The cancel flags of all sessions. Can be used from any thread.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Backends(Arc<Mutex<FxHashMap<i32, Backend>>>);
 
 #[derive(Debug)]
 struct Backend {
     cancel: CancelFlag,
-    /// Who has logged in.
+    /// The login role.
     user: Identity,
 }
 
@@ -236,17 +236,18 @@ impl Backends {
         self.all().remove(&process);
     }
 
-    /// Is there such a session?
+    /// Returns whether the session exists.
     pub(crate) fn has(&self, process: i32) -> bool {
         self.all().contains_key(&process)
     }
 
-    /// Whose session it is.
+    /// Returns the session's login role.
     pub(crate) fn user(&self, process: i32) -> Option<Identity> {
         self.all().get(&process).map(|backend| backend.user.clone())
     }
 
-    /// Cancels what a session runs, or ends it. `false`: there is no such session.
+    /// Cancels a session's statement, or terminates the session if `for_good` is set. Returns `false` if it does not
+    /// exist.
     pub(crate) fn stop(&self, process: i32, for_good: bool) -> bool {
         let all = self.all();
         let Some(Backend { cancel, .. }) = all.get(&process) else { return false };
@@ -259,7 +260,7 @@ impl Backends {
     }
 }
 
-/// What all sessions did when a statement asked.
+/// A snapshot of all sessions' activity, taken for one statement.
 #[derive(Debug, Default)]
 pub(crate) struct Scene {
     rows: FxHashMap<&'static str, Vec<Vec<Datum>>>,
@@ -267,12 +268,12 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    /// Rows of a relation that shows sessions.
+    /// Returns the rows of an activity view.
     pub(crate) fn rows(&self, relation: &str) -> Vec<Vec<Datum>> {
         self.rows.get(relation).cloned().unwrap_or_default()
     }
 
-    /// For whom a session waits.
+    /// Returns the processes that block a session.
     pub(crate) fn blockers(&self, process: i32) -> &[i32] {
         self.blockers.get(&process).map_or(&[], Vec::as_slice)
     }
@@ -294,7 +295,7 @@ impl Scene {
     }
 }
 
-/// Who runs which transaction.
+/// Process IDs by transaction.
 type ByTxn = FxHashMap<TxnId, i32>;
 
 fn by_txn(sessions: &[Rc<Presence>]) -> ByTxn {
@@ -302,7 +303,7 @@ fn by_txn(sessions: &[Rc<Presence>]) -> ByTxn {
 }
 
 impl Core {
-    /// Looks at all sessions; `locks`: also at all that they have locked.
+    /// Takes an activity snapshot as visible to `reader`. It includes `pg_locks` if `locks` is set.
     fn scene(&self, reader: &Identity, locks: bool, others: Option<&[ClusterNow]>) -> Scene {
         let sessions = self.sessions.all();
         let by_txn = by_txn(&sessions);
@@ -343,19 +344,19 @@ impl Core {
         scene
     }
 
-    /// What this cluster has.
+    /// Returns this replica set's row count and prepared transactions.
     pub fn holdings(&self) -> Holdings {
         let rows = self.databases.borrow().values().map(|it| rows_stored(&it.catalog(), &self.engines)).sum();
         let table = self.prepared.table();
         Holdings { rows, prepared: table.values().filter(|it| it.promised).map(|it| (it.gid.clone(), it.at)).collect() }
     }
 
-    /// Spaces whose keys stand for whole tables.
+    /// Returns the spaces that hold table locks.
     fn homes(&self) -> FxHashSet<SpaceId> {
         self.databases.borrow().values().map(|database| database.home.objects).collect()
     }
 
-    /// Locks of tables and rows as PostgreSQL shows them: whoever waits for a row waits for the transaction that has it.
+    /// Lists locks as PostgreSQL shows them: a wait for a row appears as a wait for the transaction that holds it.
     fn locks(&self, sessions: &[Rc<Presence>], homes: &FxHashSet<SpaceId>) -> Vec<HeldLock> {
         let owners: FxHashMap<TxnId, &Rc<Presence>> =
             sessions.iter().map(|session| (session.txn.get(), session)).collect();
@@ -418,8 +419,8 @@ impl Core {
         blockers
     }
 
-    /// Does `process`, which has just begun to wait, wait for itself? The lock table of rows finds its own circles; these go
-    /// through an advisory lock, too.
+    /// Returns a deadlock error if `process`, which has just begun to wait, is part of a cycle. The lock table detects
+    /// cycles of row locks itself. This search also follows advisory locks.
     pub(crate) fn deadlock(&self, process: i32) -> Option<SqlError> {
         let all = self.sessions.all();
         let by_txn = by_txn(&all);
@@ -457,7 +458,7 @@ impl Core {
 }
 
 impl Session {
-    /// Asks other clusters how they are, for a statement that shows it.
+    /// Fetches the status of the other replica sets, for a statement that reads it.
     pub(crate) async fn ask_clusters(&mut self, deadline: Option<Instant>) -> Result<(), SqlError> {
         let mut clusters = self.interruptible(deadline, self.core.services.other_clusters(&self.core)).await?;
         let tiers = self.core.far_tiers();
@@ -468,7 +469,7 @@ impl Session {
         Ok(())
     }
 
-    /// A statement begins that may show what sessions do: then this is the moment that it shows.
+    /// Takes the activity snapshot for a statement that may read the activity views.
     pub(crate) fn look_around(&mut self, prepared: &Prepared) {
         let Some(flags) = prepared.bound.as_ref().map(|bound| bound.flags).filter(|flags| flags.sessions) else {
             return;
@@ -499,7 +500,7 @@ impl Session {
         self.asked.scene = Some(Arc::new(scene));
     }
 
-    /// Others see that this session waits for its client.
+    /// Records that the session is waiting for its client.
     pub(crate) fn rest(&self) {
         use crate::block::State;
         self.asked.let_go();
@@ -516,7 +517,7 @@ impl Session {
         }
     }
 
-    /// Others see that this session runs a statement.
+    /// Records that the session is running a statement.
     pub(crate) fn work(&self, text: &str) {
         let now = self.settings.decoded().eval.statement_start;
         if let Some(postcard) = &self.postcard {

@@ -1,18 +1,19 @@
-//! What calls of `set_config` ask for. Settings change when the statement has ended or calls a function in PL/pgSQL, and not at all if it fails.
+//! Pending `set_config` calls. They take effect when the statement ends or calls a PL/pgSQL function, and are discarded
+//! if it fails.
 
 use std::sync::{Arc, Mutex};
 
-/// Name, value (`None`: the default), local.
+/// A setting's name, its value (`None` for the default), and whether the change is local.
 pub(crate) type SettingWish = (String, Option<String>, bool);
 
-/// The wishes of a query on the pool: they become the statement's when it has ended.
+/// The pending changes of an analytical query. They pass to its statement when the query ends.
 pub(crate) type SetConfig = Arc<Mutex<Vec<SettingWish>>>;
 
-/// The wishes of the running statement.
+/// The pending changes of the running statement.
 #[derive(Debug, Default)]
 pub(crate) struct SettingWishes {
     all: Vec<SettingWish>,
-    /// So many stand, also when the statement starts again.
+    /// The number of changes that survive a restart of the statement.
     kept: usize,
 }
 
@@ -25,12 +26,12 @@ impl SettingWishes {
         self.all.extend(wishes);
     }
 
-    /// Those so far stand.
+    /// Makes the changes so far survive a restart.
     pub(crate) fn keep(&mut self) {
         self.kept = self.all.len();
     }
 
-    /// The statement starts again: those that were not kept are forgotten.
+    /// Discards the changes since the last `keep`, for a restart of the statement.
     pub(crate) fn forget(&mut self) {
         self.all.truncate(self.kept);
     }

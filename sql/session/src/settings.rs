@@ -1,5 +1,5 @@
-//! Settings (PostgreSQL's run-time parameters): what exists, what values they take, and their scopes: the server's
-//! default, the session's SET, the transaction's SET LOCAL.
+//! Settings (PostgreSQL's run-time parameters) and their scopes: server default, SET for the session, and SET LOCAL for
+//! the transaction.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub use table::{Definition, Kind, definition, definitions};
 pub use value::parse_duration_ms;
 pub(crate) use value::{parse_boolean, parse_isolation, show_duration_ms};
 
-/// Which back end runs a query: the debug setting `cairn.executor`.
+/// The value of the debug setting `cairn.executor`, which chooses the executor of queries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Executor {
     /// The short executor where it can, analytics otherwise.
@@ -35,14 +35,14 @@ pub enum Executor {
     Analytics,
 }
 
-/// The settings that statements look at, decoded. Kept in step with the texts by [`Settings::set`].
+/// The settings that statements use, in decoded form. [`Settings::set`] keeps them consistent with the text values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decoded {
-    /// Kernel settings.
+    /// The settings for expression evaluation.
     pub eval: EvalSettings,
     /// `client_encoding`.
     pub encoding: Encoding,
-    /// `standard_conforming_strings` is off: backslashes escape in plain constants.
+    /// Whether `standard_conforming_strings` is off, so that backslashes are escapes in ordinary literals.
     pub plain_escapes: bool,
     /// `search_path`.
     pub search_path: Vec<String>,
@@ -52,7 +52,7 @@ pub struct Decoded {
     pub read_only: bool,
     /// `lock_timeout` in milliseconds, 0: none.
     pub lock_timeout_ms: u64,
-    /// `session_replication_role` is `replica`: foreign keys are not looked at.
+    /// Whether `session_replication_role` is `replica`, which disables foreign key checks and ordinary triggers.
     pub replica: bool,
     /// `statement_timeout` in milliseconds, 0: none.
     pub statement_timeout_ms: u64,
@@ -68,17 +68,17 @@ pub struct Decoded {
     pub min_messages: crate::client::Severity,
     /// `cairn.executor`.
     pub executor: Executor,
-    /// `cairn.moment`: statements go on seeing what the last one saw.
+    /// `cairn.moment`: whether statements reuse the previous statement's snapshot.
     pub(crate) holds_moment: bool,
-    /// `cairn.witness`: tables whose changes somebody wants to hear of.
+    /// `cairn.witness`: the tables whose row changes are reported to the coordinator.
     pub(crate) witness: Option<Arc<str>>,
-    /// `role`; `None`: none.
+    /// `role`, or `None` for `none`.
     pub role: Option<String>,
-    /// `session_authorization`, where it is not who came in.
+    /// `session_authorization`, if it has been set.
     pub login: Option<String>,
-    /// `max_parallel_workers_per_gather`; 0: a query is computed by one thread.
+    /// `max_parallel_workers_per_gather`. With 0, a query runs on one thread.
     pub helpers: u32,
-    /// `force_parallel_mode`: queries over small tables, too, are computed by several threads.
+    /// `force_parallel_mode`: whether queries on small tables also use several threads.
     pub force_threads: bool,
     /// Hashes of the settings that plans depend on.
     pub(crate) stamps: Stamps,
@@ -87,13 +87,13 @@ pub struct Decoded {
 /// One session's settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The server's and the client's own; the others have the built-in ones.
+    /// Defaults from the server and the client, which override the built-in ones.
     defaults: FxHashMap<&'static str, String>,
     session: FxHashMap<String, String>,
-    /// The name that the client gave its database.
+    /// The database name that the client used.
     pub(crate) database: String,
     decoded: Decoded,
-    /// Values to return to: at the end of the transaction (LOCAL), or when it fails (SET).
+    /// The undo log. SET LOCAL is undone when the transaction ends, and SET when it aborts.
     undo: Vec<Undo>,
 }
 
@@ -104,12 +104,12 @@ struct Undo {
     local: bool,
 }
 
-/// A place in a transaction to which settings can return.
+/// A position in the undo log of settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SettingsMark(usize);
 
 impl Settings {
-    /// The built-in defaults, then the server's own (from its configuration).
+    /// Creates settings from the built-in defaults, overridden by the server's configuration.
     pub fn new(server: &[(String, String)]) -> Result<Self, SqlError> {
         let mut settings = Self {
             defaults: FxHashMap::default(),
@@ -146,7 +146,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Sets a setting that only the server may set.
+    /// Sets a default without validation, for settings that only the server may set.
     pub(crate) fn fix(&mut self, name: &'static str, value: &str) {
         self.defaults.insert(name, value.to_owned());
     }
@@ -157,7 +157,7 @@ impl Settings {
         self.fix("lc_ctype", cairn_sql_catalog::shared::ctype_name(ascii));
     }
 
-    /// The values by name that are not the built-in defaults, settings of other classes included.
+    /// Returns the values that override built-in defaults, including custom parameters.
     pub(crate) fn all_values(&self) -> FxHashMap<String, String> {
         let mut values: FxHashMap<String, String> =
             self.defaults.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
@@ -165,17 +165,17 @@ impl Settings {
         values
     }
 
-    /// The decoded settings.
+    /// Returns the decoded settings.
     pub fn decoded(&self) -> &Decoded {
         &self.decoded
     }
 
-    /// The kernel settings, to stamp a statement's times into.
+    /// Returns the evaluation settings, so that the caller can set the statement and transaction timestamps.
     pub fn eval_mut(&mut self) -> &mut EvalSettings {
         &mut self.decoded.eval
     }
 
-    /// `SHOW name`.
+    /// Returns the value for `SHOW name`.
     pub fn get(&self, name: &str) -> Result<String, SqlError> {
         let lower = name.to_lowercase();
         match definition(name) {
@@ -184,7 +184,7 @@ impl Settings {
         }
     }
 
-    /// Settings of the session's own classes, such as `app.tenant`, by name.
+    /// Returns the custom parameters, such as `app.tenant`, sorted by name.
     pub(crate) fn custom(&self) -> Vec<(&str, &str)> {
         let own = self.session.iter().filter(|(name, _)| name.contains('.') && definition(name).is_none());
         let mut own: Vec<(&str, &str)> = own.map(|(name, value)| (name.as_str(), value.as_str())).collect();
@@ -196,19 +196,19 @@ impl Settings {
         self.session.get(definition.name).map_or_else(|| self.default_of(definition), String::as_str)
     }
 
-    /// What RESET returns to.
+    /// Returns the value that RESET restores.
     fn default_of(&self, definition: &Definition) -> &str {
         self.defaults.get(definition.name).map_or(definition.default, String::as_str)
     }
 
-    /// All settings with their values, by name.
+    /// Returns all visible settings with their values, sorted by name.
     pub fn all(&self) -> Vec<(&'static Definition, String)> {
         let mut all = self.those(|definition| !definition.hidden);
         all.sort_by_cached_key(|(definition, _)| definition.name.to_lowercase());
         all
     }
 
-    /// Those that clients follow, with their values.
+    /// Returns the settings that are reported by ParameterStatus, with their values.
     pub(crate) fn reported(&self) -> Vec<(&'static Definition, String)> {
         self.those(|definition| definition.reported && !definition.hidden)
     }
@@ -218,8 +218,8 @@ impl Settings {
         wanted.map(|definition| (definition, self.value_of(definition).to_owned())).collect()
     }
 
-    /// `SET [LOCAL] name TO value`; `None`: TO DEFAULT. Answers the name and value to report to the client, where the
-    /// setting is one that clients follow and it changed.
+    /// Executes `SET [LOCAL] name TO value`, where `None` means DEFAULT. Returns the name and value for ParameterStatus
+    /// if a reported setting has changed.
     pub fn set(
         &mut self,
         name: &str,
@@ -244,7 +244,7 @@ impl Settings {
         Ok((now != was).then_some((definition.name, now)))
     }
 
-    /// The notice for a parameter that was just set, if it now asks for behaviour that Cairn does not have.
+    /// Returns the notice for a parameter that was just set, if it now asks for behaviour that Cairn does not have.
     pub(crate) fn no_effect_notice(&self, name: &str) -> Option<SqlError> {
         let definition = others::with_notice(&name.to_ascii_lowercase())?;
         let message = || format!("parameter \"{}\" has no effect in Cairn", definition.name);
@@ -252,7 +252,7 @@ impl Settings {
         is_changed.then(|| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message()))
     }
 
-    /// The form in which a value would be kept; `None`: the default.
+    /// Returns the canonical form of a value, or the default if `value` is `None`.
     pub(crate) fn kept_as(&self, name: &str, value: Option<&str>) -> Result<String, SqlError> {
         match (definition(name), value) {
             (Some(definition), Some(value)) => self.check(definition, value),
@@ -261,7 +261,7 @@ impl Settings {
         }
     }
 
-    /// A value in canonical form. A part of `DateStyle` leaves the other part as the session has it.
+    /// Validates a value and returns its canonical form. A partial `DateStyle` is merged with the current one.
     fn check(&self, definition: &Definition, value: &str) -> Result<String, SqlError> {
         match definition.name {
             "DateStyle" => value::merge_date_style(value, self.decoded.eval.date_style),
@@ -274,7 +274,7 @@ impl Settings {
         let names: Vec<String> = self.session.keys().cloned().collect();
         let mut reports = Vec::new();
         for name in names {
-            // Who asks is no matter of settings.
+            // RESET ALL does not change the session's identity.
             let is_identity = matches!(name.as_str(), "role" | "session_authorization");
             if !is_identity && definition(&name).is_none_or(|definition| definition.writable().is_ok()) {
                 reports.extend(self.set(&name, None, false)?);
@@ -283,24 +283,24 @@ impl Settings {
         Ok(reports)
     }
 
-    /// Where a transaction or savepoint begins.
+    /// Returns the undo position, for a savepoint.
     pub fn mark(&self) -> SettingsMark {
         SettingsMark(self.undo.len())
     }
 
-    /// A transaction ended: LOCAL values end, the others stay if it committed.
+    /// Undoes SET LOCAL, and also SET unless the transaction committed. Returns the settings to report.
     pub fn end_transaction(&mut self, committed: bool) -> Vec<(&'static str, String)> {
         self.unwind(SettingsMark(0), |undo| undo.local || !committed)
     }
 
-    /// A savepoint was rolled back to.
+    /// Undoes all changes since `mark`. Returns the settings to report.
     pub fn rollback_to(&mut self, mark: SettingsMark) -> Vec<(&'static str, String)> {
         self.unwind(mark, |_| true)
     }
 
     fn unwind(&mut self, mark: SettingsMark, take_back: impl Fn(&Undo) -> bool) -> Vec<(&'static str, String)> {
         let mut reports = Vec::new();
-        // Names whose last SET holds: what was LOCAL before it is over.
+        // Names with a SET that persists, which overrides any earlier SET LOCAL.
         let mut settled: Vec<String> = Vec::new();
         for undo in self.undo.split_off(mark.0.min(self.undo.len())).into_iter().rev() {
             if settled.contains(&undo.name) {
@@ -327,14 +327,15 @@ impl Settings {
         match value {
             Some(value) => self.session.insert(key.to_owned(), value),
             None if definition(key).is_some() => self.session.remove(key),
-            // A name of one's own stays known, as in PostgreSQL.
+            // A custom parameter remains defined, as in PostgreSQL.
             None => self.session.insert(key.to_owned(), String::new()),
         };
         Ok(())
     }
 }
 
-/// Settings that Cairn does not know are accepted with a dot in their name, as in PostgreSQL.
+/// Accepts an unknown name as a custom parameter if it contains a dot, as in PostgreSQL. The prefix `cairn` is
+/// reserved.
 fn check_custom_name(name: &str) -> Result<String, SqlError> {
     match name.split_once('.') {
         Some(("cairn", _)) => Err(unknown(name)),
@@ -343,7 +344,7 @@ fn check_custom_name(name: &str) -> Result<String, SqlError> {
     }
 }
 
-/// 42602 unless the parts of a name of one's own are written without quotes.
+/// Fails with 42602 unless every part of a custom parameter's name is a simple identifier.
 fn simple_parts(name: String) -> Result<String, SqlError> {
     let simple = |part: &str| {
         let letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
@@ -356,13 +357,13 @@ fn simple_parts(name: String) -> Result<String, SqlError> {
         .detail("Custom parameter names must be two or more simple identifiers separated by dots."))
 }
 
-/// 42704
+/// Returns error 42704.
 fn unknown(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
 }
 
 impl Decoded {
-    /// What transactions may do by default.
+    /// Returns the default access mode of transactions.
     pub(crate) fn access(&self) -> Access {
         if self.read_only { Access::ReadOnly } else { Access::ReadWrite }
     }
@@ -394,7 +395,7 @@ impl Decoded {
         }
     }
 
-    /// How large queries are computed.
+    /// Returns the parallelism of analytical queries.
     pub(crate) fn parallel(&self) -> Parallel {
         match self.helpers {
             0 => Parallel::Off,
@@ -443,7 +444,7 @@ impl Decoded {
     }
 }
 
-/// A time as SHOW prints it, in seconds; or a plain count.
+/// Parses a duration in SHOW format as seconds, or a plain count.
 fn seconds(value: &str) -> u32 {
     let plain = value.parse().ok();
     plain.or_else(|| u32::try_from(parse_duration_ms(value).ok()? / 1000).ok()).unwrap_or(0)

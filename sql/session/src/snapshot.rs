@@ -1,4 +1,4 @@
-//! `SET TRANSACTION SNAPSHOT`: the snapshot of a transaction of another session, which `pg_export_snapshot()` named.
+//! `SET TRANSACTION SNAPSHOT`, which imports a snapshot that another session exported with `pg_export_snapshot()`.
 
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{ExportedSnapshot, Isolation};
@@ -24,7 +24,7 @@ impl Session {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let invalid = |message: &str| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
-        // A fourth number: its transaction has snapshots on other clusters, too.
+        // A fourth number is the exporting process, whose transaction also has snapshots on other replica sets.
         let (own, process) = match name.match_indices('-').nth(2) {
             Some((at, _)) => (&name[..at], name[at + 1..].parse::<i32>().ok()),
             None => (name, None),

@@ -1,10 +1,9 @@
-//! Statements that run in stages: what writes rows, locks them or calls the core inside a larger statement is carried out first, one part after
-//! the other, and the rest of the statement then reads the rows that it returned. [`cairn_sql_binder::stages`] says what
-//! becomes a stage.
+//! Staged execution. Parts of a statement that write rows, lock rows or call core-only functions run first, one after
+//! another. The remainder of the statement then reads their results. [`cairn_sql_binder::stages`] decides what becomes
+//! a stage.
 //!
-//! All stages are one statement of the transaction. None sees what another one writes, as in PostgreSQL: tables are read as
-//! they were when the statement began, and only RETURNING carries news. A stage that has to run again does not take
-//! those before it back.
+//! All stages are one statement of the transaction. As in PostgreSQL, no stage sees another's writes except through
+//! RETURNING: tables are read as they were when the statement began. Restarting a stage does not undo earlier stages.
 
 use std::rc::Rc;
 use std::time::Instant;
@@ -27,12 +26,12 @@ use crate::write::{Manner, execute};
 /// The rows of a stage.
 type Rows = Vec<Vec<Datum>>;
 
-/// Rows that are locked before others may have the core.
+/// The number of rows locked before the session yields the core.
 const LOCKS_PER_TURN: usize = 512;
 
 impl Session {
-    /// Carries out what has to come first in a statement that locks or writes rows inside: nothing, where the short executor
-    /// does that on its way.
+    /// Runs a statement's stages and takes its row locks, and returns the remainder. Does nothing if the short executor
+    /// can run the whole statement.
     pub(crate) async fn stage(
         &mut self,
         prepared: Rc<Prepared>,
@@ -54,8 +53,8 @@ impl Session {
         self.with_rows_locked(rest, params, deadline).await
     }
 
-    /// A query inside another statement, such as a cursor's, that locks rows or has stages: does that, and answers with a query for the rows
-    /// that it gave. `None`: it is no such query.
+    /// Runs a nested query, such as a cursor's, that locks rows or has stages, and returns a query over its
+    /// materialized rows. Returns `None` for any other query.
     pub(crate) async fn settled_query(
         &mut self,
         query: &Query,
@@ -77,7 +76,7 @@ impl Session {
         Ok(Some(part(prepared, Statement::Query(Box::new(rows)))?))
     }
 
-    /// Starts the query of a cursor or of COPY, wherever its rows are and whatever has to come first.
+    /// Starts the query of a cursor or of COPY, after fetching any remote rows and running any stages.
     pub(crate) async fn start_inner_query(
         &mut self,
         query: &Query,
@@ -94,15 +93,15 @@ impl Session {
         }
     }
 
-    /// Does the short executor take the statement whole, locks and all?
+    /// Returns whether the short executor can run the whole statement, including its row locks.
     fn locks_on_its_way(&self, prepared: &Prepared) -> bool {
         let locks_at_top = prepared.query().is_some_and(|query| !query.locking.is_empty());
         !self.reaches_out(prepared)
             && self.short_plan(prepared, locks_at_top).is_ok_and(|plan| plan.row_query().is_none())
     }
 
-    /// SELECT ... FOR UPDATE with its rows found and locked, where the short executor does not do that; any query with the rows that other
-    /// clusters have.
+    /// Fetches a query's remote rows, and finds and locks the rows of SELECT ... FOR UPDATE if the short executor
+    /// cannot.
     pub(crate) async fn with_rows_locked(
         &mut self,
         mut prepared: Rc<Prepared>,
@@ -121,7 +120,7 @@ impl Session {
         Ok(Rc::new(part(&prepared, Statement::Query(Box::new(query)))?))
     }
 
-    /// The rows of SELECT ... FOR UPDATE where the short executor does not find them: analytics does, and the core locks them.
+    /// Runs SELECT ... FOR UPDATE by finding the rows with the analytics executor and locking them on the core.
     pub(crate) async fn lock_found(
         &mut self,
         query: &Query,
@@ -136,7 +135,7 @@ impl Session {
             let running = self.start_query(&wanted.query, prepared, params, deadline).await?;
             let rows: Vec<Vec<Datum>> = self.collect(running, deadline).await?.rows.into();
             let mut held = Held::default();
-            // Where some may be skipped, no more are locked than are wanted.
+            // With SKIP LOCKED and LIMIT, lock one row at a time so that no extra rows are locked.
             let turn = if most.is_some() { 1 } else { LOCKS_PER_TURN };
             for rows in rows.chunks(turn) {
                 if most.is_some_and(|most| held.rows.len() >= most) {
@@ -164,7 +163,7 @@ impl Session {
         }
     }
 
-    /// OFFSET and LIMIT, where they count only rows that were locked.
+    /// Returns OFFSET and LIMIT if they must count only rows that were locked.
     pub(crate) fn window_of(
         &self,
         query: &Query,
@@ -179,7 +178,7 @@ impl Session {
         })
     }
 
-    /// The value of LIMIT or OFFSET; `None` without a limit.
+    /// Evaluates LIMIT or OFFSET. Returns `None` if it is absent or NULL.
     fn count(&self, expr: Option<&Expr>, params: &[Datum]) -> Result<Option<usize>, SqlError> {
         let Some(expr) = expr else { return Ok(None) };
         match self.with_eval(|context| eval_constant(expr, expr.ty(), params, context))? {
@@ -188,7 +187,7 @@ impl Session {
         }
     }
 
-    /// Carries out the stages of a statement. What is left of it reads their rows, and has no stages any more.
+    /// Runs the stages of a statement. Returns the remainder, which reads their results and has no stages.
     pub(crate) async fn carry_out_stages(
         &mut self,
         prepared: &Prepared,
@@ -208,7 +207,7 @@ impl Session {
                 Some(write) => Some(*write),
                 None if reads == 0 => None,
                 None if item.is_stage() => Some(Statement::Query(item.query.clone())),
-                // What several parts read must be the same for all of them.
+                // Materialize an item that several parts read, so that all see the same rows.
                 None if reads > 1 && waiting.iter().any(Cte::is_stage) => {
                     let mut query = Query::of_item(item.id, item.query.columns.clone());
                     query.with.push(item.clone());
@@ -239,7 +238,7 @@ impl Session {
         Ok(Rc::new(part(prepared, rest)?))
     }
 
-    /// Carries out one stage, which may read the items before it.
+    /// Runs one stage, which may read the WITH items before it.
     async fn run_stage(
         &mut self,
         prepared: &Prepared,
@@ -274,7 +273,7 @@ impl Session {
             }
             None => {
                 let plan = self.short_plan(&part, false).map_err(|reason| SqlError::unsupported(reason.0))?;
-                // The rows that it returns belong to one attempt.
+                // The returned rows must all come from one attempt.
                 let manner = Manner { whole: part.columns().is_some(), escalates: false };
                 let attempt = |session: &mut Self, rows: &[Vec<Datum>]| {
                     let attempt = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
@@ -296,7 +295,7 @@ impl Session {
         Ok(rows.into())
     }
 
-    /// Remembers what the transaction has written to the statement's tables so far: all that its parts may see.
+    /// Records the transaction's earlier writes to the statement's tables, which are all that its stages may see.
     fn remember_tables(&mut self, prepared: &Prepared) -> Result<(), SqlError> {
         let catalog = self.catalog();
         let tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
@@ -309,8 +308,8 @@ impl Session {
     }
 }
 
-/// A part of a statement, as if it had been bound by itself. Its text is still that of the whole, so it cannot be bound again; nor does it
-/// have to be: the whole statement has locked its tables.
+/// Wraps a fragment of a statement as if it had been bound on its own. It retains the whole statement's text, so it
+/// cannot be rebound. It never needs to be, because the whole statement has locked its tables.
 pub(crate) fn part(prepared: &Prepared, statement: Statement) -> Result<Prepared, SqlError> {
     let mut bound = prepared.bound.clone().ok_or_else(|| SqlError::internal("no statement in stages"))?;
     bound.columns = statement.returned_columns().map(<[_]>::to_vec);

@@ -1,11 +1,13 @@
-//! Calls in statements of functions that run statements themselves: those of large objects, and users' in PL/pgSQL. An expression cannot
-//! change tables while it is computed: it leaves the call and stops. The call is carried out, and the statement runs again, with the answer at hand.
+//! Suspension and replay for functions that run nested statements: PL/pgSQL and large-object functions.
+//!
+//! An expression cannot change tables while it is being evaluated, so it records the call and suspends the statement.
+//! The session executes the call, then runs the statement again with the recorded result.
 //!
 //! ```text
-//!   SELECT lo_get(image) FROM picture     stop at call 1 -> carried out      again: stop at call 2 -> carried out     again: all there
+//!   SELECT lo_get(data) FROM picture    stop at call 1, run it    replay: stop at call 2, run it    replay: done
 //! ```
-//! So a statement with n calls runs n + 1 times. What it has drawn on its way to a call (`random()`, `nextval()`, an advisory lock) it is
-//! given again, too: it comes to the same call, and nothing happens twice.
+//! A statement with n calls therefore runs n + 1 times. The results of volatile functions before a call (`random()`,
+//! `nextval()`, advisory locks) are replayed too, so the statement reaches the same call and no effect is repeated.
 
 use std::cell::{Cell, RefCell};
 use std::time::Instant;
@@ -29,36 +31,37 @@ struct Call {
     args: Vec<Datum>,
 }
 
-/// A call and its value.
+/// A call and its result.
 type Answered = (Call, Datum);
 
-/// The way to a call that was carried out.
+/// An executed nested call, with the volatile calls that led to it.
 #[derive(Debug)]
 struct Leg {
-    /// The volatile calls since the one before.
+    /// The volatile calls since the previous nested call.
     drawn: Vec<Answered>,
     end: Answered,
 }
 
-/// Calls of the running statement, in the order in which it comes to them.
+/// The replay log of the running statement, in call order.
 #[derive(Debug, Default)]
 pub(crate) struct StatementCalls {
-    /// The statement has such calls. Others need not remember what they draw.
+    /// Whether the statement has nested calls. Other statements need not record volatile results.
     expected: Cell<bool>,
     wanted: RefCell<Option<Call>>,
     done: RefCell<Vec<Leg>>,
-    /// What was drawn behind the last of them.
+    /// The volatile calls since the last nested call.
     drawn: RefCell<Vec<Answered>>,
-    /// The leg that the statement is on, and how often it has drawn there.
+    /// The replay position: the index of the nested call, and of the volatile call before it.
     place: Cell<(usize, usize)>,
-    /// Some were carried out since the statement, or this part of it, began: it cannot be taken back to there any more.
+    /// Whether a nested call has run since the statement or stage began, which prevents a rollback to that point.
     any: Cell<bool>,
-    /// Answers to some of those are not at hand any more.
+    /// Whether the results of some of those calls have been discarded.
     any_behind: Cell<bool>,
 }
 
 impl StatementCalls {
-    /// The answer to the next call; or it is left to be carried out, and the statement has to stop.
+    /// Replays the result of the next nested call. Otherwise records the call and returns the error that suspends the
+    /// statement.
     pub(crate) fn answer(&self, name: &'static str, args: &[Datum]) -> Result<Datum, SqlError> {
         let (leg, _) = self.place.get();
         match self.done.borrow().get(leg) {
@@ -74,7 +77,7 @@ impl StatementCalls {
         }
     }
 
-    /// The value of any other volatile call: the one that it had here before, if a call that was carried out came after it.
+    /// Evaluates any other volatile call, or replays its result if an executed nested call followed it.
     pub(crate) fn draw(
         &self,
         name: &'static str,
@@ -91,11 +94,11 @@ impl StatementCalls {
             return Ok(value);
         };
         self.place.set((leg, draws + 1));
-        // Rows may have changed under the statement. That matters only if it comes to another call.
+        // Rows may have changed since the last attempt. That matters only if the next nested call differs.
         before.filter(|(call, _)| call.is(name, args)).map_or_else(compute, |(_, value)| Ok(value))
     }
 
-    /// A statement begins.
+    /// Resets the state for a new statement.
     pub(crate) fn begin(&self) {
         self.expected.set(false);
         if self.wanted.borrow().is_some() {
@@ -103,12 +106,12 @@ impl StatementCalls {
         }
     }
 
-    /// The statement has such calls.
+    /// Enables recording, because the statement has nested calls.
     pub(crate) fn expect_some(&self) {
         self.expected.set(true);
     }
 
-    /// The statement runs again: it will come to its first call again.
+    /// Rewinds the replay position for a retry of the statement.
     pub(crate) fn begin_again(&self) {
         self.place.take();
         if self.expected.get() {
@@ -116,7 +119,8 @@ impl StatementCalls {
         }
     }
 
-    /// The statement will not come to those calls again whose answers it has had. It may have come further before: a turn ends by the clock.
+    /// Discards the entries that a finished time slice has consumed. Later entries may remain, because slices end by
+    /// the clock and an earlier attempt may have got further.
     pub(crate) fn leave_behind(&self) {
         let (legs, draws) = self.place.get();
         let mut done = self.done.borrow_mut();
@@ -128,7 +132,7 @@ impl StatementCalls {
         self.begin_again();
     }
 
-    /// What the statement does from here on is not what it did before.
+    /// Clears the log, because the statement is moving on to new work.
     pub(crate) fn go_on(&self) {
         self.begin_again();
         self.any.set(false);
@@ -139,12 +143,12 @@ impl StatementCalls {
         }
     }
 
-    /// Has the statement done what cannot be taken back?
+    /// Returns whether the statement has run a nested call, which cannot be undone.
     pub(crate) fn any(&self) -> bool {
         self.any.get()
     }
 
-    /// Would it make calls a second time if it went all its way again?
+    /// Returns whether a full restart would execute some calls twice.
     pub(crate) fn any_behind(&self) -> bool {
         self.any_behind.get()
     }
@@ -156,7 +160,7 @@ impl Call {
     }
 }
 
-/// The statement has come to other calls when it ran again, because rows have changed under it.
+/// Returns error 40001, for a replay that diverged because rows changed concurrently.
 pub(crate) fn changed() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
 }
@@ -168,11 +172,11 @@ async fn call_as_role(session: &mut Session, args: &[Datum], deadline: Option<In
 }
 
 impl Session {
-    /// Carries out the call for which the running statement has stopped. `false`: it stopped for something else.
+    /// Executes the nested call that suspended the statement. Returns `false` if it was suspended for another reason.
     pub(crate) async fn call_for_statement(&mut self, deadline: Option<Instant>) -> Result<bool, Failure> {
         let Some(call) = self.aside.calls.wanted.take() else { return Ok(false) };
         let drawn = self.aside.calls.drawn.take();
-        // What the statement did since it last kept its progress goes: it will do it again.
+        // Roll back to the last progress mark. The replay repeats that work.
         if !self.resume_statement()? {
             return Ok(true);
         }
@@ -194,7 +198,7 @@ impl Session {
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
         core.with_shard(|shard| shard.settle_statement(&mut active.txn));
-        // A call need not wait for anything, and there may be no end of them.
+        // Yield, because calls need not wait for anything and their number is unbounded.
         self.breathe(deadline).await?;
         Ok(true)
     }

@@ -1,8 +1,8 @@
-//! Command tags: what CommandComplete says. PostgreSQL documentation, "Message Formats".
+//! Command tags of CommandComplete. See "Message Formats" in the PostgreSQL documentation.
 
 use std::borrow::Cow;
 
-/// A command's words, and for statements about rows their number.
+/// A command name, with a row count for statements that have one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tag {
     words: Cow<'static, str>,
@@ -10,23 +10,23 @@ pub struct Tag {
 }
 
 impl Tag {
-    /// A tag without a number.
+    /// Creates a tag without a row count.
     pub const fn words(words: &'static str) -> Self {
         Self { words: Cow::Borrowed(words), rows: None }
     }
 
-    /// `words` about so many rows.
+    /// Creates a tag with a row count.
     pub const fn rows(words: &'static str, rows: u64) -> Self {
         Self { words: Cow::Borrowed(words), rows: Some(rows) }
     }
 
-    /// The same words about so many rows.
+    /// Sets the row count.
     #[must_use]
     pub fn with_rows(self, rows: u64) -> Self {
         Self { rows: Some(rows), ..self }
     }
 
-    /// The words, and the number of rows.
+    /// Returns the command name and the row count.
     pub fn parts(&self) -> (&str, Option<u64>) {
         (&self.words, self.rows)
     }

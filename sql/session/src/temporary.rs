@@ -1,7 +1,7 @@
-//! The session's temporary objects: as they were committed, and as the running transaction has changed them.
+//! Temporary objects of a session, as committed and as changed by the running transaction.
 //!
-//! They are in no catalog but this session's, so making one neither takes the catalog lock nor disturbs anybody's plans. See
-//! `cairn_sql_catalog::temporary`.
+//! They exist only in this session's catalog, so creating one neither takes the catalog lock nor invalidates other
+//! sessions' plans. See `cairn_sql_catalog::temporary`.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ use crate::session::Session;
 /// Temporary objects, if there are any.
 pub(crate) type Own = Option<Arc<Temporary>>;
 
-/// What a session keeps of them between transactions.
+/// The session's committed temporary objects.
 #[derive(Default)]
 pub(crate) struct OwnObjects {
     pub(crate) committed: Own,
-    /// The catalog with them, made once for each catalog.
+    /// The cached result of merging them into a catalog.
     merged: RefCell<Option<Merged>>,
 }
 
@@ -35,7 +35,7 @@ struct Merged {
 }
 
 impl OwnObjects {
-    /// A catalog with these objects.
+    /// Returns `base` with the temporary objects added.
     fn merge(&self, base: Arc<Catalog>, own: &Temporary) -> Arc<Catalog> {
         let mut merged = self.merged.borrow_mut();
         if let Some(known) = &*merged
@@ -51,18 +51,19 @@ impl OwnObjects {
 }
 
 impl Session {
-    /// The schema of this session's temporary objects.
+    /// Returns the OID of this session's temporary schema.
     pub(crate) fn temporary_schema(&self) -> Oid {
         Oid::temporary_schema(self.process)
     }
 
-    /// The temporary objects that the next statement sees.
+    /// Returns the temporary objects that the next statement sees.
     pub(crate) fn own_objects(&self) -> Option<&Arc<Temporary>> {
         let changed = self.state.active_ref().and_then(|active| active.temporary.as_ref());
         changed.unwrap_or(&self.own.committed).as_ref()
     }
 
-    /// The catalog of the next statement: the transaction's own, or the newest; with the session's temporary objects.
+    /// Returns the catalog for the next statement, including the session's temporary objects. It is the transaction's
+    /// private catalog if there is one.
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         let base = match self.state.active_ref().and_then(|active| active.catalog.clone()) {
             Some(private) => private,
@@ -87,7 +88,7 @@ impl Session {
         }
     }
 
-    /// Does what ON COMMIT says. The transaction is about to commit.
+    /// Runs the ON COMMIT actions, just before the commit.
     pub(crate) async fn clear_on_commit(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
         let Some(own) = self.own_objects() else { return Ok(()) };
         let with = |wanted: OnCommit| {
@@ -116,7 +117,7 @@ impl Session {
         }
     }
 
-    /// DISCARD TEMP: drops all temporary objects in the running transaction.
+    /// Executes DISCARD TEMP, which drops all temporary objects in the running transaction.
     pub(crate) async fn discard_temporary(
         &mut self,
         deadline: Option<Instant>,
@@ -131,7 +132,7 @@ impl Session {
         Ok(())
     }
 
-    /// Drops all temporary objects, in a transaction of its own.
+    /// Drops all temporary objects in a separate transaction.
     pub(crate) fn drop_own_objects(&mut self) -> Result<(), SqlError> {
         let Some(own) = self.own.committed.take() else { return Ok(()) };
         let core = self.core.clone();

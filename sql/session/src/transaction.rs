@@ -1,4 +1,4 @@
-//! Beginning and ending transactions, savepoints, modes.
+//! Transaction control: BEGIN, COMMIT, ROLLBACK, savepoints and transaction modes.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::redact::redact;
 use crate::session::{Proof, Session};
 
 impl Session {
-    /// Begins a transaction with the session's modes, where none is running.
+    /// Begins an implicit transaction with the session's modes, unless one is running.
     pub(crate) fn ensure_transaction(&mut self, access: Option<Access>) -> Result<(), SqlError> {
         if matches!(self.state, State::Idle) {
             let decoded = self.settings.decoded();
@@ -31,8 +31,9 @@ impl Session {
         Ok(())
     }
 
-    /// The newest commit that a client may know of. Even what only reads must see it, though the log may not have it yet. Where other
-    /// clusters have rows that is the newest one of all: their state and the log's need not be one moment.
+    /// Returns the newest commit that a client may know of. Even a read-only transaction must see it, though it may not
+    /// be durable yet. With other replica sets this is the newest commit of all, because the durable state need not be
+    /// consistent with theirs.
     pub(crate) fn newest_answer(&self) -> LogIndex {
         match self.core.has_far_tiers() {
             true => LogIndex::MAX,
@@ -40,13 +41,13 @@ impl Session {
         }
     }
 
-    /// What a transaction of this mode may do to stored rows. READ ONLY does not forbid to change the session's temporary tables: where
-    /// there are some, each statement is looked at instead.
+    /// Returns the access mode for the transaction layer. READ ONLY allows writes to temporary tables, so if the
+    /// session has any, each statement is checked instead.
     fn lasting(&self, access: Access) -> Access {
         if self.own_objects().is_some() { Access::ReadWrite } else { access }
     }
 
-    /// What a transaction of this level needs from the rows here.
+    /// Returns the local isolation level that implements the SQL level.
     fn level_of(&mut self, isolation: IsolationLevel, access: Access) -> Isolation {
         match isolation == IsolationLevel::RepeatableRead && self.has_concerns() {
             true => stricter(isolation, access),
@@ -137,7 +138,7 @@ impl Session {
         if active.begun {
             return Self::change_modes_late(active, isolation, access, has_own);
         }
-        // A savepoint may take READ ONLY back.
+        // A rollback to a savepoint may undo READ ONLY.
         let lasting = if active.savepoints.is_empty() && !has_own { access } else { Access::ReadWrite };
         let level = if has_concerns { stricter(isolation, access) } else { isolation_of(isolation) };
         core.with_shard(|shard| shard.set_mode(&mut active.txn, level, lasting)).map_err(txn_error)?;
@@ -146,7 +147,7 @@ impl Session {
         Ok(())
     }
 
-    /// After the first statement a transaction may only give up writing.
+    /// Changes modes after the first statement, when only a switch to READ ONLY is allowed.
     fn change_modes_late(
         active: &mut Active,
         isolation: IsolationLevel,
@@ -172,7 +173,7 @@ impl Session {
         }
     }
 
-    /// COMMIT. Answers the command tag: a failed block is rolled back.
+    /// Executes COMMIT and returns the command tag, which is ROLLBACK for a failed block.
     pub(crate) async fn commit_block(
         &mut self,
         chain: bool,
@@ -232,7 +233,7 @@ impl Session {
         client.notice(Severity::Warning, &warning);
     }
 
-    /// Does what was put off until the commit: deferred constraints, ON COMMIT of temporary tables.
+    /// Runs the pre-commit work: deferred constraint checks and ON COMMIT actions.
     async fn finish_work(&mut self) -> Result<(), Failure> {
         if self.state.active_ref().is_some_and(|active| active.deferrals.next_due(true).is_some()) {
             self.settle_constraints(true, self.deadline()).await?;
@@ -243,13 +244,13 @@ impl Session {
         }
     }
 
-    /// Works with the running transaction.
+    /// Runs `work` with the shard and the running transaction.
     pub(crate) fn in_txn<T>(&mut self, work: impl FnOnce(&mut Shard, &mut Txn) -> T) -> T {
         let active = self.state.active().expect("a transaction is running");
         self.core.with_shard(|shard| work(shard, &mut active.txn))
     }
 
-    /// Commits what is running and waits until it is durable. Idle: nothing to do.
+    /// Commits the running transaction, if any, and waits until it is durable.
     pub(crate) async fn commit(&mut self, client: &mut impl Client) -> Result<(), SqlError> {
         match self.core.has_far_tiers() {
             true => Box::pin(self.commit_everywhere(client)).await,
@@ -257,7 +258,7 @@ impl Session {
         }
     }
 
-    /// The same where other clusters may have a part in it.
+    /// Commits a transaction that may have participants on other replica sets.
     async fn commit_everywhere(&mut self, client: &mut impl Client) -> Result<(), SqlError> {
         let settled = match self.settle_due_apart(true, self.deadline()).await {
             Ok(()) => self.refresh_copies(self.deadline()).await,
@@ -285,7 +286,7 @@ impl Session {
         Ok(())
     }
 
-    /// The part of a transaction that is here.
+    /// Commits the local transaction.
     pub(crate) async fn commit_here(&mut self, client: &mut impl Client) -> Result<(), SqlError> {
         if let Err(failure) = self.finish_work().await {
             let failure = redact(self, None, failure);
@@ -355,7 +356,7 @@ impl Session {
         Ok(())
     }
 
-    /// Ends the transaction of a plain read, which has left nothing to publish, to tell or to give back.
+    /// Commits the transaction of a plain read, which has nothing to publish, report or release.
     pub(crate) async fn end_read(&mut self) -> Result<(), SqlError> {
         let Some(active) = self.state.take() else { return Ok(()) };
         self.close_transaction_portals();
@@ -371,8 +372,9 @@ impl Session {
         }
     }
 
-    /// Commits a transaction that wrote very much: others have the core and the log while its record is made and written, and while its
-    /// locks go. (It holds the catalog's lock where it has changed the catalog, so what is published still follows what was.)
+    /// Commits a large transaction. Other sessions can use the core and the log while its record is encoded and written
+    /// and its locks are released. If it changed the catalog it holds the catalog lock, so catalogs are still published
+    /// in order.
     async fn commit_large(&mut self, txn: Txn, draft: Draft) -> Result<Commit, SqlError> {
         let encoded = tokio::task::spawn_blocking(move || draft.encode()).await;
         let encoded = encoded.map_err(|error| SqlError::internal(format!("encoding a commit failed: {error}")))?;
@@ -383,7 +385,7 @@ impl Session {
         }
     }
 
-    /// Tells the client about settings that return to their values, now that the transaction has ended.
+    /// Cleans up after a transaction: closes cursors, releases advisory locks, and restores and reports settings.
     pub(crate) fn report(&mut self, committed: bool, client: &mut impl Client) {
         self.close_transaction_cursors(committed);
         self.end_requests();
@@ -392,7 +394,7 @@ impl Session {
         }
     }
 
-    /// The transaction is over, and with it what lasts as long.
+    /// Discards pending notifications and releases transaction-level advisory locks.
     fn end_requests(&mut self) {
         if !self.talk.is_empty() {
             self.talk = Talk::default();
@@ -402,7 +404,7 @@ impl Session {
         }
     }
 
-    /// The catalog of a committed transaction becomes everybody's.
+    /// Publishes the catalog of a committed transaction to all sessions.
     fn publish(&mut self, catalog: std::sync::Arc<cairn_sql_catalog::Catalog>, commit: &Commit) {
         let mut catalog = std::sync::Arc::unwrap_or_clone(catalog);
         catalog.stamp_rewrites(commit.at);
@@ -411,7 +413,7 @@ impl Session {
         self.core.note_defined(commit);
     }
 
-    /// Waits for the log. After this the client may be told.
+    /// Waits until `index` is durable, after which the commit can be acknowledged.
     pub(crate) async fn wait_durable(&mut self, index: LogIndex) -> Result<(), SqlError> {
         if index == LogIndex::ZERO {
             return Ok(());
@@ -435,7 +437,7 @@ impl Session {
         }
     }
 
-    /// Gives up what is running.
+    /// Aborts the running transaction.
     pub(crate) fn abort(&mut self, client: &mut impl Client) {
         self.far.give_up();
         if let Some(active) = self.state.take() {
@@ -446,7 +448,7 @@ impl Session {
         self.report(false, client);
     }
 
-    /// A statement failed: its transaction fails with it. Called for every error that the client is told.
+    /// Fails the transaction after a statement's error. Must be called for every error that is sent to the client.
     pub fn statement_failed(&mut self) {
         self.set_config.take();
         self.asked.forget_requests();
@@ -459,7 +461,7 @@ impl Session {
         }
         match std::mem::take(&mut self.state) {
             State::Block(active) if active.savepoints.is_empty() => {
-                // Nothing can bring it back: give up its locks now.
+                // No savepoint can recover the transaction, so release its locks now.
                 self.failed_block = active.chained.then(|| active.characteristics());
                 self.core.with_shard(|shard| shard.abort(active.txn));
                 self.release_transaction_locks(0);
@@ -507,7 +509,7 @@ impl Session {
         let active = self.block("RELEASE SAVEPOINT")?;
         let at = active.savepoint(name)?;
         let id = active.savepoints[at].id;
-        // READ ONLY lasts as long as the subtransaction that asked for it.
+        // READ ONLY ends with the subtransaction that set it.
         active.access = active.savepoints[at].access;
         active.savepoints.truncate(at);
         let released = core.with_shard(|shard| shard.release(&mut active.txn, id)).map_err(txn_error);
@@ -516,7 +518,7 @@ impl Session {
         released
     }
 
-    /// ROLLBACK TO: also the way back out of a failed block. The caller then awaits [`Self::roll_back_participants`].
+    /// Executes ROLLBACK TO, which also recovers a failed block. The caller then awaits `roll_back_participants`.
     pub(crate) fn rollback_to(&mut self, name: &str, client: &mut impl Client) -> Result<(), SqlError> {
         let mut active = match std::mem::take(&mut self.state) {
             State::Block(active) | State::Failed(Some(active)) => active,
@@ -558,7 +560,7 @@ impl Session {
         result
     }
 
-    /// The transaction of a block that has not failed.
+    /// Returns the transaction of an open block that has not failed.
     fn block(&mut self, what: &str) -> Result<&mut Active, SqlError> {
         match &mut self.state {
             State::Block(active) => Ok(active),
@@ -567,7 +569,8 @@ impl Session {
         }
     }
 
-    /// Stores the sequence positions that this statement moved; they must be durable before anything is answered.
+    /// Stores the sequence positions that this statement advanced. They must be durable before the commit is
+    /// acknowledged.
     pub(crate) fn flush_sequences(&mut self) -> Result<(), SqlError> {
         let core = self.core.clone();
         let flushed = core.with_shard(|shard| core.sequences.borrow_mut().flush(shard)).map_err(catalog_error)?;
@@ -581,13 +584,14 @@ impl Session {
 }
 
 impl Core {
-    /// A commit has changed definitions, or reserved numbers of a sequence.
+    /// Records the log index of a commit that changed the catalog or reserved sequence values.
     fn note_defined(&self, commit: &Commit) {
         let defined = &self.undertakings.defined;
         defined.set(defined.get().max(commit.wait.unwrap_or(LogIndex::ZERO)));
     }
 
-    /// Sequences that a committed transaction has changed count on by their new definitions; what is gone is forgotten.
+    /// Applies committed sequence changes. Altered sequences reserve values under their new definitions, and obsolete
+    /// counters are removed.
     pub(crate) fn settle_sequences(&self, catalog: &Catalog, changed: &[(Oid, Oid)]) {
         if changed.is_empty() {
             return;
@@ -602,7 +606,8 @@ impl Core {
     }
 }
 
-/// Constraints about rows of several clusters must not miss newer rows, which REPEATABLE READ does not show.
+/// Upgrades a read-write REPEATABLE READ transaction to SERIALIZABLE, because cross-shard constraint checks must not
+/// miss newer rows.
 fn stricter(isolation: IsolationLevel, access: Access) -> Isolation {
     match (isolation, access) {
         (IsolationLevel::RepeatableRead, Access::ReadWrite) => Isolation::Serializable,

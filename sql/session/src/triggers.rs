@@ -3,8 +3,8 @@
 //! ```text
 //!   BEFORE STATEMENT    rows found, locked    BEFORE ROW for each    written    AFTER ROW for each    AFTER STATEMENT
 //! ```
-//! A trigger's function runs statements of its own between the steps of the write. So each of these steps is a statement for the
-//! transaction, too. What is in between is in memory.
+//! A trigger function runs its own statements between the steps of the write, so each step is a separate statement of
+//! the transaction. The rows are held in memory between steps.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -36,26 +36,26 @@ use crate::session::Session;
 use crate::stages::part;
 use crate::write::{Found, Manner, execute};
 
-/// Values that a statement can be given.
+/// The maximum number of parameters in a generated statement.
 const PARAMETERS_MAX: usize = 60_000;
 
-/// Triggers that call each other.
+/// The maximum nesting depth of triggers.
 const DEPTH_MAX: i32 = 100;
 
-/// How often ON CONFLICT looks again for a row that was in the way, and is gone.
+/// The number of attempts that ON CONFLICT makes when the conflicting row disappears.
 const TRIES: usize = 10;
 
 /// A row with the names and types of its columns.
 type Fields = Vec<(String, Type, Datum)>;
 
-/// The statement that calls them.
+/// The statement that fires the triggers.
 struct Work<'w> {
     whole: &'w Prepared,
     params: &'w [Datum],
     deadline: Option<Instant>,
 }
 
-/// A trigger, and what its function does.
+/// A trigger with its parsed function.
 struct Hook {
     trigger: Arc<Trigger>,
     function: String,
@@ -72,12 +72,12 @@ struct Hooks {
 }
 
 impl Hooks {
-    /// Those FOR EACH ROW.
+    /// Returns the BEFORE or AFTER triggers that are FOR EACH ROW.
     fn of_rows(&self, before: bool) -> impl Iterator<Item = &Hook> {
         self.all.iter().filter(move |own| own.trigger.before == before && own.trigger.row)
     }
 
-    /// The table's live columns with these values.
+    /// Builds a row of the table's live columns from these values.
     fn fields(&self, columns: &[usize], values: &[Datum]) -> Fields {
         let value = |column: usize| {
             let at = columns.iter().position(|own| *own == column);
@@ -88,7 +88,7 @@ impl Hooks {
 }
 
 impl Session {
-    /// Does a write call triggers, its own or those of tables that foreign keys make it write?
+    /// Returns whether a write fires triggers, on its target or through foreign key actions.
     pub(crate) fn calls_triggers(&self, prepared: &Prepared) -> bool {
         let Some(statement) = prepared.statement() else { return false };
         let Some((table, event)) = statement.writes() else { return false };
@@ -107,7 +107,7 @@ impl Session {
         })
     }
 
-    /// Carries out such a write.
+    /// Runs a write that fires triggers.
     pub(crate) async fn write_with_triggers(
         &mut self,
         prepared: &Prepared,
@@ -137,7 +137,7 @@ impl Session {
         .await
     }
 
-    /// The same as a part of a larger statement. Answers what RETURNING says.
+    /// Runs a write that fires triggers as a stage of a larger statement. Returns the RETURNING rows.
     pub(crate) async fn stage_with_triggers(
         &mut self,
         prepared: &Prepared,
@@ -156,7 +156,7 @@ impl Session {
         done
     }
 
-    /// Writes rows of COPY, which give these columns. Answers how many the triggers have let in.
+    /// Inserts COPY rows into `columns`. Returns the number of rows that the triggers did not skip.
     pub(crate) async fn insert_with_triggers(
         &mut self,
         table: &Table,
@@ -193,7 +193,7 @@ impl Session {
         done.map(|()| written)
     }
 
-    /// Answers what RETURNING says of each row that was written. `alone`: it is the whole statement, whose triggers are called, too.
+    /// Writes the rows and returns the RETURNING row of each. If `alone` is set, statement-level triggers fire too.
     async fn change_rows(
         &mut self,
         work: &Work<'_>,
@@ -235,7 +235,7 @@ impl Session {
         Ok(written)
     }
 
-    /// AFTER triggers of rows. Answers what RETURNING says.
+    /// Fires the AFTER ROW triggers. Returns the RETURNING rows.
     async fn called_after(
         &mut self,
         hooks: &Hooks,
@@ -257,7 +257,7 @@ impl Session {
         Ok(written)
     }
 
-    /// The triggers that this statement calls, in their order.
+    /// Returns the triggers that this statement fires, in firing order.
     fn hooks(&self, parts: &Triggered) -> Result<Hooks, SqlError> {
         let catalog = self.catalog();
         let as_replica = self.settings.decoded().replica;
@@ -283,7 +283,7 @@ impl Session {
         Ok(Hooks { event: parts.event, table: parts.table.clone(), schema, row_type, all })
     }
 
-    /// Triggers FOR EACH STATEMENT
+    /// Fires the BEFORE or AFTER triggers that are FOR EACH STATEMENT.
     async fn call_for_whole(
         &mut self,
         hooks: &Hooks,
@@ -297,7 +297,7 @@ impl Session {
         Ok(())
     }
 
-    /// BEFORE triggers, which may change the new row. `false`: the row stays as it is.
+    /// Fires the BEFORE ROW triggers, which may change the new row. Returns `false` if the row is to be skipped.
     async fn changed_before(
         &mut self,
         hooks: &Hooks,
@@ -324,7 +324,7 @@ impl Session {
         Ok(true)
     }
 
-    /// The rows of a write: see [`Triggered`]. Where several lead to one row of the table, the first one counts.
+    /// Finds and locks the rows of a write: see [`Triggered`]. If several match one target row, the first is used.
     async fn rows_for_triggers(&mut self, work: &Work<'_>, parts: &Triggered) -> Result<Vec<Vec<Datum>>, Failure> {
         let Work { whole, params, deadline } = *work;
         self.begin_statement()?;
@@ -352,12 +352,12 @@ impl Session {
         Ok(rows)
     }
 
-    /// A step has ended; what its functions asked for is carried out. Nobody but the write itself hears of it.
+    /// Ends one step and applies its deferred side effects, without output to the client.
     async fn keep_statement(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
         self.end_statement(deadline, &mut crate::own_statement::Nobody).await
     }
 
-    /// Writes rows that are there. Answers what the statement returns.
+    /// Writes the given rows. Returns the statement's result rows.
     async fn write_given(
         &mut self,
         work: &Work<'_>,
@@ -415,7 +415,7 @@ impl Session {
         Ok(done.ok_or_else(|| SqlError::internal("a write of given rows escalated"))?.into())
     }
 
-    /// ON CONFLICT DO UPDATE with triggers for UPDATE: a row at a time is inserted, or else the one that is in its way is changed.
+    /// Runs ON CONFLICT DO UPDATE with UPDATE triggers. Each row is inserted, or else the conflicting row is updated.
     async fn insert_or_update(
         &mut self,
         work: &Work<'_>,
@@ -441,7 +441,7 @@ impl Session {
                 }
                 let update = Statement::Update(Box::new(upsert.update(proposed.clone())));
                 let changed = Box::pin(self.change_rows(work, &update, false, inside)).await?;
-                // Without a condition of its own it finds no row only if that has gone meanwhile.
+                // Without a WHERE clause, the update matches no row only if the conflicting row has been deleted.
                 let is_done = !changed.is_empty() || upsert.may_keep();
                 returned.extend(changed);
                 if is_done {
@@ -453,7 +453,7 @@ impl Session {
         Ok(returned)
     }
 
-    /// What foreign keys do to rows of tables with triggers, before those go that they refer to.
+    /// Runs foreign key actions on tables with triggers, before the referenced rows are deleted.
     async fn follow_keys(
         &mut self,
         parts: &Triggered,
@@ -501,7 +501,7 @@ impl Session {
         Ok(())
     }
 
-    /// Calls one trigger, if its condition holds. Answers the row that it returns.
+    /// Fires one trigger if its WHEN condition holds. Returns the resulting row.
     async fn call_trigger(
         &mut self,
         hooks: &Hooks,
@@ -525,7 +525,7 @@ impl Session {
         })
     }
 
-    /// `None`: it was not called.
+    /// Runs the trigger's function. Returns `None` if its WHEN condition does not hold.
     async fn call_in_scope(
         &mut self,
         hook: &Hook,
@@ -558,7 +558,7 @@ impl Session {
     }
 }
 
-/// What a trigger's function can name.
+/// Builds the variables of a trigger function: NEW, OLD and `TG_*`.
 fn scope(hooks: &Hooks, hook: &Hook, old: Option<Fields>, new: Option<Fields>) -> Scope {
     let mut scope = Scope::default();
     let trigger = &hook.trigger;
@@ -573,7 +573,7 @@ fn scope(hooks: &Hooks, hook: &Hook, old: Option<Fields>, new: Option<Fields>) -
     scope.declare(Variable::plain("tg_relid", TypeId::OID, Datum::Oid(hooks.table.oid.0)));
     scope.declare(Variable::plain("tg_nargs", TypeId::INT4, Datum::Int4(trigger.args.len() as i32)));
     let elements: Vec<Datum> = trigger.args.iter().map(|arg| Datum::text(arg.as_str())).collect();
-    // PostgreSQL counts them from 0.
+    // `TG_ARGV` is indexed from 0, as in PostgreSQL.
     let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as i32, 0)] };
     let args = Datum::Array(Arc::new(Array { element: TypeId::TEXT, dimensions, elements }));
     scope.declare(Variable::plain("tg_argv", TypeId::TEXT.array().unwrap_or(TypeId::TEXT), args));
@@ -586,7 +586,7 @@ fn scope(hooks: &Hooks, hook: &Hook, old: Option<Fields>, new: Option<Fields>) -
     scope
 }
 
-/// The row that a function has returned, as one of the table. 42804
+/// Converts a trigger function's result to a row of the table, or fails with 42804.
 fn returned_row(table: &Table, hook: &Hook, value: Value) -> Result<Fields, SqlError> {
     let wrong = || {
         let message = "returned row structure does not match the structure of the triggering table";

@@ -1,10 +1,11 @@
-//! Two-phase commit by name: PREPARE TRANSACTION, COMMIT PREPARED, ROLLBACK PREPARED.
+//! Two-phase commit: PREPARE TRANSACTION, COMMIT PREPARED and ROLLBACK PREPARED.
 //!
 //! ```text
-//!   session                          core                                      any session, any time later
-//!   BEGIN ... PREPARE TRANSACTION -> its locks and what it read stay behind -> COMMIT PREPARED, ROLLBACK PREPARED
+//!   session                          core                               any session, at any later time
+//!   BEGIN ... PREPARE TRANSACTION -> retains its locks and read set -> COMMIT PREPARED, ROLLBACK PREPARED
 //! ```
-//! What is prepared lives in the shard and among the catalog's rows (`cairn_sql_catalog::prepared`); here stand the names.
+//! The shard and the catalog (`cairn_sql_catalog::prepared`) store prepared transactions. This module maps their
+//! identifiers to them.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -29,19 +30,19 @@ use crate::far::is_undertaking;
 use crate::redact::redact;
 use crate::session::Session;
 
-/// Longest name of a prepared transaction in bytes, as in PostgreSQL.
+/// The maximum length of a transaction identifier in bytes, as in PostgreSQL.
 const GID_BYTES_MAX: usize = 199;
 
-/// Longest wait of a transaction over several tiers for the decision on another one.
+/// How long a distributed transaction waits for another one's outcome before it assumes a deadlock.
 const CIRCLE: Duration = Duration::from_secs(2);
 
-/// How long the log may wait for others before it is written for a decision that everybody knows.
+/// How long a distributed commit decision waits for other records before the log is flushed for it.
 const LINGER: Duration = Duration::from_millis(1);
 
-/// The setting that limits how many there are.
+/// The setting that limits the number of prepared transactions.
 const LIMIT: &str = "max_prepared_transactions";
 
-/// The prepared transactions of a server, by number. Queries on other threads read them, too.
+/// The prepared transactions of a server, by number. Analytical queries read them from other threads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PreparedTransactions(Arc<Mutex<BTreeMap<u32, PreparedTransaction>>>);
 
@@ -54,7 +55,7 @@ impl PreparedTransactions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Rows of `pg_prepared_xacts`.
+    /// Returns the rows of `pg_prepared_xacts`.
     pub(crate) fn rows(&self, catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
         let row = |(number, transaction): (&u32, &PreparedTransaction)| {
             let database = database_names(catalog, facts).find(|(oid, _)| oid.0 == transaction.database);
@@ -70,14 +71,14 @@ impl PreparedTransactions {
     }
 }
 
-/// What a session has promised to commit, and nobody has decided yet.
+/// A transaction that has been prepared but not yet resolved.
 pub(crate) struct Promise {
     pub(crate) number: u32,
-    /// From here on in the log it holds, whatever happens.
+    /// The log index that must be durable for the prepare to survive a crash.
     pub(crate) wait: LogIndex,
 }
 
-/// A name that is taken while its transaction is being prepared.
+/// Reserves an identifier while its transaction is being prepared.
 struct Reserved {
     core: Rc<Core>,
     number: u32,
@@ -92,7 +93,7 @@ impl Drop for Reserved {
     }
 }
 
-/// Advisory locks belong to a process: those of prepared transactions to one that cannot be.
+/// Returns the negative pseudo process ID that owns a prepared transaction's advisory locks.
 fn heir(number: u32) -> i32 {
     -1 - number as i32
 }
@@ -106,7 +107,7 @@ fn advisory_keys(transaction: &PreparedTransaction) -> impl Iterator<Item = (Key
 }
 
 impl Core {
-    /// Takes back what transactions hold that were prepared before the start.
+    /// Restores the advisory locks and in-doubt state of recovered prepared transactions.
     pub(crate) fn restore_promises(&self) {
         for (number, transaction) in self.prepared.table().iter() {
             for (key, mode) in advisory_keys(transaction) {
@@ -118,7 +119,8 @@ impl Core {
         }
     }
 
-    /// Decides a prepared transaction. It counts at once, and for good when the log is here.
+    /// Commits or aborts a prepared transaction. The decision is visible at once, and durable at the returned log
+    /// index.
     pub(crate) fn decide(self: &Rc<Self>, number: u32, decision: Decision) -> Result<LogIndex, TxnError> {
         let reshapes = self.prepared.table().get(&number).is_some_and(|one| one.reshapes);
         let reshaping = if reshapes && decision == Decision::Commit { self.reshape() } else { None };
@@ -153,7 +155,7 @@ impl Core {
         self.undertakings.doubts.remove(number);
         let index = commit.wait.unwrap_or(LogIndex::ZERO);
         if decision == Decision::Commit {
-            // Its client is answered before the log has the decision.
+            // The client may be acknowledged before the decision is durable.
             self.undertakings.decided.set(self.undertakings.decided.get().max(index));
             self.read_at_home_until(index);
         }
@@ -161,16 +163,15 @@ impl Core {
     }
 }
 
-/// A schema that counts when its transaction has committed.
+/// The catalog changes of a prepared transaction, which are published when it commits.
 pub(crate) struct Shape {
     catalog: Arc<Catalog>,
-    /// Sequences that it has changed: see [`Core::settle_sequences`].
+    /// The sequences that it has changed: see `settle_sequences`.
     sequences: Vec<(Oid, Oid)>,
 }
 
 impl Core {
-    /// A prepared transaction has changed a database's schema. `None`: it was prepared before the start, and the rows know.
-    /// The tables that a prepared transaction changes if it commits.
+    /// Returns the spaces of the tables that a prepared transaction changes if it commits.
     fn changed_by(&self, number: u32) -> Vec<SpaceId> {
         let place = prepared::place(number);
         let catalogs: Vec<_> = self.databases.borrow().values().map(|database| database.catalog()).collect();
@@ -178,6 +179,8 @@ impl Core {
         self.with_shard(|shard| spaces.filter(|space| shard.may_write(&place, *space)).collect())
     }
 
+    /// Publishes the catalog of a committed prepared transaction. Without `shape`, it was prepared before startup,
+    /// and the catalog is reloaded from storage.
     fn take_shape(&self, database: Oid, shape: Option<Shape>, commit: &Commit) {
         let Some(database) = self.databases.borrow().get(&database).cloned() else { return };
         let Some(Shape { catalog, sequences }) = shape else {
@@ -193,7 +196,7 @@ impl Core {
                     catalog.renew_version();
                     database.publish(catalog);
                 }
-                // The next start reads it.
+                // The next startup loads it.
                 Err(error) => self.with_shard(|shard| shard.poison(format!("the catalog cannot be read: {error}"))),
             }
             return;
@@ -207,7 +210,7 @@ impl Core {
 }
 
 impl Session {
-    /// PREPARE TRANSACTION. Answers the command tag: a failed block is rolled back.
+    /// Executes PREPARE TRANSACTION and returns the command tag, which is ROLLBACK for a failed block.
     pub(crate) async fn prepare_transaction(
         &mut self,
         gid: &str,
@@ -223,7 +226,7 @@ impl Session {
         }
         let done = self.try_prepare(gid, client).await;
         if done.is_err() {
-            // What fails here has no block to return to.
+            // A failed PREPARE TRANSACTION ends the block.
             self.abort(client);
         }
         done.map(|()| "PREPARE TRANSACTION")
@@ -237,7 +240,7 @@ impl Session {
         self.wait_durable(promise.wait).await
     }
 
-    /// Looks at what was put off until the end.
+    /// Checks the deferred constraints.
     pub(crate) async fn settle_deferred(&mut self) -> Result<(), SqlError> {
         if self.state.active_ref().is_some_and(|active| active.deferrals.next_due(true).is_some()) {
             let settled = self.settle_constraints(true, self.deadline()).await;
@@ -246,7 +249,8 @@ impl Session {
         Ok(())
     }
 
-    /// Prepares the running transaction, with its parts on these other clusters. It holds once the log has it.
+    /// Prepares the running transaction, whose participants are on the replica sets `clusters`. The caller must wait
+    /// for durability.
     pub(crate) async fn promise(&mut self, gid: &str, clusters: Vec<String>) -> Result<Promise, SqlError> {
         let is_decided_elsewhere = is_undertaking(gid) && clusters.is_empty();
         let mut reserved = self.reserve(gid, clusters)?;
@@ -269,7 +273,7 @@ impl Session {
         };
         let commit = match core.with_shard(|shard| shard.prepare(txn, proposal)) {
             Ok(commit) => commit,
-            // Two that wait for each other on two clusters would do so for ever.
+            // Use a timeout, because two transactions could wait for each other on two replica sets.
             Err(error) if is_undertaking(gid) => {
                 let limit = core.moment() + CIRCLE;
                 let ended = self.not_committed(error, Some(self.deadline().map_or(limit, |own| own.min(limit)))).await;
@@ -295,7 +299,8 @@ impl Session {
         Ok(Promise { number, wait: commit.wait.unwrap_or(LogIndex::ZERO).max(wait) })
     }
 
-    /// 0A000 for what a transaction cannot leave behind. `ends_itself`: it is one over several clusters, and soon decided.
+    /// Fails with 0A000 if the transaction has state that cannot be prepared. `ends_itself` marks a distributed
+    /// transaction, which Cairn resolves promptly.
     pub(crate) fn check_preparable(&mut self, ends_itself: bool) -> Result<(), SqlError> {
         if !self.talk.is_empty() {
             return Err(cannot("has executed LISTEN, UNLISTEN, or NOTIFY"));
@@ -319,14 +324,14 @@ impl Session {
         self.advisory_locks_to_leave().map(drop)
     }
 
-    /// Takes a name.
+    /// Reserves a transaction identifier.
     fn reserve(&self, gid: &str, clusters: Vec<String>) -> Result<Reserved, SqlError> {
         if gid.len() > GID_BYTES_MAX {
             let message = format!("transaction identifier \"{gid}\" is too long");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         let most: usize = self.settings.get(LIMIT)?.parse().unwrap_or(0);
-        // Those of several clusters end by themselves: the limit is for the others.
+        // Distributed transactions are resolved automatically, so the limit does not apply to them.
         let ends_itself = is_undertaking(gid);
         if most == 0 && !ends_itself {
             let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "prepared transactions are disabled");
@@ -374,7 +379,7 @@ impl Session {
         }
     }
 
-    /// COMMIT PREPARED, ROLLBACK PREPARED
+    /// Executes COMMIT PREPARED or ROLLBACK PREPARED.
     pub(crate) async fn decide_prepared(
         &mut self,
         gid: &str,
@@ -410,7 +415,7 @@ impl Session {
         }
         let holder = core.with_shard(|shard| shard.prepared_txn(&prepared::place(number)));
         let wait = core.decide(number, decision).map_err(|error| match error {
-            // Its name is taken, but it is still being prepared.
+            // The identifier is reserved, but the transaction is still being prepared.
             TxnError::NotPrepared => {
                 let message = format!("prepared transaction with identifier \"{gid}\" is busy");
                 SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
@@ -421,7 +426,8 @@ impl Session {
             core.release(holder).await;
         }
         match is_undertaking(gid) && decision == Decision::Commit {
-            // All have promised: whoever forgets it is told again. The log is written soon, as a rule for somebody else's sake, too.
+            // All participants have prepared, so a lost decision is recovered and need not be awaited. The log is
+            // flushed shortly, usually together with another commit.
             true => drop(tokio::task::spawn_local(async move {
                 core.pause(LINGER).await;
                 core.services.kick();
@@ -431,7 +437,7 @@ impl Session {
         Ok(command)
     }
 
-    /// A commit was not carried out. If it only meets a prepared transaction, it waits for the decision and goes on.
+    /// Handles a failed commit. If it only conflicts with a prepared transaction, waits for that outcome and retries.
     pub(crate) async fn not_committed(
         &mut self,
         mut error: TxnError,

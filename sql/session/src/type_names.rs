@@ -1,5 +1,5 @@
-//! Names of users' types in what leaves the session: messages and plans are written where no catalog is in sight, and call such a type by
-//! its number ([`cairn_sql_types::user::MARK`]).
+//! Resolution of user-defined type names in messages and plans. Code without catalog access writes such a type as
+//! [`cairn_sql_types::user::MARK`] and its OID, and the session substitutes the name.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use cairn_sql_types::user::MARK;
 use crate::session::Session;
 
 impl Session {
-    /// The text with names.
+    /// Replaces the type markers in a text with names.
     pub(crate) fn with_type_names<'t>(&self, text: &'t str) -> Cow<'t, str> {
         if !text.contains(MARK) {
             return Cow::Borrowed(text);
@@ -19,7 +19,7 @@ impl Session {
         Cow::Owned(catalog.with_type_names(text, &path).into_owned())
     }
 
-    /// The error as the client shall see it. To be asked while the transaction that failed still has its catalog.
+    /// Replaces the type markers in an error. Call it while the failed transaction still has its catalog.
     pub fn named_error<'e>(&self, error: &'e SqlError) -> Cow<'e, SqlError> {
         let fields = error.fields();
         let texts = [Some(&fields.message), fields.detail.as_ref(), fields.hint.as_ref(), fields.context.as_ref()];

@@ -1,4 +1,4 @@
-//! Statements about the session itself.
+//! Dispatch of utility statements, and execution of SET, SHOW, PREPARE, DISCARD, VACUUM and LOCK.
 
 use std::rc::Rc;
 use std::time::Instant;
@@ -197,7 +197,8 @@ impl Session {
         Ok(())
     }
 
-    /// SET of a list of words. `transaction_isolation` and its kin are modes of the transaction.
+    /// Executes SET with a list of values. `transaction_isolation` and `transaction_read_only` change the transaction's
+    /// modes.
     fn set_words(
         &mut self,
         name: &str,
@@ -258,7 +259,7 @@ impl Session {
         }
     }
 
-    /// Rows that the session itself has made.
+    /// Sends rows that the session has built itself.
     pub(crate) fn answer(
         &mut self,
         columns: &[OutputColumn],
@@ -286,12 +287,12 @@ impl Session {
         Ok(())
     }
 
-    /// What the client sent when it sent this statement.
+    /// Returns the whole query text that contained this statement.
     pub(crate) fn source_of(&self, prepared: &Prepared) -> Rc<str> {
         self.presence.whole_query().map_or_else(|| prepared.text.clone(), Into::into)
     }
 
-    /// The values that EXECUTE gives to the parameters.
+    /// Evaluates the arguments of EXECUTE.
     fn execute_arguments(
         &mut self,
         name: &str,
@@ -301,7 +302,7 @@ impl Session {
     ) -> Result<Vec<Datum>, SqlError> {
         let statement = self.statement(name)?;
         if statement.params.is_empty() {
-            // PostgreSQL does not look at them.
+            // PostgreSQL ignores the arguments in this case.
             return Ok(Vec::new());
         }
         if args.len() != statement.params.len() {
@@ -313,7 +314,7 @@ impl Session {
         self.with_eval(|context| {
             let value = |((expr, ty), position): ((&Expr, &Type), &u32)| {
                 let value = cairn_sql_short::eval_constant(expr, *ty, params, context);
-                // Only a literal is read while it is bound, so only its error has a place.
+                // PostgreSQL parses only literals at bind time, so only their errors have a position.
                 let value =
                     value.map_err(|error| if matches!(expr, Expr::Const(..)) { error.at(*position) } else { error })?;
                 in_domain(context, *ty, value)
@@ -346,7 +347,7 @@ impl Session {
         match what {
             Discard::All => {
                 self.check_outside_block("DISCARD ALL", wish)?;
-                // The settings' return is a change that a failure afterwards must not take back.
+                // A later failure must not undo the reset of the settings.
                 self.ensure_transaction(None)?;
                 self.statements.clear();
                 self.portals.clear();
@@ -374,7 +375,8 @@ impl Session {
         }
     }
 
-    /// VACUUM collects versions that nobody can see any more. ANALYZE has nothing to refresh: engines count as they go.
+    /// Executes VACUUM, which removes dead row versions. ANALYZE does nothing, because the engines maintain their own
+    /// counts.
     async fn vacuum(&mut self, vacuum: bool, wish: Wish<'_>, deadline: Option<Instant>) -> Result<Completed, Failure> {
         if !vacuum {
             return Ok(Completed::tag("ANALYZE"));
@@ -404,7 +406,7 @@ impl Session {
             TableLock::OneAtATime => LockMode::NoKeyUpdate,
             TableLock::Exclusive => LockMode::Update,
         };
-        // Whoever is waited for may give a name to another table.
+        // Rebind after a wait, because a name may then mean another table.
         loop {
             prepared = self.current(prepared).await?;
             let Some(Bound::Utility(utility)) = prepared.statement() else { unreachable!("called for LOCK TABLE") };
@@ -425,7 +427,7 @@ impl Session {
         }
     }
 
-    /// Takes a table for this transaction alone.
+    /// Takes a table's exclusive lock.
     pub(crate) async fn lock_table(
         &mut self,
         table: &Table,
@@ -435,7 +437,7 @@ impl Session {
         self.lock_table_as(table.oid, LockMode::Update, wait, deadline, Self::restart_statement).await
     }
 
-    /// Takes the lock of a table. `begin_again` lets the statement see what others have done while it waited.
+    /// Locks a table in `mode`. After a wait, `begin_again` lets the statement see the commits made in the meantime.
     pub(crate) async fn lock_table_as(
         &mut self,
         table: Oid,
@@ -457,7 +459,7 @@ impl Session {
     }
 }
 
-/// Is it of use only where other statements follow in the transaction? Several in one text are block enough for it.
+/// Returns whether the statement needs a transaction block. Several statements in one Query message count as one.
 fn wants_block(utility: &Utility) -> bool {
     matches!(
         utility,
@@ -469,7 +471,7 @@ fn wants_block(utility: &Utility) -> bool {
     )
 }
 
-/// The words of SET as one value.
+/// Joins the values of SET into one string.
 pub(crate) fn joined(name: &str, words: &[String]) -> Result<String, SqlError> {
     const LISTS: &[&str] = &["search_path", "datestyle", "temp_tablespaces", "wal_consistency_checking"];
     let is_list = || LISTS.contains(&name.to_lowercase().as_str()) || name.ends_with("preload_libraries");
@@ -478,13 +480,13 @@ pub(crate) fn joined(name: &str, words: &[String]) -> Result<String, SqlError> {
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     Ok(match name {
-        // A list of names: what was quoted stays so.
+        // Quote the schema names, so that the list can be parsed again.
         "search_path" => words.iter().map(|word| quote_ident(word)).collect::<Vec<_>>().join(", "),
         _ => words.join(", "),
     })
 }
 
-/// An error inside a part of the text that begins `offset` characters into it.
+/// Adjusts the position of an error in a fragment that starts `offset` characters into the text.
 fn moved(mut error: SqlError, offset: u32) -> SqlError {
     let fields = error.fields_mut();
     fields.position = fields.position.map(|position| position + offset);

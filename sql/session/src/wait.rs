@@ -1,5 +1,5 @@
-//! Waiting on the core: for a row lock, for durability, for an engine to catch up. One place where events of the
-//! [`Shard`](cairn_txn::Shard) wake the sessions that wait for them.
+//! Wait queues of a core. Events from the [`Shard`](cairn_txn::Shard) wake the sessions that wait for a lock, for
+//! durability, or for an engine to apply the log.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -32,22 +32,22 @@ struct State {
     locks: FxHashMap<Ticket, LockWaiter>,
     durable: Level,
     applied: Level,
-    /// Some engine has applied something.
+    /// Signals that an engine has applied a record.
     progress: Rc<Notify>,
     poisoned: bool,
-    /// Commits that wait outlive the shard: others know what became of them.
+    /// Whether pending commits keep waiting after the shard has stopped, until their outcome is reported.
     told_later: bool,
-    /// Nothing from here on ever happened.
+    /// The first log index that is known not to have committed.
     never: Option<LogIndex>,
 }
 
-/// A log position that rises, and who waits for it to reach theirs.
+/// A monotonic log index, and the tasks that wait for it to advance.
 #[derive(Debug, Default)]
 struct Level {
     reached: LogIndex,
     waiting: BTreeMap<(LogIndex, u64), Waker>,
     next: u64,
-    /// It rises no more.
+    /// Whether the index will never advance again.
     ended: bool,
 }
 
@@ -70,7 +70,7 @@ impl Level {
 pub(crate) struct Waits(Rc<RefCell<State>>);
 
 impl Waits {
-    /// Passes on what happened.
+    /// Wakes the waiters for these events.
     pub(crate) fn deliver(&self, events: impl IntoIterator<Item = Event>) {
         let mut state = self.0.borrow_mut();
         for event in events {
@@ -87,13 +87,14 @@ impl Waits {
         }
     }
 
-    /// Waits for a lock. Dropping the future forgets the wait here; the caller also cancels it in the shard.
+    /// Waits for a lock. Dropping the future unregisters the waiter, but the caller must also cancel the wait in the
+    /// shard.
     pub(crate) fn lock(&self, ticket: Ticket) -> LockWait {
         self.0.borrow_mut().locks.entry(ticket).or_insert(LockWaiter::Waiting(None));
         LockWait { state: self.0.clone(), ticket }
     }
 
-    /// Waits until everything up to `index` is durable, or will never be, or nobody can tell.
+    /// Waits until `index` is durable, is known to be lost, or has an unknown outcome.
     pub(crate) async fn durable(&self, index: LogIndex) -> Fate {
         let wait = LevelWait { state: self.0.clone(), index, level: |state| &mut state.durable, key: None };
         match wait.await {
@@ -103,17 +104,18 @@ impl Waits {
         }
     }
 
-    /// Everything up to here is durable.
+    /// Returns the durable log index.
     pub(crate) fn durable_now(&self) -> LogIndex {
         self.0.borrow().durable.reached
     }
 
-    /// From now on commits go on waiting when the shard has stopped, until [`Self::settle`].
+    /// Keeps pending commits waiting when the shard stops, until [`Self::settle`] is called.
     pub(crate) fn tell_later(&self) {
         self.0.borrow_mut().told_later = true;
     }
 
-    /// The shard has stopped, and this became of a commit: of everything before it, too, if it happened; else of everything behind it.
+    /// Reports a commit's outcome after the shard has stopped. Success also applies to all earlier commits, and any
+    /// other outcome to all later ones.
     pub(crate) fn settle(&self, index: LogIndex, fate: Fate) {
         let mut state = self.0.borrow_mut();
         if fate == Fate::Happened {
@@ -124,14 +126,14 @@ impl Waits {
         }
     }
 
-    /// Waits until everything up to `index` is applied by all engines; `false`: the log failed first.
+    /// Waits until all engines have applied the log up to `index`. Yields `false` if the log fails first.
     pub(crate) fn applied(&self, index: LogIndex) -> LevelWait {
         LevelWait { state: self.0.clone(), index, level: |state| &mut state.applied, key: None }
     }
 }
 
 impl Waits {
-    /// Waits until some engine has applied something.
+    /// Waits until any engine has applied a record.
     pub(crate) async fn progress(&self) {
         let progress = self.0.borrow().progress.clone();
         progress.notified().await;
@@ -139,7 +141,7 @@ impl Waits {
 }
 
 impl State {
-    /// Nobody waits for a ticket that is not entered: its statement was cancelled.
+    /// Completes a lock wait. An unregistered ticket belongs to a cancelled statement and is ignored.
     fn end(&mut self, ticket: Ticket, outcome: LockOutcome) {
         let Some(waiter) = self.locks.get_mut(&ticket) else { return };
         if let LockWaiter::Waiting(Some(waker)) = std::mem::replace(waiter, LockWaiter::Ended(outcome)) {

@@ -1,4 +1,5 @@
-//! INSERT, UPDATE, DELETE, MERGE: always carried out on the core; where finding the rows needs it, analytics finds them first.
+//! Execution of INSERT, UPDATE, DELETE and MERGE. Writes always run on the core, but the analytics executor may find
+//! their rows first.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,15 +25,15 @@ use crate::stages::part;
 use crate::statement_calls;
 use crate::tag::Tag;
 
-/// Rows that a write takes at most before others may have the core.
+/// The maximum number of rows written before the session yields the core.
 const ROWS_PER_TURN: usize = 1024;
 
-/// How a write is tried.
+/// Options for one attempt at a write.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Manner {
-    /// All at once? Rows that are held for a portal belong to one attempt.
+    /// Whether to run without yielding, because rows buffered for a portal must come from one attempt.
     pub(crate) whole: bool,
-    /// Can it be planned again, so that analytics finds its rows?
+    /// Whether the write can be replanned so that the analytics executor finds its rows.
     pub(crate) escalates: bool,
 }
 
@@ -77,7 +78,7 @@ impl Session {
                 whole: returns && wish.rows_max.is_some(),
                 escalates: !away && *prepared.is_found_away.get_or_init(|| can_find_away(&prepared)),
             };
-            // Up to here the answer stays when the write goes on.
+            // The output up to this mark is retained when the write resumes.
             let mut kept = begin;
             let attempt = |session: &mut Self, rows: &[Vec<Datum>]| {
                 client.rewind(if session.scratch.goes_on() { kept } else { begin });
@@ -108,7 +109,8 @@ impl Session {
         Ok(Completed::Tag(tag(&prepared, count)?))
     }
 
-    /// The write with values in the place of ON CONFLICT's subqueries, which analytics computes first. `None`: it has none.
+    /// Evaluates the subqueries of ON CONFLICT and returns the write with their values substituted, or `None` if it has
+    /// none.
     pub(crate) async fn conflict_settled(
         &mut self,
         prepared: &Prepared,
@@ -149,7 +151,7 @@ impl Session {
         Ok(Some(part(prepared, statement)?))
     }
 
-    /// A write whose RETURNING the core does not compute: the rest of the statement reads what it returned.
+    /// Runs a write whose RETURNING list the core cannot evaluate, as a stage followed by a query over its rows.
     pub(crate) async fn write_and_read(
         &mut self,
         prepared: &Prepared,
@@ -166,7 +168,7 @@ impl Session {
         self.finish_write(prepared, held.rows.len() as u64, held, wish, deadline, client).await
     }
 
-    /// Ends a write of so many rows, whose answer to RETURNING is at hand.
+    /// Completes a write of `count` rows by sending its buffered RETURNING rows.
     pub(crate) async fn finish_write(
         &mut self,
         prepared: &Prepared,
@@ -186,8 +188,8 @@ impl Session {
         Ok(Completed::Tag(tag(prepared, count)?))
     }
 
-    /// Tries a write until it is done, however often it must wait. `None`: it was taken back, and analytics has to find its rows.
-    /// Rows that analytics found are found again when the statement's snapshot has moved since.
+    /// Retries a write until it completes. Returns `None` if it was rolled back and the analytics executor must find
+    /// its rows. Such rows are found again if the statement's snapshot has changed.
     pub(crate) async fn carry_out<T>(
         &mut self,
         plan: &ShortPlan,
@@ -203,7 +205,7 @@ impl Session {
         self.carry_out_for(found, plan, prepared, params, deadline, attempt).await
     }
 
-    /// The same for rows that are there.
+    /// Retries a write until it completes, starting with rows that were already found.
     pub(crate) async fn carry_out_for<T>(
         &mut self,
         mut found: Found,
@@ -236,7 +238,8 @@ impl Session {
             if self.goes_on_after(stop, deadline).await? {
                 continue;
             }
-            // A call has made the turns before it final, or its answer has gone with its turn.
+            // A nested call has made earlier time slices final, or its result was discarded with its slice, so a
+            // restart is unsafe.
             if has_paused && self.aside.calls.any() {
                 return Err(statement_calls::changed().into());
             }
@@ -251,7 +254,8 @@ impl Session {
         }
     }
 
-    /// Does what a stopped write waits for. `true`: it goes on where it was; otherwise it was taken back whole.
+    /// Resolves the condition that stopped a write. Returns `true` if it can resume, and `false` if it was rolled back
+    /// entirely.
     async fn goes_on_after(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<bool, Failure> {
         if !self.scratch.goes_on() {
             self.pause(stop, deadline).await?;
@@ -290,13 +294,13 @@ impl Session {
         if let Some(apart) = apart {
             rows = self.with_core_calls(&apart, rows, prepared, params, deadline).await?;
         }
-        // What was read counts, also when a turn of the write is taken back.
+        // Retain the reads, even if a time slice of the write is rolled back.
         self.keep_progress();
         Ok(Found { rows, reads })
     }
 
-    /// After a restart, which forgot the statement's reads: are the rows those of the present snapshot? Then their reads
-    /// count again.
+    /// Returns whether the found rows are still valid for the current snapshot. If so, restores their reads, which the
+    /// restart discarded.
     fn still_found(&mut self, found: &Found) -> bool {
         match &found.reads {
             None => true,
@@ -314,7 +318,7 @@ impl Session {
     }
 }
 
-/// The rows that a write's query yielded; with what was read at which snapshot, where there is a query.
+/// The input rows of a write, with the read log and snapshot of the query that found them, if any.
 #[derive(Default)]
 pub(crate) struct Found {
     rows: Vec<Vec<Datum>>,
@@ -322,14 +326,14 @@ pub(crate) struct Found {
 }
 
 impl Found {
-    /// Rows that no query of the write has found.
+    /// Wraps rows that the caller supplies.
     pub(crate) fn given(rows: Vec<Vec<Datum>>) -> Self {
         Self { rows, reads: None }
     }
 }
 
-/// Can analytics find the rows of this write, if there are too many for the core? Where the core has to call something for each of
-/// them, only if that can be taken apart.
+/// Returns whether the analytics executor can find the rows of this write. With core-only calls, it can only if they
+/// can be split from the query.
 fn can_find_away(prepared: &Prepared) -> bool {
     match (&prepared.bound, prepared.statement()) {
         (Some(bound), _) if !bound.flags.on_core => true,
@@ -341,7 +345,7 @@ fn can_find_away(prepared: &Prepared) -> bool {
     }
 }
 
-/// One try of a write, or its next turn.
+/// Runs one attempt at a write, or its next time slice.
 pub(crate) fn execute(
     plan: &ShortPlan,
     exec: &mut ExecContext<'_>,

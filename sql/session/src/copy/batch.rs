@@ -1,4 +1,4 @@
-//! Rows of COPY FROM on their way into the table.
+//! Batched inserts for COPY FROM.
 
 use std::ops::Range;
 use std::time::Instant;
@@ -11,7 +11,7 @@ use super::{Target, excerpt};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Rows that are written together, and the lines they came from: number and place.
+/// Rows that are inserted together, with the number and byte range of each input line.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) rows: Vec<Vec<Datum>>,
@@ -19,8 +19,8 @@ pub(super) struct Batch {
 }
 
 impl Session {
-    /// Writes rows; each batch is its own restartable stretch of the statement, so that a wait does not lose the lines
-    /// before it. `text` answers a line, for messages.
+    /// Inserts a batch. Each batch restarts separately, so that a wait does not lose earlier lines. `text` returns an
+    /// input line for error messages.
     pub(super) async fn insert_batch(
         &mut self,
         target: &mut Target,
@@ -53,7 +53,7 @@ impl Session {
         Ok(self.send_ahead(deadline).await?)
     }
 
-    /// Says in which line a row is that breaks a constraint: found by writing the batch again, row by row.
+    /// Adds the offending input line to a constraint error. Finds it by inserting the batch again, row by row.
     fn place_error(
         &mut self,
         error: SqlError,
@@ -61,7 +61,7 @@ impl Session {
         batch: &Batch,
         text: impl Fn(&Range<usize>) -> Option<String>,
     ) -> SqlError {
-        // Foreign keys are looked at when all rows are there.
+        // Foreign keys are checked after all rows are inserted, so their errors have no line.
         let of_a_row = matches!(&error.state().0, b"23502" | b"23505" | b"23514" | b"22001" | b"54000");
         if !of_a_row || self.restart_statement().is_err() {
             return error;
@@ -69,7 +69,7 @@ impl Session {
         for (row, (line, place)) in batch.rows.iter().zip(&batch.lines) {
             let done = self.on_core(|exec, _| target.plan.insert(exec, std::slice::from_ref(row)), &[]);
             let Err(Stop::Error(error)) = done else { continue };
-            // The line is not shown where an index has found the error.
+            // The line's text is omitted for a unique violation.
             let text = text(place).filter(|_| error.state() != SqlState::UNIQUE_VIOLATION);
             return error.context(|| match text {
                 Some(text) => format!("{}: \"{}\"", target.place(*line), excerpt(&text)),

@@ -1,4 +1,4 @@
-//! COPY FROM in binary form. What asyncpg, pgx and psycopg send when they load rows.
+//! COPY FROM in binary format, which asyncpg, pgx and psycopg use for bulk loads.
 
 use std::time::Instant;
 
@@ -70,7 +70,7 @@ impl Session {
     }
 }
 
-/// The next row; `None`: no complete one is here.
+/// Decodes the next row. Returns `None` if no complete row is buffered.
 fn next_row(
     context: &EvalContext<'_>,
     reader: &mut RowReader,
@@ -85,7 +85,7 @@ fn next_row(
     let fields = match reader.next(target.types.len(), last) {
         Ok(Some(fields)) => fields,
         Ok(None) => return Ok(None),
-        // The head stands before all lines.
+        // An error in the file header has no line number.
         Err(bad) if line == 1 && bad.field.is_none() && !bad.error.fields().message.starts_with("row") => {
             return Err(bad.error);
         }

@@ -1,4 +1,4 @@
-//! COPY with a file of the server in place of the client. The file is read and written on the pool's threads.
+//! COPY to and from a server file. File I/O runs on the worker pool.
 
 use std::io;
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use crate::failure::Failure;
 use crate::session::Session;
 use crate::tag::Tag;
 
-/// Bytes that are read or written at once.
+/// The size of each read or write.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The file end of a COPY. What is not data goes to the client.
+/// A [`Client`] that redirects COPY data to or from a file, and forwards other messages to the real client.
 pub(super) struct FileEnd<'a, C> {
     client: &'a mut C,
     analytics: Arc<Analytics>,
     way: Option<Way>,
     buffer: Vec<u8>,
-    /// Why reading or writing has failed.
+    /// The error of a failed read or write.
     error: Option<SqlError>,
 }
 
@@ -34,7 +34,7 @@ enum Way {
 }
 
 impl<'a, C: Client> FileEnd<'a, C> {
-    /// `from`: the file is read.
+    /// Opens the file for reading if `from` is set, and creates it otherwise.
     pub(super) async fn open(session: &Session, path: &str, from: bool, client: &'a mut C) -> Result<Self, SqlError> {
         session.check_files()?;
         let (analytics, path) = (session.core.analytics.clone(), path.to_owned());
@@ -46,7 +46,7 @@ impl<'a, C: Client> FileEnd<'a, C> {
         Ok(Self { client, analytics, way: Some(way), buffer: Vec::new(), error: None })
     }
 
-    /// Ends a COPY that came to its end, or says why it did not.
+    /// Completes the file after a successful COPY. Otherwise returns the underlying error.
     pub(super) async fn finish(mut self, done: Result<Tag, Failure>) -> Result<Tag, Failure> {
         let tag = match done {
             Err(Failure::Io(error)) => return Err(self.error.map_or(Failure::Io(error), Failure::Sql)),
@@ -59,7 +59,7 @@ impl<'a, C: Client> FileEnd<'a, C> {
         Ok(tag)
     }
 
-    /// Does something with the file elsewhere. The session hears of an error in [`Self::finish`].
+    /// Runs a file operation on the worker pool. Stores any error for [`Self::finish`] to report.
     async fn elsewhere<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut Way) -> Result<T, SqlError> + Send + 'static,
@@ -82,7 +82,7 @@ impl<'a, C: Client> FileEnd<'a, C> {
 }
 
 impl Session {
-    /// 42501 where SQL has nothing to do with the server's files.
+    /// Fails with 42501 if the session may not access server files.
     pub(crate) fn check_files(&self) -> Result<(), SqlError> {
         match self.core.config.files && !self.files_denied {
             true => Ok(()),

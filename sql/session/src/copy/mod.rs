@@ -34,9 +34,9 @@ mod out;
 mod parquet;
 mod room;
 
-/// Rows that are written before others may have the core.
+/// The number of rows inserted before the session yields the core.
 const BATCH_ROWS: usize = 250;
-/// Bytes of data that a message shows. PostgreSQL's `MAX_COPY_DATA_DISPLAY`.
+/// The maximum length of data quoted in an error, in bytes. PostgreSQL's `MAX_COPY_DATA_DISPLAY`.
 const EXCERPT_BYTES_MAX: usize = 100;
 
 impl Session {
@@ -49,7 +49,7 @@ impl Session {
     ) -> Result<Completed, Failure> {
         self.ensure_transaction(None)?;
         self.begin_statement()?;
-        // The statement as the catalog has it now: indexes may have come and gone while it waited for its tables.
+        // Use the statement as rebound after locking, because indexes may have changed during the wait.
         let prepared = self.claim_wherever(prepared.clone(), deadline).await?;
         Box::pin(self.begin_to_look(&prepared, false, deadline)).await?;
         if self.core.has_far_tiers() {
@@ -82,7 +82,7 @@ impl Session {
         Ok(Completed::Tag(tag))
     }
 
-    /// Copies from or to whoever stands for the client.
+    /// Copies from or to `client`, which may be a server file.
     async fn copy(
         &mut self,
         copy: &Copy,
@@ -91,7 +91,7 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<Tag, Failure> {
-        // Without ENCODING the data is in the client's.
+        // Without ENCODING, the data is in the client encoding.
         let own = Some(self.encoding()).filter(|own| !own.is_plain());
         let format = CopyFormat { encoding: copy.format.encoding.or(own), ..copy.format.clone() };
         match &copy.source {
@@ -131,7 +131,7 @@ impl Session {
                     return Err(SqlError::new(SqlState::QUERY_CANCELED, reason).into());
                 }
             };
-            // After an error the client goes on sending until it hears of it; the connection ignores that.
+            // After an error the client keeps sending until it receives the error. The connection discards that data.
             copied += self.copy_lines(&mut reader, last, &mut header, target, format, deadline).await?;
             if last {
                 return Ok(Tag::rows("COPY", copied - target.left_out));
@@ -165,7 +165,7 @@ impl Session {
                 let row = match row {
                     Ok(row) => row,
                     Err(error) => {
-                        // Rows before the one that is wrong come first: one of them may be wrong, too.
+                        // Insert the preceding rows first, because an error in one of them takes precedence.
                         self.insert_batch(target, &batch, |place| Some(reader.text(place.clone())), deadline).await?;
                         return Err(error.into());
                     }
@@ -215,7 +215,7 @@ impl Session {
     }
 }
 
-/// Where COPY FROM writes.
+/// The destination of COPY FROM.
 struct Target {
     table: Arc<Table>,
     types: Vec<Type>,
@@ -223,7 +223,7 @@ struct Target {
     columns: Vec<usize>,
     filter: Option<(RelId, Expr)>,
     room: Room,
-    /// Rows that triggers have left out.
+    /// The number of rows that triggers have skipped.
     left_out: u64,
 }
 
@@ -236,7 +236,7 @@ impl Target {
         &self.column(at).name
     }
 
-    /// A place in the data, as PostgreSQL's errors give it.
+    /// Formats an input position as in PostgreSQL's error context.
     fn place(&self, line: u64) -> String {
         format!("COPY {}, line {line}", self.table.name)
     }
@@ -270,17 +270,17 @@ impl Session {
     }
 }
 
-/// An error about the whole line that was read last.
+/// Adds the last input line to an error as context.
 fn in_line(error: SqlError, target: &Target, reader: &LineReader) -> SqlError {
     error.context(|| format!("{}: \"{}\"", target.place(reader.line()), excerpt(&reader.text(reader.place()))))
 }
 
-/// A field as a value of its column's type, its length included.
+/// Parses a field as a value of its column's type, and applies the type modifier.
 fn given(context: &EvalContext<'_>, ty: Type, text: &str) -> Result<Datum, SqlError> {
     input(context, ty, text).and_then(|value| coerce_length(value, ty, false))
 }
 
-/// The beginning of a long value or line: as much as a message shows.
+/// Truncates a value or line for an error message.
 fn excerpt(text: &str) -> Cow<'_, str> {
     match text.len() <= EXCERPT_BYTES_MAX {
         true => Cow::Borrowed(text),

@@ -47,10 +47,10 @@ impl Session {
         client.copy_out(columns.len(), if format.binary { Format::Binary } else { Format::Text });
         let mut out = Vec::new();
         if format.binary {
-            // It leaves in one message with the first row: drivers count on it.
+            // The header is sent in one message with the first row, because drivers rely on that.
             write_head(&mut out);
         } else if format.header {
-            // FORCE_QUOTE is for values.
+            // FORCE_QUOTE does not apply to the header.
             let plain = CopyFormat { force_quote: Vec::new(), ..format.clone() };
             write_line(&mut out, columns.iter().map(|column| Some(column.name.as_bytes())), &plain);
             client.copy_out_data(&recoded(&out, format)?);
@@ -114,7 +114,7 @@ impl Session {
     }
 }
 
-/// A line in the encoding of the data.
+/// Converts a line to the output encoding.
 fn recoded<'a>(line: &'a [u8], format: &CopyFormat) -> Result<Cow<'a, [u8]>, SqlError> {
     match format.encoding {
         Some(encoding) if !line.is_ascii() => {

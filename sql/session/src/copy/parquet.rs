@@ -1,4 +1,4 @@
-//! COPY with Parquet files. They are taken apart and put together on the pool's threads; the core has values.
+//! COPY in Parquet format. The worker pool encodes and decodes the files, so the core handles only datums.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,11 +21,11 @@ use crate::query::ROWS_AT_ONCE;
 use crate::session::Session;
 use crate::tag::Tag;
 
-/// Bytes that a client gets at once.
+/// The maximum size of one CopyData message.
 const PIECE_BYTES: usize = 256 << 10;
 
 impl Session {
-    /// Writes a query's rows as a Parquet file; how many there were.
+    /// Writes a query's rows as a Parquet file. Returns the row count.
     pub(super) async fn copy_out_parquet(
         &mut self,
         rows: &mut Rows,
@@ -128,7 +128,7 @@ impl Session {
                     }
                 }
                 copied += batch.rows.len() as u64;
-                // Rows before the one that is wrong come first: one of them may be wrong, too.
+                // Insert the preceding rows first, because an error in one of them takes precedence.
                 self.insert_batch(&mut target, &batch, |_| None, deadline).await?;
                 if let Some(error) = failed {
                     return Err(error.into());
@@ -139,7 +139,7 @@ impl Session {
     }
 }
 
-/// The file's columns and those of the table that they go to.
+/// Matches columns by name. Returns pairs of a file position and a table position.
 fn matched(
     table: &Table,
     columns: &[usize],
@@ -182,7 +182,7 @@ fn check_intervals(types: &[Type], target: &Target, path: &str) -> Result<(), Sq
         .hint("Multiply by the unit: INSERT INTO t SELECT n * interval '1 second' FROM read_parquet('file')."))
 }
 
-/// A row as the table takes it; `None`: WHERE does not want it. A value of another type is read from its text.
+/// Converts a row to the table's types, through text where the types differ. Returns `None` if WHERE rejects the row.
 fn taken<'a>(
     fields: impl Iterator<Item = (&'a Datum, &'a Type)>,
     target: &Target,

@@ -1,9 +1,10 @@
-//! COPY into an empty table of more than a transaction can keep in memory.
+//! Bulk load for a COPY into an empty table that exceeds the transaction's memory limit.
 //!
 //! ```text
-//!   t has spaces 7, 8     COPY: 256 MB ... now its rows are in 12, 13, which nobody else knows, and go ahead ... end: t has 12, 13
+//!   t has spaces 7, 8     at 256 MB: rows move to private spaces 12, 13 and are flushed     end: t has 12, 13
 //! ```
-//! Until then others may use the table as they like; from then on it is this transaction's alone, as after TRUNCATE.
+//! Other transactions can use the table until the switch. After it, this transaction holds the table's exclusive lock,
+//! as after TRUNCATE.
 
 use std::time::Instant;
 
@@ -19,16 +20,16 @@ use crate::ddl::{Work, stop};
 use crate::failure::{Failure, catalog_error, txn_error};
 use crate::session::Session;
 
-/// Parts of what a transaction may hold. When it holds four, it tries for the first time, and then after each: where nobody else uses the
-/// table.
+/// The transaction size limit is divided into this many parts. COPY first tries to switch spaces at `FIRST` parts and
+/// then after each further part, without waiting for the table lock.
 const PARTS: usize = 16;
 const FIRST: usize = 4;
-/// Now it is worth waiting for others.
+/// The number of parts from which COPY waits for the table lock.
 const HIGH: usize = 12;
 
-/// Where a COPY stands with this.
+/// The bulk-load state of one COPY.
 pub(super) struct Room {
-    /// At how many parts it tries next.
+    /// The number of parts at which to try next.
     next: usize,
     moved: Option<Moved>,
 }
@@ -40,7 +41,7 @@ impl Default for Room {
 }
 
 impl Session {
-    /// Looks after each batch whether the rows should go to new places.
+    /// Moves the rows to new spaces if the write set has become large. Called after each batch.
     pub(super) async fn find_room(&mut self, target: &mut Target, deadline: Option<Instant>) -> Result<(), Failure> {
         let active = self.state.active().expect("a transaction is running");
         let part = self.core.with_shard(|shard| shard.batch_bytes_max()) / PARTS;
@@ -53,7 +54,7 @@ impl Session {
             || active.txn.created(target.table.space)
             || active.txn.has_savepoints()
             || !self.sends_ahead();
-        // Whoever uses a table with rows is left alone.
+        // Do not lock a table that already has rows.
         if is_fixed || self.has_rows(&target.table, deadline).await? {
             return Ok(());
         }
@@ -71,7 +72,7 @@ impl Session {
         let moved = core.with_shard(|shard| fresh_spaces(shard, &mut active.txn, &target.table));
         let Some(moved) = moved.map_err(catalog_error)? else { return Ok(()) };
         if target.table.key == TableKey::RowId {
-            // The transaction has written rows: their counter is known.
+            // The transaction has inserted rows, so the row ID counter is loaded.
             let (old, new) = moved.spaces[0];
             let renamed = core.with_shard(|shard| core.row_ids.borrow_mut().rename(shard, &active.txn, old, new));
             renamed.map_err(|_| SqlError::internal("no row has been written"))?;
@@ -84,7 +85,7 @@ impl Session {
         Ok(())
     }
 
-    /// The table gets its new places.
+    /// Records the table's new spaces in the catalog, if COPY switched to them.
     pub(super) async fn keep_room(
         &mut self,
         target: &Target,
@@ -101,7 +102,7 @@ impl Session {
         self.change_catalog(deadline, client, temporary, &[change]).await.map(drop)
     }
 
-    /// Does a table have rows that are not this transaction's?
+    /// Returns whether the table has committed rows.
     async fn has_rows(&mut self, table: &Table, deadline: Option<Instant>) -> Result<bool, Failure> {
         loop {
             let first = self.core.with_shard(|shard| {

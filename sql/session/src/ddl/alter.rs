@@ -18,7 +18,7 @@ use super::{Outcome, Work, engine_options, stop};
 use crate::far::parts;
 
 impl Work<'_> {
-    /// One action of an ALTER TABLE.
+    /// Executes one action of ALTER TABLE.
     pub(super) fn alter_table(&mut self, oid: Oid, action: &AlterTable) -> Outcome {
         let table = self.table(oid)?;
         self.alter(&table, action)?;
@@ -29,13 +29,13 @@ impl Work<'_> {
         match action {
             AlterTable::Owner(owner) => self.hand_over(class::RELATION, table.oid, *owner),
             AlterTable::AddColumn { column, exists } => {
-                // That it exists was told when the statement was bound.
+                // The binder has already issued the IF NOT EXISTS notice.
                 if *exists {
                     return Ok(());
                 }
                 self.add_column(table, column)
             }
-            // What is missing was told when the statement was bound.
+            // The binder has already issued the IF EXISTS notice.
             AlterTable::DropColumn { column, cascade, .. } => match column {
                 Some(column) => self.drop_column(table, *column, *cascade),
                 None => Ok(()),
@@ -139,7 +139,7 @@ impl Work<'_> {
         };
         let mut changed = (**table).clone();
         if new.sequence.is_some() {
-            // Every row gets a number of its own.
+            // Each row gets its own sequence value.
             changed.columns.push(column);
             changed.layout = Table::layout_of(&changed.columns);
             let (table, from) = self.with_rows_anew(changed)?;
@@ -274,7 +274,8 @@ impl Work<'_> {
         self.move_rows(table, changed)
     }
 
-    /// The rows of a table on one cluster will find their places by its primary key, unless a constraint needs them together.
+    /// Shards a table on a single replica set by its primary key, unless a constraint requires its rows to stay
+    /// together.
     fn spread_by_key(&mut self, table: &Table) -> Result<(), Stop> {
         if !can_spread_by(table.primary_key(), table.indexes.iter().map(|index| &**index)) {
             return Ok(());
@@ -296,7 +297,7 @@ impl Work<'_> {
         Ok((*self.table(table.oid)?).clone())
     }
 
-    /// A table has moved: rows of others that foreign keys connect with its rows may be on other clusters now, or are here again.
+    /// Recomputes which foreign keys from and to a moved table cross replica sets.
     pub(crate) fn part_references(&mut self, moved: &Table) -> Result<(), Stop> {
         let mut tables: Vec<Oid> = moved.referenced_by.iter().map(|(other, _)| *other).collect();
         tables.push(moved.oid);
@@ -315,7 +316,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// SET TIER. `leaves`: the rows that are here have gone elsewhere.
+    /// Records the result of SET TIER. If `leaves` is set, the rows have moved away and the local spaces are emptied.
     pub(crate) fn set_tier(&mut self, moved: &Table, leaves: bool) -> Outcome {
         let mut moved = moved.clone();
         self.edit.mark_rewritten(&mut moved);
@@ -326,8 +327,8 @@ impl Work<'_> {
         Ok("ALTER TABLE".to_owned())
     }
 
-    /// Gives a table a new space for rows that are written anew with their keys, so that its indexes stay as they are. Answers where the
-    /// rows are now.
+    /// Gives a table a new space for a rewrite that preserves row keys, so that its indexes stay valid. Returns the
+    /// table and its old space.
     fn with_rows_anew(&mut self, mut table: Table) -> Result<(Arc<Table>, SpaceId), Stop> {
         let from = table.space;
         let options = engine_options(&table.engine, &table.options);
@@ -384,7 +385,8 @@ impl Work<'_> {
         Err(Stop::Error(SqlError::new(SqlState::UNDEFINED_OBJECT, message)))
     }
 
-    /// Views that show columns which only depend on the primary key that they group by.
+    /// Drops, with CASCADE, the views that rely on the primary key for a functional dependency in GROUP BY. Fails
+    /// without it.
     fn drop_views_by_key(&mut self, table: &Table, name: &str, cascade: bool) -> Result<(), Stop> {
         let object = format!("constraint {name} on table {}", table.name);
         let mut views = Dependents::default();
@@ -401,7 +403,7 @@ impl Work<'_> {
         }
     }
 
-    /// Foreign keys that need a key that goes.
+    /// Drops, with CASCADE, the foreign keys that depend on a dropped key. Fails without it.
     fn drop_references(&mut self, table: &Table, name: &str, columns: &[usize], cascade: bool) -> Result<(), Stop> {
         for (other, oid) in &table.referenced_by {
             let other = self.table(*other)?;

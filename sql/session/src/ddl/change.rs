@@ -1,12 +1,12 @@
-//! Carrying out a change: the catalog at once, the rows step by step.
+//! DDL execution. Each change edits the catalog at once, then processes the rows in steps.
 //!
 //! ```text
 //!   change 1: catalog -> task, task ...      change 2: catalog -> task ...      publish (at COMMIT)
 //!                        |step|step|step|
-//!                             ^    ^  others have the core; cancel and statement_timeout are heard
+//!                             ^    ^  yield the core; check for cancel and statement_timeout
 //! ```
-//! What a step asks for (a fetch, an engine that catches up) costs that step, not those before it. Only a lock that must be
-//! waited for takes the whole statement back.
+//! A wait for a block fetch or a busy engine repeats only the current step. Only a lock wait restarts the whole
+//! statement.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -30,7 +30,7 @@ use crate::host::SessionHost;
 use crate::prepared::Prepared;
 use crate::session::Session;
 
-/// What a statement has to say and to do when all of it has succeeded.
+/// The command tag, notices and sequence changes to apply once the whole statement has succeeded.
 #[derive(Default)]
 pub(crate) struct Changed {
     tag: String,
@@ -38,9 +38,9 @@ pub(crate) struct Changed {
     sequences: Vec<(Oid, Oid)>,
 }
 
-/// Why a try did not come to its end.
+/// The reason why an attempt did not complete.
 pub(crate) enum Setback {
-    /// Wait for this, then begin again.
+    /// Wait for this condition, then restart the statement.
     Again(Stop),
     Failed(Failure),
 }
@@ -61,9 +61,9 @@ impl From<SqlError> for Setback {
 }
 
 impl Session {
-    /// Runs the changes of one statement to their end, however often they must wait; then the transaction has a new private
-    /// catalog. Answers the last one's tag. `temporary`: nothing but the session's temporary objects changes, and the
-    /// transaction need not hold the catalog lock.
+    /// Runs the changes of one statement, retrying after waits, and gives the transaction a new private catalog.
+    /// Returns the last change's command tag. If `temporary` is set, only the session's temporary objects change and
+    /// the catalog lock is not required.
     pub(crate) async fn change_catalog(
         &mut self,
         deadline: Option<Instant>,
@@ -112,15 +112,15 @@ impl Session {
         Ok(all)
     }
 
-    /// The statement sees every row that others have committed to a table, or fails with 40001: the transaction's snapshot may be older than
-    /// its lock.
+    /// Ensures that the statement sees every committed row of a table, or fails with 40001. The transaction's snapshot
+    /// may be older than its table lock.
     pub(crate) fn see_all_rows(&mut self, table: Oid) -> Result<(), SqlError> {
-        // Others have written to the space that they know.
+        // Other transactions wrote to the space in the committed catalog.
         let Some(space) = self.database.catalog().table(table).map(|table| table.space) else { return Ok(()) };
         self.in_txn(|shard, txn| shard.see_all_of(txn, space)).map_err(txn_error)
     }
 
-    /// Changes the catalog. Never waits; answers what is left to do on rows.
+    /// Edits the catalog without waiting. Returns the tasks that remain to be run on rows.
     pub(crate) fn try_change(
         &mut self,
         temporary: bool,
@@ -175,7 +175,7 @@ impl Session {
         Ok((changed, tasks))
     }
 
-    /// Does a task step by step.
+    /// Runs a task in steps, yielding between them.
     pub(crate) async fn carry_out_task(&mut self, task: &Task, deadline: Option<Instant>) -> Result<(), Setback> {
         let mut place = Place::default();
         loop {
@@ -195,7 +195,7 @@ impl Session {
         }
     }
 
-    /// Writes what a query returns into a table that the transaction has just made, while it returns it. Answers how many rows there were.
+    /// Streams a query's rows into a table that the transaction has just created. Returns the row count.
     pub(super) async fn fill(
         &mut self,
         table: &Arc<Table>,

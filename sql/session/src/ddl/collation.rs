@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP COLLATION: rows of the catalog. Columns, domains, indexes and views keep a collation from going.
+//! CREATE, ALTER and DROP COLLATION. Columns, domains, indexes and views can depend on a collation.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use cairn_sql_types::{SqlError, TypeId};
 use super::depend::{Dependent, Dependents};
 use super::{Outcome, Work, stop};
 
-/// Tables with columns of these collations.
+/// Returns the tables whose columns or indexes use these collations.
 pub(super) fn tables_with(catalog: &Catalog, collations: &[Oid]) -> Vec<Arc<Table>> {
     let uses = |table: &&Arc<Table>| {
         let own = |collation: Option<u32>| collation.is_some_and(|own| collations.contains(&Oid(own)));
@@ -33,7 +33,7 @@ impl Work<'_> {
                 let readers = if changed { self.views_with_collations() } else { Vec::new() };
                 let oid = if changed { collation.oid } else { self.edit.new_oid().map_err(stop)?.0 };
                 self.edit.put_collation(Collation { oid, ..collation.clone() }).map_err(stop)?;
-                // A view's text names it.
+                // Views refer to a collation by name, so reject a change that breaks one.
                 if let Some(view) = readers.iter().find(|view| !self.binds(view)) {
                     let what = format!("{tag} while {} names it", self.described(view.oid));
                     return Err(Stop::Error(SqlError::unsupported(what)));
@@ -58,7 +58,7 @@ impl Work<'_> {
         }
     }
 
-    /// Views whose texts may name a collation.
+    /// Returns the views whose text may name a collation.
     fn views_with_collations(&self) -> Vec<Arc<View>> {
         let names = |view: &&Arc<View>| view.query.to_ascii_lowercase().contains("collate") && self.binds(view);
         self.catalog().stored_queries().filter(names).cloned().collect()
@@ -69,7 +69,8 @@ impl Work<'_> {
         name.unwrap_or_else(|| collation.0.to_string())
     }
 
-    /// Takes the collation out of the private catalog, and finds what needs it. Domains of schemas that go are found elsewhere.
+    /// Removes the collation from the private catalog and collects its dependents. Skips domains in `schemas`, which
+    /// are being dropped anyway.
     pub(super) fn add_collation_dependents(
         &mut self,
         collation: Oid,

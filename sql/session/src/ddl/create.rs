@@ -1,4 +1,4 @@
-//! CREATE.
+//! CREATE TABLE, SCHEMA, SEQUENCE and VIEW, and the renaming of relations.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -30,7 +30,7 @@ use crate::session::Session;
 
 impl Work<'_> {
     pub(super) fn create_table(&mut self, new: &CreateTable) -> Outcome {
-        // That it exists was told when the statement was bound.
+        // The binder has already issued the IF NOT EXISTS notice.
         if new.exists {
             return Ok("CREATE TABLE".to_owned());
         }
@@ -130,7 +130,7 @@ impl Work<'_> {
         Ok(table)
     }
 
-    /// A column, with the sequence of a serial one.
+    /// Builds a column, and creates the sequence of a serial or identity column.
     pub(super) fn new_column(
         &mut self,
         table: Oid,
@@ -140,7 +140,7 @@ impl Work<'_> {
     ) -> Result<Column, Stop> {
         let mut default = new.default.as_deref().map(Arc::from);
         if let Some(sequence) = &new.sequence {
-            // Its schema is the table's, unless SEQUENCE NAME says another.
+            // The sequence is in the table's schema, unless SEQUENCE NAME specifies another.
             let _ = schema;
             self.check_free(sequence.schema, &sequence.name)?;
             let owned = Sequence { owned_by: Some((table, position)), ..sequence.clone() };
@@ -200,7 +200,7 @@ impl Work<'_> {
         Ok("CREATE SCHEMA".to_owned())
     }
 
-    /// What the data side of DDL works on.
+    /// Returns the context for DDL work on rows.
     pub(super) fn data(&mut self) -> data::DataContext<'_> {
         data::DataContext {
             shard: self.edit.shard,
@@ -221,7 +221,8 @@ impl Work<'_> {
         Ok("CREATE SEQUENCE".to_owned())
     }
 
-    /// A sequence that begins at its start, whatever a sequence of a rolled back transaction with the same number did.
+    /// Creates a sequence at its start value, overriding any counter that an aborted transaction left under the same
+    /// OID.
     pub(super) fn new_sequence(&mut self, sequence: Sequence) -> Result<Oid, Stop> {
         self.add_own_schema(sequence.schema);
         let oid = self.edit.new_oid().map_err(stop)?;
@@ -230,7 +231,7 @@ impl Work<'_> {
         Ok(oid)
     }
 
-    /// The schema of temporary objects begins to exist with the first of them.
+    /// Creates the session's temporary schema with its first object.
     fn add_own_schema(&mut self, schema: Oid) {
         if schema == self.own_schema {
             self.edit.catalog.add_temporary_schema(schema);
@@ -247,7 +248,7 @@ impl Work<'_> {
                 self.edit.new_oid().map_err(stop)?
             }
         };
-        // A view that replaces another keeps what ALTER VIEW has said of its columns.
+        // CREATE OR REPLACE VIEW preserves the column defaults set by ALTER VIEW.
         let defaults = match self.catalog().relation_by_oid(oid) {
             Some(Relation::View(old)) => old.defaults.clone(),
             _ => Vec::new(),
@@ -301,7 +302,7 @@ impl Work<'_> {
 }
 
 impl Session {
-    /// CREATE TABLE AS: the table, then the query's rows into it.
+    /// Executes CREATE TABLE AS: creates the table, then inserts the query's rows.
     #[expect(clippy::too_many_arguments, reason = "the statement, and how it runs")]
     pub(super) async fn create_table_as(
         &mut self,

@@ -1,13 +1,13 @@
-//! What needs an object that goes: foreign keys, views, defaults. DROP refuses to go without it, DROP ... CASCADE takes it along.
+//! Dependency tracking for DROP. A dependent object makes DROP fail, and DROP ... CASCADE drops it too.
 //!
 //! ```text
-//! drop table t      constraint c on table child   depends on table t      CASCADE: the constraint goes
-//!                   view v                        depends on table t      CASCADE: the view goes, and
-//!                   view w                        depends on view v       what needs it
-//! drop sequence s   default value for column a    depends on sequence s   CASCADE: the default goes
+//! drop table t      constraint c on table child   depends on table t      CASCADE drops the constraint
+//!                   view v                        depends on table t      CASCADE drops the view
+//!                   view w                        depends on view v       and its dependents
+//! drop sequence s   default value for column a    depends on sequence s   CASCADE drops the default
 //! ```
 //!
-//! Views keep a list of the relations that they read; a view needs a column if it can't be bound without.
+//! A view stores the list of relations that it reads. It depends on a column if it cannot be bound without that column.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use cairn_sql_types::{SqlError, SqlState, TypeId};
 use super::drop::owned_sequences;
 use super::{Work, stop};
 
-/// An object that needs another one.
+/// An object that depends on another.
 #[derive(Clone, Debug)]
 pub(super) enum Dependent {
-    /// An object of a schema that goes; whoever drops the schema drops it.
+    /// A member of a dropped schema. DROP SCHEMA drops it itself.
     Member,
-    /// A foreign key: its table, itself.
+    /// A foreign key: the OIDs of its table and of the key.
     ForeignKey(Oid, Oid),
     /// A view.
     View(Oid),
@@ -34,31 +34,31 @@ pub(super) enum Dependent {
     Default(Oid, usize),
     /// An extension.
     Extension(Oid),
-    /// A collation, which has been taken out of the private catalog.
+    /// A collation that has already been removed from the private catalog.
     Collation,
-    /// A CHECK constraint: its table, itself.
+    /// A CHECK constraint: the OIDs of its table and of the constraint.
     Check(Oid, Oid),
-    /// An index without entries: its table, itself.
+    /// An index: the OIDs of its table and of the index.
     Index(Oid, Oid),
-    /// A column: generated from one that goes, or of a type that goes.
+    /// A column that is generated from a dropped column, or that has a dropped type or collation.
     Column(Oid, usize),
-    /// An object of CREATE STATISTICS: its table, itself.
+    /// A statistics object: the OIDs of its table and of the object.
     Statistics(Oid, Oid),
-    /// A trigger: its table, itself.
+    /// A trigger: the OIDs of its table and of the trigger.
     Trigger(Oid, Oid),
     /// A function.
     Routine(Oid),
-    /// A domain over a type that goes.
+    /// A domain over a dropped type, or a type in a dropped schema.
     Type(TypeId),
     /// An attribute of a composite type.
     Attribute(TypeId, Arc<str>),
 }
 
-/// Dependents in the order in which messages list them, each with its line.
+/// Dependent objects in message order, each with its DETAIL line.
 #[derive(Debug, Default)]
 pub(super) struct Dependents {
     pub(super) found: Vec<(Dependent, String)>,
-    /// What each line is about: `view v`.
+    /// The description of each dependent, such as `view v`.
     subjects: Vec<String>,
 }
 
@@ -69,7 +69,7 @@ impl Dependents {
         self.subjects.push(subject);
     }
 
-    /// The relations of a schema that goes. What belongs to a column is not told.
+    /// Adds the relations of a dropped schema. Sequences owned by columns are not listed.
     pub(super) fn add_members(&mut self, work: &Work<'_>, schema: &str, members: &[Oid]) {
         let owned = |oid: &Oid| work.catalog().sequence(*oid).is_some_and(|sequence| sequence.owned_by.is_some());
         for oid in members.iter().filter(|oid| !owned(oid)) {
@@ -77,7 +77,7 @@ impl Dependents {
         }
     }
 
-    /// The extensions of a schema that goes.
+    /// Adds the extensions of a dropped schema.
     pub(super) fn add_extensions(&mut self, work: &Work<'_>, schema: Oid, name: &str) {
         for extension in work.catalog().extensions().filter(|extension| extension.schema == schema) {
             let subject = format!("extension {}", extension.name);
@@ -85,12 +85,12 @@ impl Dependents {
         }
     }
 
-    /// A collation of a schema that goes.
+    /// Adds a collation of a dropped schema.
     pub(super) fn add_collation(&mut self, subject: String, schema: &str) {
         self.push(Dependent::Collation, subject, &format!("schema {schema}"));
     }
 
-    /// The statistics of a schema that goes.
+    /// Adds the statistics objects of a dropped schema.
     pub(super) fn add_statistics(&mut self, work: &Work<'_>, schema: Oid, name: &str) {
         for (table, own) in work.catalog().statistics().filter(|(_, own)| own.schema == schema.0) {
             let subject = format!("statistics object {}", own.name);
@@ -98,7 +98,7 @@ impl Dependents {
         }
     }
 
-    /// Takes over what was found elsewhere, but for what belongs to relations that go anyway.
+    /// Appends `other`, except for duplicates and parts of the relations in `going`, which are dropped anyway.
     pub(super) fn append_outside(&mut self, other: Dependents, going: &[Oid]) {
         for ((dependent, line), subject) in other.found.into_iter().zip(other.subjects) {
             let relation = match &dependent {
@@ -147,7 +147,7 @@ impl Dependents {
         self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::View(view) if *view == oid))
     }
 
-    /// 2BP01 `cannot drop <object> because other objects depend on it`.
+    /// Returns error 2BP01, `cannot drop <object> because other objects depend on it`.
     pub(super) fn refuse(&self, object: &str) -> Stop {
         let lines: Vec<&str> = self.found.iter().map(|(_, line)| line.as_str()).collect();
         let (object, them) = if object.is_empty() { ("desired object(s)", "them") } else { (object, "it") };
@@ -159,7 +159,7 @@ impl Dependents {
         )
     }
 
-    /// The notice of a CASCADE; `None`: nothing goes.
+    /// Returns the "drop cascades" notice, or `None` if there are no dependents.
     pub(super) fn notice(&self) -> Option<SqlError> {
         let lines: Vec<String> = self.subjects.iter().map(|subject| format!("drop cascades to {subject}")).collect();
         let notice = |message: &str| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
@@ -175,14 +175,14 @@ impl Dependents {
 }
 
 impl Work<'_> {
-    /// Everything outside `going` that needs one of these relations.
+    /// Returns the objects outside `going` that depend on a relation in it.
     pub(super) fn dependents(&self, going: &[Oid]) -> Dependents {
         let mut found = Dependents::default();
         self.add_dependents(going, &mut found);
         found
     }
 
-    /// The same, behind what was found before.
+    /// Appends the dependents of the relations in `going` to `found`.
     pub(super) fn add_dependents(&self, going: &[Oid], found: &mut Dependents) {
         let all: BTreeSet<Oid> = going.iter().copied().collect();
         for oid in going {
@@ -210,7 +210,7 @@ impl Work<'_> {
         }
     }
 
-    /// Everything that needs a column which the private catalog has already lost.
+    /// Returns the dependents of a column that has already been dropped from the private catalog.
     pub(super) fn dependents_of_column(&self, before: &Table, column: usize) -> Dependents {
         let mut found = Dependents::default();
         let object = format!("column {} of table {}", before.columns[column].name, self.shown(before.oid));
@@ -223,7 +223,7 @@ impl Work<'_> {
             }
         }
         let own = BTreeSet::from([before.oid]);
-        // They are gone from the private catalog already.
+        // The sequences have already been removed from the private catalog.
         for sequence in owned_sequences(self.before, before.oid, Some(column)) {
             if let Some(sequence) = self.before.sequence(sequence) {
                 self.defaults_on(sequence, &own, &mut found);
@@ -245,7 +245,7 @@ impl Work<'_> {
         found
     }
 
-    /// Takes away what a CASCADE takes along.
+    /// Drops the dependents, for CASCADE.
     pub(super) fn drop_dependents(&mut self, dependents: &Dependents) -> Result<(), Stop> {
         self.notices.extend(dependents.notice());
         for (dependent, _) in &dependents.found {
@@ -270,7 +270,7 @@ impl Work<'_> {
                 }
                 Dependent::Index(_, index) => self.drop_one(*index)?,
                 Dependent::Column(table, column) => {
-                    // What goes with it has been told already.
+                    // The notice above already lists the column's dependents.
                     let told = self.notices.len();
                     let table = self.table(*table)?;
                     self.drop_column(&table, *column, true)?;
@@ -286,7 +286,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// The views that read this relation, oldest first.
+    /// Returns the views that read this relation, oldest first.
     pub(super) fn views_reading(&self, oid: Oid) -> Vec<Arc<View>> {
         let name = self.before_name(oid);
         let reads =
@@ -296,13 +296,13 @@ impl Work<'_> {
         views
     }
 
-    /// Schema and name that a text without a list knows a relation by: those from before this statement.
+    /// Returns a relation's schema and name from before this statement, for views that store no list of relations.
     fn before_name(&self, oid: Oid) -> Option<(Arc<str>, Arc<str>)> {
         let (schema, name, _) = self.before.relation_by_oid(oid)?.identity();
         Some((self.before.schema_by_oid(schema)?.name.clone(), name))
     }
 
-    /// A view, and the views that read it.
+    /// Adds a view and, recursively, the views that read it.
     pub(super) fn add_view(&self, view: Oid, object: &str, found: &mut Dependents) {
         if !found.has_view(view) {
             found.push(Dependent::View(view), format!("view {}", self.shown(view)), object);
@@ -349,7 +349,7 @@ impl Work<'_> {
         }
     }
 
-    /// `table t`, `view v`, `sequence s`.
+    /// Describes a relation for messages, such as `table t`, `view v` or `sequence s`.
     pub(super) fn described(&self, oid: Oid) -> String {
         let kind = match self.before.relation_by_oid(oid) {
             Some(Relation::View(_)) => "view",
@@ -361,7 +361,7 @@ impl Work<'_> {
         format!("{kind} {}", self.shown(oid))
     }
 
-    /// The name of a relation, with its schema where the search path does not lead to it.
+    /// Returns a relation's name, schema-qualified unless the search path finds it.
     pub(super) fn shown(&self, oid: Oid) -> String {
         let name = self.eval.host.reg_out(TypeId::REGCLASS, oid.0);
         name.unwrap_or_else(|| oid.0.to_string())
@@ -372,19 +372,19 @@ impl Work<'_> {
     }
 }
 
-/// How a stored default names a relation.
+/// Returns the text by which a stored default refers to a relation.
 pub(super) fn reference_to(oid: Oid) -> String {
     format!("'{}'::regclass", oid.0)
 }
 
-/// Does a view's text name this relation?
+/// Returns whether a view's text names this relation.
 fn names(view: &View, (schema, name): &(Arc<str>, Arc<str>)) -> bool {
-    // A text that was stored can be parsed.
+    // Stored view text always parses.
     let named = relations_named(&view.query).unwrap_or_default();
     named.iter().any(|(own_schema, own_name)| **own_schema == **schema && **own_name == **name)
 }
 
-/// What a sequence belongs to: an identity column needs it, so it can't go alone.
+/// Fails with 2BP01 if the sequence belongs to an identity column and so cannot be dropped alone.
 pub(super) fn check_not_identity(catalog: &Catalog, sequence: &Sequence, shown: &str) -> Result<(), Stop> {
     let Some((owner, column)) = sequence.owned_by else { return Ok(()) };
     let Some(table) = catalog.table(owner) else { return Ok(()) };

@@ -12,7 +12,8 @@ use cairn_txn::{Direction, KeyRange};
 use super::depend::{Dependents, check_not_identity};
 use super::{Outcome, Work, engine_options, stop};
 
-/// Tables that a DROP touches: those that go, those whose index goes, and with CASCADE those whose foreign keys go.
+/// Returns the tables that a DROP must lock: dropped tables, tables of dropped indexes and, with CASCADE, referencing
+/// tables.
 pub(super) fn tables_touched(catalog: &Catalog, relations: &[Oid], cascade: bool) -> Vec<Arc<Table>> {
     let mut tables: Vec<Arc<Table>> = relations.iter().filter_map(|oid| super::table_of(catalog, *oid)).collect();
     if cascade {
@@ -51,7 +52,7 @@ impl Work<'_> {
         Ok(tag.to_owned())
     }
 
-    /// Drops one relation that nothing needs any more.
+    /// Drops one relation that has no remaining dependents.
     pub(super) fn drop_one(&mut self, oid: Oid) -> Result<(), Stop> {
         match self.catalog().relation_by_oid(oid).cloned() {
             Some(Relation::Table(table)) => {
@@ -101,7 +102,7 @@ impl Work<'_> {
         self.edit.remove(oid).map_err(stop)
     }
 
-    /// Drops temporary tables with all that needs them. Without a word: nobody has asked for it.
+    /// Drops temporary relations and their dependents without sending notices.
     pub(crate) fn drop_quietly(&mut self, tables: &[Oid]) -> Result<(), Stop> {
         let dependents = self.dependents(tables);
         let notices = self.notices.len();
@@ -110,7 +111,7 @@ impl Work<'_> {
         tables.iter().try_for_each(|table| self.drop_one(*table))
     }
 
-    /// ON COMMIT DELETE ROWS.
+    /// Empties a table if it has rows, for ON COMMIT DELETE ROWS.
     pub(crate) fn empty_if_filled(&mut self, table: &Table) -> Result<(), Stop> {
         let filled = {
             let mut cursor = self.edit.shard.scan(self.edit.txn, table.space, KeyRange::ALL, Direction::Forward)?;
@@ -119,7 +120,7 @@ impl Work<'_> {
         if filled { self.empty_table(table.oid) } else { Ok(()) }
     }
 
-    /// Sequences owned by a table's column (any where `None`).
+    /// Returns the sequences owned by a column, or by any column of the table if `column` is `None`.
     pub(super) fn owned_sequences(&self, table: Oid, column: Option<usize>) -> Vec<Oid> {
         owned_sequences(self.catalog(), table, column)
     }
@@ -168,7 +169,7 @@ impl Work<'_> {
         Ok("DROP SCHEMA".to_owned())
     }
 
-    /// Tables, views and sequences of a schema, oldest first.
+    /// Returns the tables, views and sequences of a schema, oldest first.
     fn relations_in(&self, schema: Oid) -> Vec<Oid> {
         let mut inside: Vec<Oid> = self.catalog().relations_of(schema).map(|relation| relation.identity().2).collect();
         inside.sort_unstable();
@@ -179,7 +180,7 @@ impl Work<'_> {
         self.catalog().schema_by_oid(schema).map(|schema| schema.name.clone()).unwrap_or_default()
     }
 
-    /// TRUNCATE: new, empty spaces instead of the old ones.
+    /// Executes TRUNCATE by replacing the tables' spaces with empty ones.
     pub(super) fn truncate(&mut self, tables: &[Arc<Table>], restart_identity: bool, cascade: bool) -> Outcome {
         let referring = referring_to(self.catalog(), tables);
         for (other, table) in &referring {
@@ -222,7 +223,7 @@ impl Work<'_> {
         self.edit.put_table(changed).map_err(stop).map(drop)
     }
 
-    /// Gives a table and its indexes empty spaces. The old ones are the caller's to drop.
+    /// Gives a table and its indexes empty spaces. The caller drops the old ones.
     pub(super) fn give_new_spaces(&mut self, table: &mut Table) -> Result<(), Stop> {
         let (engine, options) = (table.space.engine(), engine_options(&table.engine, &table.options));
         table.space = self.edit.new_space(engine, &options).map_err(stop)?;
@@ -234,7 +235,7 @@ impl Work<'_> {
     }
 }
 
-/// Tables that refer to these and cannot be emptied without them, each with the one it refers to.
+/// Returns the tables that reference `tables`, directly or indirectly, each paired with the table that it references.
 pub(crate) fn referring_to(catalog: &Catalog, tables: &[Arc<Table>]) -> Vec<(Arc<Table>, Arc<Table>)> {
     let mut all: Vec<Arc<Table>> = tables.iter().filter_map(|table| catalog.table(table.oid).cloned()).collect();
     let (mut referring, mut at) = (Vec::new(), 0);
@@ -257,7 +258,7 @@ fn table_key_name(table: &Table) -> Arc<str> {
     }
 }
 
-/// `2BP01`, with room for its detail and hint.
+/// Error 2BP01 before its hint is added.
 struct Needed(SqlError);
 
 fn needed(message: String) -> Needed {
@@ -270,7 +271,7 @@ impl Needed {
     }
 }
 
-/// Sequences that a catalog has for a table's column (any where `None`).
+/// Returns the sequences owned by a column, or by any column of the table if `column` is `None`.
 pub(super) fn owned_sequences(catalog: &Catalog, table: Oid, column: Option<usize>) -> Vec<Oid> {
     let owned = catalog.owned_sequences(table).iter();
     owned.filter(|(at, _)| column.is_none_or(|column| column == *at)).map(|(_, sequence)| *sequence).collect()

@@ -1,8 +1,8 @@
-//! ALTER TABLE SET USING, [while the table is used](super::in_use).
+//! Online engine change: ALTER TABLE SET USING while the table is in use.
 //!
-//! All engines have the same keys and rows, of the table and of its indexes. So they are copied as they are, and what others commit meanwhile
-//! is written once more, to the new spaces. Each step of the copy sees at least what has been written there, and the trail has every later
-//! change: so the last word about a key is its newest.
+//! All engines store the same keys and rows for a table and its indexes, so the entries are copied unchanged and
+//! concurrent commits are replayed into the new spaces. Each copy step sees at least the changes replayed so far, and
+//! the change subscription delivers every later one. The last write to a key is therefore its newest version.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,7 +21,7 @@ use crate::failure::{Failure, catalog_error};
 use crate::session::Session;
 
 impl Session {
-    /// `others`: the tables that nobody may use at the end, this one among them.
+    /// Moves a table to another engine. `others` are the tables to lock exclusively at the end, including this one.
     pub(super) async fn change_engine(
         &mut self,
         (table, others): (&Arc<Table>, &[Arc<Table>]),
@@ -57,11 +57,11 @@ impl Session {
         self.change_catalog(deadline, client, false, &[change]).await.map(drop)
     }
 
-    /// Copies the next rows, as they are now.
+    /// Copies the next batch of rows at a new snapshot.
     async fn copy_some(&mut self, task: &Task, place: &mut Place, deadline: Option<Instant>) -> Result<Step, Failure> {
         self.see_now()?;
         loop {
-            // What a step has written before it stopped is written again.
+            // An interrupted step is repeated, and overwrites its partial output.
             match self.step(task, place) {
                 Ok(step) => return Ok(step),
                 Err(stop) => self.wait_to_move(stop, deadline).await?,
@@ -69,7 +69,7 @@ impl Session {
         }
     }
 
-    /// Writes to the new spaces what others have committed to the old ones. Others have the core in between.
+    /// Replays concurrent commits from the old spaces into the new ones, yielding between batches.
     async fn write_again(
         &mut self,
         trail: &mut Trail,
@@ -94,7 +94,7 @@ impl Session {
         }
     }
 
-    /// Waits for an engine. Nothing else is in the way of who writes to spaces of its own.
+    /// Waits for an engine. No other wait is possible, because the new spaces are private to this transaction.
     async fn wait_to_move(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
         match stop {
             Stop::Fetch(_) | Stop::Busy(_) | Stop::Error(_) => self.wait_out(stop, deadline).await,

@@ -1,4 +1,4 @@
-//! CREATE EXTENSION and DROP EXTENSION: a row of the catalog. What needs a type of an extension keeps it from going.
+//! CREATE EXTENSION and DROP EXTENSION. An extension is a catalog row, and users of its types depend on it.
 
 use cairn_sql_catalog::extension::Extension;
 use cairn_sql_catalog::schema::Index;
@@ -10,14 +10,14 @@ use cairn_sql_types::{SqlError, SqlState, TypeId};
 use super::depend::{Dependent, Dependents};
 use super::{Outcome, Work, stop};
 
-/// The types that these extensions have brought.
+/// Returns the types that these extensions provide.
 pub(super) fn types_of(catalog: &Catalog, extensions: &[Oid]) -> Vec<TypeId> {
     let owner = |ty: &TypeId| catalog.extension(ty.extension()?);
     let belongs = |ty: &TypeId| owner(ty).is_some_and(|extension| extensions.contains(&extension.oid));
     TYPES.into_iter().filter(belongs).collect()
 }
 
-/// The types of extensions in these schemas.
+/// Returns the types of the extensions in these schemas.
 pub(super) fn types_in(catalog: &Catalog, schemas: &[Oid]) -> Vec<TypeId> {
     let inside = catalog.extensions().filter(|extension| schemas.contains(&extension.schema));
     types_of(catalog, &inside.map(|extension| extension.oid).collect::<Vec<_>>())
@@ -61,7 +61,7 @@ impl Work<'_> {
         Ok("DROP EXTENSION".to_owned())
     }
 
-    /// Indexes by a method or with operator classes of these extensions.
+    /// Adds the indexes that use an access method or operator class of these extensions.
     fn add_indexes(&self, extensions: &[String], found: &mut Dependents) {
         let goes = |name: Option<&str>| name.is_some_and(|name| extensions.iter().any(|own| own == name));
         let mut tables: Vec<_> = self.catalog().tables().collect();

@@ -1,4 +1,4 @@
-//! Sequences that change, and identity columns of tables that exist.
+//! ALTER SEQUENCE, and changes to identity columns of existing tables.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ impl Work<'_> {
         self.edit.put_sequence(sequence.clone()).map_err(stop).map(drop)
     }
 
-    /// Counts anew, in another place: a rollback brings the old count back, and others follow it until this commits.
+    /// Restarts a sequence with a new counter. Other transactions use the old counter until the commit, and a rollback
+    /// restores it.
     pub(super) fn restart_sequence(&mut self, sequence: &Sequence, start: i64) -> Result<(), Stop> {
         self.sequences.push((sequence.oid, sequence.place));
         let place = self.edit.new_oid().map_err(stop)?;

@@ -1,11 +1,11 @@
-//! Tables that move while they are used: to another engine (`engine`), or to another tier (`far::transport`).
+//! Locking for online table moves, to another engine or another tier.
 //!
 //! ```text
 //!   others     read and write .............................................| wait | read and write
 //!   the move   copies the rows | catches up | tries the lock | catches up | locks, catches up, commits
 //! ```
-//! All of it is one transaction, which holds the catalog's lock: whatever fails, the table is where it was. What others commit meanwhile
-//! comes by a [`Trail`](cairn_txn::Trail).
+//! A move is one transaction that holds the catalog lock, so any failure leaves the table in place. The move receives
+//! concurrent commits through a change subscription.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -21,23 +21,24 @@ use cairn_txn::{LockMode, SavepointId, Shard, Wait};
 use crate::failure::{Failure, txn_error};
 use crate::session::Session;
 
-/// Whoever uses a table waits no longer than this behind a move that waits for somebody else.
+/// The lock timeout of each attempt. It bounds how long other users of the table queue behind the move.
 const BRIEF: Duration = Duration::from_millis(300);
-/// Then the table is theirs for so long. Not a second in all: who looks for deadlocks every second would always look at the same moment.
+/// The pause between attempts. With the lock timeout it must not add up to one second, or the deadlock detector, which
+/// runs every second, would always sample the same phase.
 const REST: Duration = Duration::from_millis(500);
-/// A circle of waits that is there so often does not end when the move steps back: somebody waits for the catalog.
+/// The number of deadlocks after which the move fails. A deadlock that survives backing off involves the catalog lock.
 const CIRCLES_MAX: usize = 3;
 
-/// Operations of a trail that are looked at in one step: about a millisecond.
+/// The number of subscribed changes processed in one step, which takes about a millisecond.
 pub(crate) const WRITES_AT_ONCE: usize = 2_048;
 
-/// The order in which moves lock tables. Against that of the tables' users each try would close a circle; so a table that a move did not
-/// get comes first from then on.
+/// The order in which moves lock tables. An order opposite to the application's would deadlock on every attempt, so a
+/// table whose lock failed is locked first from then on.
 #[derive(Default)]
 pub(crate) struct LockOrder(RefCell<VecDeque<Oid>>);
 
 impl LockOrder {
-    /// Tables that are remembered.
+    /// The maximum number of remembered tables.
     const TABLES_MAX: usize = 256;
 
     fn of(&self, tables: &[Arc<Table>]) -> Vec<Oid> {
@@ -54,7 +55,7 @@ impl LockOrder {
     }
 }
 
-/// Can others use the table during this statement? A table with copies everywhere changes its engine under its lock.
+/// Returns whether the statement can run online. A global table with replicas changes its engine under the table lock.
 fn can_be_used(ddl: &Ddl) -> bool {
     match ddl {
         Ddl::AlterTable { table, actions, .. } => {
@@ -66,8 +67,9 @@ fn can_be_used(ddl: &Ddl) -> bool {
 }
 
 impl Session {
-    /// Is this a move that is all of its transaction, and can let others work? Then the transaction is READ COMMITTED from here on: it sees
-    /// the rows last under the table's lock, and changes none.
+    /// Returns whether the statement is an online move that is alone in its transaction. If so, switches the
+    /// transaction to READ COMMITTED, which is safe because the move last reads the rows under the table lock and
+    /// changes none.
     pub(super) fn begin_move_in_use(&mut self, ddl: &Ddl) -> bool {
         if !can_be_used(ddl) || self.in_block() || self.calls > 0 || !self.in_txn(Shard::read_committed) {
             return false;
@@ -77,13 +79,13 @@ impl Session {
         true
     }
 
-    /// What the move has done stands, and it sees what is committed now.
+    /// Starts a new statement, which retains the move's work so far and takes a new snapshot.
     pub(crate) fn see_now(&mut self) -> Result<(), SqlError> {
         self.in_txn(Shard::begin_statement).map_err(txn_error)
     }
 
-    /// Takes tables for this transaction alone, without holding up their users for long. `catch_up` runs before each try, and when they are
-    /// taken.
+    /// Locks tables exclusively without blocking their users for long. `catch_up` runs before each attempt and once the
+    /// locks are held.
     pub(crate) async fn take_over(
         &mut self,
         tables: &[Arc<Table>],
@@ -102,7 +104,7 @@ impl Session {
                 Ok(()) => {
                     self.in_txn(|shard, txn| shard.release(txn, before)).map_err(txn_error)?;
                     catch_up(self).await?;
-                    // The locks stand, also where the statement has to begin again.
+                    // Start a new statement, so that a restart does not release the locks.
                     return Ok(self.see_now()?);
                 }
                 Err(Failure::Sql(refused)) => refused,
@@ -123,14 +125,14 @@ impl Session {
         }
     }
 
-    /// Waits until all transactions have ended that use a table now.
+    /// Waits until all transactions that currently use the table have ended.
     pub(crate) async fn outlast_users(&mut self, table: &Arc<Table>, deadline: Option<Instant>) -> Result<(), Failure> {
         let before = self.in_txn(Shard::savepoint);
         self.take_over(std::slice::from_ref(table), deadline, async |_| Ok(())).await?;
         Ok(self.give_back(before)?)
     }
 
-    /// Others have the tables again that were taken since.
+    /// Releases the table locks taken since the savepoint.
     fn give_back(&mut self, before: SavepointId) -> Result<(), SqlError> {
         self.in_txn(|shard, txn| shard.rollback_to(txn, before).and_then(|()| shard.release(txn, before)))
             .map_err(txn_error)

@@ -1,4 +1,4 @@
-//! Indexes and constraints: making them, and what ALTER changes about them.
+//! Creation and alteration of indexes and constraints.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use cairn_sql_types::SqlError;
 use super::{Outcome, Work, engine_options, stop};
 
 impl Work<'_> {
-    /// Gives a new index its numbers and its space.
+    /// Allocates the OIDs and the space of a new index.
     pub(super) fn new_index(&mut self, table: &Table, index: &Index, constraint: bool) -> Result<Index, Stop> {
         self.check_free(table.schema, &index.name)?;
         let engine = table.space.engine();
@@ -60,7 +60,7 @@ impl Work<'_> {
         let at = changed.indexes.iter().position(|own| own.oid == index);
         let at = at.ok_or_else(|| Stop::Error(SqlError::internal("the index has gone")))?;
         if primary && !deferral.is_deferrable() {
-            // The rows shall be ordered by their key, as if it had been there from the beginning.
+            // Rewrite the table in key order, as if it had been created with this primary key.
             let index = changed.indexes.remove(at);
             self.edit.drop_space(index.space).map_err(stop)?;
             let table = self.edit.put_table(changed).map_err(stop)?;
@@ -70,7 +70,7 @@ impl Work<'_> {
             self.check_free(table.schema, name)?;
         }
         if deferral.is_deferrable() {
-            // Entries of a deferrable key have another form.
+            // Rebuild the index, because a deferrable key uses another entry format.
             let old = changed.indexes.remove(at);
             self.edit.drop_space(old.space).map_err(stop)?;
             let table = self.edit.put_table(changed).map_err(stop)?;
@@ -90,7 +90,7 @@ impl Work<'_> {
         self.edit.put_table(changed).map_err(stop).map(drop)
     }
 
-    /// VALIDATE CONSTRAINT: looks at the rows that were there before it.
+    /// Executes VALIDATE CONSTRAINT, which checks the existing rows.
     pub(super) fn validate_constraint(&mut self, table: &Arc<Table>, name: &str) -> Result<(), Stop> {
         let mut changed = (**table).clone();
         for check in changed.checks.iter_mut().filter(|check| *check.name == *name && check.not_valid) {
@@ -104,7 +104,7 @@ impl Work<'_> {
         self.edit.put_table(changed).map_err(stop).map(drop)
     }
 
-    /// CLUSTER ON; `None`: SET WITHOUT CLUSTER.
+    /// Executes CLUSTER ON, or SET WITHOUT CLUSTER if `index` is `None`.
     pub(super) fn cluster(&mut self, table: &Arc<Table>, index: Option<Oid>) -> Outcome {
         let mut changed = (*self.table(table.oid)?).clone();
         changed.clustered_on = index;

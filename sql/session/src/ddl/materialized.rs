@@ -71,7 +71,7 @@ impl Session {
 }
 
 impl Work<'_> {
-    /// Empties the view. `populated`: its rows will follow.
+    /// Empties the materialized view and sets its `populated` flag.
     fn refill(&mut self, oid: Oid, populated: bool) -> Result<(), Stop> {
         self.empty_table(oid)?;
         let mut changed = (*self.table(oid)?).clone();

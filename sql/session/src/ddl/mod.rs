@@ -1,9 +1,8 @@
-//! Data definition: a change of the catalog and of the data under it, in the session's transaction.
+//! DDL: transactional changes to the catalog and to the rows that it describes.
 //!
-//! Every statement takes the catalog lock (one transaction changes the catalog at a time) and the exclusive lock of each
-//! table it touches, changes rows of the catalog and a private copy of it; then the short executor does, step by step, what
-//! the change means for rows: fill an index, rewrite a table, check a constraint. The copy is published when the transaction
-//! commits.
+//! A statement takes the catalog lock, which admits one transaction at a time, and an exclusive lock on each table that
+//! it touches. It edits the stored catalog rows and a private in-memory catalog. The short executor then processes rows
+//! in steps, to fill an index, rewrite a table or check a constraint. The private catalog is published at commit.
 
 mod alter;
 mod change;
@@ -54,38 +53,40 @@ use crate::prepared::Prepared;
 use crate::run::Completed;
 use crate::session::Session;
 
-/// One DDL statement at work: all it needs, and what it has to say.
+/// The execution context of one DDL change, and the notices and tasks that it produces.
 pub(crate) struct Work<'a> {
     pub(crate) edit: Edit<'a>,
     pub(crate) eval: &'a EvalContext<'a>,
     pub(crate) engines: &'a [EngineEntry],
     pub(crate) row_ids: &'a mut cairn_sql_short::RowIds,
     pub(crate) scratch: &'a mut cairn_sql_short::Scratch,
-    /// The catalog as the statement found it.
+    /// The catalog before this change.
     pub(crate) before: &'a Catalog,
     pub(crate) bind: &'a BindSettings,
     pub(crate) notices: Vec<SqlError>,
-    /// Sequences that change, restart or go, with their places before: settled when the transaction has committed.
+    /// Altered, restarted or dropped sequences, each with the OID of its previous counter. They are finalized at
+    /// commit.
     pub(crate) sequences: Vec<(Oid, Oid)>,
     /// The schema of the session's temporary objects.
     pub(crate) own_schema: Oid,
-    /// Places where sequences begin, with their starts: known to the statement's own steps.
+    /// New sequence counters with their start values. They are initialized before the statement's tasks run.
     pub(crate) begun: Vec<(Oid, i64)>,
-    /// What is left to do on rows, in this order.
+    /// The remaining work on rows, in execution order.
     pub(crate) tasks: Vec<Task>,
 }
 
-/// A statement as it is understood when nobody else can change the catalog any more. What it meant before that must not be used.
+/// A DDL statement that was bound under the catalog lock. Earlier bindings of it must not be used.
 pub(crate) struct Claimed {
     pub(crate) prepared: Rc<Prepared>,
-    /// It is about the session's own objects, and has no lock.
+    /// Whether it affects only the session's temporary objects, in which case the lock is not held.
     temporary: bool,
 }
 
 type Outcome = Result<String, Stop>;
 
 impl Session {
-    /// A client's statement, here and on other clusters. `alone`: nothing else will run in its transaction, unless that is a block.
+    /// Executes a client's DDL statement locally and on other replica sets. `alone` means that no other statement will
+    /// run in the implicit transaction.
     pub(crate) async fn run_definition(
         &mut self,
         prepared: Rc<Prepared>,
@@ -105,12 +106,12 @@ impl Session {
         if let Ddl::SetTier(new) = ddl {
             Box::pin(self.until_moved(new, deadline, client)).await?;
         }
-        // Rows that were only written anew have not changed.
+        // Reset row-change capture, because rewritten rows are not changes.
         self.begin_witness();
         Ok(completed)
     }
 
-    /// Waits until nobody else changes the catalog.
+    /// Takes the catalog lock and rebinds the statement if necessary.
     pub(crate) async fn claim_catalog(
         &mut self,
         prepared: Rc<Prepared>,
@@ -119,7 +120,7 @@ impl Session {
         if let Some(statement) = prepared.statement() {
             self.check_writable(command_name(statement))?;
         }
-        // What belongs to this session alone disturbs nobody: it needs no lock.
+        // DDL on the session's temporary objects needs no catalog lock.
         let mut temporary = self.is_own(&prepared) && !self.skips_in_doubt(&prepared);
         if !temporary {
             self.lock_catalog(deadline).await?;
@@ -131,14 +132,14 @@ impl Session {
             temporary = false;
         }
         if matches!(prepared.statement(), Some(Statement::Ddl(ddl)) if self.core.misses_cluster(ddl)) {
-            // The catalog is the same, so the cache would give it back as it is.
+            // The catalog version is unchanged, so the plan cache would return the stale binding.
             self.core.plans.borrow_mut().clear();
             prepared = Box::pin(self.bind_again(&prepared)).await?;
         }
         Ok(Claimed { prepared, temporary })
     }
 
-    /// What a statement does here.
+    /// Executes the local part of a DDL statement.
     pub(crate) async fn run_ddl(
         &mut self,
         claimed: &Claimed,
@@ -167,7 +168,8 @@ impl Session {
             && let ([AlterTable::SetEngine(engine)], true) = (&actions[..], in_use)
         {
             Box::pin(self.change_engine((table, &tables), engine, deadline, client)).await?;
-            // Its clusters have the engine. What is left for `after_change` are the lists of its keys, which go with its spaces.
+            // The table's replica sets have changed engines. `after_change` must still move its global unique indexes,
+            // which follow its spaces.
             self.far.before = self.core.has_far_tiers().then(|| self.catalog());
             return Ok(Completed::tag(tag));
         }
@@ -192,7 +194,7 @@ impl Session {
             _ => {}
         }
         let tag = match ddl {
-            // Each action may need the rows as the one before has left them.
+            // Each action may depend on the rows that the previous one produced.
             Ddl::AlterTable { table, actions, tag } => {
                 let change = |action| move |work: &mut Work<'_>| work.alter_table(table.oid, action);
                 let changes: Vec<_> = actions.iter().map(change).collect();
@@ -207,7 +209,7 @@ impl Session {
         Ok(Completed::Tag(tag.into()))
     }
 
-    /// 55006 where deferred constraints of the table have still to be checked.
+    /// Fails with 55006 if the table has pending deferred constraint checks.
     fn check_not_due(&self, ddl: &Ddl) -> Result<(), SqlError> {
         match ddl {
             Ddl::AlterTable { table, .. } | Ddl::SetTier(SetTier { table, .. }) => {
@@ -226,7 +228,7 @@ impl Session {
         }
     }
 
-    /// 25006 for `command` in a READ ONLY transaction.
+    /// Fails with 25006 in a READ ONLY transaction.
     pub(crate) fn check_writable(&self, command: &str) -> Result<(), SqlError> {
         match self.state.active_ref() {
             Some(active) if active.access == Access::ReadOnly => Err(SqlError::new(
@@ -237,7 +239,7 @@ impl Session {
         }
     }
 
-    /// The same for a statement that writes or locks rows of these tables. The session's temporary ones are nobody else's business.
+    /// Fails with 25006 in a READ ONLY transaction, unless the statement writes or locks only temporary tables.
     pub(crate) fn check_writes(&self, command: &str, tables: &[TableUse]) -> Result<(), SqlError> {
         self.check_writable(command).or_else(|refused| {
             let catalog = self.catalog();
@@ -250,7 +252,7 @@ impl Session {
         })
     }
 
-    /// Does a statement change nothing but the session's temporary objects?
+    /// Returns whether a statement changes only the session's temporary objects.
     fn is_own(&self, prepared: &Prepared) -> bool {
         let Some(Statement::Ddl(ddl)) = prepared.statement() else { return false };
         let catalog = self.catalog();
@@ -275,7 +277,7 @@ impl Session {
         }
     }
 
-    /// One transaction at a time changes the catalog.
+    /// Takes the catalog lock, which admits one transaction at a time.
     pub(crate) async fn lock_catalog(&mut self, deadline: Option<Instant>) -> Result<(), Failure> {
         loop {
             let core = self.core.clone();
@@ -290,12 +292,12 @@ impl Session {
         }
     }
 
-    /// The tables that nobody else may use meanwhile.
+    /// Returns the tables that the statement must lock exclusively.
     pub(crate) fn tables_of(&self, ddl: &Ddl) -> Vec<Arc<Table>> {
         let catalog = self.catalog();
         let of = |oid: &Oid| table_of(&catalog, *oid);
         match ddl {
-            // Foreign keys of others may have to follow a new type, or go with a key.
+            // Foreign keys of other tables may be affected by a type change or a dropped key.
             Ddl::AlterTable { table, .. } => {
                 let others = table.referenced_by.iter().filter_map(|(other, _)| of(other));
                 std::iter::once(table.clone()).chain(others.filter(|other| other.oid != table.oid)).collect()
@@ -366,7 +368,7 @@ impl Work<'_> {
             }
             Ddl::Grant(change) => self.grant(change),
             Ddl::Routine(ddl) => self.run_routine(ddl),
-            // What is missing was told when the statement was bound.
+            // The binder has already issued the IF EXISTS notices.
             Ddl::Drop { kind, relations, cascade, .. } => self.drop_relations(*kind, relations, *cascade),
             Ddl::DropSchema { schemas, cascade, .. } => self.drop_schemas(schemas, *cascade),
             Ddl::Truncate { tables, restart_identity, cascade } => self.truncate(tables, *restart_identity, *cascade),
@@ -408,7 +410,7 @@ impl Work<'_> {
         Ok(engine_named(self.engines, name)?.clone())
     }
 
-    /// A name must be free in its schema.
+    /// Fails with 42P07 if the schema already has a relation with this name.
     pub(crate) fn check_free(&self, schema: Oid, name: &str) -> Result<(), Stop> {
         match self.edit.catalog.relation(schema, name) {
             None => Ok(()),
@@ -427,13 +429,13 @@ fn ddl_of(prepared: &Prepared) -> Result<&Ddl, SqlError> {
     }
 }
 
-/// 42704 for an engine that this server does not have.
+/// Finds an engine by name, or fails with 42704.
 fn engine_named<'e>(engines: &'e [EngineEntry], name: &str) -> Result<&'e EngineEntry, SqlError> {
     let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"));
     engines.iter().find(|engine| &*engine.name == name).ok_or_else(missing)
 }
 
-/// The catalog's failures on the way to the session.
+/// Converts a catalog error into a [`Stop`].
 pub(crate) fn stop(error: CatalogError) -> Stop {
     match error {
         CatalogError::Queued(ticket) => Stop::Wait(ticket),
@@ -442,7 +444,7 @@ pub(crate) fn stop(error: CatalogError) -> Stop {
     }
 }
 
-/// The large objects that a statement speaks of.
+/// Returns the large objects that a statement names.
 fn large_objects_of(ddl: &Ddl) -> &[Oid] {
     match ddl {
         Ddl::Comment { subject, .. } if subject.class == class::LARGE_OBJECT => std::slice::from_ref(&subject.object),
@@ -451,7 +453,7 @@ fn large_objects_of(ddl: &Ddl) -> &[Oid] {
     }
 }
 
-/// The table behind a relation: itself, or an index's.
+/// Returns the table with this OID, or the table of the index with this OID.
 fn table_of(catalog: &Catalog, oid: Oid) -> Option<Arc<Table>> {
     match catalog.relation_by_oid(oid)? {
         Relation::Table(table) | Relation::Index(table, _) | Relation::PrimaryKey(table) => Some(table.clone()),

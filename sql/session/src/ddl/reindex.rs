@@ -1,4 +1,5 @@
-//! REINDEX: indexes are filled anew from the rows, in spaces of their own. A primary key is the order of the rows themselves.
+//! REINDEX. Indexes are rebuilt from the rows into new spaces. A primary key needs no rebuild, because it is the order
+//! of the rows themselves.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,7 +14,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 
 impl Session {
-    /// The transaction has the locks of the tables.
+    /// Rebuilds the indexes. The transaction must hold the table locks.
     pub(super) async fn reindex(
         &mut self,
         tables: &[Indexes],
@@ -23,7 +24,8 @@ impl Session {
     ) -> Result<(), Failure> {
         let mut changes = Vec::new();
         for indexes in tables {
-            // A deferred unique key is checked by what the transaction has written to its index, and may have equal entries until then.
+            // A deferred unique check relies on the transaction's own index writes, and the index may contain
+            // duplicates until the check has run.
             match self.check_nothing_due("REINDEX", &indexes.table) {
                 Ok(()) => changes.push(move |work: &mut Work<'_>| work.reindex(indexes)),
                 Err(due) => {

@@ -1,4 +1,4 @@
-//! ALTER COLUMN TYPE: the rows are written anew, with their indexes, unless what is stored stays valid.
+//! ALTER COLUMN TYPE. The table and its indexes are rewritten unless the stored values remain valid.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ impl Work<'_> {
             self.edit.put_table(changed).map_err(stop)?;
             return self.check_keys(table, columns).map(drop);
         }
-        // Every row is written with all its columns.
+        // The rewrite stores every column, so no missing values remain.
         changed.columns.iter_mut().for_each(|column| column.missing = None);
         changed.layout = Table::layout_of(&changed.columns);
         self.give_new_spaces(&mut changed)?;
@@ -77,7 +77,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 0A000 where a view reads the column.
+    /// Fails with 0A000 if a view reads the column.
     fn check_no_view_uses(&self, table: &Arc<Table>, column: usize) -> Result<(), Stop> {
         let views = self.views_reading(table.oid);
         if views.is_empty() {
@@ -97,7 +97,8 @@ impl Work<'_> {
         Err(Stop::Error(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).detail(detail)))
     }
 
-    /// Foreign keys from and to the columns: their types must still compare. Answers the checks of their rows.
+    /// Checks that foreign keys from and to the columns still have comparable types. Returns the tasks that revalidate
+    /// their rows.
     fn check_keys(&self, table: &Arc<Table>, columns: &[NewType]) -> Result<Vec<Task>, Stop> {
         let retyped = |column: &usize| columns.iter().any(|new| new.column == *column);
         let table = self.table(table.oid)?;

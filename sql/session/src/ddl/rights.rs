@@ -38,7 +38,7 @@ impl Work<'_> {
         Ok(change.tag.to_owned())
     }
 
-    /// ALTER ... OWNER TO. A table's sequences go with it.
+    /// Executes ALTER ... OWNER TO. A table's owned sequences change owner with it.
     pub(super) fn hand_over(&mut self, class: Oid, object: Oid, owner: Oid) -> Result<(), Stop> {
         let sequences = self.catalog().owned_sequences(object).iter().map(|(_, sequence)| (class::RELATION, *sequence));
         let sequences: Vec<(Oid, Oid)> = sequences.filter(|_| class == class::RELATION).collect();
@@ -141,7 +141,7 @@ fn grantor(who: &Identity, rights: &Rights, kind: Kind, wanted: Privileges) -> (
     best.max_by_key(|(role, may)| (may.names().count(), *role == who.role)).unwrap_or((who.role, Privileges::NONE))
 }
 
-/// Carries out what the statement says, for each grantee.
+/// Grants or revokes the privileges for each grantee.
 fn said(rights: &mut Rights, change: &GrantChange, kind: Kind, what: Privileges, grantor: Oid) -> Result<(), PassedOn> {
     for grantee in &change.grantees {
         let privileges = if change.revoke && change.option { Privileges::NONE } else { what };

@@ -36,7 +36,7 @@ impl Work<'_> {
         }
     }
 
-    /// The functions that need an object which goes, and what needs them.
+    /// Adds the functions for which `needs` holds, and their dependents.
     pub(super) fn add_routines(&self, object: &str, found: &mut Dependents, needs: impl Fn(&Routine) -> bool) {
         for oid in self.catalog().routines().filter(|own| needs(own)).map(|own| Oid(own.oid)) {
             if !found.has_routine(oid) {
@@ -47,7 +47,7 @@ impl Work<'_> {
         }
     }
 
-    /// The views and triggers that need one of these functions.
+    /// Adds the views and triggers that call one of these functions.
     fn add_callers(&self, routines: &[Oid], object: &str, found: &mut Dependents) {
         let with = self.catalog();
         let without = LazyCell::new(|| with.without_routines(routines));
@@ -67,7 +67,7 @@ impl Work<'_> {
         }
     }
 
-    /// A function with its arguments' types, as messages show it.
+    /// Returns a function's name and argument types, for messages.
     fn shown_routine(&self, oid: Oid) -> String {
         self.eval.host.reg_out(TypeId::REGPROCEDURE, oid.0).unwrap_or_else(|| oid.0.to_string())
     }

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP STATISTICS: they are kept with their table.
+//! CREATE, ALTER and DROP STATISTICS. A statistics object is stored in its table's definition.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl Work<'_> {
         self.edit.put_table(table).map_err(stop).map(drop)
     }
 
-    /// Removes one object, unless its table has gone with it.
+    /// Removes a statistics object, unless its table has already been dropped.
     pub(super) fn drop_statistics(&mut self, table: Oid, statistics: Oid) -> Result<(), Stop> {
         match self.catalog().table(table).cloned() {
             Some(table) => self.change_statistics(&StatisticsChange { table, before: Some(statistics), after: None }),

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP TRIGGER: triggers are kept with their table.
+//! CREATE, ALTER and DROP TRIGGER. A trigger is stored in its table's definition.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ impl Work<'_> {
         self.edit.put_table(table).map_err(stop).map(drop)
     }
 
-    /// Removes one trigger, unless its table has gone with it.
+    /// Removes a trigger, unless its table has already been dropped.
     pub(super) fn drop_trigger(&mut self, table: Oid, trigger: Oid) -> Result<(), Stop> {
         match self.catalog().table(table).cloned() {
             Some(table) => self.change_trigger(&TriggerChange { table, before: Some(trigger), after: None }),
@@ -33,7 +33,7 @@ impl Work<'_> {
         }
     }
 
-    /// The triggers of a table for which `needs` holds need `object`.
+    /// Adds the table's triggers for which `needs` holds as dependents of `object`.
     pub(super) fn add_triggers(
         &self,
         table: &Table,

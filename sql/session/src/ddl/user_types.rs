@@ -14,7 +14,7 @@ use cairn_sql_types::{SqlError, SqlState, TypeId};
 use super::depend::{Dependent, Dependents};
 use super::{Outcome, Work, stop};
 
-/// Tables whose values a statement about types looks at or takes away.
+/// Returns the tables whose values a type command validates or drops.
 pub(super) fn tables_touched(catalog: &Catalog, ddl: &TypeDdl) -> Vec<Arc<Table>> {
     let types: Vec<TypeId> = match ddl {
         TypeDdl::Alter { ty, stricter: true, .. } => vec![ty.id],
@@ -24,7 +24,7 @@ pub(super) fn tables_touched(catalog: &Catalog, ddl: &TypeDdl) -> Vec<Arc<Table>
     tables_with(catalog, &types)
 }
 
-/// Tables with columns of these types.
+/// Returns the tables with columns of these types.
 pub(super) fn tables_with(catalog: &Catalog, types: &[TypeId]) -> Vec<Arc<Table>> {
     let uses = |table: &&Arc<Table>| {
         table.live_columns().any(|(_, column)| types.iter().any(|ty| is_made_of(catalog, column.declared().id, *ty)))
@@ -32,7 +32,7 @@ pub(super) fn tables_with(catalog: &Catalog, types: &[TypeId]) -> Vec<Arc<Table>
     catalog.tables_with_types().into_iter().filter(uses).cloned().collect()
 }
 
-/// Is it that type, an array of it, or a domain over it?
+/// Returns whether `declared` is `ty`, an array of it, or a domain over it.
 fn is_made_of(catalog: &Catalog, declared: TypeId, ty: TypeId) -> bool {
     let declared = declared.element().unwrap_or(declared);
     declared == ty
@@ -45,7 +45,7 @@ fn is_made_of(catalog: &Catalog, declared: TypeId, ty: TypeId) -> bool {
             })
 }
 
-/// Does a composite type, or an array of one, have an attribute of that type?
+/// Returns whether a composite type, or an array of one, has an attribute of type `ty`.
 fn has_attribute_of(catalog: &Catalog, declared: TypeId, ty: TypeId) -> bool {
     let known = catalog.user_type(declared.element().unwrap_or(declared));
     known.as_ref().and_then(|known| known.attributes()).unwrap_or_default().iter().any(|attribute| {
@@ -54,7 +54,7 @@ fn has_attribute_of(catalog: &Catalog, declared: TypeId, ty: TypeId) -> bool {
     })
 }
 
-/// Names of a table's columns that are declared with this type or an array of it.
+/// Returns the names of the columns declared with this type or an array of it.
 fn columns_of(table: &Table, ty: TypeId) -> impl Iterator<Item = &str> {
     table.live_columns().filter_map(move |(_, column)| {
         let declared = column.declared().id;
@@ -84,7 +84,7 @@ impl Work<'_> {
         Ok(ddl.tag().to_owned())
     }
 
-    /// Keeps a definition; labels and constraints that are new get their numbers.
+    /// Stores a type definition, and assigns OIDs to new labels and constraints.
     fn put_type(&mut self, mut ty: UserType) -> Result<(), Stop> {
         match &mut ty.form {
             Form::Enum(labels) => {
@@ -104,7 +104,8 @@ impl Work<'_> {
         self.edit.put_type(ty).map_err(stop).map(drop)
     }
 
-    /// Every value of the domain must pass its rules as they are now. 0A000 where they are parts of composite values.
+    /// Schedules a check of every stored value of the domain. Fails with 0A000 if a composite column contains the
+    /// domain.
     fn look_at_values(&mut self, domain: TypeId) -> Result<(), Stop> {
         let tables: Vec<Arc<Table>> = self.catalog().tables_with_types().into_iter().cloned().collect();
         for table in tables {
@@ -139,8 +140,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// What needs a type that goes: array columns, domains over it, attributes, columns and functions, and then views, defaults and checks
-    /// that name it.
+    /// Adds the dependents of a dropped type: array columns, domains, attributes, columns and functions, then the
+    /// views, defaults and checks that name it.
     pub(super) fn add_type_dependents(&self, ty: TypeId, going: &[TypeId], found: &mut Dependents) {
         let object = format!("type {}", self.shown_type(ty));
         let tables = self.catalog().tables_with_types();
@@ -163,7 +164,7 @@ impl Work<'_> {
                 }
             }
             for table in &tables {
-                // The youngest column first, as PostgreSQL lists them.
+                // List the newest column first, as PostgreSQL does.
                 let columns: Vec<_> =
                     table.live_columns().filter(|(_, column)| Some(column.declared().id) == declared).collect();
                 for (at, column) in columns.into_iter().rev() {
@@ -189,7 +190,7 @@ impl Work<'_> {
                     found.push(Dependent::Default(table.oid, at), subject, object);
                 }
             }
-            // A check over a column that goes, goes with it.
+            // A check on a dropped column is dropped with that column.
             let goes = |check: &&Check| {
                 let mut columns = table.live_columns().filter(|(at, _)| found.has_column(table.oid, *at));
                 columns.any(|(_, column)| check_text::uses(&check.expression, &column.name))
@@ -215,7 +216,7 @@ impl Work<'_> {
         }
     }
 
-    /// Does a view's text name one of these tables, and a column of this type? Such a view goes with the column.
+    /// Returns whether a view's text names one of these tables and one of its columns of this type.
     fn reads_column_of(&self, query: &str, ty: TypeId, tables: &[&Arc<Table>]) -> bool {
         if tables.is_empty() {
             return false;
@@ -229,7 +230,7 @@ impl Work<'_> {
         })
     }
 
-    /// The types of schemas that go, and what needs them outside of `inside`, the relations that go as well.
+    /// Adds the types of dropped schemas, and their dependents outside the dropped relations in `inside`.
     pub(super) fn add_types_of(&self, schemas: &[Oid], inside: &[Oid], found: &mut Dependents) {
         let mut types: Vec<_> = self
             .catalog()
@@ -244,7 +245,7 @@ impl Work<'_> {
                 self.catalog().schema_by_oid(Oid(*schema)).map(|schema| schema.name.clone()).unwrap_or_default();
             found.push(Dependent::Type(*ty), format!("type {}", self.shown_type(*ty)), &format!("schema {schema}"));
         }
-        // An extension goes with its schema, and its types with it.
+        // An extension and its types are dropped with its schema.
         let brought = super::extension::types_in(self.catalog(), schemas);
         for ty in going.iter().chain(&brought) {
             let mut users = Dependents::default();
@@ -253,12 +254,12 @@ impl Work<'_> {
         }
     }
 
-    /// A type's name as messages show it.
+    /// Returns a type's name, for messages.
     pub(super) fn shown_type(&self, ty: TypeId) -> String {
         self.eval.host.reg_out(TypeId::REGTYPE, ty.0).unwrap_or_else(|| ty.0.to_string())
     }
 
-    /// Takes an attribute out of a composite type whose values no table has.
+    /// Removes an attribute from a composite type. Fails if a table stores values of the type.
     pub(super) fn drop_attribute(&mut self, ty: TypeId, name: &str) -> Result<(), Stop> {
         let Some(mut changed) = self.catalog().user_type(ty).map(|ty| (*ty).clone()) else { return Ok(()) };
         if let Some((table, _)) = self.catalog().holder_of(ty) {
@@ -274,7 +275,8 @@ impl Work<'_> {
         self.put_type(changed)
     }
 
-    /// 0A000 where another table has rows of this one as values: those keep the fields that they were written with.
+    /// Fails with 0A000 if another table stores this table's row type, because stored values retain their original
+    /// fields.
     pub(super) fn check_rows_not_kept(&self, table: &Table) -> Result<(), Stop> {
         let Some((other, column)) = self.catalog().holder_of(table.row_type()) else { return Ok(()) };
         let message = format!(
@@ -284,7 +286,7 @@ impl Work<'_> {
         Err(Stop::Error(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)))
     }
 
-    /// What needs the row types of relations that go.
+    /// Adds the dependents of a dropped relation's row type.
     pub(super) fn add_row_type_dependents(&self, relation: Oid, going: &[Oid], found: &mut Dependents) {
         let Some(ty) = TypeId::user(UserKind::Composite, relation.0) else { return };
         let mut users = Dependents::default();
@@ -292,7 +294,7 @@ impl Work<'_> {
         found.append_outside(users, going);
     }
 
-    /// A type's name must be free for a relation, whose row type has the same name.
+    /// Checks that no type has the name of a new relation, whose row type needs that name.
     pub(crate) fn check_free_type(&self, schema: Oid, name: &str) -> Result<(), Stop> {
         match self.catalog().type_by_name(schema, name) {
             // Composite types are relations as well.

@@ -1,4 +1,5 @@
-//! Views follow what they read: their texts are bound by identity, and shown with the names that hold now.
+//! View maintenance after renames. A view is bound to objects by identity, and its displayed text uses their current
+//! names.
 
 use std::sync::Arc;
 
@@ -10,23 +11,23 @@ use cairn_sql_short::Stop;
 use super::{Work, stop};
 
 impl Work<'_> {
-    /// ALTER VIEW: other column names, defaults or options.
+    /// Stores the new column names, defaults or options of ALTER VIEW.
     pub(super) fn alter_view(&mut self, view: &View) -> Result<(), Stop> {
         self.edit.put_view(view.clone()).map_err(stop)?;
         self.views_follow(&[view.oid])
     }
 
-    /// Writes the texts of all views anew that read one of these relations, which have other names now.
+    /// Regenerates the text of every view that reads a renamed relation.
     pub(super) fn views_follow(&mut self, renamed: &[Oid]) -> Result<(), Stop> {
         let mut views: Vec<Arc<View>> = renamed.iter().flat_map(|relation| self.views_reading(*relation)).collect();
-        // Their own texts name their columns.
+        // A renamed view's own text contains its column names.
         views.extend(renamed.iter().filter_map(|relation| self.view_of(*relation)));
         views.sort_by_key(|view| view.oid);
         views.dedup_by_key(|view| view.oid);
         for view in views {
             let source = match &view.source {
                 Some(source) => source.clone(),
-                // It was stored by a version that kept the text alone.
+                // An older version stored only the text.
                 None => crate::prepare::view_source(self.before, self.bind, self.eval, &view.query)?,
             };
             let names: Vec<Arc<str>> = view.columns.iter().map(|(name, _)| name.clone()).collect();
@@ -36,7 +37,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// A view, or what a materialized view remembers of its query, with the names that its columns have now.
+    /// Returns a view, or the stored query of a materialized view with its current column names.
     fn view_of(&self, relation: Oid) -> Option<Arc<View>> {
         match self.catalog().relation_by_oid(relation)? {
             Relation::View(view) => Some(view.clone()),

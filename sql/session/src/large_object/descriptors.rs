@@ -1,4 +1,5 @@
-//! Large objects that are open. A descriptor lives as long as its transaction, or until the savepoint before it is returned to.
+//! Large-object descriptors. A descriptor is closed at the end of its transaction, or by a rollback to an earlier
+//! savepoint.
 
 use std::time::Instant;
 
@@ -20,11 +21,11 @@ pub(super) struct Descriptor {
     pub(super) object: u32,
     pub(super) position: i64,
     flags: i32,
-    /// Savepoints that there were when it was opened.
+    /// The number of savepoints when it was opened.
     depth: usize,
 }
 
-/// What the running transaction has open.
+/// The open descriptors of the running transaction.
 #[derive(Debug, Default)]
 pub(crate) struct Descriptors {
     txn: TxnId,
@@ -32,7 +33,7 @@ pub(crate) struct Descriptors {
 }
 
 impl Descriptors {
-    /// ROLLBACK TO: what was opened since the savepoint of this number is closed.
+    /// Closes the descriptors opened since the savepoint, for ROLLBACK TO.
     pub(crate) fn roll_back(&mut self, savepoint: usize) {
         self.open
             .iter_mut()
@@ -40,7 +41,7 @@ impl Descriptors {
             .for_each(|open| *open = None);
     }
 
-    /// RELEASE: what was opened since the savepoint belongs to what is around it.
+    /// Assigns the descriptors opened since the savepoint to the enclosing level, for RELEASE.
     pub(crate) fn release(&mut self, savepoint: usize) {
         self.open.iter_mut().flatten().for_each(|open| open.depth = open.depth.min(savepoint));
     }
@@ -53,7 +54,7 @@ impl Descriptors {
     }
 
     pub(super) fn readable(&mut self, number: i32) -> Result<Descriptor, SqlError> {
-        // Whoever may write may read.
+        // `INV_WRITE` implies read access.
         self.get(number).copied()
     }
 
@@ -72,7 +73,7 @@ impl Descriptors {
         Ok(())
     }
 
-    /// The object is gone.
+    /// Closes all descriptors of an unlinked object.
     pub(super) fn close_all_of(&mut self, object: u32) {
         self.open
             .iter_mut()
@@ -82,7 +83,7 @@ impl Descriptors {
 }
 
 impl Session {
-    /// What this transaction has open.
+    /// Returns the running transaction's descriptors.
     pub(super) fn descriptors(&mut self) -> &mut Descriptors {
         let txn = self.state.active_ref().map_or(TxnId::default(), |active| active.txn.id());
         if self.large_objects.txn != txn {
@@ -103,7 +104,7 @@ impl Session {
         free as i32
     }
 
-    /// Moves a descriptor. `whence`: from the beginning, from where it is, from the end.
+    /// Sets a descriptor's position. `whence` is `SEEK_SET`, `SEEK_CUR` or `SEEK_END`.
     pub(super) async fn seek(
         &mut self,
         descriptor: i32,

@@ -1,4 +1,4 @@
-//! The bytes of a large object: pages, of which those that were never written are zeros.
+//! Page storage of large objects. Pages that were never written read as zeros.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,13 +9,13 @@ use super::invalid;
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Bytes of a page, as in PostgreSQL.
+/// The page size in bytes, as in PostgreSQL.
 const PAGE: i64 = 2048;
-/// Longest large object.
+/// The maximum size of a large object.
 pub(super) const BYTES_MAX: i64 = i32::MAX as i64 * PAGE;
-/// Most bytes read at once: more is no bytea.
+/// The maximum size of one read, which is the limit of `bytea`.
 const READ_MAX: i64 = 0x3fff_ffff;
-/// Pages written before others may have the core.
+/// The number of pages written before the session yields the core.
 const PAGES_AT_ONCE: usize = 64;
 
 const CUT: &str = "DELETE FROM pg_catalog.pg_largeobject WHERE loid = $1 AND pageno >= $2";
@@ -26,7 +26,7 @@ const STRETCH: &str = "SELECT pageno, data FROM pg_catalog.pg_largeobject WHERE 
 const PUT: &str = "INSERT INTO pg_catalog.pg_largeobject (loid, pageno, data) VALUES ($1, $2, $3) \
                    ON CONFLICT (loid, pageno) DO UPDATE SET data = excluded.data";
 
-/// 22023 for a place that no large object has.
+/// Fails with 22023 for an offset that is out of range.
 pub(super) fn check_place(place: i64) -> Result<i64, SqlError> {
     match (0..=BYTES_MAX).contains(&place) {
         true => Ok(place),
@@ -35,7 +35,7 @@ pub(super) fn check_place(place: i64) -> Result<i64, SqlError> {
 }
 
 impl Session {
-    /// How long a large object is.
+    /// Returns the length of a large object.
     pub(super) async fn object_length(&mut self, object: u32, deadline: Option<Instant>) -> Result<i64, Failure> {
         let last = self.run_own(LAST, &[TypeId::OID], &[Datum::Oid(object)], deadline).await?;
         Ok(match last.first().map(Vec::as_slice) {
@@ -44,7 +44,7 @@ impl Session {
         })
     }
 
-    /// The stored pages of a stretch.
+    /// Returns the stored pages from `first` to `last`.
     async fn pages(
         &mut self,
         object: u32,
@@ -61,7 +61,7 @@ impl Session {
         Ok(rows.into_iter().filter_map(page).collect())
     }
 
-    /// At most `length` bytes from a place on.
+    /// Reads at most `length` bytes at `offset`.
     pub(super) async fn read_object(
         &mut self,
         object: u32,
@@ -88,7 +88,7 @@ impl Session {
         Ok(data)
     }
 
-    /// Puts bytes at a place, over those that are there.
+    /// Writes `data` at `offset`.
     pub(super) async fn write_object(
         &mut self,
         object: u32,
@@ -104,7 +104,7 @@ impl Session {
             return Ok(());
         }
         let (first, last) = (offset / PAGE, (end - 1) / PAGE);
-        // Only the pages at the ends keep some of what they had.
+        // Only the first and last pages can be partly overwritten.
         let mut edges = Vec::new();
         if offset % PAGE != 0 || end % PAGE != 0 {
             edges = self.pages(object, first, first, deadline).await?;
@@ -139,7 +139,7 @@ impl Session {
         self.run_own(PUT, &[TypeId::OID, TypeId::INT4, TypeId::BYTEA], &params, deadline).await.map(drop)
     }
 
-    /// Removes the pages from one on.
+    /// Deletes all pages from `page` on.
     pub(super) async fn cut_object(
         &mut self,
         object: u32,
@@ -150,7 +150,7 @@ impl Session {
         self.run_own(CUT, &[TypeId::OID, TypeId::INT4], &params, deadline).await.map(drop)
     }
 
-    /// Gives an open large object another length: cuts it off, or adds zeros.
+    /// Truncates an open large object to `length`, or extends it with zeros.
     pub(super) async fn truncate_object(
         &mut self,
         descriptor: i32,

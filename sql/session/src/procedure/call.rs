@@ -1,5 +1,5 @@
-//! Calls of functions in PL/pgSQL. A statement that comes to one stops, and runs again when it has the answer: see
-//! [`crate::statement_calls`].
+//! Calls of PL/pgSQL functions. The calling statement is suspended, and runs again with the result: see
+//! `StatementCalls`.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::scope::{Value, Variable};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Functions that call each other.
+/// The maximum nesting depth of function calls.
 const DEPTH_MAX: usize = 100;
 
-/// A function that has been read.
+/// A parsed function, cached by the session.
 #[derive(Clone)]
 pub(crate) struct Known {
     routine: Arc<Routine>,
@@ -28,7 +28,7 @@ pub(crate) struct Known {
 }
 
 impl Session {
-    /// Calls the function with this number: the first argument.
+    /// Calls the function whose OID is the first argument.
     pub(crate) async fn call_procedure(&mut self, args: &[Datum], deadline: Option<Instant>) -> Result<Datum, Failure> {
         let [Datum::Oid(oid), args @ ..] = args else {
             return Err(SqlError::internal("a call without a function").into());
@@ -60,7 +60,7 @@ impl Session {
                 }
             }
         }
-        // What its caller has asked for comes first, and is not taken back by an EXCEPTION in here.
+        // Apply the caller's pending side effects first, so that an EXCEPTION block in the function cannot undo them.
         self.grant_requests(deadline, &mut inside).await?;
         let implicit = self.open_block();
         self.calls += 1;

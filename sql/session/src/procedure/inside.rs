@@ -1,4 +1,4 @@
-//! Who the statements of a block answer to.
+//! The execution state of a PL/pgSQL block. It acts as the [`Client`] of the block's statements.
 
 use std::io;
 use std::rc::Rc;
@@ -17,50 +17,50 @@ use crate::session::Session;
 use crate::settings::definition;
 use crate::tag::Tag;
 
-/// What a running block knows, and what it has to say.
+/// The variables and results of a running block, and its buffered messages for the client.
 #[derive(Default)]
 pub(crate) struct Inside {
     pub(crate) scope: Scope,
-    /// May RETURN have a value?
+    /// Whether RETURN may have a value.
     pub(crate) returns: bool,
-    /// The value that it had.
+    /// The value of RETURN.
     pub(crate) returned: Option<Value>,
-    /// Texts that have been read, with their variables.
+    /// Statement texts whose variable references have been resolved.
     pub(super) texts: FxHashMap<String, Rc<Text>>,
     /// Errors that are being handled, innermost last.
     pub(super) caught: Vec<SqlError>,
     pub(crate) notices: Vec<(Severity, SqlError)>,
     pub(super) settings: Vec<(String, String)>,
-    /// The last statement's answer.
+    /// The result of the last statement.
     pub(super) answer: Answer,
 }
 
-/// What a statement answered.
+/// The result of a statement.
 #[derive(Default)]
 pub(super) struct Answer {
     pub(super) columns: Vec<(String, Type)>,
     pub(super) rows: Vec<Vec<Datum>>,
     /// The first row as text.
     pub(super) texts: Vec<String>,
-    /// How many rows there were, kept or not.
+    /// The total number of rows, stored or not.
     pub(super) count: usize,
-    /// How many are kept.
+    /// The maximum number of rows to store.
     pub(super) most: usize,
 }
 
-/// A text whose variables have been found.
+/// A statement text with its variable references resolved.
 pub(super) struct Text {
-    /// The variables that there were.
+    /// The variables that were in scope.
     pub(super) variables: Variables,
-    /// The catalog that says what else names mean.
+    /// The catalog version against which the other names were resolved.
     pub(super) version: u64,
-    /// The text with parameters, and which variables those are.
+    /// The text with parameters in place of variables. `used` lists those variables.
     pub(super) text: String,
     pub(super) used: Vec<usize>,
 }
 
 impl Session {
-    /// Keeps what a function has to say, until the client can be told.
+    /// Moves a function's notices and parameter changes to the session, which sends them later.
     pub(crate) fn keep_word_of(&mut self, inside: &mut Inside) {
         self.told.append(&mut inside.notices);
         for setting in inside.settings.drain(..).filter_map(|(name, _)| definition(&name)) {
@@ -72,7 +72,7 @@ impl Session {
 }
 
 impl Inside {
-    /// Tells the client what there is to say.
+    /// Sends the buffered notices and parameter changes to the client.
     pub(crate) fn tell(&mut self, client: &mut impl Client) {
         for (severity, notice) in self.notices.drain(..) {
             client.notice(severity, &notice);
@@ -82,12 +82,12 @@ impl Inside {
         }
     }
 
-    /// The rows that the last statement has returned or changed.
+    /// Returns the number of rows that the last statement returned or changed.
     pub(crate) fn row_count(&self) -> usize {
         self.answer.count
     }
 
-    /// A statement begins, of whose rows so many are wanted.
+    /// Resets the result for a new statement, of which at most `most` rows are stored.
     pub(super) fn begin(&mut self, columns: &[OutputColumn], most: usize) {
         let columns = columns.iter().map(|column| (column.name.to_string(), column.ty)).collect();
         self.answer = Answer { columns, most, ..Answer::default() };
@@ -104,8 +104,8 @@ impl Inside {
         self.notices.push((severity, error));
     }
 
-    /// Sends a WARNING if an EXCEPTION handler is about to catch a refusal of Cairn's. PostgreSQL would have run the
-    /// statement, so the handler's result may differ from PostgreSQL's.
+    /// Sends a WARNING if an EXCEPTION handler is about to catch an error for a feature that Cairn lacks. PostgreSQL
+    /// would have run the statement, so the handler's result may differ from PostgreSQL's.
     pub(super) fn warn_of_caught_refusal(&mut self, error: &SqlError) {
         if is_missing_feature(error) {
             let message = format!("exception handler caught a missing feature: {}", error.fields().message);
@@ -115,7 +115,7 @@ impl Inside {
         }
     }
 
-    /// The error that is being handled.
+    /// Returns the error that is being handled.
     pub(super) fn handled(&self) -> Result<&SqlError, SqlError> {
         let message = "RAISE without parameters cannot be used outside an exception handler";
         self.caught.last().ok_or_else(|| SqlError::new(SqlState::of(b"0Z002"), message))
@@ -125,7 +125,8 @@ impl Inside {
 /// The routine that PostgreSQL names in an error from RAISE.
 pub(super) const RAISE_ROUTINE: &str = "exec_stmt_raise";
 
-/// Is this 0A000 for a feature that only Cairn lacks? The message decides, because the error may come from a shard.
+/// Returns whether this is 0A000 for a feature that only Cairn lacks. It tests the message, because the error may come
+/// from a shard.
 fn is_missing_feature(error: &SqlError) -> bool {
     /// Parts of the messages with which PostgreSQL refuses the same statements.
     const IN_POSTGRESQL: [&str; 3] = ["on system columns is", "multidimensional arrays is", "COPY (SELECT INTO) is"];
@@ -148,7 +149,7 @@ impl Client for Inside {
         _: &Formats,
         row: &RowView<'_>,
     ) -> Result<(), SqlError> {
-        // This computes the values: a row that nobody keeps may fail, too.
+        // Evaluate the values even if the row is discarded, because evaluation can fail.
         let values = row.to_datums()?;
         let answer = &mut self.answer;
         answer.count += 1;

@@ -1,4 +1,4 @@
-//! SQL in a block: with its variables as parameters, its rows into variables.
+//! SQL statements in PL/pgSQL. Variables become parameters, and result rows are assigned to variables.
 
 use std::rc::Rc;
 
@@ -21,7 +21,7 @@ use crate::run::{Completed, Wish};
 use crate::session::Session;
 
 impl Session {
-    /// Runs SQL that may name variables, and keeps so many of its rows.
+    /// Runs SQL that may refer to variables, and stores at most `most` rows.
     pub(super) async fn query(&mut self, text: &str, most: usize, inside: &mut Inside) -> Result<(), Failure> {
         if !inside.scope.may_be_in(text) {
             return self.run_text(text, &[], &[], most, inside).await;
@@ -45,7 +45,7 @@ impl Session {
         self.run_text(&found.text, &types, &values, most, inside).await
     }
 
-    /// Finds out which names in a text mean variables.
+    /// Resolves which names in a text refer to variables.
     fn with_variables_found(&self, text: &str, variables: Variables, version: u64) -> Result<Text, SqlError> {
         let types = variables.types();
         for statement in &parse(text).map_err(without_place)? {
@@ -115,7 +115,7 @@ impl Session {
         Ok(())
     }
 
-    /// A statement of the block itself.
+    /// Runs a static SQL statement of the block.
     pub(super) async fn run_sql(
         &mut self,
         text: &str,
@@ -135,7 +135,7 @@ impl Session {
         Ok(())
     }
 
-    /// EXECUTE
+    /// Runs EXECUTE.
     pub(super) async fn run_dynamic(
         &mut self,
         dynamic: &Dynamic,
@@ -159,7 +159,7 @@ impl Session {
         self.run_text(&text, &types, &values, most, inside).await
     }
 
-    /// INTO: the first row of the answer.
+    /// Assigns the first result row to the targets of INTO.
     pub(super) async fn keep_row(&mut self, into: &Into, inside: &mut Inside) -> Result<(), Failure> {
         let mut rows = std::mem::take(&mut inside.answer.rows).into_iter();
         let (row, more) = (rows.next(), rows.next().is_some());
@@ -177,7 +177,7 @@ impl Session {
         Ok(())
     }
 
-    /// Puts the columns of a row into variables, or all of them into a record. Without a row they are NULL.
+    /// Assigns a row's columns to variables, or the whole row to a record. Assigns NULLs if there is no row.
     pub(super) async fn assign_row(
         &mut self,
         targets: &[Target],
@@ -202,7 +202,7 @@ impl Session {
         Ok(())
     }
 
-    /// `target := value`
+    /// Runs `target := value`.
     pub(super) async fn assign(
         &mut self,
         target: &Target,
@@ -231,7 +231,7 @@ impl Session {
         Ok(())
     }
 
-    /// A value as a variable's type has it.
+    /// Casts a value to a variable's type.
     pub(super) async fn converted(
         &mut self,
         value: Datum,
@@ -249,7 +249,7 @@ impl Session {
                     name.ok_or_else(|| SqlError::internal("a variable's type has a name"))
                 })?,
             };
-            // What the last statement answered is still asked for.
+            // Preserve the last statement's result, which the caller still needs.
             let answer = std::mem::take(&mut inside.answer);
             let text = format!("SELECT $1::{name}");
             let done = self.run_text(&text, &[from.id], &[value], 1, inside).await;
@@ -260,7 +260,7 @@ impl Session {
         Ok(coerce_length(value, to, false)?)
     }
 
-    /// A variable with its first value.
+    /// Creates a variable with its initial value.
     pub(super) async fn declared(&mut self, new: &Declaration, inside: &mut Inside) -> Result<Variable, Failure> {
         let mut variable = match &new.ty {
             VariableType::Record => Variable::new(&new.name, Value::null_row(TypeId::RECORD, [])),
@@ -312,7 +312,7 @@ impl Session {
     }
 }
 
-/// What ends or begins transactions, or talks with the client, has no place in a block.
+/// Rejects transaction control and COPY inside a block.
 fn check_utility(utility: &Utility) -> Result<(), SqlError> {
     match utility {
         Utility::Begin { .. }
@@ -326,7 +326,7 @@ fn check_utility(utility: &Utility) -> Result<(), SqlError> {
     }
 }
 
-/// The place in a statement of the block is none in the text that the client sent.
+/// Clears the error position, which refers to the nested statement and not to the client's text.
 fn without_place(mut error: SqlError) -> SqlError {
     error.fields_mut().position = None;
     error

@@ -10,7 +10,7 @@ pub(crate) struct Variable {
     pub(crate) value: Value,
     pub(crate) constant: bool,
     pub(crate) not_null: bool,
-    /// A domain: its values are cast to this, which checks them.
+    /// The variable's domain, if any. Assigned values are cast to it, which checks them.
     pub(crate) domain: Option<String>,
 }
 
@@ -72,12 +72,12 @@ impl Value {
         Self::Row(Row { ty, fields, is_null: true, is_generic: ty == TypeId::RECORD })
     }
 
-    /// A row of NULLs is not NULL.
+    /// Returns whether the value is NULL. A row of NULLs is not.
     pub(crate) fn is_null(&self) -> bool {
         matches!(self, Self::Plain(_, Datum::Null) | Self::Row(Row { is_null: true, .. }))
     }
 
-    /// As one value.
+    /// Converts the value to a single datum.
     pub(crate) fn into_datum(self) -> Datum {
         match self {
             Self::Plain(_, value) => value,
@@ -105,7 +105,7 @@ impl Variable {
 pub(crate) struct Scope(Vec<Variable>);
 
 impl Default for Scope {
-    /// FOUND is always there.
+    /// Creates a scope that contains only FOUND.
     fn default() -> Self {
         Self(vec![Variable::plain("found", TypeId::BOOL, Datum::Bool(false))])
     }
@@ -116,7 +116,7 @@ impl Scope {
         self.0.push(variable);
     }
 
-    /// How many there are; and back to so many, at the end of a block.
+    /// Returns the number of variables, which `leave` restores at the end of a block.
     pub(crate) fn mark(&self) -> usize {
         self.0.len()
     }
@@ -129,13 +129,13 @@ impl Scope {
         self.0[0].value = Value::Plain(TypeId::BOOL.into(), Datum::Bool(found));
     }
 
-    /// Could a text name one of them?
+    /// Returns whether the text may refer to a variable, by a substring search.
     pub(crate) fn may_be_in(&self, text: &str) -> bool {
         let text = text.to_lowercase();
         self.0.iter().any(|variable| text.contains(&variable.name.to_lowercase()))
     }
 
-    /// All that a statement can name.
+    /// Returns all variables and record fields that a statement can refer to.
     pub(crate) fn named(&self) -> Variables {
         let mut known = Vec::new();
         for variable in &self.0 {
@@ -152,7 +152,7 @@ impl Scope {
         Variables::new(known)
     }
 
-    /// Values of some of them, by their place among [`Self::named`].
+    /// Returns the values at these positions in [`Self::named`].
     pub(crate) fn values(&self, places: &[usize]) -> Vec<Datum> {
         places.iter().map(|place| self.value(*place)).collect()
     }
@@ -170,14 +170,14 @@ impl Scope {
         Datum::Null
     }
 
-    /// The record that a text is the name of, and nothing more.
+    /// Returns the record's value if the text is exactly the name of a record variable.
     pub(crate) fn record(&self, text: &str) -> Option<Value> {
         let name = text.trim().to_lowercase();
         let found = self.0.iter().rev().find(|variable| variable.name == name)?;
         matches!(found.value, Value::Row(..)).then(|| found.value.clone())
     }
 
-    /// `record := record`. One of a table's row type keeps that.
+    /// Runs `record := record`. A variable with a declared row type retains that type.
     pub(crate) fn assign_record(&mut self, name: &str, from: Value) -> Result<(), SqlError> {
         let variable = self.find(name)?;
         match (&mut variable.value, from) {
@@ -194,7 +194,7 @@ impl Scope {
         Ok(())
     }
 
-    /// The variable of this name. 42601 where there is none.
+    /// Finds a variable by name, or fails with 42601.
     pub(crate) fn find(&mut self, name: &str) -> Result<&mut Variable, SqlError> {
         let found = self.0.iter_mut().rev().find(|variable| variable.name == name);
         found.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, format!("\"{name}\" is not a known variable")))

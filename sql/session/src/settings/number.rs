@@ -1,14 +1,14 @@
-//! Numbers with units, as settings take and show them: `64MB`, `1.5s`, `0x10`.
+//! Parsing and display of numeric settings with units: `64MB`, `1.5s`, `0x10`.
 
 use cairn_sql_types::SqlError;
 use cairn_sql_types::SqlState;
 
 use super::value::invalid;
 
-/// What a setting is counted in: bytes or microseconds, so many at a time.
+/// The base unit of a setting, as a number of bytes or microseconds.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Unit {
-    /// As `pg_settings.unit` names it.
+    /// The name in `pg_settings.unit`.
     pub name: &'static str,
     size: f64,
     known: &'static [(&'static str, f64)],
@@ -31,7 +31,8 @@ impl Unit {
         }
     }
 
-    /// So many of `unit` in this one. A fraction is rounded to the next smaller unit first: `30.1GB` is a number of MB.
+    /// Converts `value` from `unit` to this unit. A fraction is first rounded to the next smaller unit, so `30.1GB` is
+    /// a whole number of MB.
     fn convert(&self, value: f64, unit: &str) -> Option<f64> {
         let at = self.known.iter().position(|(name, _)| *name == unit)?;
         let size = self.known[at].1;
@@ -42,7 +43,7 @@ impl Unit {
         Some(whole / self.size)
     }
 
-    /// In the largest unit that leaves a whole number.
+    /// Formats a value in the largest unit that gives a whole number.
     pub(super) fn show(&self, value: &str) -> String {
         let Ok(number) = value.parse::<f64>() else { return value.to_owned() };
         if number <= 0.0 {
@@ -59,7 +60,7 @@ impl Unit {
         }
     }
 
-    /// What [`Self::show`] has shown, as a plain number again.
+    /// Converts the output of [`Self::show`] back to a plain number.
     pub(super) fn count(self, shown: &str) -> String {
         match counted("", shown, Some(self)) {
             Ok(whole) if whole.fract() == 0.0 => whole.to_string(),
@@ -77,7 +78,7 @@ impl Unit {
     }
 }
 
-/// A number at the beginning of a text as C reads it (`0x10`, `010`, `1e3`), and what follows it.
+/// Parses a leading number in C syntax (`0x10`, `010`, `1e3`). Returns it with the remaining text.
 fn number(text: &str) -> Option<(f64, &str)> {
     let text = text.trim_start();
     let (sign, digits) = match text.as_bytes().first()? {
@@ -109,7 +110,7 @@ fn number(text: &str) -> Option<(f64, &str)> {
     Some((sign * value, &digits[at..]))
 }
 
-/// A number with its unit, counted in the setting's own.
+/// Parses a number with an optional unit, and converts it to the setting's base unit.
 fn counted(given: &str, text: &str, own: Option<Unit>) -> Result<f64, SqlError> {
     let (value, rest) = number(text).ok_or_else(|| invalid(given, text))?;
     match (rest.trim(), own) {
@@ -125,7 +126,7 @@ fn outside(given: &str, value: &str, unit: Option<Unit>, min: &str, max: &str) -
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// A whole number in its range.
+/// Parses an integer and checks its range.
 pub(super) fn integer(given: &str, text: &str, unit: Option<Unit>, min: i64, max: i64) -> Result<i64, SqlError> {
     let value = counted(given, text, unit)?.round_ties_even();
     if value < f64::from(i32::MIN) || value > f64::from(i32::MAX) {
@@ -138,7 +139,7 @@ pub(super) fn integer(given: &str, text: &str, unit: Option<Unit>, min: i64, max
     }
 }
 
-/// A number in its range, in its shortest form of six digits.
+/// Parses a real number, checks its range, and formats it with at most six significant digits.
 pub(super) fn real(given: &str, text: &str, unit: Option<Unit>, min: f64, max: f64) -> Result<String, SqlError> {
     let value = counted(given, text, unit)?;
     match (min..=max).contains(&value) {
@@ -147,7 +148,7 @@ pub(super) fn real(given: &str, text: &str, unit: Option<Unit>, min: f64, max: f
     }
 }
 
-/// C's `%g`.
+/// Formats a number like C's `%g`.
 fn short(value: f64) -> String {
     let rounded: f64 = format!("{value:.5e}").parse().unwrap_or(value);
     let exponent = if rounded == 0.0 { 0.0 } else { rounded.abs().log10().floor() };

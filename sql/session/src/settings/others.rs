@@ -26,18 +26,18 @@ fn others() -> &'static Others {
     })
 }
 
-/// All of them.
+/// Returns all settings of the file.
 pub(super) fn all() -> &'static [Definition] {
     &others().definitions
 }
 
-/// The one of this name in lower case.
+/// Finds a setting by its lower-case name.
 pub(super) fn named(name: &str) -> Option<&'static Definition> {
     let others = others();
     others.names.get(name).map(|at| &others.definitions[*at])
 }
 
-/// The same, if changing the setting sends a notice that it has no effect.
+/// Finds a setting by its lower-case name, if changing it sends a notice that it has no effect.
 pub(super) fn with_notice(name: &str) -> Option<&'static Definition> {
     named(name).filter(|definition| others().with_notice.contains(&definition.name))
 }

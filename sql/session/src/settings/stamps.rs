@@ -5,11 +5,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::definition;
 
-/// Settings that decide which objects a statement names, or what a definition creates.
+/// Settings that affect name resolution or the result of DDL.
 const BINDING: [&str; 5] =
     ["search_path", "role", "session_authorization", "default_table_access_method", "check_function_bodies"];
 
-/// Settings that decide how literals are read and how constants are converted to text.
+/// Settings that affect how literals are parsed and how constants are converted to text.
 const FORMATS: [&str; 5] = ["TimeZone", "DateStyle", "IntervalStyle", "extra_float_digits", "bytea_output"];
 
 /// One hash for each of the two groups of settings.

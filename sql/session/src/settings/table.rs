@@ -1,4 +1,4 @@
-//! The settings that exist.
+//! Setting definitions: names, defaults, types and validation.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -12,34 +12,34 @@ pub struct Definition {
     pub name: &'static str,
     /// Built-in default.
     pub default: &'static str,
-    /// What values it takes.
+    /// The type of its values.
     pub kind: Kind,
-    /// Told to the client whenever it changes (ParameterStatus).
+    /// Whether changes are reported to the client by ParameterStatus.
     pub reported: bool,
-    /// Not in SHOW ALL.
+    /// Whether it is omitted from SHOW ALL.
     pub hidden: bool,
-    /// Other values than the default are refused with 0A000.
+    /// Whether values other than the default are rejected with 0A000.
     pub only_default: bool,
     /// `pg_settings.context`: who may change it, and when.
     pub context: &'static str,
-    /// `pg_settings.category`: a chapter of the documentation.
+    /// `pg_settings.category`: a section of the documentation.
     pub category: &'static str,
     /// One line for SHOW ALL.
     pub description: &'static str,
 }
 
-/// What values a setting takes.
+/// The type of a setting's values.
 #[derive(Debug)]
 pub enum Kind {
     /// on or off.
     Bool,
-    /// A whole number in a range.
+    /// An integer in a range.
     Int(i64, i64),
     /// Milliseconds, with a unit: ms, s, min, h, d.
     Duration,
-    /// A whole number in a range, counted in a unit.
+    /// An integer in a range, with an optional unit.
     Counted(Option<Unit>, i64, i64),
-    /// A number in a range, counted in a unit.
+    /// A real number in a range, with an optional unit.
     Real(Option<Unit>, f64, f64),
     /// One of these words.
     Enum(&'static [&'static str]),
@@ -47,9 +47,9 @@ pub enum Kind {
     Words(Vec<&'static str>),
     /// Any text.
     Text,
-    /// A value with rules of its own: the function answers it in its canonical form.
+    /// A value that this function validates and converts to canonical form.
     Checked(fn(&str) -> Result<String, SqlError>),
-    /// A word of which only this one is supported: others are refused with 0A000.
+    /// A setting that supports only this value. Others are rejected with 0A000.
     Only(&'static str),
     /// Fixed when the server was built or started.
     Fixed,
@@ -59,7 +59,7 @@ const LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "
 const SEVERITIES: &[&str] =
     &["debug5", "debug4", "debug3", "debug2", "debug1", "debug", "log", "info", "notice", "warning", "error"];
 
-/// One that a database sets in its sessions on other clusters.
+/// Defines a hidden setting that a coordinator sets in its participant sessions.
 const fn between_clusters(name: &'static str, description: &'static str) -> Definition {
     let (reported, hidden, only_default) = (false, true, false);
     let (default, kind, context, category) = ("", Kind::Text, "user", "");
@@ -72,7 +72,7 @@ const fn setting(name: &'static str, default: &'static str, kind: Kind, descript
     Definition { name, default, kind, reported, hidden, only_default, context, category, description }
 }
 
-/// Only superusers change it.
+/// Restricts a setting to superusers.
 const fn guarded(mut definition: Definition) -> Definition {
     definition.context = "superuser";
     definition
@@ -84,7 +84,7 @@ const fn reported(name: &'static str, default: &'static str, kind: Kind, descrip
     Definition { name, default, kind, reported, hidden, only_default, context, category, description }
 }
 
-/// A setting of the whole server, given when it starts.
+/// Defines a server-wide setting that can be set only at startup.
 const fn at_start(
     name: &'static str,
     default: &'static str,
@@ -214,12 +214,12 @@ static DEFINITIONS: &[Definition] = &[
     setting("xmloption", "content", Kind::Only("content"), "XML may be a part of a document."),
 ];
 
-/// All settings, by name.
+/// Returns all setting definitions.
 pub fn definitions() -> impl Iterator<Item = &'static Definition> {
     DEFINITIONS.iter().chain(others::all())
 }
 
-/// The setting of this name, whatever its case.
+/// Finds a setting by name, ignoring case.
 pub fn definition(name: &str) -> Option<&'static Definition> {
     let lower = name.to_ascii_lowercase();
     let name = if lower == "time zone" { "timezone" } else { &lower };
@@ -228,7 +228,7 @@ pub fn definition(name: &str) -> Option<&'static Definition> {
 }
 
 impl Definition {
-    /// May SET change it?
+    /// Fails with 55P02 unless SET may change the setting.
     pub fn writable(&self) -> Result<&Self, SqlError> {
         let why = match self.context {
             "internal" => "cannot be changed",
@@ -252,7 +252,7 @@ impl Definition {
         }
     }
 
-    /// What it is counted in, and its least and greatest value.
+    /// Returns the unit and the minimum and maximum values.
     pub(crate) fn range(&self) -> (Option<&'static str>, Option<(String, String)>) {
         let name = |unit: &Option<Unit>| unit.map(|unit| unit.name);
         match &self.kind {
@@ -264,7 +264,7 @@ impl Definition {
         }
     }
 
-    /// A value as `pg_settings` has it: without its unit.
+    /// Converts a value to its form in `pg_settings`, which has no unit.
     pub(crate) fn plain(&self, shown: &str) -> String {
         match &self.kind {
             Kind::Counted(Some(unit), ..) | Kind::Real(Some(unit), ..) => unit.count(shown),
@@ -273,7 +273,7 @@ impl Definition {
         }
     }
 
-    /// The value in canonical form, or why it is none.
+    /// Validates a value and returns its canonical form.
     pub fn check(&self, text: &str) -> Result<String, SqlError> {
         let checked = self.check_kind(text)?;
         if self.only_default && checked != self.default {
@@ -320,7 +320,7 @@ impl Definition {
 
     fn word(&self, text: &str, words: &[&str]) -> Result<String, SqlError> {
         let find = |wanted: &str| words.iter().find(|word| word.eq_ignore_ascii_case(wanted));
-        // Other ways to say on and off, which are not shown.
+        // Alternative spellings of on and off, which are accepted but not listed.
         let hidden = || match text.trim().to_ascii_lowercase().as_str() {
             "true" | "yes" | "1" => find("on"),
             "false" | "no" | "0" => find("off"),
@@ -328,7 +328,7 @@ impl Definition {
         };
         let named = |word: &&str| if *word == "debug" { "debug2".to_owned() } else { (*word).to_owned() };
         find(text.trim()).or_else(hidden).map(named).ok_or_else(|| {
-            // PostgreSQL shows the name of such a setting as SET folds it.
+            // PostgreSQL reports the name of an enum setting in lower case.
             let message = format!("invalid value for parameter \"{}\": \"{text}\"", self.name.to_lowercase());
             let shown: Vec<&str> = words.iter().copied().filter(|word| !matches!(*word, "debug" | "info")).collect();
             let hint = format!("Available values: {}.", shown.join(", "));

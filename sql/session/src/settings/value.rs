@@ -1,4 +1,4 @@
-//! Reading the values of settings.
+//! Parsing of setting values.
 
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::name_list::names;
@@ -9,12 +9,12 @@ use cairn_sql_types::{SqlError, SqlState};
 use super::Executor;
 use crate::client::Severity;
 
-/// 22023
+/// Returns error 22023.
 pub(super) fn invalid(name: &str, text: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"{name}\": \"{text}\""))
 }
 
-/// on, off, true, false, yes, no, 1, 0, and their unique beginnings.
+/// Parses on, off, true, false, yes, no, 1, 0, or a unique prefix of one.
 pub(super) fn boolean(text: &str) -> Option<bool> {
     let text = text.trim().to_ascii_lowercase();
     let begins = |word: &str, least: usize| text.len() >= least && word.starts_with(&text);
@@ -27,7 +27,7 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Milliseconds from `5s`, `100`, `1min`, ...
+/// Parses a duration such as `5s`, `100` or `1min` into milliseconds.
 pub fn parse_duration_ms(text: &str) -> Result<u64, SqlError> {
     let text = text.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
@@ -49,7 +49,7 @@ pub fn parse_duration_ms(text: &str) -> Result<u64, SqlError> {
     Ok(ms as u64)
 }
 
-/// Milliseconds in the largest unit that leaves a whole number, as SHOW prints them.
+/// Formats milliseconds in the largest unit that gives a whole number, as SHOW does.
 pub(crate) fn show_duration_ms(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"), (1, "ms")];
     match units.iter().find(|(size, _)| ms != 0 && ms.is_multiple_of(*size)) {
@@ -73,7 +73,7 @@ pub(super) fn date_style(text: &str) -> Result<DateStyle, SqlError> {
     changed_date_style(text, DateStyle { format: DateFormat::Iso, order: DateOrder::Mdy })
 }
 
-/// What `text` does not name stays as it is.
+/// Applies `text` to `style`. Parts that it does not specify are unchanged.
 fn changed_date_style(text: &str, mut style: DateStyle) -> Result<DateStyle, SqlError> {
     for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
         match word.to_ascii_lowercase().as_str() {
@@ -95,7 +95,7 @@ pub(super) fn check_date_style(text: &str) -> Result<String, SqlError> {
     date_style(text).map(show_date_style)
 }
 
-/// The session's style after a change, in canonical form.
+/// Returns the canonical form of the current style after applying `text`.
 pub(super) fn merge_date_style(text: &str, now: DateStyle) -> Result<String, SqlError> {
     changed_date_style(text, now).map(show_date_style)
 }
@@ -122,7 +122,7 @@ pub(super) fn interval_style(text: &str) -> Result<IntervalStyle, SqlError> {
         "sql_standard" => IntervalStyle::SqlStandard,
         "iso_8601" => IntervalStyle::Iso8601,
         _ => {
-            // PostgreSQL shows the name of an enumerated setting as SET folds it.
+            // PostgreSQL reports the name of an enum setting in lower case.
             return Err(invalid("intervalstyle", text)
                 .hint("Available values: postgres, postgres_verbose, sql_standard, iso_8601."));
         }
@@ -133,7 +133,7 @@ pub(super) fn check_interval_style(text: &str) -> Result<String, SqlError> {
     interval_style(text).map(|_| text.trim().to_ascii_lowercase())
 }
 
-/// An encoding under any of its names. SQL_ASCII passes bytes through, which are UTF-8 here.
+/// Validates an encoding name or alias. SQL_ASCII passes the server's UTF-8 bytes through unchanged.
 pub(super) fn client_encoding(text: &str) -> Result<String, SqlError> {
     match Encoding::named(text) {
         Some(encoding) if encoding.is_supported() => Ok(encoding.name().to_owned()),
@@ -169,7 +169,7 @@ pub(super) fn executor(text: &str) -> Executor {
     }
 }
 
-/// The word of SET transaction_isolation.
+/// Parses a value of `transaction_isolation`.
 pub(crate) fn parse_isolation(text: &str) -> Result<IsolationLevel, SqlError> {
     match text.trim().to_ascii_lowercase().as_str() {
         "serializable" => Ok(IsolationLevel::Serializable),
@@ -180,7 +180,7 @@ pub(crate) fn parse_isolation(text: &str) -> Result<IsolationLevel, SqlError> {
     }
 }
 
-/// The word of a boolean mode.
+/// Parses the value of a Boolean transaction mode.
 pub(crate) fn parse_boolean(name: &str, text: &str) -> Result<bool, SqlError> {
     boolean(text).ok_or_else(|| {
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("parameter \"{name}\" requires a Boolean value"))
