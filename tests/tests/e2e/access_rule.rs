@@ -8,7 +8,7 @@ use cairn_tests::tools::program;
 use cairn_tests::{Cluster, Server, eventually};
 
 const DENIED: &str = "password authentication failed";
-const NO_FILES: &str = "permission denied for files of the server";
+const NO_FILES: &str = "permission denied to access server files";
 
 /// Runs a statement with psql. Both results hold its standard error.
 fn psql(port: u16, user: &str, password: &str, statement: &str) -> Result<String, String> {

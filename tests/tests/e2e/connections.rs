@@ -110,7 +110,7 @@ fn a_wrong_configuration_is_refused_at_the_start() {
         ("settings.lock_timeout=soon", "bad value \"soon\" for settings.lock_timeout in option -c: invalid value"),
         ("settings.lock_timout=5s", "unrecognized configuration parameter \"lock_timout\""),
         ("settings.server_version=9", "parameter \"server_version\" cannot be changed"),
-        ("settings.default_table_access_method=heap", "names the engine that \"heap\" stands for"),
+        ("settings.default_table_access_method=heap", "must name an engine, not \"heap\""),
         ("instance.pg.connections_max=0", "must be from 1 to"),
         ("instance.pg.authentication_timeout=0", "must be from 1 to 600"),
     ];

@@ -246,7 +246,7 @@ fn copy_matches_columns_by_name() {
     world.client.ok("create table other (id int, n int)");
     assert_eq!(
         world.fail(&format!("copy other from '{path}' (format parquet)")),
-        "42703 column \"v\" of file \"F/t.parquet\" has no place in table \"other\" | "
+        "42703 column \"v\" of file \"F/t.parquet\" does not exist in table \"other\" | "
     );
     assert_eq!(
         world.fail(&format!("copy other (id, n) from '{path}' (format parquet)")),
