@@ -74,7 +74,11 @@ pub(crate) enum Patience<'a> {
 impl Session {
     /// Runs the call that suspended the statement on the worker pool, and caches its result.
     pub(crate) async fn compute_aside(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
-        let call = self.aside.wanted.take().ok_or_else(|| SqlError::internal("nothing was taken away"))?;
+        let call = self
+            .aside
+            .wanted
+            .take()
+            .ok_or_else(|| SqlError::internal("statement was suspended without an offloaded call"))?;
         let away = call.clone();
         let result = self.elsewhere(deadline, move |context| away.run(context)).await?;
         self.aside.done.borrow_mut().push((call, result));

@@ -69,7 +69,7 @@ pub(crate) fn key_values(table: &Table, key: &[u8]) -> Result<Vec<Datum>, SqlErr
     match table.primary_key() {
         [] => match next(TypeId::INT8)? {
             Datum::Int8(id) => Ok(vec![address(id)]),
-            _ => Err(SqlError::internal("a row id is no number")),
+            _ => Err(SqlError::internal("row ID is not an integer")),
         },
         key => key.iter().map(|column| next(table.columns[*column].ty.id)).collect(),
     }

@@ -93,7 +93,7 @@ pub enum CopyInput {
 }
 
 /// The receiver of a session's output. Output is buffered, and only the async methods use the connection.
-#[expect(async_fn_in_trait, reason = "sessions live on one thread; nobody needs the futures to be Send")]
+#[expect(async_fn_in_trait, reason = "a session runs on one thread, so its futures need not be Send")]
 pub trait Client {
     /// Sends RowDescription.
     fn row_description(&mut self, columns: &[OutputColumn], formats: &Formats);

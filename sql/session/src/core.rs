@@ -322,13 +322,13 @@ pub(crate) fn initial_settings(config: &CoreConfig) -> Result<Settings, SqlError
     let mut settings = Settings::new(&config.settings)?;
     let engine = &settings.decoded().engine;
     if engine == "heap" {
-        let message = "the server's default_table_access_method names the engine that \"heap\" stands for";
+        let message = "the server's default_table_access_method must name an engine, not \"heap\"";
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     if !config.engines.iter().any(|entry| *entry.name == **engine) {
         let known: Vec<&str> = config.engines.iter().map(|entry| entry.name.as_ref()).collect();
         let message = format!(
-            "invalid value for parameter \"default_table_access_method\": \"{engine}\" is none of {}",
+            "invalid value for parameter \"default_table_access_method\": \"{engine}\" (available engines: {})",
             known.join(", ")
         );
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));

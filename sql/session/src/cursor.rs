@@ -177,9 +177,10 @@ impl Session {
                 break self.catalog().table(table).cloned();
             }
         };
-        let table = table.ok_or_else(|| SqlError::internal("a statement was bound to a table that is not there"))?;
+        let table =
+            table.ok_or_else(|| SqlError::internal("table of a bound statement is missing from the catalog"))?;
         if !table.clusters.is_empty() {
-            return Err(SqlError::unsupported("a cursor for the changes of a table of another tier").into());
+            return Err(SqlError::unsupported("CURSOR FOR CHANGES OF a table in another tier").into());
         }
         let changes = self.changes_of(&table);
         let cursor = self.new_cursor(&prepared, changes.columns(), Rows::Changes(changes));

@@ -450,7 +450,7 @@ impl Session {
         };
         let database = self.check_nobody_in("source database", name, oid, deadline).await?;
         if database.catalog().tables().any(|table| !table.clusters.is_empty() || !table.copies.is_empty()) {
-            return Err(SqlError::unsupported("a template database with rows on other clusters").into());
+            return Err(SqlError::unsupported("copying a template database that has rows on other replica sets").into());
         }
         // Take a new snapshot, so that the copy includes the commits of sessions that have just left.
         self.restart_statement()?;
@@ -510,7 +510,7 @@ impl Session {
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
         }
         if oid == FIRST_DATABASE {
-            return Err(SqlError::unsupported(format!("dropping the first database, \"{name}\"")));
+            return Err(SqlError::unsupported(format!("dropping the first database \"{name}\"")));
         }
         if self.shared().databases.iter().any(|made| made.oid() == oid && made.template) {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));

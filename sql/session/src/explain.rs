@@ -204,6 +204,6 @@ impl Session {
             )
         })
         .await?
-        .ok_or_else(|| SqlError::internal("a write escalated that cannot").into())
+        .ok_or_else(|| SqlError::internal("unexpected escalation of a write").into())
     }
 }

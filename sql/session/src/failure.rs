@@ -65,6 +65,6 @@ pub(crate) fn catalog_error(error: CatalogError) -> SqlError {
             SqlError::new(SqlState::UNDEFINED_OBJECT, error.to_string())
         }
         CatalogError::Exhausted(_) => SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, error.to_string()),
-        CatalogError::Queued(_) => SqlError::internal("a wait for the catalog was not carried out"),
+        CatalogError::Queued(_) => SqlError::internal("unhandled wait for the catalog lock"),
     }
 }

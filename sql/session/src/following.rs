@@ -118,7 +118,7 @@ impl Core {
 
     /// Takes the shard from the read-only sessions, and replaces it with `instead`, which is poisoned.
     pub fn give_up(&self, mut instead: Shard) -> Shard {
-        instead.poison("this instance leads the cluster now");
+        instead.poison("this instance has become the leader of its replica set");
         let shard = self.shard.replace(instead);
         // Deliver the poison event to waiting sessions.
         self.with_shard(|_| ());

@@ -90,7 +90,10 @@ impl Session {
         for rows in rows.chunks(if prepared.calls_procedures() { PROCEDURES_PER_TURN } else { CALLS_PER_TURN }) {
             let calls = part(&bare, Statement::Query(Box::new(apart.over(rows))))?;
             let plan = self.short_plan(&calls, true).map_err(|reason| {
-                cairn_sql_types::SqlError::internal(format!("calls for rows at hand: {}", reason.0))
+                cairn_sql_types::SqlError::internal(format!(
+                    "could not plan the function calls of a split query: {}",
+                    reason.0
+                ))
             })?;
             loop {
                 let mut sink = CollectSink::default();

@@ -66,7 +66,7 @@ impl Outlook {
 
 /// A schema change in progress, during which reader cores are suspended. Dropping it without `reshaped` suspends them
 /// permanently.
-#[must_use = "hosts stay away until it has ended"]
+#[must_use = "reader cores are suspended until the schema change ends"]
 pub(crate) struct Reshaping(Arc<Outlook>);
 
 /// The activity record through which an offloaded session appears in `pg_stat_activity`.
@@ -296,5 +296,5 @@ impl Session {
 
 /// Returns the error that makes the primary core retry the statement. Clients never see it.
 pub(crate) fn not_here() -> SqlError {
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "this core only reads")
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "statement cannot run on a reader core")
 }

@@ -239,7 +239,7 @@ impl SessionHost<'_> {
         let (value, called) = match args {
             [_, Datum::Int8(value)] => (*value, true),
             [_, Datum::Int8(value), Datum::Bool(called)] => (*value, *called),
-            _ => return Err(SqlError::internal("setval was called with other types")),
+            _ => return Err(SqlError::internal("unexpected argument types for setval")),
         };
         if !(sequence.min..=sequence.max).contains(&value) {
             let message = format!(
@@ -296,7 +296,7 @@ pub(crate) fn exhausted(sequence: &Sequence, end: Exhausted) -> SqlError {
 fn check_call(who: Option<&Identity>, asked: &Asked, name: &str, args: &[Datum]) -> Result<(), SqlError> {
     let Some(who) = who else { return Ok(()) };
     if is_of_large_objects(name) {
-        return Err(SqlError::unsupported("large objects for roles that are no superusers"));
+        return Err(SqlError::unsupported("large object access by non-superusers"));
     }
     match FOR_SUPERUSERS.contains(&name) {
         true => Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for function {name}"))),
@@ -323,7 +323,7 @@ impl Host for SessionHost<'_> {
                 aside.calls.answer(CALL_AS_ROLE, args)
             }
             Patience::Hands(aside) if stops => aside.calls.answer(name, own),
-            _ if stops => Err(SqlError::unsupported(format!("{name}() here"))),
+            _ if stops => Err(SqlError::unsupported(format!("calling {name}() in this context"))),
             Patience::Hands(aside) if function.volatility == Volatility::Volatile => {
                 aside.calls.draw(name, args, || self.answer(caller, function, context, own))
             }
@@ -440,13 +440,13 @@ impl Host for PoolHost {
         match function.name {
             "nextval" | "currval" | "lastval" | "setval" => {
                 let what = format!("{}() in a query that needs the analytics executor", function.name);
-                Err(SqlError::unsupported(what).hint("Compute it in a statement of its own, or as a column's default."))
+                Err(SqlError::unsupported(what).hint("Call it in a separate statement, or in a column default."))
             }
             name if is_of_large_objects(name) || procedure::is_call(name) => {
                 let name =
-                    if procedure::is_call(name) { "a function in PL/pgSQL".to_owned() } else { format!("{name}()") };
+                    if procedure::is_call(name) { "a PL/pgSQL function".to_owned() } else { format!("{name}()") };
                 let error = SqlError::unsupported(format!("{name} in a query that needs the analytics executor"));
-                Err(error.hint("Call it for the rows that a simple query finds."))
+                Err(error.hint("Call it in the select list of a simpler query."))
             }
             "set_config" => {
                 let wish = asked_setting(args)?;

@@ -140,11 +140,11 @@ impl Session {
                 Datum::text("")
             }
             ("lo_import" | "lo_export", _) => {
-                let error = SqlError::unsupported(format!("{name}() with files of the server"));
-                let hint = "Clients read and write their own files: see \\lo_import and \\lo_export of psql.";
+                let error = SqlError::unsupported(format!("server-side {name}()"));
+                let hint = "Use the client-side functions, such as psql's \\lo_import and \\lo_export.";
                 return Err(error.hint(hint).into());
             }
-            _ => return Err(SqlError::internal(format!("{name} was called with other types")).into()),
+            _ => return Err(SqlError::internal(format!("unexpected argument types for {name}")).into()),
         })
     }
 

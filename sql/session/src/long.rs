@@ -122,7 +122,7 @@ impl Session {
     /// Parses and binds a single statement on the worker pool.
     pub(crate) async fn prepare_away(&self, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
         let statements = self.parse_away(text).await?;
-        let statement = statements.first().ok_or_else(|| SqlError::internal("a statement has vanished"))?;
+        let statement = statements.first().ok_or_else(|| SqlError::internal("text contains no statement"))?;
         self.bind_away(statement, crate::prepare::parameters(types), false).await
     }
 

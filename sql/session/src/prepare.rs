@@ -110,7 +110,7 @@ impl Session {
         }
         let statements = parse(&lifted.text)?;
         let [statement] = statements.as_slice() else {
-            return Err(SqlError::internal("a lifted text is one statement"));
+            return Err(SqlError::internal("parameterized text is not a single statement"));
         };
         let mut prepared = self.bind_with(statement, &lifted.text, lifted.parameters())?;
         prepared.lifted = Some(Rc::new(lifted.clone()));
@@ -295,7 +295,7 @@ pub(crate) fn default_of(
     column: usize,
 ) -> Result<Expr, SqlError> {
     let default = Binder::new(catalog, settings, eval, Vec::new()).table_default(table, column)?;
-    default.ok_or_else(|| SqlError::internal("a column with a sequence has a default"))
+    default.ok_or_else(|| SqlError::internal("column with a sequence has no default"))
 }
 
 /// Returns whether a view's query still binds.

@@ -216,7 +216,7 @@ impl Session {
                 let (ty, value) = one_value(inside)?;
                 self.assign(target, ty, value, inside).await
             }
-            Step::AssignPart => Err(SqlError::unsupported("an assignment to a part of a variable").into()),
+            Step::AssignPart => Err(SqlError::unsupported("assignment to part of a variable").into()),
             Step::Raise(raise) => self.raise(raise, inside).await,
             Step::Assert(condition, message) => {
                 if self.holds(condition, inside).await? {
@@ -241,7 +241,7 @@ impl Session {
                 }
                 Ok(())
             }
-            _ => Err(SqlError::internal("a step that leads on").into()),
+            _ => Err(SqlError::internal("unexpected control flow statement").into()),
         }
     }
 
@@ -422,7 +422,7 @@ impl Session {
                     let message = || format!("unrecognized exception condition \"{value}\"");
                     state = Some(known.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message()))?);
                 }
-                name => return Err(SqlError::unsupported(format!("RAISE with {name} in DO")).into()),
+                name => return Err(SqlError::unsupported(format!("RAISE option \"{name}\"")).into()),
             }
         }
         let default = if raise.level.is_some() { b"00000" } else { b"P0001" };
@@ -472,7 +472,7 @@ fn told_of_error(inside: &Inside, item: &str) -> Result<String, SqlError> {
         "pg_exception_detail" => text(&fields.detail),
         "pg_exception_hint" => text(&fields.hint),
         "pg_exception_context" => text(&fields.context),
-        item => return Err(SqlError::unsupported(format!("GET DIAGNOSTICS {item} in DO"))),
+        item => return Err(SqlError::unsupported(format!("GET DIAGNOSTICS item \"{item}\""))),
     })
 }
 

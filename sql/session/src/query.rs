@@ -146,7 +146,8 @@ impl Session {
             Ok(plan) => Ok(Route::Short(plan)),
             Err(reason) if forced => {
                 let what = if locking { "FOR UPDATE/SHARE in this query" } else { "this query on the short executor" };
-                Err(SqlError::unsupported(what).detail(format!("The short executor does not take it: {}.", reason.0)))
+                Err(SqlError::unsupported(what)
+                    .detail(format!("The short executor cannot run the query: {}.", reason.0)))
             }
             Err(_) => Ok(Route::Analytics),
         }
@@ -454,8 +455,8 @@ pub(crate) fn needs_core(prepared: &Prepared, plan: &ShortPlan) -> bool {
 }
 
 fn too_long_alone() -> SqlError {
-    SqlError::unsupported("a sequence, a large object or a row lock inside a subquery that reads so many rows")
-        .hint("Find the rows first, and use it for each of them then.")
+    SqlError::unsupported("using a sequence, large object or row lock in a subquery that reads this many rows")
+        .hint("Select the rows first, then process them in a separate statement.")
 }
 
 /// Makes one attempt at a query and sends its rows. Returns the outcome, the number of rows sent, and the rows beyond

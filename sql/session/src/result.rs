@@ -96,7 +96,7 @@ fn bytes_of(value: &Datum) -> usize {
 
 fn hold(held: &mut Held, row: Vec<Datum>) -> Result<(), SqlError> {
     if held.rows.len() >= HELD_ROWS_MAX {
-        let message = format!("more than {HELD_ROWS_MAX} rows would have to be kept in memory");
+        let message = format!("cannot buffer more than {HELD_ROWS_MAX} rows in memory");
         return Err(SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message));
     }
     if held.rows.len().is_multiple_of(1024) {

@@ -133,7 +133,7 @@ fn check_members(name: &str, member: Option<Oid>, group: Option<Oid>) -> Result<
         _ if group == Some(DATABASE_OWNER) => refused("cannot have explicit members"),
         _ if member == Some(DATABASE_OWNER) => refused("cannot be a member of any role"),
         (Some(member), _) if predefined(name) == Some(member) => {
-            Err(SqlError::unsupported("members for predefined roles"))
+            Err(SqlError::unsupported("granting a role to a predefined role"))
         }
         _ => Ok(()),
     }
@@ -527,7 +527,7 @@ impl Session {
         }
     }
 
-    #[expect(clippy::too_many_arguments, reason = "GRANT says all this")]
+    #[expect(clippy::too_many_arguments, reason = "these are the clauses of GRANT")]
     async fn change_members(
         &mut self,
         group: &str,

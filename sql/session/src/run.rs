@@ -605,7 +605,9 @@ impl Session {
                     self.compute_aside(deadline).await?;
                 }
             }
-            Stop::Escalate | Stop::Slow => return Err(SqlError::internal("a statement escalated that cannot").into()),
+            Stop::Escalate | Stop::Slow => {
+                return Err(SqlError::internal("unexpected escalation of a statement").into());
+            }
             Stop::Error(error) => return Err(error.into()),
         }
         if self.cancel.is_raised() {

@@ -195,7 +195,7 @@ impl Session {
         deadline: Option<Instant>,
     ) -> Result<Rc<Prepared>, Failure> {
         self.check_reads_only(prepared)?;
-        let mut rest = prepared.statement().cloned().ok_or_else(|| SqlError::internal("no statement in stages"))?;
+        let mut rest = prepared.statement().cloned().ok_or_else(|| SqlError::internal("staged statement is empty"))?;
         let mut waiting = rest.with_items().map(std::mem::take).unwrap_or_default();
         self.remember_tables(prepared)?;
         let mut done: Vec<Cte> = Vec::with_capacity(waiting.len());
@@ -283,7 +283,7 @@ impl Session {
                     session.on_core(attempt, params)
                 };
                 let done = self.carry_out(&plan, &part, params, deadline, attempt).await?;
-                done.ok_or_else(|| SqlError::internal("a stage escalated that cannot"))?
+                done.ok_or_else(|| SqlError::internal("unexpected escalation of a stage"))?
             }
         };
         self.scratch.begin_again();
@@ -311,7 +311,7 @@ impl Session {
 /// Wraps a fragment of a statement as if it had been bound on its own. It retains the whole statement's text, so it
 /// cannot be rebound. It never needs to be, because the whole statement has locked its tables.
 pub(crate) fn part(prepared: &Prepared, statement: Statement) -> Result<Prepared, SqlError> {
-    let mut bound = prepared.bound.clone().ok_or_else(|| SqlError::internal("no statement in stages"))?;
+    let mut bound = prepared.bound.clone().ok_or_else(|| SqlError::internal("staged statement is empty"))?;
     bound.columns = statement.returned_columns().map(<[_]>::to_vec);
     // The default of an identity column needs the core only when it moves into a query, as for a table with triggers.
     if let Statement::Query(query) = &statement

@@ -166,7 +166,9 @@ pub(crate) fn changed() -> SqlError {
 }
 
 async fn call_as_role(session: &mut Session, args: &[Datum], deadline: Option<Instant>) -> Result<Datum, Failure> {
-    let [args @ .., Datum::Oid(role)] = args else { return Err(SqlError::internal("the call names no role").into()) };
+    let [args @ .., Datum::Oid(role)] = args else {
+        return Err(SqlError::internal("function call has no role argument").into());
+    };
     let _switch = RoleSwitch::definer(session, Oid(*role));
     session.call_procedure(args, deadline).await
 }

@@ -422,14 +422,13 @@ impl Session {
         match self.core.waits.durable(index).await {
             Fate::Happened => Ok(()),
             Fate::DidNotHappen => {
-                let message =
-                    "could not commit: another instance has taken over, and knows nothing of this transaction";
+                let message = "could not commit because the leader changed before the transaction was replicated";
                 Err(try_again(message))
             }
             Fate::Unknown => {
                 let mut error = SqlError::new(
                     SqlState::STATEMENT_COMPLETION_UNKNOWN,
-                    "the transaction log failed while the commit was on its way: it may or may not have happened",
+                    "transaction outcome is unknown because the log failed during commit",
                 );
                 error.fields_mut().fatal = true;
                 Err(error)

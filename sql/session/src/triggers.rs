@@ -116,7 +116,7 @@ impl Session {
         deadline: Option<Instant>,
         client: &mut impl Client,
     ) -> Result<Completed, Failure> {
-        let statement = prepared.statement().ok_or_else(|| SqlError::internal("a write without a statement"))?;
+        let statement = prepared.statement().ok_or_else(|| SqlError::internal("write statement is empty"))?;
         self.check_writes(command_name(statement), prepared.tables())?;
         wish.describe_to(prepared, client);
         let mut inside = Inside::default();
@@ -144,7 +144,7 @@ impl Session {
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Vec<Vec<Datum>>, Failure> {
-        let statement = prepared.statement().ok_or_else(|| SqlError::internal("a write without a statement"))?;
+        let statement = prepared.statement().ok_or_else(|| SqlError::internal("write statement is empty"))?;
         let mut inside = Inside::default();
         let implicit = self.open_block();
         let before_stages = self.before_stages.take();
@@ -270,7 +270,7 @@ impl Session {
         let mut all = Vec::new();
         for trigger in parts.table.triggers.iter().filter(is_asked) {
             let routine = catalog.routine(Oid(trigger.routine));
-            let routine = routine.ok_or_else(|| SqlError::internal("a trigger without a function"))?;
+            let routine = routine.ok_or_else(|| SqlError::internal("trigger function is missing from the catalog"))?;
             all.push(Hook {
                 trigger: trigger.clone(),
                 function: routine.name.clone(),
@@ -398,7 +398,7 @@ impl Session {
         params: &[Datum],
         deadline: Option<Instant>,
     ) -> Result<Vec<Vec<Datum>>, Failure> {
-        let statement = write.statement().ok_or_else(|| SqlError::internal("a write without a statement"))?;
+        let statement = write.statement().ok_or_else(|| SqlError::internal("write statement is empty"))?;
         let options = PlanOptions { away: true, triggers_called: true, ..PlanOptions::default() };
         let plan = cairn_sql_short::plan(statement, &self.catalog(), options);
         let plan = plan.map_err(|reason| SqlError::unsupported(reason.0))?;
@@ -412,7 +412,7 @@ impl Session {
         };
         let found = Found::given(rows);
         let done = self.carry_out_for(found, &plan, write, params, deadline, attempt).await?;
-        Ok(done.ok_or_else(|| SqlError::internal("a write of given rows escalated"))?.into())
+        Ok(done.ok_or_else(|| SqlError::internal("unexpected escalation of a write with triggers"))?.into())
     }
 
     /// Runs ON CONFLICT DO UPDATE with UPDATE triggers. Each row is inserted, or else the conflicting row is updated.
@@ -425,9 +425,10 @@ impl Session {
         inside: &mut Inside,
     ) -> Result<Vec<Vec<Datum>>, Failure> {
         let write = Statement::Insert(Box::new(upsert.insert.clone())).triggered();
-        let write = write.ok_or_else(|| SqlError::internal("an INSERT has rows"))?.write;
+        let write = write.ok_or_else(|| SqlError::internal("could not split INSERT for its triggers"))?.write;
         let nothing = Statement::Update(Box::new(upsert.update(Vec::new()))).triggered();
-        let updates = self.hooks(&nothing.ok_or_else(|| SqlError::internal("an UPDATE has rows"))?)?;
+        let updates =
+            self.hooks(&nothing.ok_or_else(|| SqlError::internal("could not split UPDATE for its triggers"))?)?;
         self.call_for_whole(&updates, true, work.deadline, inside).await?;
         let mut returned = Vec::with_capacity(rows.len());
         for row in rows {
@@ -539,7 +540,7 @@ impl Session {
         }
         let depth = self.presence.trigger_depth.get();
         if depth >= DEPTH_MAX {
-            let hint = "Triggers call each other without end.";
+            let hint = "Check the triggers for infinite recursion.";
             return Err(SqlError::new(SqlState::of(b"54001"), "stack depth limit exceeded").hint(hint).into());
         }
         (inside.returns, inside.returned) = (true, None);

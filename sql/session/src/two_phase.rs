@@ -197,7 +197,7 @@ impl Core {
                     database.publish(catalog);
                 }
                 // The next startup loads it.
-                Err(error) => self.with_shard(|shard| shard.poison(format!("the catalog cannot be read: {error}"))),
+                Err(error) => self.with_shard(|shard| shard.poison(format!("could not load the catalog: {error}"))),
             }
             return;
         };
@@ -278,10 +278,9 @@ impl Session {
                 let limit = core.moment() + CIRCLE;
                 let ended = self.not_committed(error, Some(self.deadline().map_or(limit, |own| own.min(limit)))).await;
                 ended.map_err(|error| match error.fields().state {
-                    SqlState::QUERY_CANCELED if core.moment() >= limit => SqlError::new(
-                        SqlState::DEADLOCK_DETECTED,
-                        "deadlock detected between transactions over several tiers",
-                    ),
+                    SqlState::QUERY_CANCELED if core.moment() >= limit => {
+                        SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected between distributed transactions")
+                    }
                     _ => error,
                 })?
             }
@@ -309,7 +308,7 @@ impl Session {
             return Err(cannot("has created a cursor WITH HOLD"));
         }
         if self.far.take_part() {
-            return Err(SqlError::unsupported("PREPARE TRANSACTION over several tiers"));
+            return Err(SqlError::unsupported("PREPARE TRANSACTION for a distributed transaction"));
         }
         let core = self.core.clone();
         let (own, objects) = (self.own_objects().cloned(), self.database.home.objects);
@@ -319,7 +318,7 @@ impl Session {
             return Err(cannot("has operated on temporary objects"));
         }
         if (active.catalog.is_some() && !ends_itself) || active.shared.is_some() {
-            return Err(SqlError::unsupported("PREPARE TRANSACTION after a change of the schema"));
+            return Err(SqlError::unsupported("PREPARE TRANSACTION after a schema change"));
         }
         self.advisory_locks_to_leave().map(drop)
     }
@@ -459,7 +458,7 @@ impl Session {
     ) -> Result<Result<Commit, TxnError>, SqlError> {
         let core = self.core.clone();
         let Some(unfinished) = core.with_shard(Shard::take_unfinished) else {
-            return Err(SqlError::internal("a commit waits for a decision and is gone"));
+            return Err(SqlError::internal("state of a commit that waits for a prepared transaction is missing"));
         };
         match self.wait_for_lock(ticket, deadline).await {
             Ok(()) => Ok(core.with_shard(|shard| shard.go_on(unfinished))),

@@ -77,7 +77,7 @@ impl<'a, C: Client> FileEnd<'a, C> {
             Ok((_, Err(error))) | Err(error) => error,
         };
         self.error = Some(failed);
-        Err(io::Error::other("a file of the server"))
+        Err(io::Error::other("could not access server file"))
     }
 }
 
@@ -86,8 +86,8 @@ impl Session {
     pub(crate) fn check_files(&self) -> Result<(), SqlError> {
         match self.core.config.files && !self.files_denied {
             true => Ok(()),
-            false => Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied for files of the server")
-                .hint("Anyone can COPY to stdout or from stdin. The server's key instance.pg.files opens its files.")),
+            false => Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to access server files")
+                .hint("Anyone can COPY to stdout or from stdin. Set instance.pg.files to allow file access.")),
         }
     }
 }

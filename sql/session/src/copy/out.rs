@@ -109,7 +109,8 @@ impl Session {
         let catalog = self.catalog();
         let text = format!("SELECT {} FROM {}", column_list(table, columns), qualified(&catalog, table));
         let prepared = self.prepare_one(&text, &[])?;
-        let query = prepared.query().ok_or_else(|| SqlError::internal("a SELECT is a query"))?.clone();
+        let query =
+            prepared.query().ok_or_else(|| SqlError::internal("generated SELECT for COPY is not a query"))?.clone();
         Ok((query, Some(prepared)))
     }
 }

@@ -85,7 +85,7 @@ impl Session {
     ) -> Result<Tag, Failure> {
         self.check_files()?;
         let CopySource::Table(table, columns) = &copy.source else {
-            return Err(SqlError::internal("COPY FROM has a table").into());
+            return Err(SqlError::internal("COPY FROM has no target table").into());
         };
         let analytics = self.core.analytics.clone();
         let name = path.to_owned();
@@ -161,8 +161,8 @@ fn matched(
     }
     match stored.iter().find(|(name, _)| column_of(name).is_none()) {
         Some((name, _)) => {
-            let message = format!("column \"{name}\" of file \"{path}\" has no place in table \"{}\"", table.name);
-            Err(error(message).hint("Name the columns that are wanted: COPY table (a, b) FROM ..."))
+            let message = format!("column \"{name}\" of file \"{path}\" does not exist in table \"{}\"", table.name);
+            Err(error(message).hint("List the columns to load, as in COPY t (a, b) FROM 'file'."))
         }
         None => Ok(found),
     }

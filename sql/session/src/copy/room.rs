@@ -75,11 +75,11 @@ impl Session {
             // The transaction has inserted rows, so the row ID counter is loaded.
             let (old, new) = moved.spaces[0];
             let renamed = core.with_shard(|shard| core.row_ids.borrow_mut().rename(shard, &active.txn, old, new));
-            renamed.map_err(|_| SqlError::internal("no row has been written"))?;
+            renamed.map_err(|_| SqlError::internal("row ID counter is not loaded"))?;
         }
         let mut catalog = (*self.catalog()).clone();
         catalog.put_table(moved.apply(&target.table));
-        target.table = catalog.table(target.table.oid).cloned().expect("it was put there");
+        target.table = catalog.table(target.table.oid).cloned().expect("the table was just added to the catalog");
         target.plan = self.copy_plan(&target.table, &target.columns, target.filter.as_ref(), &catalog)?;
         target.room.moved = Some(moved);
         Ok(())

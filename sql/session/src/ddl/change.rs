@@ -217,7 +217,9 @@ impl Session {
             match self.carry_out_task(&Task::InsertRows { table: table.clone(), rows }, deadline).await {
                 Ok(()) => {}
                 Err(Setback::Failed(failure)) => return Err(failure),
-                Err(Setback::Again(_)) => return Err(SqlError::internal("a new table had to be waited for").into()),
+                Err(Setback::Again(_)) => {
+                    return Err(SqlError::internal("unexpected wait while filling a new table").into());
+                }
             }
         }
         self.finish(&running);

@@ -35,7 +35,7 @@ impl Work<'_> {
                 self.edit.put_collation(Collation { oid, ..collation.clone() }).map_err(stop)?;
                 // Views refer to a collation by name, so reject a change that breaks one.
                 if let Some(view) = readers.iter().find(|view| !self.binds(view)) {
-                    let what = format!("{tag} while {} names it", self.described(view.oid));
+                    let what = format!("{tag} on a collation that is used by {}", self.described(view.oid));
                     return Err(Stop::Error(SqlError::unsupported(what)));
                 }
                 Ok((*tag).to_owned())

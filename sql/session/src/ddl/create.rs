@@ -260,7 +260,8 @@ impl Work<'_> {
     /// RENAME TO of any relation.
     pub(super) fn rename(&mut self, oid: Oid, name: &str, tag: &str) -> Outcome {
         let relation = self.catalog().relation_by_oid(oid).cloned();
-        let relation = relation.ok_or_else(|| Stop::Error(SqlError::internal("the relation has gone")))?;
+        let relation =
+            relation.ok_or_else(|| Stop::Error(SqlError::internal("relation is missing from the catalog")))?;
         let (schema, old, _) = relation.identity();
         if *old != *name {
             self.check_free(schema, name)?;
@@ -327,7 +328,7 @@ impl Session {
         };
         self.change_catalog(deadline, client, temporary, &[change]).await?;
         let table = made.get().and_then(|oid| self.catalog().table(oid).cloned());
-        let table = table.ok_or_else(|| SqlError::internal("the new table is not there"))?;
+        let table = table.ok_or_else(|| SqlError::internal("new table is missing from the catalog"))?;
         Box::pin(self.make_new(new.schema, &new.name, deadline)).await?;
         let query = settled.as_ref().and_then(Prepared::query).unwrap_or(query);
         let count = self.fill(&table, query, settled.as_ref().unwrap_or(prepared), params, deadline).await?;

@@ -98,7 +98,7 @@ impl Session {
     async fn wait_to_move(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
         match stop {
             Stop::Fetch(_) | Stop::Busy(_) | Stop::Error(_) => self.wait_out(stop, deadline).await,
-            _ => Err(SqlError::internal("a table that changes its engine had to begin again").into()),
+            _ => Err(SqlError::internal("unexpected restart while changing a table's engine").into()),
         }
     }
 }

@@ -58,7 +58,7 @@ impl Work<'_> {
     ) -> Result<(), Stop> {
         let mut changed = (**table).clone();
         let at = changed.indexes.iter().position(|own| own.oid == index);
-        let at = at.ok_or_else(|| Stop::Error(SqlError::internal("the index has gone")))?;
+        let at = at.ok_or_else(|| Stop::Error(SqlError::internal("index is missing from the catalog")))?;
         if primary && !deferral.is_deferrable() {
             // Rewrite the table in key order, as if it had been created with this primary key.
             let index = changed.indexes.remove(at);

@@ -57,7 +57,7 @@ impl Session {
         self.change_catalog(deadline, client, false, &[empty]).await?;
         if let Some(query) = query {
             let table = self.catalog().table(table.oid).cloned();
-            let table = table.ok_or_else(|| SqlError::internal("a locked table has gone"))?;
+            let table = table.ok_or_else(|| SqlError::internal("locked table is missing from the catalog"))?;
             self.fill(&table, query, settled.as_ref().unwrap_or(prepared), &[], deadline).await?;
             let index = |work: &mut Work<'_>| {
                 let fill = |index: &Arc<Index>| Task::FillIndex { table: table.clone(), index: index.clone() };
@@ -75,7 +75,7 @@ impl Work<'_> {
     fn refill(&mut self, oid: Oid, populated: bool) -> Result<(), Stop> {
         self.empty_table(oid)?;
         let mut changed = (*self.table(oid)?).clone();
-        let query = changed.materialized().ok_or_else(|| SqlError::internal("a materialized view has a query"))?;
+        let query = changed.materialized().ok_or_else(|| SqlError::internal("materialized view has no query"))?;
         changed.kind = TableKind::Materialized(Arc::new(Materialized { view: query.view.clone(), populated }));
         self.edit.put_table(changed).map_err(stop)?;
         Ok(())

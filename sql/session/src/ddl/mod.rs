@@ -344,9 +344,9 @@ impl Work<'_> {
                 self.create_table(table)?;
                 Ok(if materialized { "CREATE MATERIALIZED VIEW" } else { "CREATE TABLE AS" }.to_owned())
             }
-            Ddl::Refresh { .. } => Err(SqlError::internal("REFRESH runs its query first").into()),
-            Ddl::SetTier(_) => Err(SqlError::internal("SET TIER moves the rows").into()),
-            Ddl::Reindex { .. } => Err(SqlError::internal("REINDEX runs table by table").into()),
+            Ddl::Refresh { .. } => Err(SqlError::internal("unexpected REFRESH in a single catalog change").into()),
+            Ddl::SetTier(_) => Err(SqlError::internal("unexpected SET TIER in a single catalog change").into()),
+            Ddl::Reindex { .. } => Err(SqlError::internal("unexpected REINDEX in a single catalog change").into()),
             Ddl::CreateSchema { name, if_not_exists, owner } => self.create_schema(name, *if_not_exists, *owner),
             Ddl::CreateExtension { name, schema } => self.create_extension(name, *schema),
             Ddl::DropExtensions { extensions, cascade } => self.drop_extensions(extensions, *cascade),
@@ -357,7 +357,9 @@ impl Work<'_> {
             Ddl::CreateSequence { sequence, exists } => self.create_sequence(sequence, *exists),
             Ddl::AlterSequence { sequence, restart } => self.alter_sequence(sequence, *restart),
             Ddl::CreateView { view, replaces } => self.create_view(view, *replaces),
-            Ddl::AlterTable { .. } => Err(SqlError::internal("ALTER TABLE runs action by action").into()),
+            Ddl::AlterTable { .. } => {
+                Err(SqlError::internal("unexpected ALTER TABLE in a single catalog change").into())
+            }
             Ddl::AlterView { view, tag } => self.alter_view(view).map(|()| (*tag).to_owned()),
             Ddl::Rename { relation, name, tag } => self.rename(*relation, name, tag),
             Ddl::SetSchema { relation, schema, tag } => self.set_schema(*relation, *schema).map(|()| (*tag).to_owned()),

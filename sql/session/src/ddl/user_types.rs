@@ -67,9 +67,15 @@ impl Work<'_> {
         match ddl {
             TypeDdl::Create(ty) => {
                 let object = self.edit.new_oid().map_err(stop)?;
-                let kind = ty.id.user_kind().ok_or_else(|| Stop::Error(SqlError::internal("a type of no kind")))?;
+                let kind = ty
+                    .id
+                    .user_kind()
+                    .ok_or_else(|| Stop::Error(SqlError::internal("user-defined type has no kind")))?;
                 let id = TypeId::user(kind, object.0).ok_or_else(|| {
-                    Stop::Error(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "no more types can be created"))
+                    Stop::Error(SqlError::new(
+                        SqlState::PROGRAM_LIMIT_EXCEEDED,
+                        "cannot create type: type OIDs are exhausted",
+                    ))
                 })?;
                 self.put_type(UserType { id, ..ty.clone() })?;
             }
@@ -263,10 +269,8 @@ impl Work<'_> {
     pub(super) fn drop_attribute(&mut self, ty: TypeId, name: &str) -> Result<(), Stop> {
         let Some(mut changed) = self.catalog().user_type(ty).map(|ty| (*ty).clone()) else { return Ok(()) };
         if let Some((table, _)) = self.catalog().holder_of(ty) {
-            let what = format!(
-                "dropping an attribute of type \"{}\", of which table \"{}\" has values",
-                changed.name, table.name
-            );
+            let what =
+                format!("dropping an attribute of type \"{}\" while table \"{}\" uses it", changed.name, table.name);
             return Err(Stop::Error(SqlError::unsupported(what)));
         }
         if let Form::Composite(attributes) = &mut changed.form {

@@ -31,7 +31,7 @@ impl Session {
     /// Calls the function whose OID is the first argument.
     pub(crate) async fn call_procedure(&mut self, args: &[Datum], deadline: Option<Instant>) -> Result<Datum, Failure> {
         let [Datum::Oid(oid), args @ ..] = args else {
-            return Err(SqlError::internal("a call without a function").into());
+            return Err(SqlError::internal("function call has no function OID").into());
         };
         let routine = self.catalog().routine(Oid(*oid)).cloned().ok_or_else(|| {
             SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"))
@@ -40,7 +40,7 @@ impl Session {
             return Ok(Datum::Null);
         }
         if self.calls >= DEPTH_MAX {
-            let hint = "Functions call each other without end.";
+            let hint = "Check the functions for infinite recursion.";
             return Err(SqlError::new(SqlState::of(b"54001"), "stack depth limit exceeded").hint(hint).into());
         }
         let known = self.procedures.remove(oid).filter(|known| Arc::ptr_eq(&known.routine, &routine));

@@ -55,7 +55,7 @@ impl Session {
                 Binder::new(&catalog, &settings, context, params).closed().with_variables(&variables).bind(statement)
             });
             bound.map_err(|error| match is_elsewhere(&error) {
-                true => SqlError::unsupported("a statement of a block with variables that reads files"),
+                true => SqlError::unsupported("reading files in a PL/pgSQL statement that uses variables"),
                 false => without_place(error),
             })?;
         }
@@ -246,7 +246,7 @@ impl Session {
                 Some(domain) => domain.to_owned(),
                 None => self.with_eval(|context| {
                     let name = context.host.reg_out(TypeId::REGTYPE, to.id.0);
-                    name.ok_or_else(|| SqlError::internal("a variable's type has a name"))
+                    name.ok_or_else(|| SqlError::internal("type of a variable has no name"))
                 })?,
             };
             // Preserve the last statement's result, which the caller still needs.
@@ -298,7 +298,7 @@ impl Session {
             self.query(&format!("SELECT {value}"), 2, inside).await?;
             let (from, value) = super::one_value(inside)?;
             let Value::Plain(ty, _) = variable.value else {
-                return Err(SqlError::unsupported("a record with a first value in DO").into());
+                return Err(SqlError::unsupported("an initial value for a record variable").into());
             };
             if new.not_null && value.is_null() {
                 let message = format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", new.name);
@@ -320,8 +320,8 @@ fn check_utility(utility: &Utility) -> Result<(), SqlError> {
         | Utility::Rollback { .. }
         | Utility::Savepoint(_)
         | Utility::RollbackTo(_)
-        | Utility::Release(_) => Err(SqlError::unsupported("a transaction command in DO")),
-        Utility::Copy(_) => Err(SqlError::unsupported("COPY to or from the client in DO")),
+        | Utility::Release(_) => Err(SqlError::unsupported("transaction control in PL/pgSQL")),
+        Utility::Copy(_) => Err(SqlError::unsupported("COPY in PL/pgSQL")),
         _ => Ok(()),
     }
 }

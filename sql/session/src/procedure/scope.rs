@@ -205,7 +205,7 @@ impl Scope {
         let (name, field) = match target.as_slice() {
             [name] => (name, None),
             [name, field] => (name, Some(field)),
-            _ => return Err(SqlError::unsupported("a target of three names in DO")),
+            _ => return Err(SqlError::unsupported("an assignment target with more than two name parts")),
         };
         match (&mut self.find(name)?.value, field) {
             (Value::Plain(ty, value), None) => Ok((*ty, value)),
@@ -217,7 +217,7 @@ impl Scope {
                 Ok((found.1, &mut found.2))
             }
             (Value::Row(..), None) => Err(SqlError::unsupported("assignment of this value to a whole record")),
-            (Value::Plain(..), Some(_)) => Err(SqlError::unsupported("assignment to an attribute in DO")),
+            (Value::Plain(..), Some(_)) => Err(SqlError::unsupported("assignment to a field of a non-record variable")),
         }
     }
 }
