@@ -1,62 +1,25 @@
 //! What a server keeps of a password: `SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey` (RFC 5803), as PostgreSQL writes it.
 
 use std::borrow::Cow;
+use std::num::NonZeroU32;
 
+use base64::Engine;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD};
 use md5::Md5;
+use ring::{hmac, pbkdf2};
 use sha2::{Digest, Sha256};
 use stringprep::tables;
 
 use crate::error::SqlError;
 use crate::secret;
 
-const ITERATIONS: usize = 4096;
-const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
 
-fn base64(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().enumerate().fold(0u32, |bits, (at, byte)| bits | u32::from(*byte) << (16 - 8 * at));
-        for at in 0..4 {
-            let digit = BASE64[(bits >> (18 - 6 * at) & 63) as usize];
-            out.push(if at <= chunk.len() { digit.into() } else { '=' });
-        }
-    }
-    out
-}
-
+/// Decodes a field of a verifier. Padding and unused trailing bits are not checked.
 fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let digits = text.trim_end_matches('=');
-    let mut out = Vec::with_capacity(digits.len() * 3 / 4);
-    let (mut bits, mut count) = (0u32, 0);
-    for digit in digits.bytes() {
-        bits = bits << 6 | BASE64.iter().position(|own| *own == digit)? as u32;
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            out.push((bits >> count) as u8);
-        }
-    }
-    Some(out)
-}
-
-/// HMAC-SHA-256 with one key, whose two blocks are hashed once.
-struct Keyed(Sha256, Sha256);
-
-impl Keyed {
-    fn new(key: &[u8]) -> Self {
-        let mut block = [0; 64];
-        match key.len() > 64 {
-            true => block[..32].copy_from_slice(&Sha256::digest(key)),
-            false => block[..key.len()].copy_from_slice(key),
-        }
-        let with = |pad: u8| Sha256::new().chain_update(block.map(|byte| byte ^ pad));
-        Self(with(0x36), with(0x5c))
-    }
-
-    fn sign(&self, message: &[u8]) -> [u8; 32] {
-        let inner = self.0.clone().chain_update(message).finalize();
-        self.1.clone().chain_update(inner).finalize().into()
-    }
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&base64::alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    LENIENT.decode(text.trim_end_matches('=')).ok()
 }
 
 /// Applies SASLprep (RFC 4013) as libpq does before it hashes a password. A password that SASLprep rejects, or maps to
@@ -76,17 +39,12 @@ fn normalize(password: &str) -> Cow<'_, str> {
 
 /// Returns the verifier of a password under a salt, in the format of `pg_authid.rolpassword`.
 pub fn scram(password: &str, salt: &[u8]) -> String {
-    let keyed = Keyed::new(normalize(password).as_bytes());
-    let mut last = keyed.sign(&[salt, &[0, 0, 0, 1]].concat());
-    let mut salted = last;
-    for _ in 1..ITERATIONS {
-        last = keyed.sign(&last);
-        salted.iter_mut().zip(last).for_each(|(all, byte)| *all ^= byte);
-    }
-    let keyed = Keyed::new(&salted);
-    let stored = Sha256::digest(keyed.sign(b"Client Key"));
-    let server = keyed.sign(b"Server Key");
-    format!("SCRAM-SHA-256${ITERATIONS}:{}${}:{}", base64(salt), base64(&stored), base64(&server))
+    let mut salted = [0; 32];
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt, normalize(password).as_bytes(), &mut salted);
+    let key = hmac::Key::new(hmac::HMAC_SHA256, &salted);
+    let stored = STANDARD.encode(Sha256::digest(hmac::sign(&key, b"Client Key")));
+    let server = STANDARD.encode(hmac::sign(&key, b"Server Key"));
+    format!("SCRAM-SHA-256${ITERATIONS}:{}${stored}:{server}", STANDARD.encode(salt))
 }
 
 /// The parts of a verifier.

@@ -1,7 +1,9 @@
 //! Functions of PostgreSQL's extensions `uuid-ossp` and `pgcrypto` that programs call in defaults and migrations. They are there
 //! whether or not CREATE EXTENSION was said.
 
+use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use md5::Md5;
+use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use crate::error::{SqlError, SqlState};
@@ -10,53 +12,34 @@ use crate::functions::misc::random_uuid;
 use crate::kernel::EvalContext;
 use crate::secret;
 
-/// SHA-1 (FIPS 180-4): only for names that others compute with it, never to protect anything.
-fn sha1(text: &[u8]) -> [u8; 20] {
-    let mut state: [u32; 5] = [0x6745_2301, 0xEFCD_AB89, 0x98BA_DCFE, 0x1032_5476, 0xC3D2_E1F0];
-    let mut message = text.to_vec();
-    message.push(0x80);
-    message.resize((message.len() + 8).next_multiple_of(64) - 8, 0);
-    message.extend_from_slice(&(text.len() as u64 * 8).to_be_bytes());
-    for block in message.chunks_exact(64) {
-        let mut words = [0u32; 80];
-        for (word, bytes) in words.iter_mut().zip(block.chunks_exact(4)) {
-            *word = bytes.iter().fold(0, |word, byte| word << 8 | u32::from(*byte));
-        }
-        for at in 16..80 {
-            words[at] = (words[at - 3] ^ words[at - 8] ^ words[at - 14] ^ words[at - 16]).rotate_left(1);
-        }
-        let [mut a, mut b, mut c, mut d, mut e] = state;
-        for (at, word) in words.iter().enumerate() {
-            let (mix, constant) = match at {
-                0..20 => (b & c | !b & d, 0x5A82_7999),
-                20..40 => (b ^ c ^ d, 0x6ED9_EBA1),
-                40..60 => (b & c | b & d | c & d, 0x8F1B_BCDC_u32),
-                _ => (b ^ c ^ d, 0xCA62_C1D6),
-            };
-            let next = a.rotate_left(5).wrapping_add(mix).wrapping_add(e).wrapping_add(constant).wrapping_add(*word);
-            (e, d, c, b, a) = (d, c, b.rotate_left(30), a, next);
-        }
-        for (sum, part) in state.iter_mut().zip([a, b, c, d, e]) {
-            *sum = sum.wrapping_add(part);
-        }
-    }
-    let mut out = [0; 20];
-    out.chunks_exact_mut(4).zip(state).for_each(|(bytes, word)| bytes.copy_from_slice(&word.to_be_bytes()));
-    out
+/// A hash algorithm that pgcrypto's `digest` and `hmac` accept.
+struct Algorithm {
+    digest: fn(&[u8]) -> Vec<u8>,
+    /// Takes the data, then the key.
+    hmac: fn(&[u8], &[u8]) -> Vec<u8>,
 }
 
-/// A hash function and the length of its blocks.
-type Hash = (fn(&[u8]) -> Vec<u8>, usize);
+impl Algorithm {
+    fn of<D: EagerHash>() -> Self {
+        Self {
+            digest: |data| D::digest(data).to_vec(),
+            hmac: |data, key| {
+                let mac = Hmac::<D>::new_from_slice(key).expect("HMAC accepts keys of any length");
+                mac.chain_update(data).finalize().into_bytes().to_vec()
+            },
+        }
+    }
+}
 
-/// The hash of this name.
-fn hash(name: &str) -> Result<Hash, SqlError> {
+/// Looks up an algorithm by its case-insensitive name.
+fn algorithm(name: &str) -> Result<Algorithm, SqlError> {
     Ok(match name.to_ascii_lowercase().as_str() {
-        "md5" => (|data| Md5::digest(data).to_vec(), 64),
-        "sha1" => (|data| sha1(data).to_vec(), 64),
-        "sha224" => (|data| Sha224::digest(data).to_vec(), 64),
-        "sha256" => (|data| Sha256::digest(data).to_vec(), 64),
-        "sha384" => (|data| Sha384::digest(data).to_vec(), 128),
-        "sha512" => (|data| Sha512::digest(data).to_vec(), 128),
+        "md5" => Algorithm::of::<Md5>(),
+        "sha1" => Algorithm::of::<Sha1>(),
+        "sha224" => Algorithm::of::<Sha224>(),
+        "sha256" => Algorithm::of::<Sha256>(),
+        "sha384" => Algorithm::of::<Sha384>(),
+        "sha512" => Algorithm::of::<Sha512>(),
         _ => {
             let message = format!("Cannot use \"{name}\": No such hash algorithm");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
@@ -65,20 +48,11 @@ fn hash(name: &str) -> Result<Hash, SqlError> {
 }
 
 fn digest(data: &[u8], name: &str) -> Result<Vec<u8>, SqlError> {
-    Ok(hash(name)?.0(data))
+    Ok((algorithm(name)?.digest)(data))
 }
 
-/// RFC 2104
 fn hmac(data: &[u8], key: &[u8], name: &str) -> Result<Vec<u8>, SqlError> {
-    let (hash, block) = hash(name)?;
-    let mut key = if key.len() > block { hash(key) } else { key.to_vec() };
-    key.resize(block, 0);
-    let keyed = |pad: u8, data: &[u8]| {
-        let mut message: Vec<u8> = key.iter().map(|byte| byte ^ pad).collect();
-        message.extend_from_slice(data);
-        hash(&message)
-    };
-    Ok(keyed(0x5c, &keyed(0x36, data)))
+    Ok((algorithm(name)?.hmac)(data, key))
 }
 
 fn random_bytes(count: i32) -> Result<Vec<u8>, SqlError> {
@@ -132,7 +106,7 @@ functions! {
     9200007 uuid_generate_v1mc() -> UUID [volatile] = f!(context, || time_uuid(context));
     9200008 uuid_generate_v3(UUID, TEXT) -> UUID = f!(|space: [u8; 16], name: &str| versioned(&Md5::digest(named(space, name)), 3));
     9200009 uuid_generate_v4() -> UUID [volatile] = f!(|| random_uuid());
-    9200010 uuid_generate_v5(UUID, TEXT) -> UUID = f!(|space: [u8; 16], name: &str| versioned(&sha1(&named(space, name)), 5));
+    9200010 uuid_generate_v5(UUID, TEXT) -> UUID = f!(|space: [u8; 16], name: &str| versioned(&Sha1::digest(named(space, name)), 5));
     9200020 digest(TEXT, TEXT) -> BYTEA = f!(|data: &str, name: &str| digest(data.as_bytes(), name));
     9200021 digest(BYTEA, TEXT) -> BYTEA = f!(|data: &[u8], name: &str| digest(data, name));
     9200022 hmac(TEXT, TEXT, TEXT) -> BYTEA = f!(|data: &str, key: &str, name: &str| hmac(data.as_bytes(), key.as_bytes(), name));
@@ -144,16 +118,41 @@ functions! {
 mod tests {
     use super::*;
 
+    fn hex(bytes: &[u8]) -> String {
+        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// Test case 2 of RFC 2202 and RFC 4231, and test case 6 (a key longer than a block) of RFC 4231.
     #[test]
-    fn hashes_are_those_of_the_standards() {
-        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        assert_eq!(hex(&sha1(b"abc")), "a9993e364706816aba3e25717850c26c9cd0d89d");
-        assert_eq!(hex(&sha1(b"")), "da39a3ee5e6b4b0d3255bfef95601890afd80709");
-        let mac = hmac(b"what do ya want for nothing?", b"Jefe", "sha256").unwrap();
-        assert_eq!(hex(&mac), "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
+    fn hmac_matches_the_rfc_test_vectors() {
+        for (name, expected) in [
+            ("md5", "750c783e6ab0b503eaa86e310a5db738"),
+            ("sha1", "effcdf6ae5eb2fa2d27416d5f184df9c259a7c79"),
+            ("sha224", "a30e01098bc6dbbf45690f3a7e9e6d0f8bbea2a39e6148008fd05e44"),
+            ("SHA256", "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"),
+            (
+                "sha384",
+                "af45d2e376484031617f78d2b58a6b1b9c7ef464f5a01b47e42ec3736322445e8e2240ca5e69e2c78b3239ecfab21649",
+            ),
+            (
+                "sha512",
+                "164b7a7bfcf819e2e395fbe73b56e0a387bd64222e831fd610270cd7ea250554\
+                 9758bf75c05a994a6d034f65f8f0e6fdcaeab1a34d4a6b4b636e070a38bce737",
+            ),
+        ] {
+            assert_eq!(hex(&hmac(b"what do ya want for nothing?", b"Jefe", name).unwrap()), expected, "{name}");
+        }
+        let mac = hmac(b"Test Using Larger Than Block-Size Key - Hash Key First", &[0xaa; 131], "sha256").unwrap();
+        assert_eq!(hex(&mac), "60e431591ee0b67f0d8a26aacbf5b77f8e0bc6213728c5140546040f0ee37f54");
+    }
+
+    #[test]
+    fn sha1_and_uuid_v5_match_the_standards() {
+        assert_eq!(hex(&digest(b"abc", "sha1").unwrap()), "a9993e364706816aba3e25717850c26c9cd0d89d");
+        assert_eq!(hex(&digest(b"", "sha1").unwrap()), "da39a3ee5e6b4b0d3255bfef95601890afd80709");
         // The example of RFC 9562, A.4.
         assert_eq!(
-            hex(&versioned(&sha1(&named(namespace(0x10), "www.example.com")), 5)),
+            hex(&versioned(&Sha1::digest(named(namespace(0x10), "www.example.com")), 5)),
             "2ed6657de927568b95e12665a8aea6a2"
         );
     }

@@ -3,6 +3,9 @@
 
 use std::borrow::Cow;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
 use crate::casts::length::{bounded, padded};
 use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
@@ -45,21 +48,10 @@ fn out_of_range(what: &str) -> SqlError {
         .detail(format!("XML does not support infinite {what} values."))
 }
 
-/// In lines, as libxml writes it.
-fn base64(bytes: &[u8]) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::new();
-    for (at, part) in bytes.chunks(3).enumerate() {
-        if at > 0 && at % 18 == 0 {
-            out.push_str("\r\n");
-        }
-        let word = part.iter().enumerate().fold(0_u32, |word, (at, byte)| word | u32::from(*byte) << (16 - 8 * at));
-        for place in 0..4 {
-            let letter = LETTERS[(word >> (18 - 6 * place) & 63) as usize];
-            out.push(if place > part.len() { '=' } else { char::from(letter) });
-        }
-    }
-    out
+/// Encodes as libxml2 does: in lines of 72 columns separated by CRLF.
+fn to_base64(bytes: &[u8]) -> String {
+    const LINE_BYTES: usize = 54;
+    bytes.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect::<Vec<_>>().join("\r\n")
 }
 
 /// A value as XML Schema writes it; text is escaped unless it is XML itself.
@@ -69,7 +61,7 @@ fn value(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, escape: bool) -> 
     Ok(Some(match datum {
         Datum::Null => return Ok(None),
         Datum::Bool(value) => value.to_string(),
-        Datum::Bytea(bytes) => base64(bytes),
+        Datum::Bytea(bytes) => to_base64(bytes),
         Datum::Date(i32::MIN | i32::MAX) => return Err(out_of_range("date")),
         Datum::Timestamp(i64::MIN | i64::MAX) | Datum::Timestamptz(i64::MIN | i64::MAX) => {
             return Err(out_of_range("timestamp"));
@@ -251,4 +243,17 @@ functions! {
     9000037 xmlserialize(XML, BOOL) -> TEXT = f!(|text: &str, document: bool| serialized(text, document));
     9000039 xmlserialize(XML, BOOL, TEXT, INT4) -> TEXT = f!(|text: &str, document: bool, ty: &str, length: i32| limited(text, document, ty, length));
     9000038 cairn_xml_is_document(XML) -> BOOL = f!(|text: &str| xml::is_document(text));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::to_base64;
+
+    #[test]
+    fn base64_lines_have_72_columns() {
+        let line = "YWFh".repeat(18);
+        assert_eq!(to_base64(b""), "");
+        assert_eq!(to_base64(&[b'a'; 54]), line);
+        assert_eq!(to_base64(&[b'a'; 55]), format!("{line}\r\nYQ=="));
+    }
 }

@@ -1,5 +1,7 @@
 //! `encode` and `decode`: bytes as hexadecimal digits, base64 or escaped text; digests.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
 use sha2::{Sha224, Sha256, Sha384, Sha512};
 
@@ -7,9 +9,8 @@ use crate::encoding::Encoding;
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
 
-const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-/// Characters per line of encoded base64 (RFC 2045).
-const BASE64_LINE: usize = 76;
+/// Input bytes per 76-column line of base64 (RFC 2045).
+const BASE64_LINE_BYTES: usize = 57;
 
 fn bad(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
@@ -22,7 +23,7 @@ fn unknown_encoding(name: &str) -> SqlError {
 fn encode(bytes: &[u8], format: &str) -> Result<String, SqlError> {
     match format.to_ascii_lowercase().as_str() {
         "hex" => Ok(hex(bytes)),
-        "base64" => Ok(base64(bytes)),
+        "base64" => Ok(to_base64(bytes)),
         "escape" => Ok(escape(bytes)),
         _ => Err(unknown_encoding(format)),
     }
@@ -57,51 +58,46 @@ fn from_hex(text: &str) -> Result<Vec<u8>, SqlError> {
     Ok(bytes)
 }
 
-fn base64(bytes: &[u8]) -> String {
+/// Encodes as PostgreSQL does: every full line ends in a newline, even the last one.
+fn to_base64(bytes: &[u8]) -> String {
     let mut out = String::new();
-    for (at, chunk) in bytes.chunks(3).enumerate() {
-        if at > 0 && at % (BASE64_LINE / 4) == 0 {
+    for line in bytes.chunks(BASE64_LINE_BYTES) {
+        STANDARD.encode_string(line, &mut out);
+        if line.len() == BASE64_LINE_BYTES {
             out.push('\n');
         }
-        let group = chunk.iter().enumerate().fold(0_u32, |group, (at, byte)| group | u32::from(*byte) << (16 - 8 * at));
-        for position in 0..4 {
-            let sextet = (group >> (18 - 6 * position)) as usize & 63;
-            out.push(if position <= chunk.len() { char::from(BASE64[sextet]) } else { '=' });
-        }
-    }
-    // A full last line ends, as PostgreSQL's encoder writes it.
-    if !bytes.is_empty() && bytes.len().is_multiple_of(BASE64_LINE / 4 * 3) {
-        out.push('\n');
     }
     out
 }
 
+/// Decodes with the rules and errors of PostgreSQL's `pg_base64_decode`, which is more lenient than RFC 4648. It
+/// ignores white space and accepts symbols after the padding. Each group of four symbols after the first padded group
+/// yields as many bytes as that group did.
 fn from_base64(text: &str) -> Result<Vec<u8>, SqlError> {
-    let mut bytes = Vec::with_capacity(text.len() / 4 * 3);
-    let (mut group, mut position, mut padding) = (0_u32, 0, 0);
-    for c in text.chars().filter(|c| !matches!(c, ' ' | '\n' | '\t' | '\r')) {
-        let sextet = if c == '=' {
-            if padding == 0 {
-                if position < 2 {
+    let mut symbols = Vec::with_capacity(text.len());
+    let mut first_padding = None;
+    for c in text.chars() {
+        match c {
+            ' ' | '\n' | '\t' | '\r' => {}
+            'A'..='Z' | 'a'..='z' | '0'..='9' | '+' | '/' => symbols.push(c as u8),
+            '=' => {
+                if *first_padding.get_or_insert(symbols.len()) % 4 < 2 {
                     return Err(bad("unexpected \"=\" while decoding base64 sequence"));
                 }
-                padding = 4 - position;
+                // Padding decodes as zero bits.
+                symbols.push(b'A');
             }
-            0
-        } else {
-            let known = BASE64.iter().position(|symbol| char::from(*symbol) == c).filter(|_| padding == 0);
-            known.ok_or_else(|| bad(format!("invalid symbol \"{c}\" found while decoding base64 sequence")))? as u32
-        };
-        group = group << 6 | sextet;
-        position += 1;
-        if position == 4 {
-            bytes.extend_from_slice(&group.to_be_bytes()[1..4 - padding]);
-            (group, position) = (0, 0);
+            _ => return Err(bad(format!("invalid symbol \"{c}\" found while decoding base64 sequence"))),
         }
     }
-    if position != 0 {
+    if !symbols.len().is_multiple_of(4) {
         return Err(bad("invalid base64 end sequence")
             .hint("Input data is missing padding, is truncated, or is otherwise corrupted."));
+    }
+    let mut bytes = STANDARD.decode(symbols).map_err(|error| SqlError::internal(error.to_string()))?;
+    if let Some(at) = first_padding {
+        let padded = bytes.split_off(at / 4 * 3);
+        bytes.extend(padded.chunks(3).flat_map(|group| &group[..at % 4 - 1]));
     }
     Ok(bytes)
 }
@@ -174,4 +170,49 @@ functions! {
     1714 convert_from(BYTEA, NAME) -> TEXT [stable] = f!(|bytes: &[u8], encoding: &str| convert_from(bytes, encoding));
     1813 convert(BYTEA, NAME, NAME) -> BYTEA [stable] = f!(|bytes: &[u8], from: &str, to: &str| convert(bytes, from, to));
     1717 convert_to(TEXT, NAME) -> BYTEA [stable] = f!(|text: &str, encoding: &str| convert_to(text, encoding));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{from_base64, to_base64};
+
+    #[test]
+    fn base64_matches_the_test_vectors_of_rfc_4648() {
+        for (length, text) in ["", "Zg==", "Zm8=", "Zm9v", "Zm9vYg==", "Zm9vYmE=", "Zm9vYmFy"].into_iter().enumerate() {
+            assert_eq!(to_base64(&b"foobar"[..length]), text);
+            assert_eq!(from_base64(text).unwrap(), &b"foobar"[..length]);
+        }
+    }
+
+    #[test]
+    fn base64_lines_have_76_columns() {
+        let line = "YWFh".repeat(19);
+        assert_eq!(to_base64(&[b'a'; 56]), format!("{}YWE=", &line[..72]));
+        assert_eq!(to_base64(&[b'a'; 57]), format!("{line}\n"));
+        assert_eq!(to_base64(&[b'a'; 58]), format!("{line}\nYQ=="));
+    }
+
+    /// The expected values are PostgreSQL 15's.
+    #[test]
+    fn base64_decoding_is_as_lenient_as_postgresql() {
+        for (text, expected) in [
+            (" Y\tW\r\nJj ", "abc"),
+            ("YR==", "a"),
+            ("YQ=j", "a"),
+            ("YQ==YQ==", "aa"),
+            ("YQ==YWJj", "aa"),
+            ("YWI=YWJj", "abab"),
+            ("YWJjYQ======", "abca\0"),
+        ] {
+            assert_eq!(from_base64(text).unwrap(), expected.as_bytes(), "{text}");
+        }
+        for (text, message) in [
+            ("Y===", "unexpected \"=\" while decoding base64 sequence"),
+            ("YQ=", "invalid base64 end sequence"),
+            ("Yé", "invalid symbol \"é\" found while decoding base64 sequence"),
+            ("YQ==!", "invalid symbol \"!\" found while decoding base64 sequence"),
+        ] {
+            assert_eq!(from_base64(text).unwrap_err().fields().message, message);
+        }
+    }
 }
