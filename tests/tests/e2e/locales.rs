@@ -21,6 +21,24 @@ const CASES: &[(&str, &str, &str)] = &[
     ("substring('éab' from '[[:alpha:]]+')", "ab", "éab"),
     ("'é' similar to '[[:alpha:]]'", "f", "t"),
     (r"(select count(*) from regexp_matches('aéb', '[\w]+', 'g'))", "2", "1"),
+    (r"'Éé' ~* '^(.)\1$'", "f", "t"),
+    (r"'aA' ~* '^(.)\1$'", "t", "t"),
+    ("'Éa'::citext like 'éA'", "f", "t"),
+    ("'Éa'::citext not like 'ÉA'", "f", "f"),
+    ("'É'::citext ~ 'é'", "f", "t"),
+    ("regexp_replace('Éa'::citext, 'é|A'::citext, 'x', 'g')", "Éx", "xx"),
+    ("regexp_split_to_array('aÉb'::citext, 'é'::citext)", "{aÉb}", "{a,b}"),
+    ("strpos('ÉaéA'::citext, 'éa'::citext)", "3", "1"),
+    ("replace('Éaéa'::citext, 'éA'::citext, 'x'::citext)", "Éax", "xx"),
+    ("split_part('aÉbéc'::citext, 'é'::citext, 1)", "aÉb", "a"),
+    ("translate('ÉéAa'::citext, 'éa'::citext, 'xy')", "Éxyy", "xxyy"),
+    ("similarity('éa', 'a')", "1", "0"),
+    ("word_similarity('É', 'a é')", "0", "1"),
+    ("cardinality(show_trgm('é'))", "0", "2"),
+    ("'éa' % 'a'", "t", "f"),
+    (r#"'"É"'::jsonb @@ '$ like_regex "é" flag "i"'"#, "f", "t"),
+    (r#"'"A"'::jsonb @@ '$ like_regex "a" flag "i"'"#, "t", "t"),
+    (r#"jsonb_path_query_array('["é", "a"]', '$[*] ? (@ like_regex "^\\w$")')"#, r#"["a"]"#, r#"["é", "a"]"#),
     ("current_setting('lc_ctype')", "C", "C.UTF-8"),
     ("(select datctype from pg_database where datname = current_database())", "C", "C.UTF-8"),
 ];
@@ -41,6 +59,11 @@ fn create_databases(port: u16) {
     let error = admin.query("create database mixed template plain lc_ctype 'C.UTF-8'").expect_err("refused");
     let message = "new LC_CTYPE (C.UTF-8) is incompatible with the LC_CTYPE of the template database (C)";
     assert_eq!((error.code.as_str(), error.message.as_str()), ("22023", message));
+    for (name, ..) in DATABASES {
+        let mut client = Client::connect_to(port, name).expect("it exists");
+        client.ok("create extension citext");
+        client.ok("create extension pg_trgm");
+    }
 }
 
 fn check_databases(port: u16) {

@@ -57,5 +57,5 @@ pub(crate) use packed::bits;
 pub use parameters::{Missing, Parameters, parameters};
 pub use registry::{all, by_name, by_oid, is_unsupported};
 pub use spread::spread;
-pub(crate) use text::{lower, translate, upper};
+pub(crate) use text::{lower, lower_by_ctype, translate, upper_by_ctype};
 pub use text::{quote_ident, quote_literal};

@@ -127,7 +127,7 @@ impl Search<'_> {
             }
             self.work.spend(1 + matched.len() / 8)?;
             let rest = &self.text[at..span.end];
-            let Some(length) = repeated(&self.text[matched.range()], rest, self.of.pattern.ignore_case) else {
+            let Some(length) = repeated(&self.text[matched.range()], rest, &self.of.pattern) else {
                 return Ok(ends);
             };
             at += length;
@@ -227,9 +227,12 @@ impl Search<'_> {
 }
 
 /// How many bytes of `rest` say the same as `matched`.
-fn repeated(matched: &str, rest: &str, ignore_case: bool) -> Option<usize> {
-    if !ignore_case {
+fn repeated(matched: &str, rest: &str, pattern: &Translated) -> Option<usize> {
+    if !pattern.ignore_case {
         return rest.starts_with(matched).then_some(matched.len());
+    }
+    if pattern.ascii {
+        return rest.get(..matched.len()).filter(|start| start.eq_ignore_ascii_case(matched)).map(str::len);
     }
     let mut others = rest.chars();
     let same = |c: char| others.next().is_some_and(|other| c == other || c.to_lowercase().eq(other.to_lowercase()));

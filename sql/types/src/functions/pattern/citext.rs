@@ -8,7 +8,8 @@ use crate::datum::{Array, Datum};
 use crate::error::SqlError;
 use crate::functions::array::texts;
 use crate::functions::declare::{f, functions, set};
-use crate::functions::{lower, translate, upper};
+use crate::functions::{lower, lower_by_ctype, translate, upper_by_ctype};
+use crate::kernel::EvalContext;
 use crate::ty::TypeId;
 
 use super::like::ilike;
@@ -41,27 +42,32 @@ fn literal(text: &str) -> String {
 }
 
 /// Counted in characters from 1; 0: not there.
-fn strpos(text: &str, part: &str) -> i32 {
-    let text = lower(text);
-    text.find(&lower(part)).map_or(0, |at| text[..at].chars().count() as i32 + 1)
+fn strpos(context: &EvalContext<'_>, text: &str, part: &str) -> i32 {
+    let text = lower_by_ctype(context, text);
+    text.find(&lower_by_ctype(context, part)).map_or(0, |at| text[..at].chars().count() as i32 + 1)
 }
 
-fn replaced(text: &str, from: &str, to: &str) -> Result<String, SqlError> {
-    replace_by_flags(text, Pattern::unicode(&literal(from)), to, "gi")
+fn replaced(context: &EvalContext<'_>, text: &str, from: &str, to: &str) -> Result<String, SqlError> {
+    replace_by_flags(text, Pattern::new(context, &literal(from)), to, "gi")
 }
 
-fn split_part<'a>(text: &'a str, at: &str, number: i32) -> Result<Option<&'a str>, SqlError> {
-    let parts = split(text, Pattern::unicode(&literal(at)), "i", "regexp_split_to_array")?;
+fn split_part<'a>(
+    context: &EvalContext<'_>,
+    text: &'a str,
+    at: &str,
+    number: i32,
+) -> Result<Option<&'a str>, SqlError> {
+    let parts = split(text, Pattern::new(context, &literal(at)), "i", "regexp_split_to_array")?;
     Ok(usize::try_from(i64::from(number) - 1).ok().and_then(|number| parts.get(number).copied()))
 }
 
 /// Letters of `from` in either case become those of `to`.
-fn translated(text: &str, from: &str, to: &str) -> String {
-    translate(&translate(text, &lower(from), to), &upper(from), to)
+fn translated(context: &EvalContext<'_>, text: &str, from: &str, to: &str) -> String {
+    translate(&translate(text, &lower_by_ctype(context, from), to), &upper_by_ctype(context, from), to)
 }
 
-fn split_array(text: &str, pattern: &str, letters: &str) -> Result<Array, SqlError> {
-    Ok(texts(split(text, Pattern::unicode(pattern), letters, "regexp_split_to_array")?))
+fn split_array(context: &EvalContext<'_>, text: &str, pattern: &str, letters: &str) -> Result<Array, SqlError> {
+    Ok(texts(split(text, Pattern::new(context, pattern), letters, "regexp_split_to_array")?))
 }
 
 functions! {
@@ -74,28 +80,28 @@ functions! {
     9210007 citext_cmp(CITEXT, CITEXT) -> INT4 = f!(|a: &str, b: &str| order(a, b) as i32);
     9210008 citext_smaller(CITEXT, CITEXT) -> CITEXT = f!(|a: &Datum, b: &Datum| extreme(a, b, Ordering::Less));
     9210009 citext_larger(CITEXT, CITEXT) -> CITEXT = f!(|a: &Datum, b: &Datum| extreme(a, b, Ordering::Greater));
-    9210010 texticlike(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| ilike(text, pattern));
-    9210011 texticnlike(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| ilike(text, pattern).map(|found| !found));
-    9210012 texticregexeq(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, Pattern::unicode(pattern), true));
-    9210013 texticregexne(CITEXT, CITEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, Pattern::unicode(pattern), true).map(|found| !found));
-    9210014 texticlike(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| ilike(text, pattern));
-    9210015 texticnlike(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| ilike(text, pattern).map(|found| !found));
-    9210016 texticregexeq(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, Pattern::unicode(pattern), true));
-    9210017 texticregexne(CITEXT, TEXT) -> BOOL = f!(|text: &str, pattern: &str| is_match(text, Pattern::unicode(pattern), true).map(|found| !found));
-    9210018 regexp_match(CITEXT, CITEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str| first_match(text, Pattern::unicode(pattern), "i"));
-    9210019 regexp_match(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str, letters: &str| first_match(text, Pattern::unicode(pattern), &flags(letters)));
-    9210020 regexp_matches(CITEXT, CITEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", |text: &str, pattern: &str| matches(text, Pattern::unicode(pattern), "i"));
-    9210021 regexp_matches(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", |text: &str, pattern: &str, letters: &str| matches(text, Pattern::unicode(pattern), &flags(letters)));
-    9210022 regexp_replace(CITEXT, CITEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str, with: &str| replace_by_flags(text, Pattern::unicode(pattern), with, "i"));
-    9210023 regexp_replace(CITEXT, CITEXT, TEXT, TEXT) -> TEXT = f!(|text: &str, pattern: &str, with: &str, letters: &str| replace_by_flags(text, Pattern::unicode(pattern), with, &flags(letters)));
-    9210024 regexp_split_to_array(CITEXT, CITEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str| split_array(text, pattern, "i"));
-    9210025 regexp_split_to_array(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = f!(|text: &str, pattern: &str, letters: &str| split_array(text, pattern, &flags(letters)));
-    9210026 regexp_split_to_table(CITEXT, CITEXT) -> TEXT = set!(TEXT "regexp_split_to_table", |text: &str, pattern: &str| split(text, Pattern::unicode(pattern), "i", "regexp_split_to_table"));
-    9210027 regexp_split_to_table(CITEXT, CITEXT, TEXT) -> TEXT = set!(TEXT "regexp_split_to_table", |text: &str, pattern: &str, letters: &str| split(text, Pattern::unicode(pattern), &flags(letters), "regexp_split_to_table"));
-    9210028 strpos(CITEXT, CITEXT) -> INT4 = f!(|text: &str, part: &str| strpos(text, part));
-    9210029 replace(CITEXT, CITEXT, CITEXT) -> TEXT = f!(|text: &str, from: &str, to: &str| replaced(text, from, to));
-    9210030 split_part(CITEXT, CITEXT, INT4) -> TEXT = f!(|text: &str, at: &str, number: i32| split_part(text, at, number));
-    9210031 translate(CITEXT, CITEXT, TEXT) -> TEXT = f!(|text: &str, from: &str, to: &str| translated(text, from, to));
+    9210010 texticlike(CITEXT, CITEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern));
+    9210011 texticnlike(CITEXT, CITEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern).map(|found| !found));
+    9210012 texticregexeq(CITEXT, CITEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true));
+    9210013 texticregexne(CITEXT, CITEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true).map(|found| !found));
+    9210014 texticlike(CITEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern));
+    9210015 texticnlike(CITEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern).map(|found| !found));
+    9210016 texticregexeq(CITEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true));
+    9210017 texticregexne(CITEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| is_match(text, Pattern::new(context, pattern), true).map(|found| !found));
+    9210018 regexp_match(CITEXT, CITEXT) -> TEXT_ARRAY = f!(context, |text: &str, pattern: &str| first_match(text, Pattern::new(context, pattern), "i"));
+    9210019 regexp_match(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = f!(context, |text: &str, pattern: &str, letters: &str| first_match(text, Pattern::new(context, pattern), &flags(letters)));
+    9210020 regexp_matches(CITEXT, CITEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", context, |text: &str, pattern: &str| matches(text, Pattern::new(context, pattern), "i"));
+    9210021 regexp_matches(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", context, |text: &str, pattern: &str, letters: &str| matches(text, Pattern::new(context, pattern), &flags(letters)));
+    9210022 regexp_replace(CITEXT, CITEXT, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str, with: &str| replace_by_flags(text, Pattern::new(context, pattern), with, "i"));
+    9210023 regexp_replace(CITEXT, CITEXT, TEXT, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str, with: &str, letters: &str| replace_by_flags(text, Pattern::new(context, pattern), with, &flags(letters)));
+    9210024 regexp_split_to_array(CITEXT, CITEXT) -> TEXT_ARRAY = f!(context, |text: &str, pattern: &str| split_array(context, text, pattern, "i"));
+    9210025 regexp_split_to_array(CITEXT, CITEXT, TEXT) -> TEXT_ARRAY = f!(context, |text: &str, pattern: &str, letters: &str| split_array(context, text, pattern, &flags(letters)));
+    9210026 regexp_split_to_table(CITEXT, CITEXT) -> TEXT = set!(TEXT "regexp_split_to_table", context, |text: &str, pattern: &str| split(text, Pattern::new(context, pattern), "i", "regexp_split_to_table"));
+    9210027 regexp_split_to_table(CITEXT, CITEXT, TEXT) -> TEXT = set!(TEXT "regexp_split_to_table", context, |text: &str, pattern: &str, letters: &str| split(text, Pattern::new(context, pattern), &flags(letters), "regexp_split_to_table"));
+    9210028 strpos(CITEXT, CITEXT) -> INT4 = f!(context, |text: &str, part: &str| strpos(context, text, part));
+    9210029 replace(CITEXT, CITEXT, CITEXT) -> TEXT = f!(context, |text: &str, from: &str, to: &str| replaced(context, text, from, to));
+    9210030 split_part(CITEXT, CITEXT, INT4) -> TEXT = f!(context, |text: &str, at: &str, number: i32| split_part(context, text, at, number));
+    9210031 translate(CITEXT, CITEXT, TEXT) -> TEXT = f!(context, |text: &str, from: &str, to: &str| translated(context, text, from, to));
     9210032 citext_pattern_lt(CITEXT, CITEXT) -> BOOL = f!(|a: &str, b: &str| order(a, b).is_lt());
     9210033 citext_pattern_le(CITEXT, CITEXT) -> BOOL = f!(|a: &str, b: &str| order(a, b).is_le());
     9210034 citext_pattern_gt(CITEXT, CITEXT) -> BOOL = f!(|a: &str, b: &str| order(a, b).is_gt());

@@ -68,15 +68,11 @@ pub(super) fn like(text: &str, pattern: &str) -> Result<bool, SqlError> {
     matches(text.as_bytes(), pattern.as_bytes(), utf8_character)
 }
 
-pub(super) fn ilike(text: &str, pattern: &str) -> Result<bool, SqlError> {
-    like(&text.to_lowercase(), &pattern.to_lowercase())
-}
-
-/// [`ilike`] by the rules of the database's `LC_CTYPE`.
-fn ilike_by_ctype(context: &EvalContext<'_>, text: &str, pattern: &str) -> Result<bool, SqlError> {
+/// Matches case-insensitively under the database's `LC_CTYPE`.
+pub(super) fn ilike(context: &EvalContext<'_>, text: &str, pattern: &str) -> Result<bool, SqlError> {
     match context.settings.ascii_ctype {
         true => like(&text.to_ascii_lowercase(), &pattern.to_ascii_lowercase()),
-        false => ilike(text, pattern),
+        false => like(&text.to_lowercase(), &pattern.to_lowercase()),
     }
 }
 
@@ -148,11 +144,11 @@ functions! {
     1632 bpcharnlike(BPCHAR, TEXT) -> BOOL = f!(|text: &str, pattern: &str| like(text, pattern).map(|found| !found));
     2005 bytealike(BYTEA, BYTEA) -> BOOL = f!(|bytes: &[u8], pattern: &[u8]| bytea_like(bytes, pattern));
     2006 byteanlike(BYTEA, BYTEA) -> BOOL = f!(|bytes: &[u8], pattern: &[u8]| bytea_like(bytes, pattern).map(|found| !found));
-    1633 texticlike(TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike_by_ctype(context, text, pattern));
-    1634 texticnlike(TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike_by_ctype(context, text, pattern).map(|found| !found));
-    1635 nameiclike(NAME, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike_by_ctype(context, text, pattern));
-    1636 nameicnlike(NAME, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike_by_ctype(context, text, pattern).map(|found| !found));
-    1660 bpchariclike(BPCHAR, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike_by_ctype(context, text, pattern));
-    1661 bpcharicnlike(BPCHAR, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike_by_ctype(context, text, pattern).map(|found| !found));
+    1633 texticlike(TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern));
+    1634 texticnlike(TEXT, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern).map(|found| !found));
+    1635 nameiclike(NAME, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern));
+    1636 nameicnlike(NAME, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern).map(|found| !found));
+    1660 bpchariclike(BPCHAR, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern));
+    1661 bpcharicnlike(BPCHAR, TEXT) -> BOOL = f!(context, |text: &str, pattern: &str| ilike(context, text, pattern).map(|found| !found));
     1637 like_escape(TEXT, TEXT) -> TEXT = f!(|pattern: &str, escape: &str| like_escape(pattern, escape));
 }

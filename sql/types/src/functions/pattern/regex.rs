@@ -30,12 +30,12 @@ pub(super) struct Pattern<'a> {
 impl<'a> Pattern<'a> {
     /// A pattern under the database's `LC_CTYPE`.
     pub(super) fn new(context: &EvalContext<'_>, text: &'a str) -> Self {
-        Self { text, ascii: context.settings.ascii_ctype }
+        Self::with_ctype(text, context.settings.ascii_ctype)
     }
 
-    /// A pattern under Unicode's rules.
-    pub(super) fn unicode(text: &'a str) -> Self {
-        Self { text, ascii: false }
+    /// Creates a pattern in which only ASCII characters have a case or a class if `ascii` is set.
+    pub(super) fn with_ctype(text: &'a str, ascii: bool) -> Self {
+        Self { text, ascii }
     }
 }
 

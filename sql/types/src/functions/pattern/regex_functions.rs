@@ -28,8 +28,8 @@ fn parse_flags(letters: &str) -> Result<(Flags, bool), SqlError> {
 }
 
 /// Does the pattern match anywhere, with these option letters?
-pub(crate) fn matches_with(text: &str, pattern: &str, letters: &str) -> Result<bool, SqlError> {
-    compiled(Pattern::unicode(pattern), parse_flags(letters)?.0)?.is_match(text)
+pub(crate) fn matches_with(text: &str, pattern: &str, letters: &str, ascii_ctype: bool) -> Result<bool, SqlError> {
+    compiled(Pattern::with_ctype(pattern, ascii_ctype), parse_flags(letters)?.0)?.is_match(text)
 }
 
 /// Options for a function that does not know `g`.

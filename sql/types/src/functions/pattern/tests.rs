@@ -26,7 +26,7 @@ proptest! {
 
     #[test]
     fn no_pattern_panics(pattern in "[a-c()\\[\\]{}*+?|^$.\\\\0-9:,<>=!-]{0,12}", text in "[a-c]{0,6}") {
-        if let Ok(regex) = compiled(Pattern::unicode(&pattern), Flags::default()) {
+        if let Ok(regex) = compiled(Pattern::with_ctype(&pattern, false), Flags::default()) {
             let found = regex.find(&text, 0).expect("short texts are no work");
             prop_assert_eq!(found.is_some(), regex.is_match(&text).expect("short texts are no work"));
         }
@@ -35,14 +35,14 @@ proptest! {
     #[test]
     fn what_is_translated_can_be_compiled(pattern in "[ab()\\[\\]{}*+?|^$.\\\\1-3]{0,8}") {
         if translate(&pattern, Flags::default()).is_ok() {
-            prop_assert!(compiled(Pattern::unicode(&pattern), Flags::default()).is_ok());
+            prop_assert!(compiled(Pattern::with_ctype(&pattern, false), Flags::default()).is_ok());
         }
     }
     #[test]
     fn trying_finds_what_the_automata_find(pattern in "(\\^|)[ab()*+?|.]{0,10}(\\$|)", text in "[ab]{0,7}") {
         if let Ok(translated) = translate(&pattern, Flags::default()) {
             let tried = Irregular::new(translated).expect("small").find(&text, 0).expect("short texts are no work");
-            let regex = compiled(Pattern::unicode(&pattern), Flags::default()).expect("small");
+            let regex = compiled(Pattern::with_ctype(&pattern, false), Flags::default()).expect("small");
             let found = regex.find(&text, 0).expect("no work");
             prop_assert_eq!(tried.map(|groups| groups[0]), found.map(|groups| groups[0]));
         }

@@ -54,6 +54,8 @@ pub(super) struct Translated {
     pub(super) prefers_short: bool,
     /// As the options say, also those in the pattern.
     pub(super) ignore_case: bool,
+    /// See [`Flags::ascii`].
+    pub(super) ascii: bool,
     /// Where each capturing parenthesis of the pattern begins, and what it means.
     pub(super) parentheses: Vec<(usize, Parenthesis)>,
     /// Where each group stands. `None`: it cannot be referred to.
@@ -122,6 +124,7 @@ pub(super) fn translate(pattern: &str, mut flags: Flags) -> Result<Translated, S
     Ok(Translated {
         prefers_short: top.traits.preference == Preference::Short,
         ignore_case: flags.ignore_case,
+        ascii: flags.ascii,
         parentheses: translation.parentheses,
         groups: translation.groups,
         is_divided: top.traits.captures && !translation.greedy,

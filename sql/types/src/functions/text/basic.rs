@@ -38,7 +38,7 @@ fn lower_letter(c: char) -> char {
     c.to_lowercase().next().unwrap_or(c)
 }
 
-pub(crate) fn upper(text: &str) -> String {
+fn upper(text: &str) -> String {
     if text.is_ascii() { text.to_ascii_uppercase() } else { text.chars().map(upper_letter).collect() }
 }
 
@@ -71,6 +71,14 @@ fn ascii_initcap(text: &str) -> String {
 /// Converts text by the rules of the database's `LC_CTYPE`.
 fn by_ctype(context: &EvalContext<'_>, text: &str, unicode: fn(&str) -> String, ascii: fn(&str) -> String) -> String {
     if context.settings.ascii_ctype { ascii(text) } else { unicode(text) }
+}
+
+pub(crate) fn upper_by_ctype(context: &EvalContext<'_>, text: &str) -> String {
+    by_ctype(context, text, upper, str::to_ascii_uppercase)
+}
+
+pub(crate) fn lower_by_ctype(context: &EvalContext<'_>, text: &str) -> String {
+    by_ctype(context, text, lower, str::to_ascii_lowercase)
 }
 
 fn concatenate(a: &str, b: &str) -> String {
@@ -139,8 +147,8 @@ functions! {
     1374 octet_length(TEXT) -> INT4 = f!(|text: &str| text.len() as i32);
     1375 octet_length(BPCHAR) -> INT4 = f!(|text: &str| text.len() as i32);
     1811 bit_length(TEXT) -> INT4 = f!(|text: &str| text.len() as i32 * 8);
-    871 upper(TEXT) -> TEXT = f!(context, |text: &str| by_ctype(context, text, upper, str::to_ascii_uppercase));
-    870 lower(TEXT) -> TEXT = f!(context, |text: &str| by_ctype(context, text, lower, str::to_ascii_lowercase));
+    871 upper(TEXT) -> TEXT = f!(context, |text: &str| upper_by_ctype(context, text));
+    870 lower(TEXT) -> TEXT = f!(context, |text: &str| lower_by_ctype(context, text));
     872 initcap(TEXT) -> TEXT = f!(context, |text: &str| by_ctype(context, text, initcap, ascii_initcap));
     1258 textcat(TEXT, TEXT) -> TEXT = f!(|a: &str, b: &str| concatenate(a, b));
     458 text_larger(TEXT, TEXT) -> TEXT = f!(|a: &str, b: &str| a.max(b));

@@ -12,7 +12,7 @@ mod slice;
 mod trigram;
 mod unaccent;
 
-pub(crate) use basic::{lower, translate, upper};
+pub(crate) use basic::{lower, lower_by_ctype, translate, upper_by_ctype};
 pub use quote::{quote_ident, quote_literal};
 
 /// The functions of this family.

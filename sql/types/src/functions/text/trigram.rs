@@ -14,9 +14,10 @@ use crate::kernel::EvalContext;
 type Trigram = [char; 3];
 
 /// A text's trigrams in order, each with whether it begins or ends a word.
-fn in_order(text: &str) -> Vec<(Trigram, bool, bool)> {
+fn in_order(context: &EvalContext<'_>, text: &str) -> Vec<(Trigram, bool, bool)> {
     let mut all = Vec::new();
-    for word in text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()) {
+    let is_in_word = |c: char| c.is_alphanumeric() && (c.is_ascii() || !context.settings.ascii_ctype);
+    for word in text.split(|c| !is_in_word(c)).filter(|word| !word.is_empty()) {
         let word = lower(word);
         let padded: Vec<char> = "  ".chars().chain(word.chars()).chain([' ']).collect();
         let last = padded.len() - 3;
@@ -25,8 +26,8 @@ fn in_order(text: &str) -> Vec<(Trigram, bool, bool)> {
     all
 }
 
-fn set(text: &str) -> BTreeSet<Trigram> {
-    in_order(text).into_iter().map(|(trigram, _, _)| trigram).collect()
+fn set(context: &EvalContext<'_>, text: &str) -> BTreeSet<Trigram> {
+    in_order(context, text).into_iter().map(|(trigram, _, _)| trigram).collect()
 }
 
 /// What both have of what either has.
@@ -34,8 +35,8 @@ fn share(common: usize, left: usize, right: usize) -> f32 {
     common as f32 / (left + right - common) as f32
 }
 
-fn similarity(a: &str, b: &str) -> f32 {
-    let (a, b) = (set(a), set(b));
+fn similarity(context: &EvalContext<'_>, a: &str, b: &str) -> f32 {
+    let (a, b) = (set(context, a), set(context, b));
     if a.is_empty() || b.is_empty() { 0.0 } else { share(a.intersection(&b).count(), a.len(), b.len()) }
 }
 
@@ -43,9 +44,9 @@ fn similarity(a: &str, b: &str) -> f32 {
 ///
 /// PostgreSQL's way (`iterate_word_similarity`): the end of the stretch goes from trigram to trigram, its beginning follows where that makes
 /// the stretch more alike.
-fn word_similarity(wanted: &str, text: &str, strict: bool) -> f32 {
-    let wanted = set(wanted);
-    let text = in_order(text);
+fn word_similarity(context: &EvalContext<'_>, wanted: &str, text: &str, strict: bool) -> f32 {
+    let wanted = set(context, wanted);
+    let text = in_order(context, text);
     // Equal trigrams of the text have one number; `is_wanted` and `last_at` go by it.
     let distinct: Vec<Trigram> = text.iter().map(|own| own.0).collect::<BTreeSet<_>>().into_iter().collect();
     let number = |own: &Trigram| distinct.binary_search(own).unwrap_or_default();
@@ -106,15 +107,15 @@ fn threshold(context: &EvalContext<'_>, name: &str, default: f32) -> Result<f32,
 }
 
 fn alike(context: &EvalContext<'_>, a: &str, b: &str) -> Result<bool, SqlError> {
-    Ok(similarity(a, b) >= threshold(context, "similarity_threshold", 0.3)?)
+    Ok(similarity(context, a, b) >= threshold(context, "similarity_threshold", 0.3)?)
 }
 
 fn has_word(context: &EvalContext<'_>, wanted: &str, text: &str) -> Result<bool, SqlError> {
-    Ok(word_similarity(wanted, text, false) >= threshold(context, "word_similarity_threshold", 0.6)?)
+    Ok(word_similarity(context, wanted, text, false) >= threshold(context, "word_similarity_threshold", 0.6)?)
 }
 
 fn has_strict(context: &EvalContext<'_>, wanted: &str, text: &str) -> Result<bool, SqlError> {
-    Ok(word_similarity(wanted, text, true) >= threshold(context, "strict_word_similarity_threshold", 0.5)?)
+    Ok(word_similarity(context, wanted, text, true) >= threshold(context, "strict_word_similarity_threshold", 0.5)?)
 }
 
 fn set_limit(context: &EvalContext<'_>, limit: f32) -> Result<f32, SqlError> {
@@ -129,26 +130,26 @@ fn set_limit(context: &EvalContext<'_>, limit: f32) -> Result<f32, SqlError> {
     Ok(limit)
 }
 
-fn show_trigrams(text: &str) -> Array {
-    let shown: Vec<String> = set(text).iter().map(|trigram| trigram.iter().collect()).collect();
+fn show_trigrams(context: &EvalContext<'_>, text: &str) -> Array {
+    let shown: Vec<String> = set(context, text).iter().map(|trigram| trigram.iter().collect()).collect();
     texts(shown.iter().map(String::as_str))
 }
 
 functions! {
     9230001 set_limit(FLOAT4) -> FLOAT4 [volatile] = f!(context, |limit: f32| set_limit(context, limit));
     9230002 show_limit() -> FLOAT4 [stable] = f!(context, || threshold(context, "similarity_threshold", 0.3));
-    9230003 show_trgm(TEXT) -> TEXT_ARRAY = f!(|text: &str| show_trigrams(text));
-    9230004 similarity(TEXT, TEXT) -> FLOAT4 = f!(|a: &str, b: &str| similarity(a, b));
+    9230003 show_trgm(TEXT) -> TEXT_ARRAY = f!(context, |text: &str| show_trigrams(context, text));
+    9230004 similarity(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| similarity(context, a, b));
     9230005 similarity_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| alike(context, a, b));
-    9230006 word_similarity(TEXT, TEXT) -> FLOAT4 = f!(|a: &str, b: &str| word_similarity(a, b, false));
+    9230006 word_similarity(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| word_similarity(context, a, b, false));
     9230007 word_similarity_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| has_word(context, a, b));
     9230008 word_similarity_commutator_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| has_word(context, b, a));
-    9230009 similarity_dist(TEXT, TEXT) -> FLOAT4 = f!(|a: &str, b: &str| 1.0 - similarity(a, b));
-    9230010 word_similarity_dist_op(TEXT, TEXT) -> FLOAT4 = f!(|a: &str, b: &str| 1.0 - word_similarity(a, b, false));
-    9230011 word_similarity_dist_commutator_op(TEXT, TEXT) -> FLOAT4 = f!(|a: &str, b: &str| 1.0 - word_similarity(b, a, false));
-    9230012 strict_word_similarity(TEXT, TEXT) -> FLOAT4 = f!(|a: &str, b: &str| word_similarity(a, b, true));
+    9230009 similarity_dist(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| 1.0 - similarity(context, a, b));
+    9230010 word_similarity_dist_op(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| 1.0 - word_similarity(context, a, b, false));
+    9230011 word_similarity_dist_commutator_op(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| 1.0 - word_similarity(context, b, a, false));
+    9230012 strict_word_similarity(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| word_similarity(context, a, b, true));
     9230013 strict_word_similarity_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| has_strict(context, a, b));
     9230014 strict_word_similarity_commutator_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| has_strict(context, b, a));
-    9230015 strict_word_similarity_dist_op(TEXT, TEXT) -> FLOAT4 = f!(|a: &str, b: &str| 1.0 - word_similarity(a, b, true));
-    9230016 strict_word_similarity_dist_commutator_op(TEXT, TEXT) -> FLOAT4 = f!(|a: &str, b: &str| 1.0 - word_similarity(b, a, true));
+    9230015 strict_word_similarity_dist_op(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| 1.0 - word_similarity(context, a, b, true));
+    9230016 strict_word_similarity_dist_commutator_op(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| 1.0 - word_similarity(context, b, a, true));
 }

@@ -29,13 +29,14 @@ struct Search<'a> {
     silent: bool,
     /// The session's, for functions that may use it.
     zone: Option<Zone>,
+    ascii_ctype: bool,
 }
 
 /// What was found, and what went wrong after it.
 type Found<'a> = (Vec<std::borrow::Cow<'a, Value<'a>>>, Option<SqlError>);
 
 impl<'a> Search<'a> {
-    fn new(zone: Option<&Zone>, args: &'a [Datum], silent: bool) -> Result<Self, SqlError> {
+    fn new(context: &EvalContext<'_>, zone: Option<&Zone>, args: &'a [Datum], silent: bool) -> Result<Self, SqlError> {
         let variables = Option::<Value<'_>>::get(args.get(2))?.unwrap_or_else(|| Value::Object(Vec::new()));
         Ok(Self {
             document: Value::get(args.first())?,
@@ -43,12 +44,17 @@ impl<'a> Search<'a> {
             variables,
             silent: silent || Option::<bool>::get(args.get(3))?.unwrap_or(false),
             zone: zone.cloned(),
+            ascii_ctype: context.settings.ascii_ctype,
         })
+    }
+
+    fn run(&'a self, exists: bool, found: &mut Vec<std::borrow::Cow<'a, Value<'a>>>) -> Result<(), SqlError> {
+        run::find(&self.path, &self.document, &self.variables, self.zone.as_ref(), self.ascii_ctype, exists, found)
     }
 
     fn found(&'a self) -> Result<Found<'a>, SqlError> {
         let mut found = Vec::new();
-        match run::find(&self.path, &self.document, &self.variables, self.zone.as_ref(), false, &mut found) {
+        match self.run(false, &mut found) {
             Ok(()) => Ok((found, None)),
             // What the data is to blame for is SQLSTATE class 22.
             Err(error) if self.silent && error.state().as_str().starts_with("22") => Ok((found, Some(error))),
@@ -58,11 +64,11 @@ impl<'a> Search<'a> {
 }
 
 /// Is there anything? In lax mode the first find ends the search, before a later error.
-fn exists(zone: Option<&Zone>, args: &[Datum], silent: bool) -> Result<Datum, SqlError> {
-    let search = Search::new(zone, args, silent)?;
+fn exists(context: &EvalContext<'_>, zone: Option<&Zone>, args: &[Datum], silent: bool) -> Result<Datum, SqlError> {
+    let search = Search::new(context, zone, args, silent)?;
     let early = |found: &[_]| !search.path.strict && !found.is_empty();
     let mut found = Vec::new();
-    match run::find(&search.path, &search.document, &search.variables, search.zone.as_ref(), true, &mut found) {
+    match search.run(true, &mut found) {
         Ok(()) => (!found.is_empty()).answer(),
         Err(_) if early(&found) => true.answer(),
         Err(error) if search.silent && error.state().as_str().starts_with("22") => Ok(Datum::Null),
@@ -70,8 +76,8 @@ fn exists(zone: Option<&Zone>, args: &[Datum], silent: bool) -> Result<Datum, Sq
     }
 }
 
-fn is_match(zone: Option<&Zone>, args: &[Datum], silent: bool) -> Result<Datum, SqlError> {
-    let search = Search::new(zone, args, silent)?;
+fn is_match(context: &EvalContext<'_>, zone: Option<&Zone>, args: &[Datum], silent: bool) -> Result<Datum, SqlError> {
+    let search = Search::new(context, zone, args, silent)?;
     let (found, _) = search.found()?;
     match found.as_slice() {
         [only] if matches!(**only, Value::Bool(_)) => matches!(**only, Value::Bool(true)).answer(),
@@ -81,43 +87,43 @@ fn is_match(zone: Option<&Zone>, args: &[Datum], silent: bool) -> Result<Datum, 
     }
 }
 
-fn query(_: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
-    rows(None, args)
+fn query(context: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
+    rows(context, None, args)
 }
 
 fn query_tz(context: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
-    rows(Some(&context.settings.time_zone), args)
+    rows(context, Some(&context.settings.time_zone), args)
 }
 
-fn rows(zone: Option<&Zone>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
-    let search = Search::new(zone, args, false)?;
+fn rows(context: &EvalContext<'_>, zone: Option<&Zone>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
+    let search = Search::new(context, zone, args, false)?;
     let (found, _) = search.found()?;
     found.into_iter().map(|value| Ok(vec![value.into_owned().answer()?])).collect()
 }
 
-fn query_array(zone: Option<&Zone>, args: &[Datum]) -> Result<Datum, SqlError> {
-    let search = Search::new(zone, args, false)?;
+fn query_array(context: &EvalContext<'_>, zone: Option<&Zone>, args: &[Datum]) -> Result<Datum, SqlError> {
+    let search = Search::new(context, zone, args, false)?;
     let (found, _) = search.found()?;
     Value::Array(found.into_iter().map(std::borrow::Cow::into_owned).collect()).answer()
 }
 
-fn query_first(zone: Option<&Zone>, args: &[Datum]) -> Result<Datum, SqlError> {
-    let search = Search::new(zone, args, false)?;
+fn query_first(context: &EvalContext<'_>, zone: Option<&Zone>, args: &[Datum]) -> Result<Datum, SqlError> {
+    let search = Search::new(context, zone, args, false)?;
     let (found, _) = search.found()?;
     found.into_iter().next().map_or(Ok(Datum::Null), |value| value.into_owned().answer())
 }
 
 functions! {
-    4005 jsonb_path_exists(JSONB, JSONPATH, JSONB, BOOL) -> BOOL [optional(2)] = raw(|_, args| exists(None, args, false));
+    4005 jsonb_path_exists(JSONB, JSONPATH, JSONB, BOOL) -> BOOL [optional(2)] = raw(|context, args| exists(context, None, args, false));
     4006 jsonb_path_query(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2)] = Body::Set(query, &[("jsonb_path_query", JSONB)]);
-    4007 jsonb_path_query_array(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2)] = raw(|_, args| query_array(None, args));
-    4008 jsonb_path_query_first(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2)] = raw(|_, args| query_first(None, args));
-    4009 jsonb_path_match(JSONB, JSONPATH, JSONB, BOOL) -> BOOL [optional(2)] = raw(|_, args| is_match(None, args, false));
-    1177 jsonb_path_exists_tz(JSONB, JSONPATH, JSONB, BOOL) -> BOOL [optional(2), stable] = raw(|context, args| exists(Some(&context.settings.time_zone), args, false));
+    4007 jsonb_path_query_array(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2)] = raw(|context, args| query_array(context, None, args));
+    4008 jsonb_path_query_first(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2)] = raw(|context, args| query_first(context, None, args));
+    4009 jsonb_path_match(JSONB, JSONPATH, JSONB, BOOL) -> BOOL [optional(2)] = raw(|context, args| is_match(context, None, args, false));
+    1177 jsonb_path_exists_tz(JSONB, JSONPATH, JSONB, BOOL) -> BOOL [optional(2), stable] = raw(|context, args| exists(context, Some(&context.settings.time_zone), args, false));
     1179 jsonb_path_query_tz(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2), stable] = Body::Set(query_tz, &[("jsonb_path_query_tz", JSONB)]);
-    1180 jsonb_path_query_array_tz(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2), stable] = raw(|context, args| query_array(Some(&context.settings.time_zone), args));
-    2023 jsonb_path_query_first_tz(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2), stable] = raw(|context, args| query_first(Some(&context.settings.time_zone), args));
-    2030 jsonb_path_match_tz(JSONB, JSONPATH, JSONB, BOOL) -> BOOL [optional(2), stable] = raw(|context, args| is_match(Some(&context.settings.time_zone), args, false));
-    4010 jsonb_path_exists_opr(JSONB, JSONPATH) -> BOOL = raw(|_, args| exists(None, args, true));
-    4011 jsonb_path_match_opr(JSONB, JSONPATH) -> BOOL = raw(|_, args| is_match(None, args, true));
+    1180 jsonb_path_query_array_tz(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2), stable] = raw(|context, args| query_array(context, Some(&context.settings.time_zone), args));
+    2023 jsonb_path_query_first_tz(JSONB, JSONPATH, JSONB, BOOL) -> JSONB [optional(2), stable] = raw(|context, args| query_first(context, Some(&context.settings.time_zone), args));
+    2030 jsonb_path_match_tz(JSONB, JSONPATH, JSONB, BOOL) -> BOOL [optional(2), stable] = raw(|context, args| is_match(context, Some(&context.settings.time_zone), args, false));
+    4010 jsonb_path_exists_opr(JSONB, JSONPATH) -> BOOL = raw(|context, args| exists(context, None, args, true));
+    4011 jsonb_path_match_opr(JSONB, JSONPATH) -> BOOL = raw(|context, args| is_match(context, None, args, true));
 }

@@ -38,6 +38,8 @@ pub(super) struct Run<'a> {
     size: Option<usize>,
     /// What dates and times without a time zone may be taken for.
     zone: Option<&'a Zone>,
+    /// Whether `like_regex` follows `LC_CTYPE = 'C'`.
+    ascii_ctype: bool,
     /// Only whether anything is found matters.
     exists: bool,
 }
@@ -78,6 +80,7 @@ pub(super) fn find<'a>(
     document: &'a Value<'a>,
     variables: &'a Value<'a>,
     zone: Option<&'a Zone>,
+    ascii_ctype: bool,
     exists: bool,
     found: &mut Vec<Item<'a>>,
 ) -> Result<(), SqlError> {
@@ -94,6 +97,7 @@ pub(super) fn find<'a>(
         current: root,
         size: None,
         zone,
+        ascii_ctype,
         exists,
     };
     run.expr(&path.expr, found)
@@ -438,7 +442,7 @@ impl<'a> Run<'a> {
                 })
             })?,
             Predicate::LikeRegex(value, pattern, flags) => self.any(value, None, |value, _| match value {
-                Value::String(text) => matches(text, pattern, flags).map(Some),
+                Value::String(text) => matches(text, pattern, flags, self.ascii_ctype).map(Some),
                 _ => Ok(None),
             })?,
         })
@@ -565,10 +569,10 @@ fn options(flags: &str) -> String {
     options
 }
 
-fn matches(text: &str, pattern: &str, flags: &str) -> Result<bool, SqlError> {
-    pattern::matches_with(text, pattern, &options(flags))
+fn matches(text: &str, pattern: &str, flags: &str, ascii_ctype: bool) -> Result<bool, SqlError> {
+    pattern::matches_with(text, pattern, &options(flags), ascii_ctype)
 }
 
 pub(super) fn check_pattern(pattern: &str, flags: &str) -> Result<(), SqlError> {
-    matches("", pattern, flags).map(drop)
+    matches("", pattern, flags, false).map(drop)
 }
