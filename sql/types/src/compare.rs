@@ -164,7 +164,7 @@ fn try_compare_records(
 
 /// The type of a composite type's attribute.
 fn attribute_of(context: &EvalContext<'_>, row: TypeId, at: usize) -> Option<TypeId> {
-    let known = if row.is_users() { context.host.user_type(row)? } else { return None };
+    let known = if row.is_user_defined() { context.host.user_type(row)? } else { return None };
     known.attributes()?.get(at).map(|attribute| attribute.ty.id)
 }
 

@@ -39,11 +39,13 @@ mod tests;
 
 pub use calendar::{Civil, Clock};
 pub use interval_input::interval as interval_text;
-pub use posix::{Letters, Rules, Season};
+pub use posix::{LocalTimeType, Rules, ZoneAbbreviation};
 pub use zone_table::{ZoneTable, names as zone_names};
 pub use zones::{Offset, zone_argument, zone_argument_at, zone_argument_of_local, zone_to_make};
 
 use crate::error::{SqlError, SqlState};
+
+pub use crate::compat::datetime::*;
 
 /// Microseconds of a second.
 pub const SECOND: i64 = 1_000_000;

@@ -1,13 +1,13 @@
 //! Character encodings: their names and their text. The database is UTF8; clients and files may speak another one.
 
-mod several;
+mod multibyte;
 
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
 use rustc_hash::FxHashMap;
 
-use self::several::Next;
+use self::multibyte::Next;
 use crate::error::{SqlError, SqlState};
 
 /// One of PostgreSQL's encodings.
@@ -170,7 +170,7 @@ impl Encoding {
 
     /// Can text be read and written in it?
     pub fn is_supported(self) -> bool {
-        self.is_plain() || several::is_known(self.name()) || pages().contains_key(self.name())
+        self.is_plain() || multibyte::is_known(self.name()) || pages().contains_key(self.name())
     }
 
     fn page(self) -> Result<&'static Page, SqlError> {
@@ -195,7 +195,7 @@ impl Encoding {
     /// Adds the text of some bytes, which may end within a character. Answers how many bytes that took; on an error the text before it
     /// was added.
     pub fn decode_part(self, bytes: &[u8], text: &mut String) -> Result<usize, SqlError> {
-        let Some(several) = several::named(self.name()) else {
+        let Some(multibyte) = multibyte::named(self.name()) else {
             let page = self.page()?;
             for byte in bytes {
                 text.push(match byte {
@@ -209,13 +209,13 @@ impl Encoding {
         };
         let mut at = 0;
         while at < bytes.len() {
-            let length = match several.next(&bytes[at..]) {
+            let length = match multibyte.next(&bytes[at..]) {
                 Next::Character(length) => length,
                 Next::Incomplete => break,
                 Next::Invalid(length) => return Err(self.invalid(&bytes[at..at + length])),
             };
             let character = &bytes[at..at + length];
-            text.push(several.letter(character).ok_or_else(|| no_equivalent(character, self, Self::UTF8))?);
+            text.push(multibyte.letter(character).ok_or_else(|| no_equivalent(character, self, Self::UTF8))?);
             at += length;
         }
         Ok(at)
@@ -232,10 +232,10 @@ impl Encoding {
         if self.is_plain() || text.is_ascii() {
             return Ok(Cow::Borrowed(text.as_bytes()));
         }
-        if let Some(several) = several::named(self.name()) {
+        if let Some(multibyte) = multibyte::named(self.name()) {
             let mut out = Vec::with_capacity(text.len());
             for letter in text.chars() {
-                if !several.write(letter, &mut out) {
+                if !multibyte.write(letter, &mut out) {
                     return Err(no_equivalent(letter.encode_utf8(&mut [0; 4]).as_bytes(), Self::UTF8, self));
                 }
             }
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn text_goes_and_comes_back() {
+    fn text_round_trips() {
         let windows = Encoding::named("WIN1252").unwrap();
         assert_eq!(&*windows.encode("a€é").unwrap(), b"a\x80\xe9");
         assert_eq!(windows.decode(b"a\x80\xe9").unwrap(), "a€é");

@@ -5,6 +5,8 @@
 
 use crate::ty::TypeId;
 
+pub use crate::compat::extension::*;
+
 /// The types of extensions that users can name.
 pub const TYPES: [TypeId; 2] = [TypeId::CITEXT, TypeId::HSTORE];
 
@@ -23,7 +25,7 @@ impl TypeId {
 }
 
 /// The extension in whose schema the function of this number is, once it was created.
-pub const fn home_of(oid: u32) -> Option<&'static str> {
+pub const fn provider_of(oid: u32) -> Option<&'static str> {
     match oid {
         9_200_000..9_200_020 => Some("uuid-ossp"),
         9_200_020..9_210_000 => Some("pgcrypto"),

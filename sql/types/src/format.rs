@@ -6,10 +6,10 @@
 
 pub(crate) mod datetime_input;
 mod datetime_output;
-mod given;
 mod number;
 mod number_input;
 mod number_output;
+mod parsed_fields;
 mod pattern;
 mod roman;
 

@@ -22,7 +22,7 @@ pub(crate) mod xml;
 
 pub use binary::{receive, receive_built_in, send, send_built_in};
 pub use boolean::parse as parse_bool;
-pub(crate) use record::{attribute_input, tested};
+pub(crate) use record::{attribute_input, check_attribute_domain};
 pub(crate) use snapshot::numbers as snapshot_numbers;
 pub(crate) use text::type_of;
 pub use text::{input, output, output_string};

@@ -11,6 +11,8 @@ use crate::large;
 use crate::ty::TypeId;
 use crate::user::UserType;
 
+pub use crate::compat::kernel::*;
+
 /// May a call be folded, moved or repeated? PostgreSQL's `provolatile`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Volatility {
@@ -242,11 +244,11 @@ pub trait Host {
     /// A random 64-bit number for `random()`. Who sees some can compute the next: nothing secret comes from here.
     fn random(&self) -> u64;
     /// A kernel is about to make a value of so many bytes out of much shorter ones. Errors: 53200; and, where that would take too
-    /// long, [`large::elsewhere`].
+    /// long, [`large::offloaded`].
     fn grow(&self, bytes: usize) -> Result<(), SqlError> {
         large::check_memory(bytes)
     }
-    /// Computes a call that may take long; or takes it away and answers [`large::elsewhere`].
+    /// Computes a call that may take long; or takes it away and answers [`large::offloaded`].
     fn compute(&self, context: &EvalContext<'_>, call: large::Call) -> Result<Datum, SqlError> {
         call.run(context)
     }
@@ -266,9 +268,9 @@ pub trait Host {
 
 /// A host that knows no names: users' types and labels are shown by number.
 #[derive(Clone, Copy, Debug)]
-pub struct Nameless;
+pub struct NoCatalogHost;
 
-impl Host for Nameless {
+impl Host for NoCatalogHost {
     fn call(&self, function: &'static Function, _: &EvalContext<'_>, _: &[Datum]) -> Result<Datum, SqlError> {
         Err(SqlError::unsupported(function.name))
     }

@@ -86,7 +86,7 @@ pub fn is_indexable(ty: TypeId) -> bool {
             | TypeId::JSONB
     );
     let array = ty.element().is_some_and(|element| !element.nests() && is_indexable(element));
-    scalar || array || ty.is_enum() || ty.is_registered() || crate::packed::has_order(ty) || ty.subtype().is_some()
+    scalar || array || ty.is_enum() || ty.is_oid_alias() || crate::packed::has_order(ty) || ty.subtype().is_some()
 }
 
 /// Appends a value that is not NULL, without a tag. Allocates nothing besides the key's buffer, but for `jsonb`.
@@ -136,7 +136,7 @@ pub fn decode_key(ty: TypeId, order: KeyOrder, from: &mut KeyReader<'_>) -> Resu
         TypeId::INT4 => from.take_i32(order).map(Datum::Int4),
         TypeId::INT8 => from.take_i64(order).map(Datum::Int8),
         TypeId::OID => from.take_u32(order).map(Datum::Oid),
-        _ if ty.is_registered() => from.take_u32(order).map(Datum::Oid),
+        _ if ty.is_oid_alias() => from.take_u32(order).map(Datum::Oid),
         _ if crate::packed::has_order(ty) => {
             let bytes = from.take_bytes(order).map_err(corrupted)?;
             return match crate::packed::is_valid(ty, &bytes) {

@@ -10,6 +10,8 @@ use crate::io;
 use crate::kernel::{EvalContext, ScalarFn, TypedFn};
 use crate::ty::{Type, TypeId};
 
+pub use crate::compat::large::*;
+
 /// Bytes from which on a value is large: the slowest kernels take about a millisecond for it.
 pub const LARGE_BYTES: usize = 64 << 10;
 
@@ -20,7 +22,7 @@ const LARGE_ELEMENTS: usize = 4 << 10;
 const PROBED_BYTES: usize = 16 << 20;
 
 /// State of the error that stands for a call which was taken away. No client ever sees it.
-const ELSEWHERE: SqlState = SqlState::of(b"CAIRN");
+const OFFLOADED: SqlState = SqlState::of(b"CAIRN");
 
 impl Datum {
     /// Does working with this value take long?
@@ -99,26 +101,26 @@ impl Call {
 }
 
 /// What a host answers that has taken a call away.
-pub fn elsewhere() -> SqlError {
-    SqlError::new(ELSEWHERE, "a call was taken away from its statement")
+pub fn offloaded() -> SqlError {
+    SqlError::new(OFFLOADED, "a call was taken away from its statement")
 }
 
-/// Is it [`elsewhere`]?
-pub fn is_elsewhere(error: &SqlError) -> bool {
-    error.state() == ELSEWHERE
+/// Is it [`offloaded`]?
+pub fn is_offloaded(error: &SqlError) -> bool {
+    error.state() == OFFLOADED
 }
 
 /// Is the process' memory short? Whoever watches it says so.
-static SHORT: AtomicBool = AtomicBool::new(false);
+static LOW_MEMORY: AtomicBool = AtomicBool::new(false);
 
 /// Says whether there is little memory left. While there is, statements that take more and more are ended.
-pub fn set_short(short: bool) {
-    SHORT.store(short, Ordering::Relaxed);
+pub fn set_low_memory(short: bool) {
+    LOW_MEMORY.store(short, Ordering::Relaxed);
 }
 
 /// 53200 while memory is short: for statements that go on for long, now and then.
-pub fn check_shortage() -> Result<(), SqlError> {
-    match SHORT.load(Ordering::Relaxed) {
+pub fn check_low_memory() -> Result<(), SqlError> {
+    match LOW_MEMORY.load(Ordering::Relaxed) {
         true => Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
             .detail("The server has almost reached the limit that the system sets it.")),
         false => Ok(()),
@@ -131,7 +133,7 @@ pub fn check_memory(bytes: usize) -> Result<(), SqlError> {
     /// The value as it is made, as it is kept, in a column, and on its way out.
     const COPIES: usize = 4;
     if bytes >= PROBED_BYTES {
-        check_shortage()?;
+        check_low_memory()?;
     }
     if bytes < PROBED_BYTES || Vec::<u8>::new().try_reserve_exact(bytes.saturating_mul(COPIES)).is_ok() {
         return Ok(());
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_told_apart_by_their_arguments() {
+    fn calls_differ_by_their_arguments() {
         let long = "x".repeat(LARGE_BYTES + 1);
         let one = call(&[Datum::text(long.as_str()), Datum::Int4(1)]);
         assert!(one.args[0].is_large() && !one.args[1].is_large());
@@ -159,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_system_has_is_refused() {
+    fn an_impossible_allocation_is_rejected() {
         assert!(check_memory(1 << 20).is_ok());
         assert_eq!(check_memory(usize::MAX / 8).unwrap_err().state(), SqlState::OUT_OF_MEMORY);
     }

@@ -59,6 +59,7 @@ pub mod aggregates;
 pub mod casts;
 pub mod compare;
 pub mod comparison;
+mod compat;
 pub mod datetime;
 pub mod datum;
 pub mod encoding;

@@ -13,6 +13,8 @@ use stringprep::tables;
 use crate::error::SqlError;
 use crate::secret;
 
+pub use crate::compat::password::*;
+
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
 
 /// Decodes a field of a verifier. Padding and unused trailing bits are not checked.
@@ -88,8 +90,8 @@ fn md5(password: &str, role: &str) -> String {
     hash.iter().fold("md5".to_owned(), |text, byte| format!("{text}{byte:02x}"))
 }
 
-/// What is kept of a password: itself, if it is hashed already; nothing of an empty one. `old`: by MD5, which includes the role's name.
-pub fn kept(password: &str, role: &str, old: bool) -> Result<Option<String>, SqlError> {
+/// What is kept of a password: itself, if it is hashed already; nothing of an empty one. `use_md5`: by MD5, which includes the role's name.
+pub fn stored_password(password: &str, role: &str, use_md5: bool) -> Result<Option<String>, SqlError> {
     if let Some(known) = Verifier::parse(password) {
         let empty = scram("", &known.salt);
         return Ok(Some(password.to_owned()).filter(|_| Verifier::parse(&empty).as_ref() != Some(&known)));
@@ -97,7 +99,7 @@ pub fn kept(password: &str, role: &str, old: bool) -> Result<Option<String>, Sql
     if is_md5(password) {
         return Ok(Some(password.to_owned()).filter(|known| *known != md5("", role)));
     }
-    if password.is_empty() || old {
+    if password.is_empty() || use_md5 {
         return Ok((!password.is_empty()).then(|| md5(password, role)));
     }
     let mut salt = [0; 16];
@@ -107,11 +109,11 @@ pub fn kept(password: &str, role: &str, old: bool) -> Result<Option<String>, Sql
 
 #[cfg(test)]
 mod tests {
-    use super::{Verifier, from_base64, kept, scram};
+    use super::{Verifier, from_base64, scram, stored_password};
 
     /// RFC 7677's example has the keys of this password.
     #[test]
-    fn the_keys_are_those_of_the_standard() {
+    fn scram_matches_rfc_7677() {
         let salt = from_base64("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         assert_eq!(
             scram("pencil", &salt),
@@ -122,17 +124,20 @@ mod tests {
 
     #[test]
     fn a_hashed_password_stays_as_it_is() {
-        assert_eq!(kept("x", "u", true).unwrap().unwrap(), "md5ab46f817f8bb7b1222c534f7ecd367cf");
-        let verifier = kept("secret", "u", false).unwrap().unwrap();
+        assert_eq!(stored_password("x", "u", true).unwrap().unwrap(), "md5ab46f817f8bb7b1222c534f7ecd367cf");
+        let verifier = stored_password("secret", "u", false).unwrap().unwrap();
         assert!(Verifier::parse(&verifier).is_some());
-        assert_eq!(kept(&verifier, "u", false).unwrap(), Some(verifier));
+        assert_eq!(stored_password(&verifier, "u", false).unwrap(), Some(verifier));
         assert!(Verifier::parse("SCRAM-SHA-256$4096:!$a:b").is_none());
     }
 
     #[test]
     fn an_empty_password_is_none() {
         let empty = scram("", b"some salt");
-        assert_eq!([kept("", "u", false).unwrap(), kept(&empty, "u", false).unwrap()], [None, None]);
-        assert_eq!(kept(&super::md5("", "u"), "u", true).unwrap(), None);
+        assert_eq!(
+            [stored_password("", "u", false).unwrap(), stored_password(&empty, "u", false).unwrap()],
+            [None, None]
+        );
+        assert_eq!(stored_password(&super::md5("", "u"), "u", true).unwrap(), None);
     }
 }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
+pub use crate::compat::ty::*;
+
 /// A type's OID, equal to PostgreSQL's for every built-in type, because drivers know these numbers by heart.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TypeId(pub u32);
@@ -10,7 +12,7 @@ pub struct TypeId(pub u32);
 /// A type with its modifier: `numeric(10,2)`, `varchar(20)`, `timestamp(3)`. The modifier is PostgreSQL's `atttypmod`
 /// (-1: none; varchar and char: length + 4; numeric: ((precision << 16) | (scale & 0x7ff)) + 4; times: digits).
 ///
-/// Two types are equal if their values are alike, whatever was [`Said`] of them.
+/// Two types are equal if their values are alike, whatever was [`TypeAnnotations`] of them.
 #[derive(Clone, Copy)]
 pub struct Type {
     /// Which type.
@@ -18,12 +20,12 @@ pub struct Type {
     /// Its modifier, -1 for none.
     pub modifier: i32,
     /// What else is known of an expression of this type.
-    pub said: Said,
+    pub said: TypeAnnotations,
 }
 
 /// What was said of an expression and changes none of its values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Said {
+pub struct TypeAnnotations {
     /// The domain (or array of one) that it was declared with. Its values are of that domain's base type.
     pub domain: Option<TypeId>,
     /// Whose order its text has.
@@ -47,7 +49,7 @@ pub enum Collated {
 impl Type {
     /// A type with a modifier.
     pub const fn new(id: TypeId, modifier: i32) -> Self {
-        Self { id, modifier, said: Said { domain: None, collation: Collated::Derived } }
+        Self { id, modifier, said: TypeAnnotations { domain: None, collation: Collated::Derived } }
     }
 
     /// A type without modifier.
@@ -58,13 +60,13 @@ impl Type {
     /// The same, declared with a domain or without.
     #[must_use]
     pub const fn of_domain(self, domain: Option<TypeId>) -> Self {
-        Self { said: Said { domain, ..self.said }, ..self }
+        Self { said: TypeAnnotations { domain, ..self.said }, ..self }
     }
 
     /// The same, collated like this.
     #[must_use]
     pub const fn collated(self, collation: Collated) -> Self {
-        Self { said: Said { collation, ..self.said }, ..self }
+        Self { said: TypeAnnotations { collation, ..self.said }, ..self }
     }
 }
 
@@ -209,7 +211,7 @@ impl TypeId {
     }
 
     /// One of the types that show an object's name and are its OID: `regclass` and its kin.
-    pub const fn is_registered(self) -> bool {
+    pub const fn is_oid_alias(self) -> bool {
         matches!(
             self,
             TypeId::REGPROC
@@ -243,7 +245,7 @@ impl TypeId {
 
     /// The array type whose elements are this type.
     pub fn array(self) -> Option<TypeId> {
-        if self.is_users() {
+        if self.is_user_defined() {
             return (!self.is_user_array()).then(|| self.user_array());
         }
         NAMED.iter().find(|(id, array, _)| *id == self && array.0 != 0).map(|(_, array, _)| *array)
@@ -254,7 +256,7 @@ impl TypeId {
         match self {
             TypeId::INT2VECTOR => Some(TypeId::INT2),
             TypeId::OIDVECTOR => Some(TypeId::OID),
-            _ if self.is_users() => self.is_user_array().then(|| self.user_element()),
+            _ if self.is_user_defined() => self.is_user_array().then(|| self.user_element()),
             _ => NAMED.iter().find(|(_, array, _)| array.0 != 0 && *array == self).map(|(id, _, _)| *id),
         }
     }

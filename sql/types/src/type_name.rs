@@ -90,7 +90,7 @@ pub fn format_type(id: TypeId, modifier: Option<i32>) -> String {
         TypeId::FLOAT8 => "double precision".to_owned(),
         TypeId::CHAR => "\"char\"".to_owned(),
         TypeId::ANY => "\"any\"".to_owned(),
-        _ if id.is_users() || id.extension().is_some() => marked(id),
+        _ if id.is_user_defined() || id.extension().is_some() => marked(id),
         _ => id.internal_name().unwrap_or_else(|| "???".to_owned()),
     }
 }

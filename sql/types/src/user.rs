@@ -57,13 +57,13 @@ impl TypeId {
     }
 
     /// Is it, or its elements, a type that a user has defined?
-    pub const fn is_users(self) -> bool {
+    pub const fn is_user_defined(self) -> bool {
         self.0 >> 30 == 1
     }
 
     /// What kind of user's type it is; `None` for built-in types and for arrays.
     pub const fn user_kind(self) -> Option<UserKind> {
-        if !self.is_users() || self.0 & ARRAY != 0 {
+        if !self.is_user_defined() || self.0 & ARRAY != 0 {
             return None;
         }
         match self.0 >> KIND_SHIFT & 3 {
@@ -76,7 +76,7 @@ impl TypeId {
 
     /// The catalog's object that a user's type, or the type of its elements, belongs to.
     pub const fn object(self) -> Option<u32> {
-        if self.is_users() { Some((self.0 >> 1) & OBJECT_MAX) } else { None }
+        if self.is_user_defined() { Some((self.0 >> 1) & OBJECT_MAX) } else { None }
     }
 
     /// A composite type or `record`.
@@ -91,7 +91,7 @@ impl TypeId {
 
     /// A domain, or an array of one: the type of no value.
     pub const fn is_domain(self) -> bool {
-        self.is_users() && self.0 >> KIND_SHIFT & 3 == UserKind::Domain as u32
+        self.is_user_defined() && self.0 >> KIND_SHIFT & 3 == UserKind::Domain as u32
     }
 
     pub(crate) const fn user_array(self) -> TypeId {
@@ -99,7 +99,7 @@ impl TypeId {
     }
 
     pub(crate) const fn is_user_array(self) -> bool {
-        self.is_users() && self.0 & ARRAY != 0
+        self.is_user_defined() && self.0 & ARRAY != 0
     }
 
     pub(crate) const fn user_element(self) -> TypeId {
@@ -187,7 +187,7 @@ pub struct Label {
 
 impl Label {
     /// 55P04 for a label that may still go, while rows with it would stay.
-    pub(crate) fn check_settled(&self, ty: TypeId) -> Result<(), SqlError> {
+    pub(crate) fn check_committed(&self, ty: TypeId) -> Result<(), SqlError> {
         if !self.fresh {
             return Ok(());
         }
@@ -310,7 +310,7 @@ pub(crate) fn enum_input(context: &EvalContext<'_>, ty: TypeId, text: &str) -> R
         None => found.labels().and_then(|labels| labels.by_text(text)),
     };
     match label {
-        Some(label) => label.check_settled(ty).map(|()| Datum::Enum(ty, label.rank)),
+        Some(label) => label.check_committed(ty).map(|()| Datum::Enum(ty, label.rank)),
         None => {
             let message = format!("invalid input value for enum {}: \"{text}\"", ty.sql_name());
             Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message))
@@ -367,7 +367,7 @@ pub fn with_names<'t>(text: &'t str, name: &dyn Fn(TypeId, Option<i64>) -> Optio
 /// The types that a stored text uses, with repetitions.
 pub fn named_types(text: &str) -> impl Iterator<Item = TypeId> + '_ {
     let marked = text.split(MARK).skip(1).step_by(2);
-    marked.filter_map(|part| part.split(':').next()?.parse().ok().map(TypeId)).filter(|ty| ty.is_users())
+    marked.filter_map(|part| part.split(':').next()?.parse().ok().map(TypeId)).filter(|ty| ty.is_user_defined())
 }
 
 /// Does a stored text use this type or an array of it?

@@ -17,7 +17,6 @@ mod declare;
 mod extreme;
 mod json;
 mod logic;
-mod moments;
 mod ordered;
 mod packed;
 mod regression;
@@ -25,6 +24,7 @@ mod single;
 mod state;
 mod sum;
 mod variance;
+mod youngs_cramer;
 
 use std::sync::OnceLock;
 

@@ -111,7 +111,7 @@ struct Mode {
 
 impl Mode {
     /// Ends the current run of equal values.
-    fn settle(&self) -> Option<&(Datum, u64)> {
+    fn most_frequent(&self) -> Option<&(Datum, u64)> {
         match (&self.best, &self.current) {
             (Some(best), Some(current)) if best.1 >= current.1 => Some(best),
             (best, None) => best.as_ref(),
@@ -126,7 +126,7 @@ impl Accumulator for Mode {
         match &mut self.current {
             Some((same, count)) if compare(self.ty, same, value).is_eq() => *count += 1,
             _ => {
-                self.best = self.settle().cloned();
+                self.best = self.most_frequent().cloned();
                 self.current = Some((value.clone(), 1));
             }
         }
@@ -138,7 +138,7 @@ impl Accumulator for Mode {
     }
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
-        Ok(self.settle().map_or(Datum::Null, |(value, _)| value.clone()))
+        Ok(self.most_frequent().map_or(Datum::Null, |(value, _)| value.clone()))
     }
 }
 

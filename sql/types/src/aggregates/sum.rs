@@ -8,8 +8,8 @@ use crate::kernel::EvalContext;
 use crate::numeric::Numeric;
 
 use super::declare::aggregates;
-use super::moments::Moments;
 use super::state::{Accumulator, argument, boxed};
+use super::youngs_cramer::FloatStats;
 
 /// Exact total of integers: 2^63 rows of 2^63 fit.
 struct Integers<T> {
@@ -134,27 +134,27 @@ impl Accumulator for Double {
 
 /// `avg` of floats keeps track of the spread, too, and overflows where the spread does: as in PostgreSQL.
 struct Mean {
-    moments: Moments,
+    stats: FloatStats,
     input: fn(&[Datum]) -> Result<f64, SqlError>,
 }
 
 impl Mean {
     fn new(input: fn(&[Datum]) -> Result<f64, SqlError>) -> Self {
-        Self { moments: Moments::default(), input }
+        Self { stats: FloatStats::default(), input }
     }
 }
 
 impl Accumulator for Mean {
     fn update(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> Result<(), SqlError> {
-        self.moments.add((self.input)(args)?)
+        self.stats.add((self.input)(args)?)
     }
 
     fn merge(&mut self, other: Self) -> Result<(), SqlError> {
-        self.moments.merge(other.moments)
+        self.stats.merge(other.stats)
     }
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
-        let Moments { count, sum, .. } = self.moments;
+        let FloatStats { count, sum, .. } = self.stats;
         (count > 0.0).then(|| sum / count).answer()
     }
 }

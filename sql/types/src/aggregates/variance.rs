@@ -10,9 +10,9 @@ use crate::kernel::EvalContext;
 use crate::numeric::{Numeric, PowerSums};
 
 use super::declare::aggregates;
-use super::moments::Moments;
 use super::state::{Accumulator, argument, boxed};
 use super::sum::take;
+use super::youngs_cramer::FloatStats;
 
 /// Which measure of spread.
 #[derive(Clone, Copy)]
@@ -31,26 +31,26 @@ const STDDEV_SAMP: Measure = Measure { sample: true, deviation: true };
 struct Floats {
     measure: Measure,
     input: fn(&[Datum]) -> Result<f64, SqlError>,
-    moments: Moments,
+    stats: FloatStats,
 }
 
 impl Floats {
     fn new(measure: Measure, input: fn(&[Datum]) -> Result<f64, SqlError>) -> Self {
-        Self { measure, input, moments: Moments::default() }
+        Self { measure, input, stats: FloatStats::default() }
     }
 }
 
 impl Accumulator for Floats {
     fn update(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> Result<(), SqlError> {
-        self.moments.add((self.input)(args)?)
+        self.stats.add((self.input)(args)?)
     }
 
     fn merge(&mut self, other: Self) -> Result<(), SqlError> {
-        self.moments.merge(other.moments)
+        self.stats.merge(other.stats)
     }
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
-        let Moments { count, squares, .. } = self.moments;
+        let FloatStats { count, squares, .. } = self.stats;
         let divisor = if self.measure.sample { count - 1.0 } else { count };
         if divisor <= 0.0 {
             return Ok(Datum::Null);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::datum::{Datum, Interval};
 use crate::error::{SqlError, SqlState};
 use crate::functions::bits::{at_most, exactly};
-use crate::packed::clock::TimeTz;
+use crate::packed::timetz::TimeTz;
 use crate::ty::{Type, TypeId};
 
 /// Brings a value of `ty.id` to `ty.modifier`. `explicit`: written as a cast. NULL stays NULL; no modifier, no change.

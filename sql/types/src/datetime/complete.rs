@@ -2,7 +2,7 @@
 
 use super::calendar::{Civil, days_in_month};
 use super::decode::DecodeError::{self, Format, MonthDayOverflow, Overflow};
-use super::decode::{Decoded, Decoder, Expect, Zoned, found};
+use super::decode::{Decoded, Decoder, Expect, ZoneSource, found};
 use super::zones::Offset;
 use crate::zone::Zone;
 
@@ -21,7 +21,7 @@ impl Decoder<'_> {
             _ => {}
         }
         let offset = self.offset()?;
-        Ok(Decoded::Moment { date: self.date, clock: self.clock, offset })
+        Ok(Decoded::DateTime { date: self.date, clock: self.clock, offset })
     }
 
     fn offset(&self) -> Result<Offset, DecodeError> {
@@ -38,13 +38,13 @@ impl Decoder<'_> {
         };
         // With a time may stand a whole date or none.
         let half_date = self.expect == Expect::Time && self.found & found::DATE != 0 && !self.has(found::DATE);
-        match &self.zoned {
-            Zoned::Offset(offset) => Ok(offset + self.daylight),
+        match &self.zone_source {
+            ZoneSource::Offset(offset) => Ok(offset + self.daylight),
             _ if half_date => Err(Format),
-            Zoned::Zone(_) | Zoned::Session if dst_given => Err(Format),
-            Zoned::Abbreviation(meaning) => Ok(meaning.offset_of_local(local()) + self.daylight),
-            Zoned::Session => Ok(self.settings.time_zone.offset_of_local(local())),
-            Zoned::Zone(zone) => match self.expect {
+            ZoneSource::Zone(_) | ZoneSource::Session if dst_given => Err(Format),
+            ZoneSource::Abbreviation(meaning) => Ok(meaning.offset_of_local(local()) + self.daylight),
+            ZoneSource::Session => Ok(self.settings.time_zone.offset_of_local(local())),
+            ZoneSource::Zone(zone) => match self.expect {
                 // Without a date only a zone without daylight saving time says enough.
                 Expect::Time if !self.has(found::DATE) && !is_constant(zone) => Err(Format),
                 _ => Ok(zone.offset_of_local(local())),

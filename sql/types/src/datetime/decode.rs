@@ -6,7 +6,7 @@ use super::calendar::{Civil, Clock};
 use super::lex::{Field, Kind};
 use super::parts::{date_parts, micros, offset as checked_offset, time};
 use super::words::{Label, Word, date_word};
-use super::zones::{self, Meaning, Offset, ZoneWord};
+use super::zones::{self, DynamicAbbreviation, Offset, ZoneWord};
 use crate::kernel::EvalSettings;
 use crate::zone::{DateOrder, Zone};
 
@@ -37,7 +37,7 @@ pub(super) enum Decoded {
     /// `epoch`
     Epoch,
     /// A date and time with the offset it was given in.
-    Moment { date: Civil, clock: Clock, offset: Offset },
+    DateTime { date: Civil, clock: Clock, offset: Offset },
 }
 
 /// What the text is expected to be.
@@ -70,11 +70,11 @@ pub(super) mod found {
 }
 
 /// How the zone was given.
-pub(super) enum Zoned {
+pub(super) enum ZoneSource {
     Session,
     Offset(Offset),
     Zone(Zone),
-    Abbreviation(Meaning),
+    Abbreviation(DynamicAbbreviation),
 }
 
 pub(super) struct Decoder<'a> {
@@ -93,12 +93,12 @@ pub(super) struct Decoder<'a> {
     pub(super) date: Civil,
     pub(super) day_of_year: i32,
     pub(super) clock: Clock,
-    pub(super) zoned: Zoned,
+    pub(super) zone_source: ZoneSource,
     pub(super) daylight: Offset,
     pub(super) special: Option<Decoded>,
 }
 
-/// Decodes the fields of a date or time. `Zoned::Session` resolves in the session's zone.
+/// Decodes the fields of a date or time. `ZoneSource::Session` resolves in the session's zone.
 pub(super) fn decode(fields: &[Field], expect: Expect, settings: &EvalSettings) -> Result<Decoded, DecodeError> {
     let mut decoder = Decoder {
         settings,
@@ -113,7 +113,7 @@ pub(super) fn decode(fields: &[Field], expect: Expect, settings: &EvalSettings) 
         date: Civil::default(),
         day_of_year: 0,
         clock: Clock::default(),
-        zoned: Zoned::Session,
+        zone_source: ZoneSource::Session,
         daylight: 0,
         special: None,
     };
@@ -147,7 +147,7 @@ impl Decoder<'_> {
                 Ok(found::TIME)
             }
             Kind::Signed => {
-                self.zoned = Zoned::Offset(checked_offset(&field.text)?);
+                self.zone_source = ZoneSource::Offset(checked_offset(&field.text)?);
                 Ok(found::ZONE)
             }
             Kind::Number => match self.label.take() {
@@ -165,7 +165,7 @@ impl Decoder<'_> {
             self.label = None;
             let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
             self.julian_day(text[..digits].parse().map_err(|_| Overflow)?)?;
-            self.zoned = Zoned::Offset(checked_offset(&text[digits..])?);
+            self.zone_source = ZoneSource::Offset(checked_offset(&text[digits..])?);
             return Ok(found::DATE | found::TIME | found::ZONE);
         }
         let is_date = match self.expect {
@@ -182,12 +182,12 @@ impl Decoder<'_> {
                 return Err(Format);
             }
             let (time, _) = text.split_once('-').ok_or(Format)?;
-            self.zoned = Zoned::Offset(checked_offset(&text[time.len()..])?);
+            self.zone_source = ZoneSource::Offset(checked_offset(&text[time.len()..])?);
             let known = self.found | if self.expect == Expect::Time { found::DATE } else { 0 };
-            return Ok(self.run_together(time, known)? | found::ZONE);
+            return Ok(self.concatenated(time, known)? | found::ZONE);
         }
         let zone = zones::named(text).or_else(|| Zone::parse(text).filter(|_| !text.starts_with(['+', '-'])));
-        self.zoned = Zoned::Zone(zone.ok_or_else(|| UnknownZone(text.to_owned()))?);
+        self.zone_source = ZoneSource::Zone(zone.ok_or_else(|| UnknownZone(text.to_owned()))?);
         Ok(found::ZONE)
     }
 
@@ -232,7 +232,7 @@ impl Decoder<'_> {
             return Err(Format);
         }
         if label == Label::IsoTime {
-            return match self.run_together(text, self.found | found::DATE)? {
+            return match self.concatenated(text, self.found | found::DATE)? {
                 mask @ found::TIME => Ok(mask),
                 _ => Err(Format),
             };
@@ -298,21 +298,21 @@ impl Decoder<'_> {
         let point = text.find('.');
         match (self.expect, point) {
             (Expect::Date, Some(_)) if self.found & found::DATE == 0 => self.whole_date(text),
-            (Expect::Date, Some(point)) if point > 2 => self.run_together(text, self.found),
+            (Expect::Date, Some(point)) if point > 2 => self.concatenated(text, self.found),
             (Expect::Date, _) => {
                 let incomplete = !self.has(found::DATE) || !self.has(found::TIME);
                 let nothing = self.found & found::DATE == 0 || self.found & found::TIME == 0;
                 match text.len() >= 6 && incomplete && nothing {
-                    true => self.run_together(text, self.found),
+                    true => self.concatenated(text, self.found),
                     false => self.number(text, self.text_month, self.found),
                 }
             }
             (Expect::Time, Some(_)) if at == 0 && fields.len() >= 2 && is(fields.last(), Kind::Date) => {
                 self.whole_date(text)
             }
-            (Expect::Time, Some(point)) if point > 2 => self.run_together(text, self.found | found::DATE),
+            (Expect::Time, Some(point)) if point > 2 => self.concatenated(text, self.found | found::DATE),
             (Expect::Time, Some(_)) => Err(Format),
-            (Expect::Time, None) if text.len() > 4 => self.run_together(text, self.found | found::DATE),
+            (Expect::Time, None) if text.len() > 4 => self.concatenated(text, self.found | found::DATE),
             (Expect::Time, None) => self.number(text, false, self.found | found::DATE),
         }
     }
@@ -323,7 +323,7 @@ impl Decoder<'_> {
         let (whole, fraction) = text.split_at(digits);
         if fraction.starts_with('.') {
             if digits > 2 {
-                return self.run_together(text, known | found::DATE);
+                return self.concatenated(text, known | found::DATE);
             }
             self.clock.micros = micros(fraction)?;
         } else if !fraction.is_empty() {
@@ -359,7 +359,7 @@ impl Decoder<'_> {
             YEAR_MONTH => found::DAY,
             found::DAY => found::MONTH,
             MONTH_DAY => found::YEAR,
-            found::DATE => return self.run_together(text, known),
+            found::DATE => return self.concatenated(text, known),
             _ => return Err(Format),
         };
         match mask {
@@ -374,7 +374,7 @@ impl Decoder<'_> {
     }
 
     /// `20040821`, `040821`, `040506`, `0405`, `040506.789`
-    fn run_together(&mut self, text: &str, known: u32) -> Result<u32, DecodeError> {
+    fn concatenated(&mut self, text: &str, known: u32) -> Result<u32, DecodeError> {
         let (digits, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
         let number = |part: &str| part.parse::<i32>().map_err(|_| Format);
         let length = digits.len();
@@ -399,18 +399,18 @@ impl Decoder<'_> {
         let text = fields[at].text.as_str();
         match zones::abbreviation(text) {
             Some(ZoneWord::Offset { offset, daylight }) => {
-                self.zoned = Zoned::Offset(offset);
+                self.zone_source = ZoneSource::Offset(offset);
                 return Ok(found::ZONE | if daylight { found::DAYLIGHT } else { 0 });
             }
             Some(ZoneWord::Dynamic(meaning)) => {
-                self.zoned = Zoned::Abbreviation(meaning);
+                self.zone_source = ZoneSource::Abbreviation(meaning);
                 return Ok(found::ZONE);
             }
             None => {}
         }
         let Some(word) = date_word(text) else {
             // Some zones are all letters: `japan`, `gmt0` is not.
-            self.zoned = Zoned::Zone(zones::named(text).ok_or(Format)?);
+            self.zone_source = ZoneSource::Zone(zones::named(text).ok_or(Format)?);
             return Ok(found::ZONE);
         };
         const EVERYTHING: u32 = found::DATE | found::TIME | found::ZONE;
@@ -426,7 +426,7 @@ impl Decoder<'_> {
                 let (days, micros) = super::calendar::split(local);
                 self.date = Civil::from_days(days);
                 self.clock = Clock::from_micros(micros);
-                self.zoned = Zoned::Offset(offset);
+                self.zone_source = ZoneSource::Offset(offset);
                 if self.expect == Expect::Time { found::TIME | found::ZONE } else { EVERYTHING }
             }
             Word::Today(days) => {
@@ -436,7 +436,7 @@ impl Decoder<'_> {
             }
             Word::Zulu => {
                 self.clock = Clock::default();
-                self.zoned = Zoned::Offset(0);
+                self.zone_source = ZoneSource::Offset(0);
                 found::TIME | found::ZONE
             }
             Word::Month(month) => return Ok(self.month_word(month)),

@@ -91,7 +91,7 @@ pub fn of_timestamp(name: &str, timestamp: i64) -> Result<Option<Numeric>, SqlEr
             Err(unsupported(name, TypeId::TIMESTAMP))
         }
         Field::Epoch => scaled(i128::from(timestamp) + i128::from(UNIX_EPOCH_SECONDS * SECOND), 6),
-        _ => of_moment(name, field, timestamp, TypeId::TIMESTAMP),
+        _ => of_local_timestamp(name, field, timestamp, TypeId::TIMESTAMP),
     }
 }
 
@@ -107,11 +107,11 @@ pub fn of_timestamptz(name: &str, instant: i64, zone: &Zone) -> Result<Option<Nu
         Field::Unit(Unit::TimezoneHour) => whole(offset / 3600),
         Field::Unit(Unit::TimezoneMinute) => whole(offset / 60 % 60),
         Field::Epoch => scaled(i128::from(instant) + i128::from(UNIX_EPOCH_SECONDS * SECOND), 6),
-        _ => of_moment(name, field, local, TypeId::TIMESTAMPTZ),
+        _ => of_local_timestamp(name, field, local, TypeId::TIMESTAMPTZ),
     }
 }
 
-fn of_moment(name: &str, field: Field, local: i64, ty: TypeId) -> Result<Option<Numeric>, SqlError> {
+fn of_local_timestamp(name: &str, field: Field, local: i64, ty: TypeId) -> Result<Option<Numeric>, SqlError> {
     let (days, micros) = split(local);
     if let Some(value) = of_clock(field, micros) {
         return value;

@@ -14,28 +14,28 @@ pub fn date(text: &str, settings: &EvalSettings) -> Result<i32, SqlError> {
     if let Some(days) = iso_date(text.as_bytes()) {
         return Ok(days);
     }
-    match moment(text, Expect::Date, settings).map_err(|error| refuse(error, text, "date"))? {
+    match decode_text(text, Expect::Date, settings).map_err(|error| decode_error(error, text, "date"))? {
         Decoded::Late => Ok(DATE_INFINITY),
         Decoded::Early => Ok(DATE_NEG_INFINITY),
         Decoded::Epoch => Ok(decode::EPOCH_DATE),
-        Decoded::Moment { date, .. } => check_date(date.to_days()).map_err(|_| out_of_range("date", text)),
+        Decoded::DateTime { date, .. } => check_date(date.to_days()).map_err(|_| out_of_range("date", text)),
     }
 }
 
 /// Reads a `time`: microseconds since midnight.
 pub fn time(text: &str, settings: &EvalSettings) -> Result<i64, SqlError> {
-    match moment(text, Expect::Time, settings).map_err(|error| refuse(error, text, "time"))? {
-        Decoded::Moment { clock, .. } => Ok(clock.to_micros()),
-        _ => Err(refuse(DecodeError::Format, text, "time")),
+    match decode_text(text, Expect::Time, settings).map_err(|error| decode_error(error, text, "time"))? {
+        Decoded::DateTime { clock, .. } => Ok(clock.to_micros()),
+        _ => Err(decode_error(DecodeError::Format, text, "time")),
     }
 }
 
 /// Reads a `timetz`: microseconds since midnight, and the offset. Without a zone in the text, the session's counts, as it is today.
 pub fn timetz(text: &str, settings: &EvalSettings) -> Result<(i64, Offset), SqlError> {
     let name = "time with time zone";
-    match moment(text, Expect::Time, settings).map_err(|error| refuse(error, text, name))? {
-        Decoded::Moment { clock, offset, .. } => Ok((clock.to_micros(), offset)),
-        _ => Err(refuse(DecodeError::Format, text, name)),
+    match decode_text(text, Expect::Time, settings).map_err(|error| decode_error(error, text, name))? {
+        Decoded::DateTime { clock, offset, .. } => Ok((clock.to_micros(), offset)),
+        _ => Err(decode_error(DecodeError::Format, text, name)),
     }
 }
 
@@ -44,11 +44,11 @@ pub fn timestamp(text: &str, settings: &EvalSettings) -> Result<i64, SqlError> {
     if let Some(timestamp) = iso_timestamp(text.as_bytes()) {
         return Ok(timestamp);
     }
-    match moment(text, Expect::Date, settings).map_err(|error| refuse(error, text, "timestamp"))? {
+    match decode_text(text, Expect::Date, settings).map_err(|error| decode_error(error, text, "timestamp"))? {
         Decoded::Late => Ok(TIMESTAMP_INFINITY),
         Decoded::Early => Ok(TIMESTAMP_NEG_INFINITY),
         Decoded::Epoch => Ok(-UNIX_EPOCH_SECONDS * SECOND),
-        Decoded::Moment { date, clock, .. } => {
+        Decoded::DateTime { date, clock, .. } => {
             let timestamp = join(date.to_days(), clock.to_micros()).unwrap_or(i64::MAX);
             check_timestamp(timestamp).map_err(|_| out_of_range("timestamp", text))
         }
@@ -57,12 +57,12 @@ pub fn timestamp(text: &str, settings: &EvalSettings) -> Result<i64, SqlError> {
 
 /// Reads a `timestamptz`: microseconds since 2000-01-01 UTC. Without a zone in the text, the session's counts.
 pub fn timestamptz(text: &str, settings: &EvalSettings) -> Result<i64, SqlError> {
-    let decoded = moment(text, Expect::Date, settings);
-    match decoded.map_err(|error| refuse(error, text, "timestamp with time zone"))? {
+    let decoded = decode_text(text, Expect::Date, settings);
+    match decoded.map_err(|error| decode_error(error, text, "timestamp with time zone"))? {
         Decoded::Late => Ok(TIMESTAMP_INFINITY),
         Decoded::Early => Ok(TIMESTAMP_NEG_INFINITY),
         Decoded::Epoch => Ok(-UNIX_EPOCH_SECONDS * SECOND),
-        Decoded::Moment { date, clock, offset } => {
+        Decoded::DateTime { date, clock, offset } => {
             let local = join(date.to_days(), clock.to_micros());
             let utc = local.and_then(|local| local.checked_sub(i64::from(offset) * SECOND)).unwrap_or(i64::MAX);
             check_timestamp(utc).map_err(|_| out_of_range("timestamp", text))
@@ -70,7 +70,7 @@ pub fn timestamptz(text: &str, settings: &EvalSettings) -> Result<i64, SqlError>
     }
 }
 
-fn moment(text: &str, expect: Expect, settings: &EvalSettings) -> Result<Decoded, DecodeError> {
+fn decode_text(text: &str, expect: Expect, settings: &EvalSettings) -> Result<Decoded, DecodeError> {
     let fields = lex::fields(text).ok_or(DecodeError::Format)?;
     if fields.is_empty() {
         return Err(DecodeError::Format);
@@ -116,7 +116,7 @@ fn two_digits(tens: u8, ones: u8) -> Option<i32> {
 }
 
 /// The error for a text that could not be decoded.
-fn refuse(error: DecodeError, text: &str, name: &str) -> SqlError {
+fn decode_error(error: DecodeError, text: &str, name: &str) -> SqlError {
     let out_of_range = || {
         let message = format!("date/time field value out of range: \"{text}\"");
         SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message)

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use super::calendar::{Civil, Clock, day_of_week, split};
-use super::zones::{Offset, Offsets};
+use super::zones::{DisplayOffset, Offset};
 use super::{DATE_INFINITY, DATE_NEG_INFINITY, TIMESTAMP_INFINITY, TIMESTAMP_NEG_INFINITY};
 use crate::kernel::EvalSettings;
 use crate::zone::{DateFormat, DateOrder, DateStyle};
@@ -36,7 +36,7 @@ pub(crate) fn offset(offset: Offset, out: &mut Vec<u8>) {
 /// Appends a `timestamp`.
 pub fn timestamp(timestamp: i64, style: DateStyle, out: &mut Vec<u8>) {
     if !infinity(timestamp, out) {
-        moment(timestamp, style, None, out);
+        local_timestamp(timestamp, style, None, out);
     }
 }
 
@@ -50,7 +50,7 @@ pub fn timestamptz(instant: i64, settings: &EvalSettings, out: &mut Vec<u8>) {
         DateFormat::Iso => String::new(),
         _ => settings.time_zone.abbreviation_at(instant),
     };
-    moment(local, settings.date_style, Some((offset, &abbreviation)), out);
+    local_timestamp(local, settings.date_style, Some((offset, &abbreviation)), out);
 }
 
 fn infinity(timestamp: i64, out: &mut Vec<u8>) -> bool {
@@ -62,7 +62,7 @@ fn infinity(timestamp: i64, out: &mut Vec<u8>) -> bool {
     true
 }
 
-fn moment(local: i64, style: DateStyle, zone: Option<(Offset, &str)>, out: &mut Vec<u8>) {
+fn local_timestamp(local: i64, style: DateStyle, zone: Option<(Offset, &str)>, out: &mut Vec<u8>) {
     let (days, micros) = split(local);
     let (date, time) = (Civil::from_days(days), Clock::from_micros(micros));
     match style.format {
@@ -169,6 +169,6 @@ fn put_offset(offset: Offset, out: &mut Vec<u8>) {
         out.push(if offset < 0 { b'-' } else { b'+' });
         two_digits(offset.abs() / 3600, out);
     } else {
-        put(out, format_args!("{}", Offsets(offset)));
+        put(out, format_args!("{}", DisplayOffset(offset)));
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::UNIX_EPOCH_DAYS;
 use super::calendar::{Civil, is_leap};
-use super::zones::{Offset, Offsets};
+use super::zones::{DisplayOffset, Offset};
 
 const DAY_SECONDS: i64 = 86_400;
 /// Offsets and times of a change stay below a week.
@@ -13,12 +13,12 @@ const WEEK_SECONDS: i64 = 7 * DAY_SECONDS;
 
 /// A zone's abbreviation, short enough to be copied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Letters {
+pub struct ZoneAbbreviation {
     length: u8,
     bytes: [u8; Self::BYTES_MAX],
 }
 
-impl Letters {
+impl ZoneAbbreviation {
     /// The longest abbreviation.
     pub const BYTES_MAX: usize = 15;
 
@@ -45,13 +45,13 @@ impl Letters {
 
 /// What holds between two changes of a zone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Season {
+pub struct LocalTimeType {
     /// Seconds east of Greenwich.
     pub offset: Offset,
     /// Is it daylight saving time?
     pub daylight: bool,
     /// `CET`, `-03`
-    pub letters: Letters,
+    pub letters: ZoneAbbreviation,
 }
 
 /// The day of a change.
@@ -67,12 +67,12 @@ enum Day {
 
 /// When the clocks change: a day, and seconds of local time since its midnight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Change {
+struct Transition {
     day: Day,
     seconds: i64,
 }
 
-impl Change {
+impl Transition {
     /// Local seconds since 1970.
     fn in_year(self, year: i32) -> i64 {
         let first = |month| Civil { year, month, day: 1 }.to_days() + i64::from(UNIX_EPOCH_DAYS);
@@ -94,9 +94,9 @@ impl Change {
 /// A zone by rule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rules {
-    standard: Season,
+    standard: LocalTimeType,
     /// Daylight saving time, its begin and its end.
-    summer: Option<(Season, Change, Change)>,
+    summer: Option<(LocalTimeType, Transition, Transition)>,
 }
 
 impl Rules {
@@ -107,7 +107,7 @@ impl Rules {
         let mut reader = Reader(text);
         let letters = reader.letters()?;
         let offset = -reader.seconds()?;
-        let standard = Season { offset: offset as Offset, daylight: false, letters };
+        let standard = LocalTimeType { offset: offset as Offset, daylight: false, letters };
         if reader.0.is_empty() {
             return Some(Self { standard, summer: None });
         }
@@ -116,7 +116,7 @@ impl Rules {
             true => offset + 3600,
             false => -reader.seconds()?,
         };
-        let season = Season { offset: offset as Offset, daylight: true, letters };
+        let season = LocalTimeType { offset: offset as Offset, daylight: true, letters };
         if reader.0.is_empty() {
             reader.0 = USUAL;
         }
@@ -125,7 +125,7 @@ impl Rules {
     }
 
     /// What holds at an instant, in seconds since 1970.
-    pub fn at(&self, instant: i64) -> &Season {
+    pub fn at(&self, instant: i64) -> &LocalTimeType {
         let Some((season, start, end)) = &self.summer else { return &self.standard };
         let local = instant + i64::from(self.standard.offset);
         let days = local.div_euclid(DAY_SECONDS) - i64::from(UNIX_EPOCH_DAYS);
@@ -140,7 +140,7 @@ impl Rules {
     }
 
     /// The seasons of a year.
-    pub fn seasons(&self) -> impl Iterator<Item = &Season> {
+    pub fn seasons(&self) -> impl Iterator<Item = &LocalTimeType> {
         std::iter::once(&self.standard).chain(self.summer.as_ref().map(|(season, _, _)| season))
     }
 }
@@ -150,7 +150,7 @@ struct Reader<'a>(&'a str);
 
 impl Reader<'_> {
     /// `CST`, `<-03>`
-    fn letters(&mut self) -> Option<Letters> {
+    fn letters(&mut self) -> Option<ZoneAbbreviation> {
         let (letters, rest) = match self.0.strip_prefix('<') {
             Some(quoted) => quoted.split_once('>')?,
             None => {
@@ -159,7 +159,7 @@ impl Reader<'_> {
             }
         };
         self.0 = rest;
-        Letters::new(letters).filter(|_| letters.len() >= 3)
+        ZoneAbbreviation::new(letters).filter(|_| letters.len() >= 3)
     }
 
     fn number(&mut self) -> Option<i64> {
@@ -192,7 +192,7 @@ impl Reader<'_> {
     }
 
     /// `,day[/time]`
-    fn change(&mut self) -> Option<Change> {
+    fn change(&mut self) -> Option<Transition> {
         if !self.eat(',') {
             return None;
         }
@@ -207,11 +207,11 @@ impl Reader<'_> {
             Day::OfYear(self.number().filter(|day| *day <= 365)?)
         };
         let seconds = if self.eat('/') { self.seconds()? } else { 2 * 3600 };
-        Some(Change { day, seconds })
+        Some(Transition { day, seconds })
     }
 }
 
-impl fmt::Display for Letters {
+impl fmt::Display for ZoneAbbreviation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = self.as_str();
         match text.bytes().all(|byte| byte.is_ascii_alphabetic()) {
@@ -221,7 +221,7 @@ impl fmt::Display for Letters {
     }
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for Transition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.day {
             Day::Julian(day) => write!(f, ",J{day}")?,
@@ -235,12 +235,12 @@ impl fmt::Display for Change {
     }
 }
 
-/// `5`, `-3`, `5:30`: without the zeros and the plus of [`Offsets`].
+/// `5`, `-3`, `5:30`: without the zeros and the plus of [`DisplayOffset`].
 struct Hours(i64);
 
 impl fmt::Display for Hours {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = Offsets(self.0 as Offset).to_string();
+        let text = DisplayOffset(self.0 as Offset).to_string();
         let (sign, digits) = text.split_at(1);
         let digits = digits.strip_prefix('0').unwrap_or(digits);
         write!(f, "{}{digits}", if sign == "-" { "-" } else { "" })

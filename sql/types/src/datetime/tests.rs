@@ -48,7 +48,7 @@ fn rules_hold_beyond_the_tables() {
 }
 
 #[test]
-fn a_local_time_that_is_not_or_is_twice() {
+fn resolves_skipped_and_ambiguous_local_times() {
     let berlin = Zone::parse("Europe/Berlin").unwrap();
     let at =
         |month, day, hour, minute| Civil { year: 2021, month, day }.to_days() * DAY + hour * HOUR + minute * MINUTE;
@@ -59,7 +59,7 @@ fn a_local_time_that_is_not_or_is_twice() {
 }
 
 #[test]
-fn every_day_is_its_own_date() {
+fn day_numbers_round_trip() {
     let mut before = None;
     for days in (DATE_MIN..DATE_MIN + 2000).chain(-800_000..800_000).chain(DATE_END - 2000..DATE_END) {
         let date = Civil::from_days(days);

@@ -13,8 +13,8 @@ use chrono_tz::{OffsetName as _, TZ_VARIANTS, Tz};
 use rustc_hash::FxHashMap;
 
 use super::calendar::Civil;
-use super::posix::{Letters, Rules, Season};
-use super::zones::{Offset, Offsets};
+use super::posix::{LocalTimeType, Rules, ZoneAbbreviation};
+use super::zones::{DisplayOffset, Offset};
 use super::{UNIX_EPOCH_DAYS, UNIX_EPOCH_SECONDS};
 
 /// Where systems keep their zones.
@@ -26,14 +26,14 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub struct ZoneTable {
     name: &'static str,
     /// From when (seconds since 1970) which season holds, by time.
-    changes: &'static [(i64, u8)],
+    transitions: &'static [(i64, u8)],
     /// The first one holds before all changes.
-    seasons: &'static [Season],
-    after: After,
+    seasons: &'static [LocalTimeType],
+    after: AfterLastTransition,
 }
 
 /// What holds after the last change.
-enum After {
+enum AfterLastTransition {
     /// Nothing changes any more.
     Same,
     Rules(Rules),
@@ -44,16 +44,16 @@ enum After {
 /// Greenwich.
 pub(super) static UTC: ZoneTable = ZoneTable {
     name: "UTC",
-    changes: &[],
-    seasons: &[Season {
+    transitions: &[],
+    seasons: &[LocalTimeType {
         offset: 0,
         daylight: false,
-        letters: match Letters::new("UTC") {
+        letters: match ZoneAbbreviation::new("UTC") {
             Some(letters) => letters,
             None => unreachable!(),
         },
     }],
-    after: After::Same,
+    after: AfterLastTransition::Same,
 };
 
 impl PartialEq for ZoneTable {
@@ -75,34 +75,34 @@ impl ZoneTable {
     }
 
     /// What holds at an instant, in seconds since 1970.
-    pub fn at(&self, instant: i64) -> &Season {
-        let next = self.changes.partition_point(|(from, _)| *from <= instant);
+    pub fn at(&self, instant: i64) -> &LocalTimeType {
+        let next = self.transitions.partition_point(|(from, _)| *from <= instant);
         match &self.after {
-            After::Rules(rules) if next == self.changes.len() => rules.at(instant),
-            After::Repeats if instant > REPEATS_FROM => self.at(repeated(instant)),
+            AfterLastTransition::Rules(rules) if next == self.transitions.len() => rules.at(instant),
+            AfterLastTransition::Repeats if instant > REPEATS_FROM => self.at(repeated(instant)),
             _ => self.season(next),
         }
     }
 
     /// The season before change `next`.
-    fn season(&self, next: usize) -> &Season {
-        let at = next.checked_sub(1).map_or(0, |last| usize::from(self.changes[last].1));
+    fn season(&self, next: usize) -> &LocalTimeType {
+        let at = next.checked_sub(1).map_or(0, |last| usize::from(self.transitions[last].1));
         &self.seasons[at]
     }
 
     /// The offset that an abbreviation stood for at an instant: its latest use up to then, else its first use after; `None` where
     /// the zone never used it.
     pub(super) fn meaning(&self, letters: &str, instant: i64) -> Option<Offset> {
-        let uses = |season: &&Season| season.letters.as_str().eq_ignore_ascii_case(letters);
-        let next = self.changes.partition_point(|(from, _)| *from <= instant);
-        if let (After::Rules(rules), true) = (&self.after, next == self.changes.len())
+        let uses = |season: &&LocalTimeType| season.letters.as_str().eq_ignore_ascii_case(letters);
+        let next = self.transitions.partition_point(|(from, _)| *from <= instant);
+        if let (AfterLastTransition::Rules(rules), true) = (&self.after, next == self.transitions.len())
             && let Some(season) = rules.seasons().find(uses)
         {
             return Some(season.offset);
         }
         let season = |(_, season): &(i64, u8)| &self.seasons[usize::from(*season)];
-        let before = self.changes[..next].iter().rev().map(season).find(uses);
-        let found = before.or_else(|| self.changes[next..].iter().map(season).find(uses));
+        let before = self.transitions[..next].iter().rev().map(season).find(uses);
+        let found = before.or_else(|| self.transitions[next..].iter().map(season).find(uses));
         found.or_else(|| self.seasons.first().filter(uses)).map(|season| season.offset)
     }
 
@@ -110,8 +110,8 @@ impl ZoneTable {
     pub(super) fn is_constant(&self) -> bool {
         let offset = self.seasons[0].offset;
         let rules = match &self.after {
-            After::Rules(rules) => rules.seasons().all(|season| season.offset == offset),
-            After::Same | After::Repeats => true,
+            AfterLastTransition::Rules(rules) => rules.seasons().all(|season| season.offset == offset),
+            AfterLastTransition::Same | AfterLastTransition::Repeats => true,
         };
         rules && self.seasons.iter().all(|season| season.offset == offset)
     }
@@ -176,7 +176,7 @@ struct Counts {
     in_utc: usize,
     in_standard: usize,
     leaps: usize,
-    changes: usize,
+    transitions: usize,
     seasons: usize,
     letters: usize,
 }
@@ -185,10 +185,10 @@ struct Counts {
 fn read(name: &'static str, file: &[u8]) -> Option<ZoneTable> {
     let mut reader = Reader(file);
     let old = reader.header()?;
-    reader.take(old.changes * 5 + old.seasons * 6 + old.letters + old.leaps * 8 + old.in_standard + old.in_utc)?;
+    reader.take(old.transitions * 5 + old.seasons * 6 + old.letters + old.leaps * 8 + old.in_standard + old.in_utc)?;
     let counts = reader.header()?;
-    let times = reader.take(counts.changes * 8)?;
-    let which = reader.take(counts.changes)?;
+    let times = reader.take(counts.transitions * 8)?;
+    let which = reader.take(counts.transitions)?;
     let seasons = reader.take(counts.seasons * 6)?;
     let letters = reader.take(counts.letters)?;
     reader.take(counts.leaps * 12 + counts.in_standard + counts.in_utc)?;
@@ -197,23 +197,24 @@ fn read(name: &'static str, file: &[u8]) -> Option<ZoneTable> {
         return None;
     }
     let times = times.chunks_exact(8).map(|time| i64::from_be_bytes(time.try_into().unwrap_or_default()));
-    let changes: Vec<(i64, u8)> = times.zip(which.iter().copied()).collect();
-    if !changes.is_sorted_by(|a, b| a.0 < b.0) {
+    let transitions: Vec<(i64, u8)> = times.zip(which.iter().copied()).collect();
+    if !transitions.is_sorted_by(|a, b| a.0 < b.0) {
         return None;
     }
     let season = |bytes: &[u8]| {
         let [a, b, c, d, daylight, first] = *bytes else { return None };
         let letters = letters.get(usize::from(first)..)?;
         let letters = std::str::from_utf8(letters.split(|byte| *byte == 0).next()?).ok()?;
-        Some(Season {
+        Some(LocalTimeType {
             offset: i32::from_be_bytes([a, b, c, d]),
             daylight: daylight != 0,
-            letters: Letters::new(letters)?,
+            letters: ZoneAbbreviation::new(letters)?,
         })
     };
-    let seasons: Vec<Season> = seasons.chunks_exact(6).map(season).collect::<Option<_>>()?;
-    let after = if rule.is_empty() { After::Same } else { After::Rules(Rules::parse(rule)?) };
-    Some(ZoneTable { name, changes: changes.leak(), seasons: seasons.leak(), after })
+    let seasons: Vec<LocalTimeType> = seasons.chunks_exact(6).map(season).collect::<Option<_>>()?;
+    let after =
+        if rule.is_empty() { AfterLastTransition::Same } else { AfterLastTransition::Rules(Rules::parse(rule)?) };
+    Some(ZoneTable { name, transitions: transitions.leak(), seasons: seasons.leak(), after })
 }
 
 struct Reader<'a>(&'a [u8]);
@@ -234,8 +235,8 @@ impl<'a> Reader<'a> {
         let version = *self.take(5)?.strip_prefix(b"TZif")?.first()?;
         self.take(15)?;
         let (in_utc, in_standard, leaps) = (self.count()?, self.count()?, self.count()?);
-        let (changes, seasons, letters) = (self.count()?, self.count()?, self.count()?);
-        (version >= b'2').then_some(Counts { in_utc, in_standard, leaps, changes, seasons, letters })
+        let (transitions, seasons, letters) = (self.count()?, self.count()?, self.count()?);
+        (version >= b'2').then_some(Counts { in_utc, in_standard, leaps, transitions, seasons, letters })
     }
 }
 
@@ -267,12 +268,12 @@ fn compiled(name: &'static str) -> Option<ZoneTable> {
         let seconds = offset.fix().local_minus_utc();
         // Zones without letters are called by their offset: `+0545`.
         let letters =
-            offset.abbreviation().map_or_else(|| Offsets(seconds).to_string().replace(':', ""), str::to_owned);
+            offset.abbreviation().map_or_else(|| DisplayOffset(seconds).to_string().replace(':', ""), str::to_owned);
         let daylight = chrono_tz::OffsetComponents::dst_offset(&offset).num_seconds() != 0;
-        Some(Season { offset: seconds, daylight, letters: Letters::new(&letters)? })
+        Some(LocalTimeType { offset: seconds, daylight, letters: ZoneAbbreviation::new(&letters)? })
     };
     let mut seasons = vec![season(FIRST)?];
-    let (mut changes, mut current) = (Vec::new(), seasons[0]);
+    let (mut transitions, mut current) = (Vec::new(), seasons[0]);
     for end in (FIRST + WEEK_SECONDS..REPEATS_FROM + WEEK_SECONDS).step_by(WEEK_SECONDS as usize) {
         let next = season(end)?;
         if next == current {
@@ -288,9 +289,14 @@ fn compiled(name: &'static str) -> Option<ZoneTable> {
         if at == seasons.len() {
             seasons.push(next);
         }
-        changes.push((high, u8::try_from(at).ok()?));
+        transitions.push((high, u8::try_from(at).ok()?));
     }
-    Some(ZoneTable { name, changes: changes.leak(), seasons: seasons.leak(), after: After::Repeats })
+    Some(ZoneTable {
+        name,
+        transitions: transitions.leak(),
+        seasons: seasons.leak(),
+        after: AfterLastTransition::Repeats,
+    })
 }
 
 #[cfg(test)]
@@ -308,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_no_zone() {
+    fn damaged_zone_files_do_not_panic() {
         let mut file = std::fs::read(Path::new(DIRECTORY).join("Europe/Berlin")).unwrap_or_default();
         for at in 0..file.len() {
             file[at] ^= 0xff;
@@ -319,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn an_abbreviation_means_what_it_meant() {
+    fn abbreviations_resolve_by_date() {
         let moscow = find("europe/moscow").unwrap();
         assert_eq!(moscow.meaning("msk", 1_414_270_800), Some(4 * 3600)); // 2014-10-25 21:00 UTC
         assert_eq!(moscow.meaning("msk", 1_500_000_000), Some(3 * 3600));

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::abbreviations::{self, Abbreviation};
 use super::decode::DecodeError;
-use super::posix::{Rules, Season};
+use super::posix::{LocalTimeType, Rules};
 use super::zone_table::{self, ZoneTable};
 use super::{DAY, HOUR, SECOND, UNIX_EPOCH_SECONDS, check_timestamp, is_infinite};
 use crate::error::{SqlError, SqlState};
@@ -30,7 +30,7 @@ impl Zone {
     }
 
     /// What holds at an instant; `None` for a fixed offset.
-    fn season_at(&self, instant: i64) -> Option<&Season> {
+    fn local_time_type_at(&self, instant: i64) -> Option<&LocalTimeType> {
         let seconds = instant.div_euclid(SECOND) + UNIX_EPOCH_SECONDS;
         match self {
             Self::Fixed(_) => None,
@@ -43,20 +43,20 @@ impl Zone {
     pub fn offset_at(&self, instant: i64) -> Offset {
         match self {
             Self::Fixed(offset) => *offset,
-            _ => self.season_at(instant).map_or(0, |season| season.offset),
+            _ => self.local_time_type_at(instant).map_or(0, |season| season.offset),
         }
     }
 
     /// Is daylight saving time in force at an instant?
     pub fn is_daylight_at(&self, instant: i64) -> bool {
-        self.season_at(instant).is_some_and(|season| season.daylight)
+        self.local_time_type_at(instant).is_some_and(|season| season.daylight)
     }
 
     /// The abbreviation in force at an instant: `CET`, `CEST`, `+03`.
     pub fn abbreviation_at(&self, instant: i64) -> String {
         match self {
-            Self::Fixed(offset) => Offsets(*offset).to_string(),
-            _ => self.season_at(instant).map_or_else(String::new, |season| season.letters.as_str().to_owned()),
+            Self::Fixed(offset) => DisplayOffset(*offset).to_string(),
+            _ => self.local_time_type_at(instant).map_or_else(String::new, |season| season.letters.as_str().to_owned()),
         }
     }
 
@@ -111,15 +111,15 @@ impl fmt::Display for Zone {
         match self {
             Self::Named(zone) => f.write_str(zone.name()),
             Self::Rules(rules) => write!(f, "{rules}"),
-            Self::Fixed(offset) => write!(f, "<{}>{}", Offsets(*offset), Offsets(-*offset)),
+            Self::Fixed(offset) => write!(f, "<{}>{}", DisplayOffset(*offset), DisplayOffset(-*offset)),
         }
     }
 }
 
 /// Writes an offset as `+03`, `-08:30` or `+00:19:32`.
-pub(super) struct Offsets(pub(super) Offset);
+pub(super) struct DisplayOffset(pub(super) Offset);
 
-impl fmt::Display for Offsets {
+impl fmt::Display for DisplayOffset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sign = if self.0 < 0 { '-' } else { '+' };
         let seconds = self.0.unsigned_abs();
@@ -181,17 +181,17 @@ fn number(text: &str) -> Option<i64> {
 /// An abbreviation in input: a fixed offset, or a zone that decides by the date.
 pub(super) enum ZoneWord {
     Offset { offset: Offset, daylight: bool },
-    Dynamic(Meaning),
+    Dynamic(DynamicAbbreviation),
 }
 
 /// An abbreviation whose offset has changed over the years.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Meaning {
+pub(super) struct DynamicAbbreviation {
     name: &'static str,
     zone: &'static ZoneTable,
 }
 
-impl Meaning {
+impl DynamicAbbreviation {
     /// The offset that the abbreviation stood for at an instant: its latest use up to then, else its first use after; where
     /// the zone's history does not know it, the zone's own offset.
     fn offset_at(&self, instant: i64) -> Offset {
@@ -212,7 +212,7 @@ pub(super) fn abbreviation(word: &str) -> Option<ZoneWord> {
     Some(match meaning {
         Abbreviation::Standard(offset) => ZoneWord::Offset { offset, daylight: false },
         Abbreviation::Daylight(offset) => ZoneWord::Offset { offset, daylight: true },
-        Abbreviation::Zone(zone) => ZoneWord::Dynamic(Meaning { name, zone: zone_table::find(zone)? }),
+        Abbreviation::Zone(zone) => ZoneWord::Dynamic(DynamicAbbreviation { name, zone: zone_table::find(zone)? }),
     })
 }
 
@@ -223,20 +223,24 @@ pub fn zone_argument(text: &str) -> Result<Zone, SqlError> {
 
 /// The zone in `timestamptz AT TIME ZONE 'text'`: an abbreviation first, then a name. 22023 for neither.
 pub fn zone_argument_at(text: &str, instant: i64) -> Result<Zone, SqlError> {
-    zone_argument_by(text, instant, Meaning::offset_at)
+    zone_argument_by(text, instant, DynamicAbbreviation::offset_at)
 }
 
 /// The zone in `timestamp AT TIME ZONE 'text'`, for the local time to convert.
 pub fn zone_argument_of_local(text: &str, local: i64) -> Result<Zone, SqlError> {
-    zone_argument_by(text, local, Meaning::offset_of_local)
+    zone_argument_by(text, local, DynamicAbbreviation::offset_of_local)
 }
 
-fn zone_argument_by(text: &str, moment: i64, offset: fn(&Meaning, i64) -> Offset) -> Result<Zone, SqlError> {
+fn zone_argument_by(
+    text: &str,
+    timestamp: i64,
+    offset: fn(&DynamicAbbreviation, i64) -> Offset,
+) -> Result<Zone, SqlError> {
     let name = text.trim();
     match abbreviation(&name.to_ascii_lowercase()) {
         Some(ZoneWord::Offset { offset, .. }) => return Ok(Zone::Fixed(offset)),
-        Some(ZoneWord::Dynamic(_)) if is_infinite(moment) => return Ok(Zone::UTC),
-        Some(ZoneWord::Dynamic(meaning)) => return Ok(Zone::Fixed(offset(&meaning, moment))),
+        Some(ZoneWord::Dynamic(_)) if is_infinite(timestamp) => return Ok(Zone::UTC),
+        Some(ZoneWord::Dynamic(meaning)) => return Ok(Zone::Fixed(offset(&meaning, timestamp))),
         None => {}
     }
     named(name).or_else(|| posix(name)).ok_or_else(|| unknown_zone(text))

@@ -1,7 +1,7 @@
 //! `to_timestamp(text, pattern)` and `to_date(text, pattern)`.
 
 use super::datetime_output::{DAYS, MONTHS};
-use super::given::{Convention, Given, malformed};
+use super::parsed_fields::{Convention, ParsedFields, malformed};
 use super::pattern::{DateField, DateKey, Node, date_nodes, is_separator};
 use super::roman::numeral;
 use crate::datetime::calendar::{Civil, Clock, join};
@@ -12,7 +12,7 @@ use crate::zone::Zone;
 /// `to_timestamp(text, pattern)`: an instant; without TZH in the pattern the text is local time in `zone`.
 /// 22007 for text that does not match, 22008 for fields out of range.
 pub fn to_timestamp(text: &str, pattern: &str, zone: &Zone) -> Result<i64, SqlError> {
-    let Moment { date, clock, offset, digits } = read(text, pattern)?;
+    let ParsedDateTime { date, clock, offset, digits } = read(text, pattern)?;
     let out_of_range = || SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range");
     let local = join(date.to_days(), clock.to_micros()).ok_or_else(out_of_range)?;
     let offset = match offset {
@@ -31,7 +31,7 @@ pub fn to_date(text: &str, pattern: &str) -> Result<i32, SqlError> {
 }
 
 /// What the text gives.
-struct Moment {
+struct ParsedDateTime {
     date: Civil,
     clock: Clock,
     offset: Option<Offset>,
@@ -39,9 +39,16 @@ struct Moment {
     digits: u32,
 }
 
-fn read(text: &str, pattern: &str) -> Result<Moment, SqlError> {
-    let mut reader =
-        Reader { rest: text, before: None, given: Given::default(), exact: false, strict: false, extra: 0, digits: 0 };
+fn read(text: &str, pattern: &str) -> Result<ParsedDateTime, SqlError> {
+    let mut reader = Reader {
+        rest: text,
+        before: None,
+        given: ParsedFields::default(),
+        exact: false,
+        strict: false,
+        extra: 0,
+        digits: 0,
+    };
     let nodes = date_nodes(pattern);
     for at in 0..nodes.len() {
         if reader.rest.is_empty() {
@@ -50,7 +57,7 @@ fn read(text: &str, pattern: &str) -> Result<Moment, SqlError> {
         reader.node(&nodes, at)?;
     }
     let (date, clock, offset) = reader.given.resolve(text)?;
-    Ok(Moment { date, clock, offset, digits: reader.digits })
+    Ok(ParsedDateTime { date, clock, offset, digits: reader.digits })
 }
 
 /// What a text gives by a pattern of SQL's standard.
@@ -66,8 +73,15 @@ pub(crate) struct Standard {
 /// Text and pattern have the same separators, and the same length.
 pub(crate) fn standard(text: &str, pattern: &str) -> Result<Standard, SqlError> {
     use DateKey as K;
-    let mut reader =
-        Reader { rest: text, before: None, given: Given::default(), exact: true, strict: true, extra: 0, digits: 0 };
+    let mut reader = Reader {
+        rest: text,
+        before: None,
+        given: ParsedFields::default(),
+        exact: true,
+        strict: true,
+        extra: 0,
+        digits: 0,
+    };
     let nodes = date_nodes(pattern);
     let (mut dated, mut timed, mut zoned) = (false, false, false);
     for at in 0..nodes.len() {
@@ -97,7 +111,7 @@ struct Reader<'a> {
     rest: &'a str,
     /// The character before `rest`.
     before: Option<char>,
-    given: Given,
+    given: ParsedFields,
     /// `FX`: the text must match the pattern's width.
     exact: bool,
     /// What is no field must be in the text as it is in the pattern.

@@ -30,7 +30,7 @@ pub(super) const MONTHS: [&str; 12] = [
 pub(super) const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
 /// What is shown.
-struct Shown {
+struct FieldValues {
     is_interval: bool,
     year: i64,
     month: i64,
@@ -48,7 +48,7 @@ struct Shown {
 
 /// `to_char(timestamp, pattern)`; `None` (NULL) for infinities and an empty pattern.
 pub fn timestamp(timestamp: i64, pattern: &str) -> Result<Option<String>, SqlError> {
-    moment(timestamp, 0, String::new(), pattern)
+    format_local(timestamp, 0, String::new(), pattern)
 }
 
 /// `to_char(timestamptz, pattern)`, in `zone`.
@@ -57,16 +57,16 @@ pub fn timestamptz(instant: i64, zone: &Zone, pattern: &str) -> Result<Option<St
         return Ok(None);
     }
     let (local, offset) = zone.local_for_output(instant);
-    moment(local, offset, zone.abbreviation_at(instant), pattern)
+    format_local(local, offset, zone.abbreviation_at(instant), pattern)
 }
 
-fn moment(local: i64, offset: Offset, zone: String, pattern: &str) -> Result<Option<String>, SqlError> {
+fn format_local(local: i64, offset: Offset, zone: String, pattern: &str) -> Result<Option<String>, SqlError> {
     if is_infinite(local) || pattern.is_empty() {
         return Ok(None);
     }
     let (days, micros) = split(local);
     let (date, clock) = (Civil::from_days(days), Clock::from_micros(micros));
-    let shown = Shown {
+    let shown = FieldValues {
         is_interval: false,
         year: date.year.into(),
         month: date.month.into(),
@@ -90,7 +90,7 @@ pub fn interval(interval: Interval, pattern: &str) -> Result<Option<String>, Sql
     }
     let Interval { months, days, micros } = interval;
     let (year, month, day) = (i64::from(months / 12), i64::from(months % 12), i64::from(days));
-    let shown = Shown {
+    let shown = FieldValues {
         is_interval: true,
         year,
         month,
@@ -120,7 +120,7 @@ fn cased(text: &str, case: Case) -> String {
     }
 }
 
-impl Shown {
+impl FieldValues {
     fn print(&self, pattern: &str) -> Result<String, SqlError> {
         let mut out = String::new();
         for node in date_nodes(pattern) {

@@ -5,7 +5,7 @@ use crate::error::{SqlError, SqlState};
 
 /// Where the locale's sign (`S`) stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum SignPlace {
+pub(super) enum SignPosition {
     None,
     Before,
     After,
@@ -21,7 +21,7 @@ pub(super) struct Picture {
     pub(super) fraction: i32,
     /// Digits after `V`.
     pub(super) multiplier: i32,
-    pub(super) sign: SignPlace,
+    pub(super) sign: SignPosition,
     /// Digits before the point when `S` was met.
     pub(super) whole_at_sign: i32,
     /// Position of the first and behind the last `0`.
@@ -51,7 +51,7 @@ impl Picture {
             whole: 0,
             fraction: 0,
             multiplier: 0,
-            sign: SignPlace::None,
+            sign: SignPosition::None,
             whole_at_sign: 0,
             zero_start: 0,
             zero_end: 0,
@@ -104,12 +104,12 @@ impl Picture {
             K::Sign if self.has_sign => return refused("cannot use \"S\" twice"),
             K::Sign if other_signs => return refused("cannot use \"S\" and \"PL\"/\"MI\"/\"SG\"/\"PR\" together"),
             K::Sign if !self.has_point => {
-                self.sign = SignPlace::Before;
+                self.sign = SignPosition::Before;
                 self.whole_at_sign = self.whole;
                 self.has_sign = true;
             }
             K::Sign => {
-                self.sign = SignPlace::After;
+                self.sign = SignPosition::After;
                 self.has_sign = true;
             }
             K::Minus if self.has_sign => return refused("cannot use \"S\" and \"MI\" together"),

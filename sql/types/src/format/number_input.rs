@@ -1,6 +1,6 @@
 //! `to_number(text, pattern)`.
 
-use super::number::{Picture, SignPlace};
+use super::number::{Picture, SignPosition};
 use super::pattern::{Node, NumberKey};
 use crate::error::{SqlError, SqlState};
 use crate::numeric::{Numeric, numeric_modifier};
@@ -146,7 +146,7 @@ impl Reader<'_> {
     fn leading_sign(&mut self) {
         let picture = self.picture;
         match self.peek() {
-            Some(sign @ ('+' | '-')) if !picture.has_sign || picture.sign == SignPlace::Before => {
+            Some(sign @ ('+' | '-')) if !picture.has_sign || picture.sign == SignPosition::Before => {
                 self.sign = sign;
                 self.at += 1;
             }

@@ -1,6 +1,6 @@
 //! `to_char` of numbers.
 
-use super::number::{Picture, SignPlace};
+use super::number::{Picture, SignPosition};
 use super::ordinal;
 use super::pattern::{Node, NumberKey};
 use super::roman::numeral;
@@ -193,7 +193,7 @@ struct Writer<'a> {
     /// Last character that `FM` keeps.
     last: Option<usize>,
     sign_written: bool,
-    sign: SignPlace,
+    sign: SignPosition,
     bracket: bool,
     zero_start: i32,
     count: i32,
@@ -212,8 +212,8 @@ impl<'a> Writer<'a> {
             if !negative && bracket && picture.fill {
                 bracket = false;
             }
-            if sign == SignPlace::Before && picture.whole == picture.whole_at_sign {
-                sign = SignPlace::After;
+            if sign == SignPosition::Before && picture.whole == picture.whole_at_sign {
+                sign = SignPosition::After;
             }
             !negative && picture.fill && !picture.has_sign
         };
@@ -350,7 +350,7 @@ impl<'a> Writer<'a> {
     fn sign_before(&mut self) {
         let picture = self.picture;
         if picture.has_sign {
-            if self.sign == SignPlace::Before {
+            if self.sign == SignPosition::Before {
                 self.out.push(if self.negative { '-' } else { '+' });
                 self.sign_written = true;
             }
@@ -370,7 +370,7 @@ impl<'a> Writer<'a> {
     fn sign_after(&mut self) {
         if self.sign_written && self.bracket {
             self.out.push(if self.negative { '>' } else { ' ' });
-        } else if self.picture.has_sign && self.sign == SignPlace::After {
+        } else if self.picture.has_sign && self.sign == SignPosition::After {
             self.out.push(if self.negative { '-' } else { '+' });
         }
     }

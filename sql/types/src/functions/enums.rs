@@ -37,7 +37,7 @@ fn with_labels<T>(
 fn end(context: &EvalContext<'_>, types: &[TypeId], last: bool) -> Result<Datum, SqlError> {
     let (ty, rank) = with_labels(context, types, |ty, labels| {
         let label = if last { labels.iter().next_back() } else { labels.iter().next() };
-        label.map_or(Ok(()), |label| label.check_settled(ty))?;
+        label.map_or(Ok(()), |label| label.check_committed(ty))?;
         Ok::<_, SqlError>((ty, label.map(|label| label.rank)))
     })??;
     rank.map(|rank| Datum::Enum(ty, rank)).ok_or_else(|| {
@@ -64,7 +64,7 @@ fn enum_range(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Re
     with_labels(context, types, |ty, labels| {
         let inside = |rank: i64| low.is_none_or(|low| low <= rank) && high.is_none_or(|high| rank <= high);
         let labels = labels.iter().filter(|label| inside(label.rank));
-        let value = |label: &Label| label.check_settled(ty).map(|()| Datum::Enum(ty, label.rank));
+        let value = |label: &Label| label.check_committed(ty).map(|()| Datum::Enum(ty, label.rank));
         let elements = labels.map(value).collect::<Result<Vec<Datum>, _>>()?;
         let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as i32, 1)] };
         Ok(Datum::Array(Arc::new(Array { element: ty, dimensions, elements })))

@@ -148,7 +148,7 @@ fn is_sampled(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlErr
 }
 
 /// The row `next` with a first field one greater than that of the row it comes from (SEARCH BREADTH FIRST).
-fn one_deeper(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
+fn increment_depth(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     match args {
         [Datum::Record(from), Datum::Record(next)] => match (from.first(), &***next) {
             (Some(Datum::Int4(depth)), [_, rest @ ..]) => {
@@ -163,7 +163,7 @@ fn one_deeper(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
 
 functions! {
     3334 pg_size_bytes(TEXT) -> INT8 = f!(|text: &str| size_bytes(text));
-    9000021 cairn_one_deeper(RECORD, RECORD) -> RECORD = raw(one_deeper);
+    9000021 cairn_one_deeper(RECORD, RECORD) -> RECORD = raw(increment_depth);
     9000020 cairn_sampled(FLOAT4, FLOAT8, RECORD) -> BOOL [volatile, lax] = raw(is_sampled);
     1619 pg_typeof(ANY) -> REGTYPE [stable, lax] = typed(pg_typeof);
     3432 gen_random_uuid() -> UUID [volatile] = f!(|| random_uuid());

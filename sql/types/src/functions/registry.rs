@@ -25,7 +25,7 @@ pub(super) fn families() -> impl Iterator<Item = &'static [Function]> {
         super::range::FUNCTIONS,
         super::send::FUNCTIONS,
         super::series::FUNCTIONS,
-        super::spread::FUNCTIONS,
+        super::variadic::FUNCTIONS,
         super::template::FUNCTIONS,
         super::window::FUNCTIONS,
         super::xml::FUNCTIONS,
@@ -39,7 +39,7 @@ pub(super) fn families() -> impl Iterator<Item = &'static [Function]> {
         super::array::FUNCTIONS,
         super::host::FUNCTIONS,
         super::json::FUNCTIONS,
-        super::moment::FUNCTIONS,
+        super::datetime::FUNCTIONS,
         super::packed::FUNCTIONS,
     ];
     single.into_iter().chain(grouped.into_iter().flatten().copied())
@@ -85,7 +85,7 @@ mod tests {
     use super::{all, is_unsupported};
 
     #[test]
-    fn what_is_there_is_supported() {
+    fn implemented_functions_are_not_listed_as_unsupported() {
         let wrong: Vec<_> = all().map(|function| function.name).filter(|name| is_unsupported(name)).collect();
         assert!(wrong.is_empty(), "{wrong:?}");
         assert!(is_unsupported("to_tsvector") && is_unsupported("xpath_exists") && !is_unsupported("nosuch"));

@@ -23,7 +23,7 @@ const NUMBERED: u64 = 1 << 47;
 const NUMBERED_MAX: usize = 1 << 20;
 
 /// How long a number is known at least.
-const KEPT: Duration = Duration::from_secs(3600);
+const MIN_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// `(table's oid, key values)`: the row's `ctid`.
 pub static ADDRESS: Function = Function {
@@ -81,7 +81,7 @@ impl Numbers {
             return Ok(*number);
         }
         while self.keys.len() >= NUMBERED_MAX {
-            if self.keys.front().is_some_and(|(_, _, since)| since.elapsed() < KEPT) {
+            if self.keys.front().is_some_and(|(_, _, since)| since.elapsed() < MIN_LIFETIME) {
                 return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "too many rows were asked for their ctid")
                     .hint("Use the primary key of the table instead."));
             }

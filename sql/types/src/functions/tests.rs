@@ -20,7 +20,7 @@ fn oids_and_signatures_are_unique() {
 }
 
 #[test]
-fn declarations_make_sense() {
+fn declarations_are_consistent() {
     for function in super::all() {
         assert!(function.optional <= function.args.len(), "{function:?}");
         if function.variadic {

@@ -16,7 +16,7 @@ use crate::casts::{byte_of_char, char_of_byte, coerce_length};
 use crate::datetime::{self, DATE_INFINITY, DATE_NEG_INFINITY, TIMESTAMP_INFINITY, TIMESTAMP_NEG_INFINITY};
 use crate::datum::{Array, Datum, Interval, Record};
 use crate::error::{SqlError, SqlState};
-use crate::kernel::{EvalContext, EvalSettings, Nameless};
+use crate::kernel::{EvalContext, EvalSettings, NoCatalogHost};
 use crate::numeric::Numeric;
 use crate::ty::TypeId;
 use crate::user::{self, UserKind};
@@ -66,12 +66,12 @@ pub fn send(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Vec<
 
 /// [`send`] for a value that has nothing of a user's type in it.
 pub fn send_built_in(ty: TypeId, datum: &Datum, out: &mut Vec<u8>) {
-    send(&EvalContext { settings: &EvalSettings::default(), host: &Nameless }, ty, datum, out);
+    send(&EvalContext { settings: &EvalSettings::default(), host: &NoCatalogHost }, ty, datum, out);
 }
 
 /// [`receive`] for a type that no user has defined.
 pub fn receive_built_in(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
-    receive(&EvalContext { settings: &EvalSettings::default(), host: &Nameless }, ty, bytes)
+    receive(&EvalContext { settings: &EvalSettings::default(), host: &NoCatalogHost }, ty, bytes)
 }
 
 const JSONB_VERSION: u8 = 1;
@@ -79,7 +79,7 @@ const JSONPATH_VERSION: u8 = 1;
 
 /// The fields of a composite type are sent as the catalog says, those of a `record` as the value does.
 fn send_record(context: &EvalContext<'_>, ty: TypeId, record: &Record, out: &mut Vec<u8>) {
-    let known = if ty.is_users() { context.host.user_type(ty) } else { None };
+    let known = if ty.is_user_defined() { context.host.user_type(ty) } else { None };
     let attributes = known.as_ref().and_then(|known| known.attributes()).unwrap_or_default();
     out.extend_from_slice(&(record.len() as i32).to_be_bytes());
     for (at, (own, field)) in record.typed().enumerate() {
@@ -126,8 +126,8 @@ pub fn receive(context: &EvalContext<'_>, ty: TypeId, bytes: &[u8]) -> Result<Da
 }
 
 /// Types that users define have other numbers on every server, so these say nothing.
-fn are_users(found: TypeId, expected: TypeId) -> bool {
-    found.is_users() && expected.is_users()
+fn are_user_defined(found: TypeId, expected: TypeId) -> bool {
+    found.is_user_defined() && expected.is_user_defined()
 }
 
 fn wrong(message: impl Into<String>) -> SqlError {
@@ -175,7 +175,7 @@ impl<'a> Message<'a> {
             TypeId::INT4 => Datum::Int4(self.i32()?),
             TypeId::INT8 => Datum::Int8(self.i64()?),
             TypeId::OID | TypeId::XID | TypeId::CID => Datum::Oid(self.take().map(u32::from_be_bytes)?),
-            _ if ty.is_registered() => Datum::Oid(self.take().map(u32::from_be_bytes)?),
+            _ if ty.is_oid_alias() => Datum::Oid(self.take().map(u32::from_be_bytes)?),
             TypeId::FLOAT4 => Datum::Float4(self.take().map(f32::from_be_bytes)?),
             TypeId::FLOAT8 => Datum::Float8(self.take().map(f64::from_be_bytes)?),
             TypeId::NUMERIC => Datum::Numeric(Numeric::receive(self.all())?),
@@ -254,7 +254,7 @@ impl<'a> Message<'a> {
             return Err(wrong("invalid array flags"));
         }
         let element = TypeId(self.take().map(u32::from_be_bytes)?);
-        let element = if are_users(element, expected) { expected } else { element };
+        let element = if are_user_defined(element, expected) { expected } else { element };
         if element != expected {
             let message = format!(
                 "binary data has array element type {} ({:?}) instead of expected {} ({:?})",
@@ -307,7 +307,7 @@ impl<'a> Message<'a> {
         let mut fields = Vec::with_capacity(attributes.len());
         for (at, attribute) in attributes.iter().enumerate() {
             let (wanted, found) = (attribute.ty.id, TypeId(self.take().map(u32::from_be_bytes)?));
-            if found != wanted && !are_users(found, attribute.domain.unwrap_or(wanted)) {
+            if found != wanted && !are_user_defined(found, attribute.domain.unwrap_or(wanted)) {
                 let message = format!(
                     "binary data has type {} ({}) instead of expected {} ({}) in record column {}",
                     found.0,

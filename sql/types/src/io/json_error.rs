@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_postgresql_says() {
+    fn details_match_postgresql() {
         let cases = [
             ("", "The input string ended unexpectedly."),
             ("{", "The input string ended unexpectedly."),

@@ -11,7 +11,7 @@ use crate::user::{Attribute, lookup, types_of};
 
 /// Appends a record. The fields of a composite type are shown as the catalog says, those of a `record` as the value does.
 pub(super) fn output(context: &EvalContext<'_>, ty: TypeId, record: &Record, out: &mut Vec<u8>) {
-    let known = if ty.is_users() { context.host.user_type(ty) } else { None };
+    let known = if ty.is_user_defined() { context.host.user_type(ty) } else { None };
     let attributes = known.as_ref().and_then(|known| known.attributes()).unwrap_or_default();
     let mut scratch = Vec::new();
     out.push(b'(');
@@ -84,11 +84,15 @@ pub(crate) fn attribute_input(
         Some(text) => coerce_length(text::input(context, attribute.ty, text)?, attribute.ty, false)?,
         None => Datum::Null,
     };
-    tested(context, attribute, value)
+    check_attribute_domain(context, attribute, value)
 }
 
 /// The value, if the attribute's domain allows it.
-pub(crate) fn tested(context: &EvalContext<'_>, attribute: &Attribute, value: Datum) -> Result<Datum, SqlError> {
+pub(crate) fn check_attribute_domain(
+    context: &EvalContext<'_>,
+    attribute: &Attribute,
+    value: Datum,
+) -> Result<Datum, SqlError> {
     match attribute.domain {
         Some(domain) => context.host.check_domain(domain, value, context),
         None => Ok(value),

@@ -19,17 +19,17 @@ pub(crate) fn numbers(text: &str) -> Option<Vec<u64>> {
 }
 
 fn is_valid(numbers: &[u64]) -> bool {
-    let [low, high, under_way @ ..] = numbers else { return false };
+    let [low, high, in_progress @ ..] = numbers else { return false };
     *low > 0
         && *high <= i64::MAX as u64
         && low <= high
-        && under_way.is_sorted()
-        && under_way.iter().all(|number| (low..high).contains(&number))
+        && in_progress.is_sorted()
+        && in_progress.iter().all(|number| (low..high).contains(&number))
 }
 
 fn show(numbers: &[u64]) -> String {
-    let under_way: Vec<String> = numbers[2..].iter().map(u64::to_string).collect();
-    format!("{}:{}:{}", numbers[0], numbers[1], under_way.join(","))
+    let in_progress: Vec<String> = numbers[2..].iter().map(u64::to_string).collect();
+    format!("{}:{}:{}", numbers[0], numbers[1], in_progress.join(","))
 }
 
 pub(super) fn parse(text: &str) -> Result<String, SqlError> {

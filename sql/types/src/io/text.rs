@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{array, boolean, bytes, float, int, invalid_syntax, json, record, snapshot, truncate_name, uuid, xml};
 use crate::casts::text_to_char;
-use crate::datetime::{input as moment, interval_output, interval_text, output as moment_output};
+use crate::datetime::{input as datetime_input, interval_output, interval_text, output as datetime_output};
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
 use crate::kernel::EvalContext;
@@ -29,7 +29,7 @@ pub fn input(context: &EvalContext<'_>, ty: impl Into<Type>, text: &str) -> Resu
         TypeId::OID => Datum::Oid(int::oid(text, "oid")?),
         TypeId::XID => Datum::Oid(int::oid(text, "xid")?),
         TypeId::CID => Datum::Oid(int::oid(text, "cid")?),
-        _ if ty.id.is_registered() => Datum::Oid(registered(context, ty.id, text)?),
+        _ if ty.id.is_oid_alias() => Datum::Oid(oid_alias(context, ty.id, text)?),
         TypeId::TEXT
         | TypeId::VARCHAR
         | TypeId::BPCHAR
@@ -50,10 +50,10 @@ pub fn input(context: &EvalContext<'_>, ty: impl Into<Type>, text: &str) -> Resu
         TypeId::JSONB => Datum::text(json::canonical(text)?),
         TypeId::BYTEA => Datum::Bytea(bytes::parse(text)?.into()),
         TypeId::UUID => Datum::Uuid(uuid::parse(text)?),
-        TypeId::DATE => Datum::Date(moment::date(text, settings)?),
-        TypeId::TIME => Datum::Time(moment::time(text, settings)?),
-        TypeId::TIMESTAMP => Datum::Timestamp(moment::timestamp(text, settings)?),
-        TypeId::TIMESTAMPTZ => Datum::Timestamptz(moment::timestamptz(text, settings)?),
+        TypeId::DATE => Datum::Date(datetime_input::date(text, settings)?),
+        TypeId::TIME => Datum::Time(datetime_input::time(text, settings)?),
+        TypeId::TIMESTAMP => Datum::Timestamp(datetime_input::timestamp(text, settings)?),
+        TypeId::TIMESTAMPTZ => Datum::Timestamptz(datetime_input::timestamptz(text, settings)?),
         TypeId::INTERVAL => Datum::Interval(interval_text(text, ty.modifier, settings)?),
         TypeId::RECORD => return Err(pseudo("input of anonymous composite types is not implemented")),
         TypeId::VOID => Datum::text(""),
@@ -102,7 +102,7 @@ fn checked(text: &str) -> Result<&str, SqlError> {
 }
 
 /// A `reg*` value: `-` for none, a number, or a name that the catalog knows.
-fn registered(context: &EvalContext<'_>, ty: TypeId, text: &str) -> Result<u32, SqlError> {
+fn oid_alias(context: &EvalContext<'_>, ty: TypeId, text: &str) -> Result<u32, SqlError> {
     if text == "-" {
         return Ok(0);
     }
@@ -134,10 +134,10 @@ pub fn output(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Ve
         Datum::Bytea(bytes) => bytes::print_escape(bytes, out),
         Datum::Uuid(value) => uuid::print(value, out),
         Datum::Enum(ty, rank) => user::enum_output(context, *ty, *rank, out),
-        Datum::Date(days) => moment_output::date(*days, settings.date_style, out),
-        Datum::Time(micros) => moment_output::time(*micros, out),
-        Datum::Timestamp(micros) => moment_output::timestamp(*micros, settings.date_style, out),
-        Datum::Timestamptz(micros) => moment_output::timestamptz(*micros, settings, out),
+        Datum::Date(days) => datetime_output::date(*days, settings.date_style, out),
+        Datum::Time(micros) => datetime_output::time(*micros, out),
+        Datum::Timestamp(micros) => datetime_output::timestamp(*micros, settings.date_style, out),
+        Datum::Timestamptz(micros) => datetime_output::timestamptz(*micros, settings, out),
         Datum::Interval(value) => interval_output::interval(*value, settings.interval_style, out),
         Datum::Array(array) => {
             let write = |element: &Datum, out: &mut Vec<u8>| output(context, array.element, element, out);
@@ -160,7 +160,7 @@ pub fn output_string(context: &EvalContext<'_>, ty: TypeId, datum: &Datum) -> St
 }
 
 fn oid(context: &EvalContext<'_>, ty: TypeId, value: u32, out: &mut Vec<u8>) {
-    match (ty.is_registered(), value) {
+    match (ty.is_oid_alias(), value) {
         (false, _) => int::print(i64::from(value), out),
         (true, 0) => out.push(b'-'),
         (true, _) => match context.host.reg_out(ty, value) {

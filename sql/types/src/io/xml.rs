@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takes_what_is_well_formed() {
+    fn accepts_well_formed_xml_only() {
         for text in
             ["", "a", "<a/>", "<a b='1' c=\"&lt;\">x<b/>&#65;</a>y", "<!-- c --><a><![CDATA[<&]]></a>", "<?x y?><a/>"]
         {

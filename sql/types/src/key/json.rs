@@ -26,24 +26,24 @@ pub(super) fn decode(order: KeyOrder, from: &mut KeyReader<'_>) -> Result<Datum,
     let mut reader = KeyReader::new(&key);
     value(&mut reader, DEPTH_MAX, &mut text)?;
     if !reader.is_empty() {
-        return Err(foreign());
+        return Err(invalid_key());
     }
-    String::from_utf8(text).map(Datum::text).map_err(|_| foreign())
+    String::from_utf8(text).map(Datum::text).map_err(|_| invalid_key())
 }
 
-fn foreign() -> SqlError {
+fn invalid_key() -> SqlError {
     damaged("the key holds no jsonb")
 }
 
 fn value(from: &mut KeyReader<'_>, depth: usize, out: &mut Vec<u8>) -> Result<(), SqlError> {
-    let depth = depth.checked_sub(1).ok_or_else(foreign)?;
+    let depth = depth.checked_sub(1).ok_or_else(invalid_key)?;
     match take(from, 1)?[0] {
         1 => out.extend_from_slice(b"null"),
         2 => print_string(&string(from)?, out),
         3 => match decode_key(TypeId::NUMERIC, KeyOrder::ASC, from)? {
             Datum::Numeric(Numeric::Infinity | Numeric::NegInfinity) => out.extend_from_slice(string(from)?.as_bytes()),
             Datum::Numeric(number) => out.extend_from_slice(number.to_string().as_bytes()),
-            _ => return Err(foreign()),
+            _ => return Err(invalid_key()),
         },
         4 => out.extend_from_slice(if take(from, 1)?[0] == 0 { b"false" } else { b"true" }),
         // The empty array has a place of its own at the top.
@@ -51,7 +51,7 @@ fn value(from: &mut KeyReader<'_>, depth: usize, out: &mut Vec<u8>) -> Result<()
             out.push(b'[');
             for number in 0..length(from)? {
                 if kind == 0 {
-                    return Err(foreign());
+                    return Err(invalid_key());
                 }
                 out.extend_from_slice(if number > 0 { b", " } else { b"" });
                 value(from, depth, out)?;
@@ -68,21 +68,21 @@ fn value(from: &mut KeyReader<'_>, depth: usize, out: &mut Vec<u8>) -> Result<()
             }
             out.push(b'}');
         }
-        _ => return Err(foreign()),
+        _ => return Err(invalid_key()),
     }
     Ok(())
 }
 
 fn take<'a>(from: &mut KeyReader<'a>, bytes: usize) -> Result<&'a [u8], SqlError> {
-    let (taken, rest) = from.rest().split_at_checked(bytes).ok_or_else(foreign)?;
+    let (taken, rest) = from.rest().split_at_checked(bytes).ok_or_else(invalid_key)?;
     *from = KeyReader::new(rest);
     Ok(taken)
 }
 
 fn length(from: &mut KeyReader<'_>) -> Result<u32, SqlError> {
-    take(from, 4)?.try_into().map(u32::from_be_bytes).map_err(|_| foreign())
+    take(from, 4)?.try_into().map(u32::from_be_bytes).map_err(|_| invalid_key())
 }
 
 fn string(from: &mut KeyReader<'_>) -> Result<String, SqlError> {
-    String::from_utf8(from.take_bytes(KeyOrder::ASC).map_err(corrupted)?).map_err(|_| foreign())
+    String::from_utf8(from.take_bytes(KeyOrder::ASC).map_err(corrupted)?).map_err(|_| invalid_key())
 }

@@ -19,7 +19,6 @@
 
 mod areas;
 pub(crate) mod bits;
-pub(crate) mod clock;
 pub mod geometry;
 pub(crate) mod hstore;
 pub(crate) mod money;
@@ -27,6 +26,7 @@ pub mod network;
 pub(crate) mod number;
 pub(crate) mod plane;
 mod polygon;
+pub(crate) mod timetz;
 
 use std::sync::Arc;
 
@@ -92,7 +92,7 @@ pub(crate) fn input(ty: Type, text: &str, settings: &EvalSettings) -> Option<Res
         TypeId::INET | TypeId::CIDR => network::parse(text, ty.id == TypeId::CIDR).map(|address| address.to_bytes()),
         TypeId::MACADDR => network::parse_mac(text).map(|bytes| bytes.to_vec()),
         TypeId::MACADDR8 => network::parse_mac8(text).map(|bytes| bytes.to_vec()),
-        TypeId::TIMETZ => clock::parse(text, settings).map(|time| time.to_bytes().to_vec()),
+        TypeId::TIMETZ => timetz::parse(text, settings).map(|time| time.to_bytes().to_vec()),
         TypeId::BIT | TypeId::VARBIT => bits::parse(text),
         TypeId::MONEY => money::parse(text).map(|cents| money::to_bytes(cents).to_vec()),
         TypeId::PG_LSN => number::parse_lsn(text).map(|place| place.to_be_bytes().to_vec()),
@@ -112,7 +112,7 @@ pub(crate) fn output(ty: TypeId, bytes: &[u8], settings: &EvalSettings, out: &mu
             network::Address::from_bytes(bytes).map(|address| address.show(ty == TypeId::CIDR))
         }
         TypeId::MACADDR | TypeId::MACADDR8 => Some(network::show_mac(bytes)),
-        TypeId::TIMETZ => clock::TimeTz::from_bytes(bytes).map(|time| time.show()),
+        TypeId::TIMETZ => timetz::TimeTz::from_bytes(bytes).map(|time| time.show()),
         TypeId::BIT | TypeId::VARBIT => return out.extend_from_slice(bytes),
         TypeId::MONEY => money::from_bytes(bytes).map(money::show),
         TypeId::PG_LSN => number::from_bytes(bytes).map(|place| format!("{:X}/{:X}", place >> 32, place as u32)),
@@ -133,7 +133,7 @@ pub(crate) fn send(ty: TypeId, bytes: &[u8], out: &mut Vec<u8>) {
             }
         }
         TypeId::TIMETZ => {
-            if let Some(time) = clock::TimeTz::from_bytes(bytes) {
+            if let Some(time) = timetz::TimeTz::from_bytes(bytes) {
                 out.extend_from_slice(&time.micros.to_be_bytes());
                 out.extend_from_slice(&time.west.to_be_bytes());
             }
@@ -156,7 +156,7 @@ pub(crate) fn receive(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
             6 => Some(network::widen(bytes)),
             _ => fixed(8),
         },
-        TypeId::TIMETZ => clock::receive(bytes)?.map(|time| time.to_bytes().to_vec()),
+        TypeId::TIMETZ => timetz::receive(bytes)?.map(|time| time.to_bytes().to_vec()),
         TypeId::BIT | TypeId::VARBIT => bits::receive(bytes),
         TypeId::MONEY => bytes.try_into().ok().map(|cents| money::to_bytes(i64::from_be_bytes(cents)).to_vec()),
         TypeId::PG_LSN | TypeId::XID8 => fixed(8),
@@ -178,7 +178,7 @@ pub(crate) fn is_valid(ty: TypeId, bytes: &[u8]) -> bool {
         TypeId::INET | TypeId::CIDR => network::Address::from_bytes(bytes).is_some(),
         TypeId::MACADDR | TypeId::TID => bytes.len() == 6,
         TypeId::MACADDR8 | TypeId::MONEY | TypeId::PG_LSN | TypeId::XID8 => bytes.len() == 8,
-        TypeId::TIMETZ => clock::TimeTz::from_bytes(bytes).is_some(),
+        TypeId::TIMETZ => timetz::TimeTz::from_bytes(bytes).is_some(),
         TypeId::HSTORE => hstore::pairs(bytes).is_some(),
         TypeId::BIT | TypeId::VARBIT => bytes.iter().all(|bit| matches!(bit, b'0' | b'1')),
         _ => geometry::is_valid(ty, bytes),

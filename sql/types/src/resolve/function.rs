@@ -61,7 +61,7 @@ pub fn function(name: &str, actual: &[TypeId], variadic: bool) -> Result<Functio
     let chosen = match exact {
         Some(candidate) => candidate.clone(),
         None => {
-            if let Some(target) = cast_in_disguise(name, actual) {
+            if let Some(target) = function_style_cast(name, actual) {
                 return Ok(FunctionMatch::Cast(target));
             }
             choose(actual, &candidates).map_err(|why| refuse(why, name, actual))?
@@ -144,7 +144,7 @@ fn expand(function: &'static Function, count: usize, variadic: bool) -> Option<C
 }
 
 /// `text(42)`: a type's name called with one argument is a cast, where no function fits exactly.
-fn cast_in_disguise(name: &str, actual: &[TypeId]) -> Option<TypeId> {
+fn function_style_cast(name: &str, actual: &[TypeId]) -> Option<TypeId> {
     let [from] = actual else { return None };
     let target = crate::ty::NAMED.iter().find(|(_, _, type_name)| *type_name == name).map(|(id, _, _)| *id)?;
     if super::category(target) == 'P' {

@@ -153,11 +153,11 @@ pub fn substitute(actual: &[TypeId], declared: &[TypeId], result: TypeId) -> Res
     }
     let found = infer(actual, declared)?;
     let args = actual.iter().zip(declared).map(|(actual, declared)| match is_polymorphic(*declared) {
-        true => found.stands_for(*declared),
+        true => found.resolved_type(*declared),
         false => Ok(pass_any(*actual, *declared)),
     });
     let args = args.collect::<Result<_, _>>()?;
-    let result = if is_polymorphic(result) { found.stands_for(result)? } else { result };
+    let result = if is_polymorphic(result) { found.resolved_type(result)? } else { result };
     Ok((args, result))
 }
 
@@ -174,7 +174,7 @@ fn array_of(element: TypeId) -> Result<TypeId, SqlError> {
 }
 
 impl Actual {
-    fn stands_for(&self, placeholder: TypeId) -> Result<TypeId, SqlError> {
+    fn resolved_type(&self, placeholder: TypeId) -> Result<TypeId, SqlError> {
         match placeholder {
             TypeId::ANYELEMENT | TypeId::ANYNONARRAY | TypeId::ANYENUM => self.element(),
             TypeId::ANYARRAY => match self.array {

@@ -47,7 +47,7 @@ impl Field {
             TypeId::INT4 => Self::Int4,
             TypeId::INT8 => Self::Int8,
             TypeId::OID | TypeId::XID | TypeId::CID => Self::Oid,
-            _ if ty.is_registered() => Self::Oid,
+            _ if ty.is_oid_alias() => Self::Oid,
             TypeId::FLOAT4 => Self::Float4,
             TypeId::FLOAT8 => Self::Float8,
             TypeId::DATE => Self::Date,

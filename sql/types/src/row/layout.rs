@@ -16,7 +16,7 @@ pub(super) const COUNT_MASK: u16 = 0x3FFF;
 
 /// One column's place.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct ColumnSlot {
     pub(super) field: Field,
     /// Bytes of a fixed-width column; 0 for a variable one.
     pub(super) width: u32,
@@ -27,7 +27,7 @@ pub(super) struct Place {
 /// The layout of one table's rows, computed once per version of its schema.
 #[derive(Clone, Debug)]
 pub struct RowLayout {
-    pub(super) places: Vec<Place>,
+    pub(super) slots: Vec<ColumnSlot>,
     /// (bytes of fixed columns, number of variable columns) among the first n columns, for n = 0..=all.
     pub(super) prefix: Vec<(u32, u32)>,
     /// Values of columns that a row was written without.
@@ -55,24 +55,24 @@ impl RowLayout {
     /// With more than 16383 columns: the catalog allows 1600.
     pub fn new(types: &[Type]) -> Self {
         assert!(types.len() <= usize::from(COUNT_MASK));
-        let mut places = Vec::with_capacity(types.len());
+        let mut slots = Vec::with_capacity(types.len());
         let mut prefix = vec![(0, 0)];
         let (mut fixed, mut variable) = (0u32, 0u32);
         for ty in types {
             let field = Field::of(ty.id);
             match field.width() {
                 Some(width) => {
-                    places.push(Place { field, width: width as u32, at: fixed });
+                    slots.push(ColumnSlot { field, width: width as u32, at: fixed });
                     fixed += width as u32;
                 }
                 None => {
-                    places.push(Place { field, width: 0, at: variable });
+                    slots.push(ColumnSlot { field, width: 0, at: variable });
                     variable += 1;
                 }
             }
             prefix.push((fixed, variable));
         }
-        Self { places, prefix, missing: vec![Datum::Null; types.len()] }
+        Self { slots, prefix, missing: vec![Datum::Null; types.len()] }
     }
 
     /// What rows written before this column was added read as: its default at the time of ADD COLUMN.
@@ -82,12 +82,12 @@ impl RowLayout {
 
     /// Number of columns, dropped ones included.
     pub fn len(&self) -> usize {
-        self.places.len()
+        self.slots.len()
     }
 
     /// A table without columns.
     pub fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.slots.is_empty()
     }
 
     /// Appends the bytes of a row. `row` has one value per column. On an error `out` is as it was.
@@ -113,7 +113,7 @@ impl RowLayout {
         // Once for all: large values would be copied each time that the row grows.
         out.reserve(row.iter().map(long_bytes).sum());
         let areas = self.begin(has_nulls, wide, out);
-        for (column, (place, datum)) in self.places.iter().zip(row).enumerate() {
+        for (column, (place, datum)) in self.slots.iter().zip(row).enumerate() {
             if datum.is_null() {
                 out[start + HEAD + column / 8] |= 1 << (column % 8);
             } else if place.width > 0 {
@@ -184,7 +184,7 @@ impl RowLayout {
         if parts.is_null(column) {
             return Ok(Stored::Null);
         }
-        let place = self.places[column];
+        let place = self.slots[column];
         match place.width {
             0 => parts.variable(place.at as usize, column).map(Stored::Bytes),
             width => {
@@ -223,7 +223,7 @@ impl RowLayout {
         match self.stored(parts, column)? {
             Stored::Null => Ok(Datum::Null),
             Stored::Missing => Ok(self.missing[column].clone()),
-            Stored::Bytes(bytes) => self.places[column].field.get(bytes).ok_or(RowError::Malformed { column }),
+            Stored::Bytes(bytes) => self.slots[column].field.get(bytes).ok_or(RowError::Malformed { column }),
         }
     }
 
@@ -274,7 +274,7 @@ impl RowLayout {
                 Datum::Null => Ok(None),
                 _ => Err(RowError::WrongType { column }),
             },
-            Stored::Bytes(_) if self.places[column].field != Field::Text => Err(RowError::WrongType { column }),
+            Stored::Bytes(_) if self.slots[column].field != Field::Text => Err(RowError::WrongType { column }),
             Stored::Bytes(bytes) => std::str::from_utf8(bytes).map(Some).map_err(|_| RowError::Malformed { column }),
         }
     }
@@ -292,7 +292,7 @@ impl RowLayout {
             Stored::Null => Ok(None),
             Stored::Missing => Ok(of(&self.missing[column])),
             Stored::Bytes(bytes) => match <[u8; N]>::try_from(bytes) {
-                Ok(bytes) if self.places[column].field == field => Ok(Some(read(bytes))),
+                Ok(bytes) if self.slots[column].field == field => Ok(Some(read(bytes))),
                 _ => Err(RowError::WrongType { column }),
             },
         }

@@ -29,7 +29,7 @@ impl RowLayout {
         let parts = self.parts(old)?;
         let fits = |(column, value): &(usize, Datum)| {
             let stays = matches!(self.stored(&parts, *column), Ok(Stored::Bytes(_)));
-            self.places[*column].width > 0 && !value.is_null() && stays
+            self.slots[*column].width > 0 && !value.is_null() && stays
         };
         if parts.columns != self.len() || !changes.iter().all(fits) {
             return Ok(false);
@@ -37,7 +37,7 @@ impl RowLayout {
         let start = out.len();
         out.extend_from_slice(parts.row());
         for (column, value) in changes {
-            let place = self.places[*column];
+            let place = self.slots[*column];
             let at = start + parts.fixed() + place.at as usize;
             if !place.field.put_fixed(value, &mut out[at..at + place.width as usize]) {
                 return Err(RowError::WrongType { column: *column });
@@ -63,7 +63,7 @@ impl RowLayout {
         // Once for all: large values would be copied each time that the row grows.
         out.reserve(sources.iter().map(Source::len).sum());
         let areas = self.begin(has_nulls, wide, out);
-        for (column, (place, source)) in self.places.iter().zip(&sources).enumerate() {
+        for (column, (place, source)) in self.slots.iter().zip(&sources).enumerate() {
             let at = areas.fixed + place.at as usize;
             match (source, place.width as usize) {
                 (Source::Null, _) => out[start + HEAD + column / 8] |= 1 << (column % 8),

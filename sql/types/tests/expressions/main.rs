@@ -53,7 +53,7 @@ macro_rules! suites {
     )* };
 }
 
-suites! { arithmetic arrays calls casts geometry json moments operators pattern_shapes patterns strings templates }
+suites! { arithmetic arrays calls casts geometry json datetime operators pattern_shapes patterns strings templates }
 
 /// Checks any other file of this form: `CASES=/path cargo test --test expressions -- --ignored`.
 #[test]

@@ -1,8 +1,8 @@
 //! Comparison operators. Strings compare byte by byte; every order is total, as indexes need it.
 
 mod container;
+mod datetime;
 mod float;
-mod moment;
 mod scalar;
 mod text;
 
@@ -10,4 +10,4 @@ pub use container::of_dissimilar;
 
 /// The functions of this family.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] =
-    &[scalar::FUNCTIONS, float::FUNCTIONS, text::FUNCTIONS, moment::FUNCTIONS, container::FUNCTIONS];
+    &[scalar::FUNCTIONS, float::FUNCTIONS, text::FUNCTIONS, datetime::FUNCTIONS, container::FUNCTIONS];

@@ -46,7 +46,7 @@ fn default_privileges(kind: &str) -> Option<(&'static str, &'static str)> {
 
 fn acldefault(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     let [Datum::Text(kind), Datum::Oid(owner)] = args else { return Ok(Datum::Null) };
-    let Some((everybody, own)) = default_privileges(kind) else {
+    let Some((public, own)) = default_privileges(kind) else {
         let message = format!("unrecognized object type abbreviation: {kind}");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     };
@@ -54,7 +54,7 @@ fn acldefault(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlErr
     let item = |grantee: &str, letters: &str| {
         (!letters.is_empty()).then(|| Datum::text(format!("{grantee}={letters}/{owner}")))
     };
-    let elements: Vec<Datum> = item("", everybody).into_iter().chain(item(&owner, own)).collect();
+    let elements: Vec<Datum> = item("", public).into_iter().chain(item(&owner, own)).collect();
     let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as i32, 1)] };
     Ok(Datum::Array(Arc::new(Array { element: TypeId::ACLITEM, dimensions, elements })))
 }

@@ -33,7 +33,7 @@ pub(crate) fn write_value(
         (_, Datum::Bool(value)) => out.push_str(if *value { "true" } else { "false" }),
         (TypeId::JSON | TypeId::JSONB, Datum::Text(json)) => out.push_str(json),
         (_, Datum::Array(array)) => write_array(out, context, array, array_lines)?,
-        (_, Datum::Record(fields)) if ty.is_users() => write_composite(out, context, ty, fields)?,
+        (_, Datum::Record(fields)) if ty.is_user_defined() => write_composite(out, context, ty, fields)?,
         // Nobody knows the names of its fields.
         (_, Datum::Record(_)) => return Err(SqlError::unsupported("a row inside a function that builds JSON")),
         (_, Datum::Text(text)) => write_string(out, text),

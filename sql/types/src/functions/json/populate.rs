@@ -19,7 +19,7 @@ fn jsonb_populate(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -
 }
 
 fn populate(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum], function: &str) -> Result<Datum, SqlError> {
-    let ty = types.first().copied().filter(|ty| ty.is_users() && ty.is_record()).ok_or_else(|| {
+    let ty = types.first().copied().filter(|ty| ty.is_user_defined() && ty.is_record()).ok_or_else(|| {
         let message = format!("first argument of {function} must be a row type");
         SqlError::new(SqlState::DATATYPE_MISMATCH, message)
     })?;

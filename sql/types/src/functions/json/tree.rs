@@ -8,7 +8,7 @@ use crate::error::SqlError;
 use crate::functions::args::{Answer, Arg};
 use crate::io::json;
 
-use super::path::moment::Moment;
+use super::path::datetime::DateTime;
 
 /// What a JSON text says.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub(crate) enum Value<'a> {
     /// Members in the order of the text.
     Object(Vec<(Cow<'a, str>, Value<'a>)>),
     /// Made by a jsonpath; written it is a string.
-    Moment(Moment),
+    DateTime(DateTime),
 }
 
 impl Value<'_> {
@@ -35,7 +35,7 @@ impl Value<'_> {
             Value::String(_) => "string",
             Value::Array(_) => "array",
             Value::Object(_) => "object",
-            Value::Moment(moment) => moment.type_name(),
+            Value::DateTime(datetime) => datetime.type_name(),
         }
     }
 
@@ -246,7 +246,7 @@ pub(crate) fn write_jsonb(out: &mut String, value: &Value<'_>) {
         Value::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
         Value::Number(number) => out.push_str(number),
         Value::String(text) => write_string(out, text),
-        Value::Moment(moment) => write_string(out, &moment.to_string()),
+        Value::DateTime(datetime) => write_string(out, &datetime.to_string()),
         Value::Array(elements) => {
             out.push('[');
             for (at, element) in elements.iter().enumerate() {

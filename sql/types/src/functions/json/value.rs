@@ -4,7 +4,7 @@ use crate::casts::coerce_length;
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
 use crate::functions::array;
-use crate::io::{self, tested};
+use crate::io::{self, check_attribute_domain};
 use crate::kernel::EvalContext;
 use crate::ty::{Type, TypeId};
 use crate::user::{Attribute, lookup, types_of};
@@ -26,7 +26,7 @@ pub(super) fn value_as(context: &EvalContext<'_>, json: &str, ty: Type, key: &st
             }
             return array_of(context, json, ty, element, key);
         }
-        (id, _) if !is_string && id.is_users() && id.is_record() => return record_of(context, json, id, &[]),
+        (id, _) if !is_string && id.is_user_defined() && id.is_record() => return record_of(context, json, id, &[]),
         _ => {}
     }
     coerce_length(io::input(context, ty, &text)?, ty, false)
@@ -69,12 +69,14 @@ pub(super) fn record_of(
     let attributes = known.attributes().unwrap_or_default();
     let field = |(at, attribute): (usize, &Attribute)| match (member(json, &attribute.name)?, before.get(at)) {
         // A nested row, too, keeps the fields that its object lacks.
-        (Some(object), Some(Datum::Record(nested))) if object.starts_with('{') && attribute.ty.id.is_users() => {
-            tested(context, attribute, record_of(context, object, attribute.ty.id, nested)?)
+        (Some(object), Some(Datum::Record(nested))) if object.starts_with('{') && attribute.ty.id.is_user_defined() => {
+            check_attribute_domain(context, attribute, record_of(context, object, attribute.ty.id, nested)?)
         }
-        (Some(value), _) => tested(context, attribute, value_as(context, value, attribute.ty, &attribute.name)?),
+        (Some(value), _) => {
+            check_attribute_domain(context, attribute, value_as(context, value, attribute.ty, &attribute.name)?)
+        }
         (None, Some(before)) => Ok(before.clone()),
-        (None, None) => tested(context, attribute, Datum::Null),
+        (None, None) => check_attribute_domain(context, attribute, Datum::Null),
     };
     let fields = attributes.iter().enumerate().map(field).collect::<Result<_, _>>()?;
     Ok(Datum::record(types_of(attributes), fields))

@@ -3,9 +3,9 @@
 use crate::datum::Datum;
 use crate::error::SqlError;
 use crate::functions::args::{Answer, Arg};
-use crate::packed::clock::TimeTz;
 use crate::packed::geometry::{Point, Shape};
 use crate::packed::network::Address;
+use crate::packed::timetz::TimeTz;
 use crate::packed::{money, number, packed};
 use crate::ty::TypeId;
 

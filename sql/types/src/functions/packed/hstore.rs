@@ -110,7 +110,7 @@ fn from_arrays<'a>(keys: Option<&'a Array>, values: Option<&'a Array>) -> Result
 /// The texts of a row's fields by their names; `f1`, `f2` where they have none.
 fn from_record(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let ty = types.first().copied().unwrap_or(TypeId::RECORD);
-    let known = if ty.is_users() { Some(lookup(context, ty)?) } else { None };
+    let known = if ty.is_user_defined() { Some(lookup(context, ty)?) } else { None };
     let attributes = known.as_ref().and_then(|known| known.attributes()).unwrap_or_default();
     let fields: &[Datum] = match &args[0] {
         Datum::Record(fields) => fields,
@@ -135,7 +135,7 @@ fn populate(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Resu
     let ty = types
         .first()
         .copied()
-        .filter(|ty| ty.is_users() && ty.is_record())
+        .filter(|ty| ty.is_user_defined() && ty.is_record())
         .ok_or_else(|| SqlError::new(SqlState::DATATYPE_MISMATCH, "first argument must be a rowtype"))?;
     let Some(new): Option<Pairs<'_>> = Arg::get(args.get(1))? else { return Ok(args[0].clone()) };
     let known = lookup(context, ty)?;

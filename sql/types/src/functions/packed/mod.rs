@@ -2,7 +2,6 @@
 
 mod args;
 pub(crate) mod bits;
-mod clock;
 mod compare;
 mod geometry;
 pub(crate) mod hstore;
@@ -11,11 +10,12 @@ mod network;
 mod number;
 mod shapes;
 mod snapshot;
+mod timetz;
 
 /// The functions of this family.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     bits::FUNCTIONS,
-    clock::FUNCTIONS,
+    timetz::FUNCTIONS,
     compare::FUNCTIONS,
     geometry::FUNCTIONS,
     hstore::FUNCTIONS,

@@ -71,7 +71,7 @@ fn mac(ty: TypeId, a: Bytes<'_>, b: Bytes<'_>, combine: fn(u8, u8) -> u8) -> Dat
 }
 
 /// The maker's half, and zeros.
-fn maker(ty: TypeId, address: Bytes<'_>) -> Datum {
+fn manufacturer(ty: TypeId, address: Bytes<'_>) -> Datum {
     packed(ty, address.0.iter().enumerate().map(|(at, byte)| if at < 3 { *byte } else { 0 }).collect::<Vec<u8>>())
 }
 
@@ -123,8 +123,8 @@ functions! {
     4063 inet_merge(INET, INET) -> CIDR = f!(|a: Address, b: Address| merge(a, b));
     4071 inet_same_family(INET, INET) -> BOOL = f!(|a: Address, b: Address| a.v6 == b.v6);
 
-    753 trunc(MACADDR) -> MACADDR = f!(|a: Bytes| maker(TypeId::MACADDR, a));
-    4112 trunc(MACADDR8) -> MACADDR8 = f!(|a: Bytes| maker(TypeId::MACADDR8, a));
+    753 trunc(MACADDR) -> MACADDR = f!(|a: Bytes| manufacturer(TypeId::MACADDR, a));
+    4112 trunc(MACADDR8) -> MACADDR8 = f!(|a: Bytes| manufacturer(TypeId::MACADDR8, a));
     3144 macaddr_not(MACADDR) -> MACADDR = f!(|a: Bytes| mac(TypeId::MACADDR, a, a, |a, _| !a));
     3145 macaddr_and(MACADDR, MACADDR) -> MACADDR = f!(|a: Bytes, b: Bytes| mac(TypeId::MACADDR, a, b, |a, b| a & b));
     3146 macaddr_or(MACADDR, MACADDR) -> MACADDR = f!(|a: Bytes, b: Bytes| mac(TypeId::MACADDR, a, b, |a, b| a | b));

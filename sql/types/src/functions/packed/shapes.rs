@@ -74,11 +74,11 @@ fn of_circle(shape: &Shape) -> (Point, f64) {
     }
 }
 
-fn across(shape: &Shape) -> Result<f64, SqlError> {
+fn box_width(shape: &Shape) -> Result<f64, SqlError> {
     shape.bounds().and_then(|bounds| subtract(bounds.high.x, bounds.low.x))
 }
 
-fn upwards(shape: &Shape) -> Result<f64, SqlError> {
+fn box_height(shape: &Shape) -> Result<f64, SqlError> {
     shape.bounds().and_then(|bounds| subtract(bounds.high.y, bounds.low.y))
 }
 
@@ -164,8 +164,8 @@ functions! {
     975 area(BOX) -> FLOAT8 = f!(|a: Shape| a.area());
     979 area(PATH) -> FLOAT8 = f!(|a: Shape| a.area());
     1468 area(CIRCLE) -> FLOAT8 = f!(|a: Shape| a.area());
-    976 width(BOX) -> FLOAT8 = f!(|a: Shape| across(&a));
-    977 height(BOX) -> FLOAT8 = f!(|a: Shape| upwards(&a));
+    976 width(BOX) -> FLOAT8 = f!(|a: Shape| box_width(&a));
+    977 height(BOX) -> FLOAT8 = f!(|a: Shape| box_height(&a));
     1469 diameter(CIRCLE) -> FLOAT8 = f!(|a: Shape| multiply(of_circle(&a).1, 2.0));
     1470 radius(CIRCLE) -> FLOAT8 = f!(|a: Shape| of_circle(&a).1);
     987 path_length(PATH) -> FLOAT8 = f!(|a: Shape| a.length());

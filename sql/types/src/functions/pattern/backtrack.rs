@@ -12,25 +12,25 @@ use rustc_hash::FxHashMap;
 
 use crate::error::SqlError;
 
+use super::nfa::StepBudget;
 use super::parts::{Part, Preference, Shape, Text};
 use super::program::Program;
 use super::regex::Groups;
 use super::translate::Translated;
-use super::walk::Work;
 
 /// Steps of one search: some tens of milliseconds.
 const WORK_MAX: usize = 5_000_000;
 
 /// A pattern that is matched by trying.
 #[derive(Debug)]
-pub(super) struct Irregular {
+pub(super) struct Backtracker {
     pattern: Translated,
     whole: Program,
     /// Of parts, as they are needed.
     programs: RefCell<FxHashMap<Text, Rc<Program>>>,
 }
 
-impl Irregular {
+impl Backtracker {
     pub(super) fn new(pattern: Translated) -> Result<Self, SqlError> {
         let whole = Program::new(&pattern, &pattern.parts.whole())?;
         Ok(Self { pattern, whole, programs: RefCell::default() })
@@ -42,16 +42,16 @@ impl Irregular {
 
     /// Is there a match anywhere?
     pub(super) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
-        match self.pattern.parts.top.traits.refers {
+        match self.pattern.parts.top.traits.has_back_references {
             true => Ok(self.find(text, 0)?.is_some()),
-            false => Ok(self.whole.first_end(text, 0, &mut Work(WORK_MAX))?.is_some()),
+            false => Ok(self.whole.first_end(text, 0, &mut StepBudget(WORK_MAX))?.is_some()),
         }
     }
 
     /// The first match at or after byte `from`: from its start the longest one, or the shortest.
     pub(super) fn find(&self, text: &str, mut from: usize) -> Result<Option<Groups>, SqlError> {
         let top = &self.pattern.parts.top;
-        let mut search = Search { of: self, text, groups: Vec::new(), work: Work(WORK_MAX) };
+        let mut search = Search { of: self, text, groups: Vec::new(), work: StepBudget(WORK_MAX) };
         while let Some(nearest) = self.whole.first_end(text, from, &mut search.work)? {
             for start in (from..=nearest).filter(|at| text.is_char_boundary(*at)) {
                 let mut ends = self.whole.ends(text, Span { start, end: text.len() }, &mut search.work)?;
@@ -77,10 +77,10 @@ impl Irregular {
 }
 
 struct Search<'a> {
-    of: &'a Irregular,
+    of: &'a Backtracker,
     text: &'a str,
     groups: Groups,
-    work: Work,
+    work: StepBudget,
 }
 
 impl Search<'_> {
@@ -102,7 +102,7 @@ impl Search<'_> {
     /// Where a part may end, what it prefers first.
     fn ends(&mut self, part: &Part, span: Span) -> Result<Vec<usize>, SqlError> {
         let mut ends = match part.shape {
-            Shape::Back(group, min, max) => self.repeats(group, min, max, span)?,
+            Shape::BackReference(group, min, max) => self.repeats(group, min, max, span)?,
             _ => self.program(&part.text)?.ends(self.text, span, &mut self.work)?,
         };
         if part.traits.preference != Preference::Short {
@@ -137,7 +137,7 @@ impl Search<'_> {
 
     /// Does a part match just this? Then the groups in it are set. If not, all are as they were.
     fn part(&mut self, part: &Part, span: Span) -> Result<bool, SqlError> {
-        if !part.traits.captures && !part.traits.refers {
+        if !part.traits.captures && !part.traits.has_back_references {
             return Ok(true);
         }
         match &part.shape {
@@ -150,7 +150,7 @@ impl Search<'_> {
                 Ok(matches)
             }
             Shape::Sequence(parts) => self.sequence(parts, span),
-            Shape::Either(branches) => {
+            Shape::Alternation(branches) => {
                 for branch in branches {
                     if self.may_match(&branch.text, span)? && self.part(branch, span)? {
                         return Ok(true);
@@ -159,7 +159,7 @@ impl Search<'_> {
                 Ok(false)
             }
             Shape::Repeated(inside, min, max) => self.repeated(inside, *min, *max, span),
-            Shape::Back(group, min, max) => Ok(self.repeats(*group, *min, *max, span)?.contains(&span.end)),
+            Shape::BackReference(group, min, max) => Ok(self.repeats(*group, *min, *max, span)?.contains(&span.end)),
         }
     }
 

@@ -59,12 +59,12 @@ impl Parts {
 }
 
 /// Places in a text.
-struct Places {
+struct PositionSet {
     first: usize,
     bits: Vec<u64>,
 }
 
-impl Places {
+impl PositionSet {
     fn within(span: Span) -> Self {
         Self { first: span.start, bits: vec![0; span.len() / 64 + 1] }
     }
@@ -111,7 +111,7 @@ impl Search<'_> {
                 Some(())
             }
             Shape::Sequence(parts) => self.sequence(parts, span),
-            Shape::Either(branches) => {
+            Shape::Alternation(branches) => {
                 for branch in branches {
                     if self.end(branch, span, |at| at == span.end)?.is_some() {
                         return self.part(branch, span);
@@ -120,7 +120,7 @@ impl Search<'_> {
                 None
             }
             Shape::Repeated(inside, _, max) => self.repeated(inside, *max, span),
-            Shape::Back(..) => None,
+            Shape::BackReference(..) => None,
         }
     }
 
@@ -135,7 +135,7 @@ impl Search<'_> {
                     let following = next.text.range.start..parts[parts.len() - 1].text.range.end;
                     let following = Text { range: following, times: None };
                     let automaton = part.starts.get_or_init(|| self.parts.automaton(&following, true)).as_ref()?;
-                    let mut starts = Places::within(rest);
+                    let mut starts = PositionSet::within(rest);
                     self.run(automaton, rest, None, |at, matches| {
                         if matches {
                             starts.add(at);
@@ -163,13 +163,13 @@ impl Search<'_> {
             };
         }
         // From where so many repetitions reach the end: none, one, two, ...
-        let mut starts = vec![Places::within(span)];
+        let mut starts = vec![PositionSet::within(span)];
         starts[0].add(span.end);
         if max != Some(1) {
             let automaton = inside.starts.get_or_init(|| self.parts.automaton(&inside.text, true)).as_ref()?;
             for _ in 1..max.unwrap_or(2) {
                 self.work = self.work.checked_sub(span.len())?;
-                let mut more = Places::within(span);
+                let mut more = PositionSet::within(span);
                 let from = max.and(starts.last());
                 self.run(automaton, span, from, |at, matches| {
                     if matches || from.is_some_and(|from| from.has(at)) {
@@ -213,7 +213,7 @@ impl Search<'_> {
         &mut self,
         automaton: &NFA,
         span: Span,
-        also: Option<&Places>,
+        also: Option<&PositionSet>,
         mut visit: impl FnMut(usize, bool) -> Next,
     ) -> Option<()> {
         let backwards = automaton.is_reverse();
@@ -257,7 +257,7 @@ struct States<'a> {
     list: Vec<StateID>,
     /// For each state the number of the last clearing after which it was met.
     met: Vec<u32>,
-    clearings: u32,
+    generation: u32,
     matches: bool,
     open: Vec<StateID>,
 }
@@ -265,12 +265,12 @@ struct States<'a> {
 impl<'a> States<'a> {
     fn new(automaton: &'a NFA, text: &'a [u8]) -> Self {
         let met = vec![0; automaton.states().len()];
-        Self { automaton, text, list: Vec::new(), met, clearings: 1, matches: false, open: Vec::new() }
+        Self { automaton, text, list: Vec::new(), met, generation: 1, matches: false, open: Vec::new() }
     }
 
     fn clear(&mut self) {
         self.list.clear();
-        self.clearings += 1;
+        self.generation += 1;
         self.matches = false;
     }
 
@@ -279,10 +279,10 @@ impl<'a> States<'a> {
         self.open.push(state);
         while let Some(state) = self.open.pop() {
             let met = &mut self.met[state.as_usize()];
-            if *met == self.clearings {
+            if *met == self.generation {
                 continue;
             }
-            *met = self.clearings;
+            *met = self.generation;
             match self.automaton.state(state) {
                 State::ByteRange { .. } | State::Sparse(_) | State::Dense(_) => self.list.push(state),
                 State::Look { look, next } => {

@@ -4,6 +4,7 @@ mod backtrack;
 mod citext;
 mod dissect;
 mod like;
+mod nfa;
 mod parts;
 mod program;
 mod regex;
@@ -12,7 +13,6 @@ mod similar;
 #[cfg(test)]
 mod tests;
 mod translate;
-mod walk;
 
 pub(crate) use regex_functions::matches_with;
 

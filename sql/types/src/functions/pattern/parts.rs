@@ -27,7 +27,7 @@ pub(super) struct Traits {
     mixed: bool,
     pub(super) captures: bool,
     /// There are back-references inside.
-    pub(super) refers: bool,
+    pub(super) has_back_references: bool,
 }
 
 impl Traits {
@@ -39,24 +39,24 @@ impl Traits {
             preference: if one == Preference::None { two } else { one },
             mixed: self.mixed || other.mixed || differ,
             captures: self.captures || other.captures,
-            refers: self.refers || other.refers,
+            has_back_references: self.has_back_references || other.has_back_references,
         }
     }
 
     fn is_plain(self) -> bool {
-        !self.mixed && !self.captures && !self.refers
+        !self.mixed && !self.captures && !self.has_back_references
     }
 }
 
 /// How often an atom stands there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Times {
+pub(super) struct Quantifier {
     pub(super) min: u32,
     pub(super) max: Option<u32>,
     pub(super) preference: Preference,
 }
 
-impl Times {
+impl Quantifier {
     pub(super) const ONCE: Self = Self { min: 1, max: Some(1), preference: Preference::None };
 }
 
@@ -87,11 +87,11 @@ pub(super) enum Shape {
     Group(usize, Box<Part>),
     Sequence(Vec<Part>),
     /// The first that matches counts.
-    Either(Vec<Part>),
+    Alternation(Vec<Part>),
     /// At least and at most so often.
     Repeated(Box<Part>, u32, Option<u32>),
     /// What the group of this number has matched, at least and at most so often.
-    Back(usize, u32, Option<u32>),
+    BackReference(usize, u32, Option<u32>),
 }
 
 impl Part {
@@ -109,13 +109,13 @@ impl Part {
         }
         let long = Traits { preference: Preference::Long, ..Traits::default() };
         let traits = branches.iter().fold(long, |all, branch| all.with(branch.traits));
-        Self::new(if traits.is_plain() { Shape::Plain } else { Shape::Either(branches) }, traits, range)
+        Self::new(if traits.is_plain() { Shape::Plain } else { Shape::Alternation(branches) }, traits, range)
     }
 
     /// In parentheses that are no group. A quantifier then repeats them, and not the back-reference itself.
     pub(super) fn enclosed(self, range: Range<usize>) -> Self {
         match self.shape {
-            Shape::Back(..) => {
+            Shape::BackReference(..) => {
                 let traits = self.traits;
                 Self::new(Shape::Sequence(vec![self]), traits, range)
             }
@@ -130,16 +130,16 @@ impl Part {
 
     /// `\1`
     pub(super) fn back(group: usize, range: Range<usize>) -> Self {
-        let traits = Traits { refers: true, ..Traits::default() };
-        Self::new(Shape::Back(group, 1, Some(1)), traits, range)
+        let traits = Traits { has_back_references: true, ..Traits::default() };
+        Self::new(Shape::BackReference(group, 1, Some(1)), traits, range)
     }
 
     /// With its quantifier. `atom` is where the part stands without it, `whole` with it.
-    fn repeated(mut self, times: Times, atom: Range<usize>, whole: Range<usize>) -> Self {
+    fn repeated(mut self, times: Quantifier, atom: Range<usize>, whole: Range<usize>) -> Self {
         self.text.range = atom.clone();
         let traits = Traits { preference: times.preference, ..Traits::default() }.with(self.traits);
-        if let Shape::Back(group, ..) = self.shape {
-            return Self::new(Shape::Back(group, times.min, times.max), traits, whole);
+        if let Shape::BackReference(group, ..) = self.shape {
+            return Self::new(Shape::BackReference(group, times.min, times.max), traits, whole);
         }
         let inside = self.traits;
         let changes_nothing = times.preference == Preference::None
@@ -150,8 +150,8 @@ impl Part {
             return self;
         }
         let shape = match times.min {
-            _ if !inside.captures && !inside.refers => Shape::Plain,
-            min if min == 0 || inside.refers => Shape::Repeated(Box::new(self), min, times.max),
+            _ if !inside.captures && !inside.has_back_references => Shape::Plain,
+            min if min == 0 || inside.has_back_references => Shape::Repeated(Box::new(self), min, times.max),
             // Groups are those of the last repetition: the others need not be told apart.
             min => {
                 let preference = Traits { preference: traits.preference, ..Traits::default() };
@@ -179,7 +179,7 @@ impl Branch {
     }
 
     /// An atom; `inside` is what its parentheses hold.
-    pub(super) fn push(&mut self, inside: Option<Part>, times: Times, atom: Range<usize>, end: usize) {
+    pub(super) fn push(&mut self, inside: Option<Part>, times: Quantifier, atom: Range<usize>, end: usize) {
         if times.max == Some(0) {
             return;
         }

@@ -17,7 +17,7 @@ pub(super) enum Step {
     Class(Box<[(char, char)]>),
     Look(Look),
     /// Something matches from here on, or up to here; or nothing does.
-    Around {
+    Lookaround {
         behind: bool,
         negated: bool,
         /// The most bytes that it can take.
@@ -96,14 +96,14 @@ impl Compiler<'_> {
     fn parenthesis(&mut self, capture: &hir::Capture) -> Result<(), SqlError> {
         match self.pattern.parentheses[self.first + capture.index as usize - 1].1 {
             Parenthesis::Group => self.add(&capture.sub),
-            Parenthesis::Back(number) => self.back(number),
-            Parenthesis::Around { .. } if self.unconditional => Ok(()),
-            Parenthesis::Around { behind, negated } => {
+            Parenthesis::BackReference(number) => self.back(number),
+            Parenthesis::Lookaround { .. } if self.unconditional => Ok(()),
+            Parenthesis::Lookaround { behind, negated } => {
                 let mut inner = Compiler { steps: Vec::new(), ..*self };
                 inner.add(&capture.sub)?;
                 inner.steps.push(Step::Match);
                 let (inner, reach) = (Program { steps: inner.steps }, capture.sub.properties().maximum_len());
-                self.steps.push(Step::Around { behind, negated, reach, inner });
+                self.steps.push(Step::Lookaround { behind, negated, reach, inner });
                 Ok(())
             }
         }

@@ -16,7 +16,7 @@ use regex_automata::{Anchored, Input, MatchKind, Span, meta};
 use crate::error::SqlError;
 use crate::kernel::EvalContext;
 
-use super::backtrack::Irregular;
+use super::backtrack::Backtracker;
 use super::dissect::Parts;
 use super::translate::{Flags, Translated, invalid, translate};
 
@@ -48,7 +48,7 @@ pub(super) struct Regex {
 
 enum Matcher {
     Automata(Box<Automata>),
-    Trying(Box<Irregular>),
+    Backtracking(Box<Backtracker>),
 }
 
 struct Automata {
@@ -91,7 +91,7 @@ impl Regex {
         let (groups, prefers_short) = (translated.groups.len(), translated.prefers_short);
         let matcher = match translated.is_regular() {
             true => Matcher::Automata(Box::new(Automata::new(translated)?)),
-            false => Matcher::Trying(Box::new(Irregular::new(translated)?)),
+            false => Matcher::Backtracking(Box::new(Backtracker::new(translated)?)),
         };
         Ok(Self { matcher, groups, prefers_short })
     }
@@ -100,7 +100,7 @@ impl Regex {
     pub(super) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
         match &self.matcher {
             Matcher::Automata(automata) => Ok(automata.search.is_match(text)),
-            Matcher::Trying(pattern) => pattern.is_match(text),
+            Matcher::Backtracking(pattern) => pattern.is_match(text),
         }
     }
 
@@ -113,7 +113,7 @@ impl Regex {
     pub(super) fn find(&self, text: &str, from: usize) -> Result<Option<Groups>, SqlError> {
         match &self.matcher {
             Matcher::Automata(automata) => Ok(automata.find(text, from, self.prefers_short)),
-            Matcher::Trying(pattern) => pattern.find(text, from),
+            Matcher::Backtracking(pattern) => pattern.find(text, from),
         }
     }
 }

@@ -226,7 +226,7 @@ fn count(text: &str, pattern: Pattern<'_>, start: i32, letters: &str) -> Result<
 }
 
 /// Which match, and which group of it.
-struct Wanted<'a> {
+struct MatchSelector<'a> {
     start: i32,
     n: Option<i32>,
     letters: Option<&'a str>,
@@ -236,7 +236,7 @@ struct Wanted<'a> {
 fn nth_match(
     text: &str,
     pattern: Pattern<'_>,
-    wanted: &Wanted<'_>,
+    wanted: &MatchSelector<'_>,
     function: &str,
 ) -> Result<Option<regex_automata::Span>, SqlError> {
     let from = byte_offset(text, wanted.start)?;
@@ -248,11 +248,11 @@ fn nth_match(
     Ok(found.get(n - 1).and_then(|groups| groups.get(group).copied().flatten()))
 }
 
-fn substr<'a>(text: &'a str, pattern: Pattern<'_>, wanted: &Wanted<'_>) -> Result<Option<&'a str>, SqlError> {
+fn substr<'a>(text: &'a str, pattern: Pattern<'_>, wanted: &MatchSelector<'_>) -> Result<Option<&'a str>, SqlError> {
     Ok(nth_match(text, pattern, wanted, "regexp_substr")?.map(|span| &text[span.range()]))
 }
 
-fn instr(text: &str, pattern: Pattern<'_>, end: Option<i32>, wanted: &Wanted<'_>) -> Result<i32, SqlError> {
+fn instr(text: &str, pattern: Pattern<'_>, end: Option<i32>, wanted: &MatchSelector<'_>) -> Result<i32, SqlError> {
     let end = end.unwrap_or(0);
     if end != 0 && end != 1 {
         return Err(bad_parameter(format!("invalid value for parameter \"endoption\": {end}")));
@@ -293,17 +293,17 @@ functions! {
     6254 regexp_count(TEXT, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str| count(text, Pattern::new(context, pattern), 1, ""));
     6255 regexp_count(TEXT, TEXT, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32| count(text, Pattern::new(context, pattern), start, ""));
     6256 regexp_count(TEXT, TEXT, INT4, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, flags: &str| count(text, Pattern::new(context, pattern), start, flags));
-    6265 regexp_substr(TEXT, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str| substr(text, Pattern::new(context, pattern), &Wanted { start: 1, n: None, letters: None, group: None }));
-    6266 regexp_substr(TEXT, TEXT, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32| substr(text, Pattern::new(context, pattern), &Wanted { start, n: None, letters: None, group: None }));
-    6267 regexp_substr(TEXT, TEXT, INT4, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>| substr(text, Pattern::new(context, pattern), &Wanted { start, n, letters: None, group: None }));
-    6268 regexp_substr(TEXT, TEXT, INT4, INT4, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, letters: Option<&str>| substr(text, Pattern::new(context, pattern), &Wanted { start, n, letters, group: None }));
-    6269 regexp_substr(TEXT, TEXT, INT4, INT4, TEXT, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, letters: Option<&str>, group: Option<i32>| substr(text, Pattern::new(context, pattern), &Wanted { start, n, letters, group }));
-    6257 regexp_instr(TEXT, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str| instr(text, Pattern::new(context, pattern), None, &Wanted { start: 1, n: None, letters: None, group: None }));
-    6258 regexp_instr(TEXT, TEXT, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32| instr(text, Pattern::new(context, pattern), None, &Wanted { start, n: None, letters: None, group: None }));
-    6259 regexp_instr(TEXT, TEXT, INT4, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>| instr(text, Pattern::new(context, pattern), None, &Wanted { start, n, letters: None, group: None }));
-    6260 regexp_instr(TEXT, TEXT, INT4, INT4, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>| instr(text, Pattern::new(context, pattern), end, &Wanted { start, n, letters: None, group: None }));
-    6261 regexp_instr(TEXT, TEXT, INT4, INT4, INT4, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>, letters: Option<&str>| instr(text, Pattern::new(context, pattern), end, &Wanted { start, n, letters, group: None }));
-    6262 regexp_instr(TEXT, TEXT, INT4, INT4, INT4, TEXT, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>, letters: Option<&str>, group: Option<i32>| instr(text, Pattern::new(context, pattern), end, &Wanted { start, n, letters, group }));
+    6265 regexp_substr(TEXT, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str| substr(text, Pattern::new(context, pattern), &MatchSelector { start: 1, n: None, letters: None, group: None }));
+    6266 regexp_substr(TEXT, TEXT, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32| substr(text, Pattern::new(context, pattern), &MatchSelector { start, n: None, letters: None, group: None }));
+    6267 regexp_substr(TEXT, TEXT, INT4, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>| substr(text, Pattern::new(context, pattern), &MatchSelector { start, n, letters: None, group: None }));
+    6268 regexp_substr(TEXT, TEXT, INT4, INT4, TEXT) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, letters: Option<&str>| substr(text, Pattern::new(context, pattern), &MatchSelector { start, n, letters, group: None }));
+    6269 regexp_substr(TEXT, TEXT, INT4, INT4, TEXT, INT4) -> TEXT = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, letters: Option<&str>, group: Option<i32>| substr(text, Pattern::new(context, pattern), &MatchSelector { start, n, letters, group }));
+    6257 regexp_instr(TEXT, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str| instr(text, Pattern::new(context, pattern), None, &MatchSelector { start: 1, n: None, letters: None, group: None }));
+    6258 regexp_instr(TEXT, TEXT, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32| instr(text, Pattern::new(context, pattern), None, &MatchSelector { start, n: None, letters: None, group: None }));
+    6259 regexp_instr(TEXT, TEXT, INT4, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>| instr(text, Pattern::new(context, pattern), None, &MatchSelector { start, n, letters: None, group: None }));
+    6260 regexp_instr(TEXT, TEXT, INT4, INT4, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>| instr(text, Pattern::new(context, pattern), end, &MatchSelector { start, n, letters: None, group: None }));
+    6261 regexp_instr(TEXT, TEXT, INT4, INT4, INT4, TEXT) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>, letters: Option<&str>| instr(text, Pattern::new(context, pattern), end, &MatchSelector { start, n, letters, group: None }));
+    6262 regexp_instr(TEXT, TEXT, INT4, INT4, INT4, TEXT, INT4) -> INT4 = f!(context, |text: &str, pattern: &str, start: i32, n: Option<i32>, end: Option<i32>, letters: Option<&str>, group: Option<i32>| instr(text, Pattern::new(context, pattern), end, &MatchSelector { start, n, letters, group }));
     2763 regexp_matches(TEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", context, |text: &str, pattern: &str| matches(text, Pattern::new(context, pattern), ""));
     2764 regexp_matches(TEXT, TEXT, TEXT) -> TEXT_ARRAY = set!(TEXT_ARRAY "regexp_matches", context, |text: &str, pattern: &str, flags: &str| matches(text, Pattern::new(context, pattern), flags));
     2765 regexp_split_to_table(TEXT, TEXT) -> TEXT = set!(TEXT "regexp_split_to_table", context, |text: &str, pattern: &str| split(text, Pattern::new(context, pattern), "", "regexp_split_to_table"));

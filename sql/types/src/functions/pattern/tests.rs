@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::backtrack::Irregular;
+use super::backtrack::Backtracker;
 use super::regex::{Pattern, compiled};
 use super::translate::{Flags, translate};
 
@@ -18,7 +18,7 @@ fn like_by_definition(text: &[char], pattern: &[char]) -> bool {
 
 proptest! {
     #[test]
-    fn like_is_what_its_definition_says(text in "[abé]{0,8}", pattern in "[abé%_]{0,6}") {
+    fn like_agrees_with_its_definition(text in "[abé]{0,8}", pattern in "[abé%_]{0,6}") {
         let characters = |text: &str| text.chars().collect::<Vec<_>>();
         let expected = like_by_definition(&characters(&text), &characters(&pattern));
         prop_assert_eq!(super::like::like(&text, &pattern).expect("no escape in the pattern"), expected);
@@ -33,15 +33,15 @@ proptest! {
     }
 
     #[test]
-    fn what_is_translated_can_be_compiled(pattern in "[ab()\\[\\]{}*+?|^$.\\\\1-3]{0,8}") {
+    fn translated_patterns_compile(pattern in "[ab()\\[\\]{}*+?|^$.\\\\1-3]{0,8}") {
         if translate(&pattern, Flags::default()).is_ok() {
             prop_assert!(compiled(Pattern::with_ctype(&pattern, false), Flags::default()).is_ok());
         }
     }
     #[test]
-    fn trying_finds_what_the_automata_find(pattern in "(\\^|)[ab()*+?|.]{0,10}(\\$|)", text in "[ab]{0,7}") {
+    fn backtracking_agrees_with_the_automata(pattern in "(\\^|)[ab()*+?|.]{0,10}(\\$|)", text in "[ab]{0,7}") {
         if let Ok(translated) = translate(&pattern, Flags::default()) {
-            let tried = Irregular::new(translated).expect("small").find(&text, 0).expect("short texts are no work");
+            let tried = Backtracker::new(translated).expect("small").find(&text, 0).expect("short texts are no work");
             let regex = compiled(Pattern::with_ctype(&pattern, false), Flags::default()).expect("small");
             let found = regex.find(&text, 0).expect("no work");
             prop_assert_eq!(tried.map(|groups| groups[0]), found.map(|groups| groups[0]));

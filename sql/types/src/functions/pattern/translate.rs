@@ -7,7 +7,7 @@ use std::ops::Range;
 use crate::error::{SqlError, SqlState};
 
 use super::dissect::Parts;
-use super::parts::{Branch, Part, Preference, Shape, Times};
+use super::parts::{Branch, Part, Preference, Quantifier, Shape};
 
 /// Options that change what a pattern means.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -72,9 +72,9 @@ pub(super) enum Parenthesis {
     /// The next group.
     Group,
     /// `\1`: what this group has matched. The parenthesis holds a character that counts for nothing.
-    Back(usize),
+    BackReference(usize),
     /// `(?=...)`, `(?!...)`, `(?<=...)`, `(?<!...)`
-    Around { behind: bool, negated: bool },
+    Lookaround { behind: bool, negated: bool },
 }
 
 impl Translated {
@@ -284,7 +284,7 @@ impl Translation {
                 continue;
             }
             let in_parentheses = atom.inside.is_some();
-            self.greedy &= times == Times::ONCE || !in_parentheses && times.preference != Preference::Short;
+            self.greedy &= times == Quantifier::ONCE || !in_parentheses && times.preference != Preference::Short;
             branch.push(atom.inside, times, start..end, self.out.len());
         }
     }
@@ -371,7 +371,7 @@ impl Translation {
         if !negated && !self.eat('=') {
             return Err(invalid("quantifier operand invalid"));
         }
-        self.parentheses.push((self.out.len(), Parenthesis::Around { behind, negated }));
+        self.parentheses.push((self.out.len(), Parenthesis::Lookaround { behind, negated }));
         self.out.push('(');
         let outside = std::mem::replace(&mut self.looking_around, true);
         self.alternatives(depth + 1)?;
@@ -384,14 +384,14 @@ impl Translation {
     }
 
     /// The quantifier after an atom that starts at `start` of the output, if there is one.
-    fn quantifier(&mut self, start: usize, quantifiable: bool) -> Result<Times, SqlError> {
+    fn quantifier(&mut self, start: usize, quantifiable: bool) -> Result<Quantifier, SqlError> {
         let (min, max, fixed) = match self.peek() {
             Some(c @ ('*' | '+' | '?')) => {
                 self.at += 1;
                 (u32::from(c == '+'), (c == '?').then_some(1), false)
             }
             Some('{') if self.input.get(self.at + 1).is_some_and(char::is_ascii_digit) => self.bound()?,
-            _ => return Ok(Times::ONCE),
+            _ => return Ok(Quantifier::ONCE),
         };
         if !quantifiable {
             return Err(invalid("quantifier operand invalid"));
@@ -415,7 +415,7 @@ impl Translation {
             (false, true) => Preference::Short,
             (false, false) => Preference::Long,
         };
-        Ok(Times { min, max, preference })
+        Ok(Quantifier { min, max, preference })
     }
 
     /// `{m}`, `{m,}`, `{m,n}`: the least, the most, and whether it is a single number.
@@ -482,7 +482,7 @@ impl Translation {
         }
         self.at += digits.len();
         let start = self.out.len();
-        self.parentheses.push((start, Parenthesis::Back(number)));
+        self.parentheses.push((start, Parenthesis::BackReference(number)));
         self.out.push_str("(\\x{10FFFF})");
         Ok(Atom { inside: Some(Part::back(number, start..self.out.len())), quantifiable: true })
     }

@@ -14,7 +14,7 @@ use crate::kernel::EvalContext;
 type Trigram = [char; 3];
 
 /// A text's trigrams in order, each with whether it begins or ends a word.
-fn in_order(context: &EvalContext<'_>, text: &str) -> Vec<(Trigram, bool, bool)> {
+fn ordered_trigrams(context: &EvalContext<'_>, text: &str) -> Vec<(Trigram, bool, bool)> {
     let mut all = Vec::new();
     let is_in_word = |c: char| c.is_alphanumeric() && (c.is_ascii() || !context.settings.ascii_ctype);
     for word in text.split(|c| !is_in_word(c)).filter(|word| !word.is_empty()) {
@@ -27,17 +27,17 @@ fn in_order(context: &EvalContext<'_>, text: &str) -> Vec<(Trigram, bool, bool)>
 }
 
 fn set(context: &EvalContext<'_>, text: &str) -> BTreeSet<Trigram> {
-    in_order(context, text).into_iter().map(|(trigram, _, _)| trigram).collect()
+    ordered_trigrams(context, text).into_iter().map(|(trigram, _, _)| trigram).collect()
 }
 
 /// What both have of what either has.
-fn share(common: usize, left: usize, right: usize) -> f32 {
+fn jaccard(common: usize, left: usize, right: usize) -> f32 {
     common as f32 / (left + right - common) as f32
 }
 
 fn similarity(context: &EvalContext<'_>, a: &str, b: &str) -> f32 {
     let (a, b) = (set(context, a), set(context, b));
-    if a.is_empty() || b.is_empty() { 0.0 } else { share(a.intersection(&b).count(), a.len(), b.len()) }
+    if a.is_empty() || b.is_empty() { 0.0 } else { jaccard(a.intersection(&b).count(), a.len(), b.len()) }
 }
 
 /// The greatest similarity of `wanted` with any stretch of `text`; `strict`: with stretches of whole words.
@@ -46,7 +46,7 @@ fn similarity(context: &EvalContext<'_>, a: &str, b: &str) -> f32 {
 /// the stretch more alike.
 fn word_similarity(context: &EvalContext<'_>, wanted: &str, text: &str, strict: bool) -> f32 {
     let wanted = set(context, wanted);
-    let text = in_order(context, text);
+    let text = ordered_trigrams(context, text);
     // Equal trigrams of the text have one number; `is_wanted` and `last_at` go by it.
     let distinct: Vec<Trigram> = text.iter().map(|own| own.0).collect::<BTreeSet<_>>().into_iter().collect();
     let number = |own: &Trigram| distinct.binary_search(own).unwrap_or_default();
@@ -70,11 +70,11 @@ fn word_similarity(context: &EvalContext<'_>, wanted: &str, text: &str, strict: 
             inside = 1;
             to
         });
-        let mut here = share(common, wanted.len(), inside);
+        let mut here = jaccard(common, wanted.len(), inside);
         let (mut fewer_inside, mut fewer_common) = (inside, common);
         for shorter in before..=to {
             if !strict || text[shorter].1 {
-                let other = share(fewer_common, wanted.len(), fewer_inside);
+                let other = jaccard(fewer_common, wanted.len(), fewer_inside);
                 if other > here {
                     (here, inside, common, from) = (other, fewer_inside, fewer_common, Some(shorter));
                 }
@@ -106,7 +106,7 @@ fn threshold(context: &EvalContext<'_>, name: &str, default: f32) -> Result<f32,
     }
 }
 
-fn alike(context: &EvalContext<'_>, a: &str, b: &str) -> Result<bool, SqlError> {
+fn is_similar(context: &EvalContext<'_>, a: &str, b: &str) -> Result<bool, SqlError> {
     Ok(similarity(context, a, b) >= threshold(context, "similarity_threshold", 0.3)?)
 }
 
@@ -140,7 +140,7 @@ functions! {
     9230002 show_limit() -> FLOAT4 [stable] = f!(context, || threshold(context, "similarity_threshold", 0.3));
     9230003 show_trgm(TEXT) -> TEXT_ARRAY = f!(context, |text: &str| show_trigrams(context, text));
     9230004 similarity(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| similarity(context, a, b));
-    9230005 similarity_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| alike(context, a, b));
+    9230005 similarity_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| is_similar(context, a, b));
     9230006 word_similarity(TEXT, TEXT) -> FLOAT4 = f!(context, |a: &str, b: &str| word_similarity(context, a, b, false));
     9230007 word_similarity_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| has_word(context, a, b));
     9230008 word_similarity_commutator_op(TEXT, TEXT) -> BOOL [stable] = f!(context, |a: &str, b: &str| has_word(context, b, a));

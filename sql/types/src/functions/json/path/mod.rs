@@ -2,7 +2,7 @@
 //!
 //! A value of the type is the path's text as PostgreSQL writes it; it is read again for every call.
 
-pub(crate) mod moment;
+pub(crate) mod datetime;
 mod parse;
 mod run;
 mod tree;

@@ -12,7 +12,7 @@ use crate::functions::pattern;
 use crate::numeric::Numeric;
 use crate::zone::Zone;
 
-use super::moment::Moment;
+use super::datetime::DateTime;
 use super::tree::{Arithmetic, Comparison, Expr, Head, Method, Path, Predicate, Step};
 
 /// A value of the document, or one that was computed.
@@ -30,7 +30,7 @@ fn fail<T>(state: &[u8; 5], message: impl Into<String>) -> Result<T, SqlError> {
 pub(super) struct Run<'a> {
     strict: bool,
     /// Structural errors find nothing instead; so in lax mode, and below `**` in strict mode.
-    forgiving: bool,
+    ignore_structural_errors: bool,
     root: Item<'a>,
     variables: &'a Value<'a>,
     current: Item<'a>,
@@ -91,7 +91,7 @@ pub(super) fn find<'a>(
     let root = Cow::Borrowed(document);
     let run = Run {
         strict: path.strict,
-        forgiving: !path.strict,
+        ignore_structural_errors: !path.strict,
         root: root.clone(),
         variables,
         current: root,
@@ -164,19 +164,19 @@ impl<'a> Run<'a> {
         match step {
             Step::Member(name) => match member(&item, name) {
                 Member::Found(value) => go_on(value, found),
-                _ if self.forgiving => Ok(()),
+                _ if self.ignore_structural_errors => Ok(()),
                 Member::Missing => fail(b"2203A", format!("JSON object does not contain key \"{name}\"")),
                 Member::NoObject => fail(b"2203A", "jsonpath member accessor can only be applied to an object"),
             },
             Step::AnyMember => match &*item {
                 Value::Object(_) => children(&item).into_iter().flatten().try_for_each(|value| go_on(value, found)),
-                _ if self.forgiving => Ok(()),
+                _ if self.ignore_structural_errors => Ok(()),
                 _ => fail(b"2203C", "jsonpath wildcard member accessor can only be applied to an object"),
             },
             Step::AnyElement => match elements(&item) {
                 Some(elements) => elements.into_iter().try_for_each(|element| go_on(element, found)),
                 None if !self.strict => go_on(item, found),
-                None if self.forgiving => Ok(()),
+                None if self.ignore_structural_errors => Ok(()),
                 None => fail(b"22039", "jsonpath wildcard array accessor can only be applied to an array"),
             },
             Step::Elements(places) => self.elements(places, item, rest, found),
@@ -193,8 +193,8 @@ impl<'a> Run<'a> {
             }
             Step::Datetime(template) => match &*item {
                 Value::String(text) => {
-                    let moment = Moment::read(text, template.as_deref())?;
-                    go_on(Cow::Owned(Value::Moment(moment)), found)
+                    let datetime = DateTime::read(text, template.as_deref())?;
+                    go_on(Cow::Owned(Value::DateTime(datetime)), found)
                 }
                 _ => fail(b"22031", "jsonpath item method .datetime() can only be applied to a string"),
             },
@@ -215,7 +215,7 @@ impl<'a> Run<'a> {
         let all = match elements(&item) {
             Some(elements) => elements,
             None if !self.strict => vec![item],
-            None if self.forgiving => return Ok(()),
+            None if self.ignore_structural_errors => return Ok(()),
             None => return fail(b"22039", "jsonpath array accessor can only be applied to an array"),
         };
         let inner = Run { size: Some(all.len()), ..self.clone() };
@@ -223,7 +223,7 @@ impl<'a> Run<'a> {
         for (from, to) in places {
             let from = inner.position(from)?;
             let to = to.as_ref().map_or(Ok(from), |to| inner.position(to))?;
-            if !self.forgiving && (from < 0 || from > to || to > last) {
+            if !self.ignore_structural_errors && (from < 0 || from > to || to > last) {
                 return fail(b"22033", "jsonpath array subscript is out of bounds");
             }
             for at in from.max(0)..=to.min(last) {
@@ -257,7 +257,7 @@ impl<'a> Run<'a> {
         rest: &'a [Step],
         found: &mut Vec<Item<'a>>,
     ) -> Result<(), SqlError> {
-        let inner = Run { forgiving: true, ..self.clone() };
+        let inner = Run { ignore_structural_errors: true, ..self.clone() };
         if levels.0 == Some(0) {
             inner.steps(rest, item.clone(), !self.strict, found)?;
         }
@@ -364,7 +364,7 @@ impl<'a> Run<'a> {
             Method::Size => match &**item {
                 Value::Array(elements) => Numeric::integer(elements.len() as i64),
                 _ if !self.strict => Numeric::ONE,
-                _ if self.forgiving => return Ok(None),
+                _ if self.ignore_structural_errors => return Ok(None),
                 _ => return fail(b"22039", format!("jsonpath item method .{name}() can only be applied to an array")),
             },
             Method::Abs | Method::Floor | Method::Ceiling => {
@@ -538,7 +538,7 @@ fn compare(comparison: Comparison, a: &Value<'_>, b: &Value<'_>, zone: Option<&Z
             (Ok(a), Ok(b)) => a.cmp(&b),
             _ => return Ok(None),
         },
-        (Value::Moment(a), Value::Moment(b)) => match a.compare(b, zone)? {
+        (Value::DateTime(a), Value::DateTime(b)) => match a.compare(b, zone)? {
             Some(order) => order,
             None => return Ok(None),
         },

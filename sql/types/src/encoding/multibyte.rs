@@ -1,5 +1,5 @@
 //! Encodings with several bytes a character. Where a character ends is PostgreSQL's rule (`wchar.c`), and so is what counts as one.
-//! What each means comes from `encoding_rs`, and from `several.tsv` where PostgreSQL has it otherwise.
+//! What each means comes from `encoding_rs`, and from `multibyte.tsv` where PostgreSQL has it otherwise.
 
 use std::sync::OnceLock;
 
@@ -30,7 +30,7 @@ pub(super) enum Next {
 }
 
 /// One such encoding.
-pub(super) struct Several {
+pub(super) struct Multibyte {
     shape: Shape,
     library: &'static encoding_rs::Encoding,
     letters: FxHashMap<u32, char>,
@@ -50,23 +50,23 @@ static KNOWN: [(&str, Shape, &encoding_rs::Encoding); 8] = [
 ];
 
 /// The encoding of this name, made ready when it is first asked for.
-pub(super) fn named(name: &str) -> Option<&'static Several> {
-    static READY: [OnceLock<Several>; 8] = [const { OnceLock::new() }; 8];
+pub(super) fn named(name: &str) -> Option<&'static Multibyte> {
+    static READY: [OnceLock<Multibyte>; 8] = [const { OnceLock::new() }; 8];
     let at = KNOWN.iter().position(|(known, ..)| *known == name)?;
-    Some(READY[at].get_or_init(|| Several::new(KNOWN[at])))
+    Some(READY[at].get_or_init(|| Multibyte::new(KNOWN[at])))
 }
 
 pub(super) fn is_known(name: &str) -> bool {
     KNOWN.iter().any(|(known, ..)| *known == name)
 }
 
-impl Several {
+impl Multibyte {
     fn new((name, shape, library): (&str, Shape, &'static encoding_rs::Encoding)) -> Self {
         let mut new = Self { shape, library, letters: FxHashMap::default(), codes: FxHashMap::default() };
         for code in (0x80..0x100).chain(0x8000..0x1_0000).chain(0x8f_a1a1..0x8f_ffff) {
             let bytes = bytes_of(code);
             if new.next(&bytes) == Next::Character(bytes.len())
-                && let Some(letter) = new.ask(&bytes)
+                && let Some(letter) = new.library_char(&bytes)
             {
                 new.letters.insert(code, letter);
                 new.codes.entry(letter).or_insert(code);
@@ -74,7 +74,8 @@ impl Several {
         }
         // The encoding, its first and last code, the first one's letter, and what holds: `=` both ways, `<` only read, `>` only written,
         // `-` none of them.
-        for line in include_str!("several.tsv").lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('\t')) {
+        for line in include_str!("multibyte.tsv").lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('\t'))
+        {
             let mut fields = line.split('\t');
             let mut number = || fields.next().and_then(|field| u32::from_str_radix(field, 16).ok()).unwrap_or_default();
             let (first, last, start) = (number(), number(), number());
@@ -100,7 +101,7 @@ impl Several {
     }
 
     /// What the library makes of one character.
-    fn ask(&self, bytes: &[u8]) -> Option<char> {
+    fn library_char(&self, bytes: &[u8]) -> Option<char> {
         let text = self.library.decode_without_bom_handling_and_without_replacement(bytes)?;
         let mut letters = text.chars();
         letters.next().filter(|_| letters.next().is_none())
@@ -109,7 +110,7 @@ impl Several {
     /// The letter of one character.
     pub(super) fn letter(&self, bytes: &[u8]) -> Option<char> {
         if bytes.len() == 4 {
-            return self.ask(bytes);
+            return self.library_char(bytes);
         }
         let code = bytes.iter().fold(0, |code, byte| code << 8 | u32::from(*byte));
         if code < 0x80 { char::from_u32(code) } else { self.letters.get(&code).copied() }

@@ -7,11 +7,11 @@ use crate::kernel::{Body, EvalContext, Function};
 use crate::ty::TypeId;
 
 /// Added to a function's OID, gives that of the form declared here.
-const SPREAD: u32 = 9_100_000;
+const OID_OFFSET: u32 = 9_100_000;
 
 /// The form of a function that takes its repeated arguments as one array.
-pub fn spread(function: &Function) -> Option<&'static Function> {
-    super::by_oid(SPREAD + function.oid)
+pub fn variadic_form(function: &Function) -> Option<&'static Function> {
+    super::by_oid(OID_OFFSET + function.oid)
 }
 
 /// Calls the function `OID` with the array's elements. A NULL array gives NULL, and no arguments to `format`.

@@ -5,14 +5,14 @@ use crate::functions::float::overflow;
 
 /// What has been seen. Once a value was infinite or NaN, the spread is NaN.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Moments {
+pub(super) struct FloatStats {
     pub(super) count: f64,
     pub(super) sum: f64,
     /// Sum of squared differences from the mean.
     pub(super) squares: f64,
 }
 
-impl Moments {
+impl FloatStats {
     /// Takes in a value; 22003 where finite values overflow.
     pub(super) fn add(&mut self, value: f64) -> Result<(), SqlError> {
         let before = *self;

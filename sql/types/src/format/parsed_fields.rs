@@ -13,7 +13,7 @@ pub(super) enum Convention {
 
 /// Fields read; 0 is "not given", as in PostgreSQL.
 #[derive(Default)]
-pub(super) struct Given {
+pub(super) struct ParsedFields {
     pub(super) convention: Option<Convention>,
     pub(super) hour: i32,
     pub(super) afternoon: bool,
@@ -49,7 +49,7 @@ fn overflow(text: &str) -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("date/time field value out of range: \"{text}\""))
 }
 
-impl Given {
+impl ParsedFields {
     /// 22008 where the fields contradict the calendar or the clock.
     pub(super) fn resolve(mut self, text: &str) -> Result<(Civil, Clock, Option<Offset>), SqlError> {
         let clock = self.clock(text)?;

@@ -8,7 +8,7 @@ use std::fmt;
 use crate::datetime::{Offset, SECOND};
 use crate::error::{SqlError, SqlState};
 use crate::format::datetime_input::{Standard, standard};
-use crate::kernel::{EvalContext, EvalSettings, Nameless};
+use crate::kernel::{EvalContext, EvalSettings, NoCatalogHost};
 use crate::ty::TypeId;
 use crate::zone::Zone;
 use crate::{Datum, io};
@@ -40,7 +40,7 @@ const DAY: i64 = 86_400 * SECOND;
 
 /// A value of one of the five types.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct DateTime {
     pub(crate) ty: TypeId,
     /// Days since 2000, where there is a date.
     days: i32,
@@ -50,7 +50,7 @@ pub(crate) struct Moment {
     offset: Offset,
 }
 
-impl Moment {
+impl DateTime {
     pub(super) fn read(text: &str, template: Option<&str>) -> Result<Self, SqlError> {
         if let Some(template) = template {
             return Self::by(text, template);
@@ -145,9 +145,9 @@ fn short(ty: TypeId) -> &'static str {
 }
 
 /// As XML Schema writes it.
-impl fmt::Display for Moment {
+impl fmt::Display for DateTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let context = EvalContext { settings: &EvalSettings::default(), host: &Nameless };
+        let context = EvalContext { settings: &EvalSettings::default(), host: &NoCatalogHost };
         let show = |ty: TypeId, datum: Datum| io::output_string(&context, ty, &datum);
         if self.is_dated() {
             f.write_str(&show(TypeId::DATE, Datum::Date(self.days)))?;

@@ -8,10 +8,10 @@ use crate::datetime::{is_infinite, is_infinite_date, zone_argument_at};
 use crate::datum::Interval;
 use crate::error::{SqlError, SqlState};
 use crate::functions::args::{Date, Time, Timestamptz};
+use crate::functions::datetime::overlaps::overlaps;
 use crate::functions::declare::{f, functions};
-use crate::functions::moment::overlaps::overlaps;
 use crate::kernel::EvalContext;
-use crate::packed::clock::TimeTz;
+use crate::packed::timetz::TimeTz;
 
 /// The time of day of an instant, where the session is.
 fn of_instant(context: &EvalContext<'_>, at: Timestamptz) -> Option<TimeTz> {

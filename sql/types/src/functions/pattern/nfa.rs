@@ -9,9 +9,9 @@ use super::program::{Program, Step, too_complex};
 
 /// Steps that a search has left.
 #[derive(Debug)]
-pub(super) struct Work(pub(super) usize);
+pub(super) struct StepBudget(pub(super) usize);
 
-impl Work {
+impl StepBudget {
     /// 2201B where they have run out.
     pub(super) fn spend(&mut self, steps: usize) -> Result<(), SqlError> {
         self.0 = self.0.checked_sub(steps).ok_or_else(too_complex)?;
@@ -28,7 +28,7 @@ enum Begin {
 
 impl Program {
     /// The ends of all matches that begin where the span does, in order.
-    pub(super) fn ends(&self, text: &str, span: Span, work: &mut Work) -> Result<Vec<usize>, SqlError> {
+    pub(super) fn ends(&self, text: &str, span: Span, work: &mut StepBudget) -> Result<Vec<usize>, SqlError> {
         let mut ends = Vec::new();
         self.walk(text, span, Begin::Here, work, |end| {
             ends.push(end);
@@ -38,7 +38,7 @@ impl Program {
     }
 
     /// The nearest end of a match that begins at `from` or behind it.
-    pub(super) fn first_end(&self, text: &str, from: usize, work: &mut Work) -> Result<Option<usize>, SqlError> {
+    pub(super) fn first_end(&self, text: &str, from: usize, work: &mut StepBudget) -> Result<Option<usize>, SqlError> {
         let mut first = None;
         self.walk(text, Span { start: from, end: text.len() }, Begin::Anywhere, work, |end| {
             first = Some(end);
@@ -53,10 +53,10 @@ impl Program {
         text: &str,
         span: Span,
         begin: Begin,
-        work: &mut Work,
+        work: &mut StepBudget,
         mut visit: impl FnMut(usize) -> bool,
     ) -> Result<(), SqlError> {
-        let (mut now, mut then) = (Ways::new(self, text), Ways::new(self, text));
+        let (mut now, mut then) = (StateSet::new(self, text), StateSet::new(self, text));
         work.spend(self.steps.len() / 8)?;
         now.add(0, span.start, work)?;
         let mut at = span.start;
@@ -86,7 +86,7 @@ impl Program {
     }
 
     /// Does it match from here on, or from somewhere up to here?
-    fn is_around(&self, text: &str, at: usize, behind: Option<usize>, work: &mut Work) -> Result<bool, SqlError> {
+    fn is_around(&self, text: &str, at: usize, behind: Option<usize>, work: &mut StepBudget) -> Result<bool, SqlError> {
         let mut found = false;
         match behind {
             None => self.walk(text, Span { start: at, end: text.len() }, Begin::Here, work, |_| {
@@ -106,35 +106,35 @@ impl Program {
 }
 
 /// The steps that a walk has come to at one place.
-struct Ways<'a> {
+struct StateSet<'a> {
     program: &'a Program,
     text: &'a str,
     /// Those that wait for a character.
     open: Vec<usize>,
     /// For each step the number of the last clearing after which it was met.
     met: Vec<u32>,
-    clearings: u32,
+    generation: u32,
     matches: bool,
     ahead: Vec<usize>,
 }
 
-impl<'a> Ways<'a> {
+impl<'a> StateSet<'a> {
     fn new(program: &'a Program, text: &'a str) -> Self {
         let met = vec![0; program.steps.len()];
-        Self { program, text, open: Vec::new(), met, clearings: 1, matches: false, ahead: Vec::new() }
+        Self { program, text, open: Vec::new(), met, generation: 1, matches: false, ahead: Vec::new() }
     }
 
     fn clear(&mut self) {
         self.open.clear();
-        self.clearings += 1;
+        self.generation += 1;
         self.matches = false;
     }
 
     /// A step, and those that it leads to without a character.
-    fn add(&mut self, step: usize, at: usize, work: &mut Work) -> Result<(), SqlError> {
+    fn add(&mut self, step: usize, at: usize, work: &mut StepBudget) -> Result<(), SqlError> {
         self.ahead.push(step);
         while let Some(step) = self.ahead.pop() {
-            if std::mem::replace(&mut self.met[step], self.clearings) == self.clearings {
+            if std::mem::replace(&mut self.met[step], self.generation) == self.generation {
                 continue;
             }
             match &self.program.steps[step] {
@@ -144,7 +144,7 @@ impl<'a> Ways<'a> {
                         self.ahead.push(step + 1);
                     }
                 }
-                Step::Around { behind, negated, reach, inner } => {
+                Step::Lookaround { behind, negated, reach, inner } => {
                     let behind = behind.then_some(reach.unwrap_or(usize::MAX));
                     if inner.is_around(self.text, at, behind, work)? != *negated {
                         self.ahead.push(step + 1);
