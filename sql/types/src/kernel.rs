@@ -258,7 +258,7 @@ pub trait Host {
     }
     /// The value, already of the base type, if the rules of this domain (or of the domain of an array's elements) allow it.
     fn check_domain(&self, domain: TypeId, _value: Datum, _context: &EvalContext<'_>) -> Result<Datum, SqlError> {
-        Err(SqlError::internal(format!("no catalog to look up domain {} in", domain.0)))
+        Err(SqlError::internal(format!("cannot look up domain {} without a catalog", domain.0)))
     }
     /// Rows of a relation of pg_catalog that shows the session (`pg_settings`). There are none without a session.
     fn session_rows(&self, _relation: &str) -> Vec<Vec<Datum>> {
@@ -280,7 +280,7 @@ impl Host for NoCatalogHost {
     }
 
     fn reg_in(&self, _: TypeId, name: &str) -> Result<u32, SqlError> {
-        Err(SqlError::unsupported(format_args!("the name \"{name}\" here")))
+        Err(SqlError::unsupported(format_args!("looking up the name \"{name}\" without a catalog")))
     }
 
     fn clock(&self) -> i64 {

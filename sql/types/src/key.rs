@@ -42,7 +42,7 @@ impl KeyColumn {
                 out.put_null(self.order);
                 return Ok(());
             }
-            (Datum::Null, false) => return Err(SqlError::internal("NULL in a key column that is not nullable")),
+            (Datum::Null, false) => return Err(SqlError::internal("null value in non-nullable key column")),
             (_, true) => out.put_present(self.order),
             (_, false) => {}
         }
@@ -120,7 +120,7 @@ pub fn encode_key(datum: &Datum, ty: TypeId, order: KeyOrder, out: &mut KeyWrite
         Datum::Ranges(ranges) => return encode_ranges(ranges, order, out),
         Datum::Enum(_, rank) => out.put_i64(*rank, order),
         Datum::Array(value) if is_indexable(ty) => return array::encode(value, order, out),
-        Datum::Null => return Err(SqlError::internal("NULL in a key column that is not nullable")),
+        Datum::Null => return Err(SqlError::internal("null value in non-nullable key column")),
         Datum::Text(_) | Datum::Array(_) | Datum::Record(_) | Datum::Packed(..) => {
             return Err(SqlError::unsupported(format_args!("an index on type {}", ty.sql_name())));
         }
@@ -141,7 +141,7 @@ pub fn decode_key(ty: TypeId, order: KeyOrder, from: &mut KeyReader<'_>) -> Resu
             let bytes = from.take_bytes(order).map_err(corrupted)?;
             return match crate::packed::is_valid(ty, &bytes) {
                 true => Ok(Datum::Packed(ty, bytes.into())),
-                false => Err(damaged(format!("the key holds no {}", ty.sql_name()))),
+                false => Err(damaged(format!("index key contains an invalid {} value", ty.sql_name()))),
             };
         }
         _ if ty.subtype().is_some() => return decode_ranges(ty, order, from),
@@ -161,7 +161,7 @@ pub fn decode_key(ty: TypeId, order: KeyOrder, from: &mut KeyReader<'_>) -> Resu
         }
         TypeId::TEXT | TypeId::VARCHAR | TypeId::BPCHAR | TypeId::NAME | TypeId::CHAR | TypeId::CITEXT => {
             let text = String::from_utf8(from.take_bytes(order).map_err(corrupted)?);
-            return text.map(Datum::text).map_err(|_| damaged("the key holds text that is not UTF-8"));
+            return text.map(Datum::text).map_err(|_| damaged("index key contains invalid UTF-8"));
         }
         TypeId::JSONB => return json::decode(order, from),
         TypeId::BYTEA => from.take_bytes(order).map(|bytes| Datum::Bytea(bytes.into())),
@@ -242,7 +242,7 @@ fn decode_interval(order: KeyOrder, from: &mut KeyReader<'_>) -> Result<Datum, S
     };
     let whole = within_i32(days);
     let micros = i128::from(days - i64::from(whole)) * DAY + i128::from(micros);
-    let micros = i64::try_from(micros).map_err(|_| damaged("the key holds an interval out of range"))?;
+    let micros = i64::try_from(micros).map_err(|_| damaged("index key contains an out-of-range interval"))?;
     Ok(Datum::Interval(Interval { months, days: whole, micros }))
 }
 
@@ -280,7 +280,7 @@ impl TryFrom<LongDecimal> for Numeric {
 
     /// XX001 for what no numeric holds.
     fn try_from(long: LongDecimal) -> Result<Self, SqlError> {
-        Numeric::from_long(&long).ok_or_else(|| damaged("the key holds a numeric out of range"))
+        Numeric::from_long(&long).ok_or_else(|| damaged("index key contains an out-of-range numeric"))
     }
 }
 

@@ -102,7 +102,7 @@ impl Call {
 
 /// What a host answers that has taken a call away.
 pub fn offloaded() -> SqlError {
-    SqlError::new(OFFLOADED, "a call was taken away from its statement")
+    SqlError::new(OFFLOADED, "function call was offloaded to a worker thread")
 }
 
 /// Is it [`offloaded`]?
@@ -122,7 +122,7 @@ pub fn set_low_memory(short: bool) {
 pub fn check_low_memory() -> Result<(), SqlError> {
     match LOW_MEMORY.load(Ordering::Relaxed) {
         true => Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-            .detail("The server has almost reached the limit that the system sets it.")),
+            .detail("The server is close to its operating system memory limit.")),
         false => Ok(()),
     }
 }

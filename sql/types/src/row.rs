@@ -32,7 +32,7 @@ use crate::error::{SqlError, SqlState};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RowError {
     /// The bytes end before the column.
-    #[error("row ends early: column {column} lies outside its {length} bytes")]
+    #[error("row is truncated: column {column} extends past its {length} bytes")]
     Truncated {
         /// Column number from 0.
         column: usize,
@@ -40,7 +40,7 @@ pub enum RowError {
         length: usize,
     },
     /// The row claims more columns than its table has.
-    #[error("row has {found} columns, its table {known}")]
+    #[error("row has {found} columns, but its table has {known}")]
     ColumnCount {
         /// Columns that the row claims.
         found: usize,
@@ -48,13 +48,13 @@ pub enum RowError {
         known: usize,
     },
     /// The column's bytes are no value of its type.
-    #[error("column {column} holds malformed bytes")]
+    #[error("column {column} contains malformed data")]
     Malformed {
         /// Column number from 0.
         column: usize,
     },
     /// A value of another type than the column's, or as many values as the table does not have.
-    #[error("column {column} was given a value of another type")]
+    #[error("value for column {column} has the wrong type")]
     WrongType {
         /// Column number from 0.
         column: usize,

@@ -54,7 +54,7 @@ impl Accumulator for Json {
                 body.push_str(" : ");
                 write_value(body, context, second, value, false)
             }
-            _ => Err(SqlError::internal("a JSON aggregate lacks arguments")),
+            _ => Err(SqlError::internal("JSON aggregate called with too few arguments")),
         }
     }
 

@@ -40,7 +40,7 @@ impl Percentile {
 impl Accumulator for Percentile {
     fn update(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> Result<(), SqlError> {
         let [fraction, value] = args else {
-            return Err(SqlError::internal("a percentile takes a fraction and a value"));
+            return Err(SqlError::internal("invalid arguments to percentile aggregate"));
         };
         if self.values.is_empty() {
             self.fraction = fraction.clone();
@@ -50,7 +50,7 @@ impl Accumulator for Percentile {
     }
 
     fn merge(&mut self, _: Self) -> Result<(), SqlError> {
-        Err(SqlError::internal("an ordered-set aggregate cannot be computed in parts"))
+        Err(SqlError::internal("cannot merge states of an ordered-set aggregate"))
     }
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
@@ -93,7 +93,7 @@ fn continuous(values: &[Datum], fraction: f64) -> Result<Datum, SqlError> {
     match (&values[low], &values[high]) {
         (Datum::Float8(low), Datum::Float8(high)) => Ok(Datum::Float8(low + share * (high - low))),
         (Datum::Interval(low), Datum::Interval(high)) => interpolate(*low, *high, share).map(Datum::Interval),
-        _ => Err(SqlError::internal("percentile_cont takes float8 or interval")),
+        _ => Err(SqlError::internal("unexpected input type for percentile_cont")),
     }
 }
 
@@ -134,7 +134,7 @@ impl Accumulator for Mode {
     }
 
     fn merge(&mut self, _: Self) -> Result<(), SqlError> {
-        Err(SqlError::internal("an ordered-set aggregate cannot be computed in parts"))
+        Err(SqlError::internal("cannot merge states of an ordered-set aggregate"))
     }
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {

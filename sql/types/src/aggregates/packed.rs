@@ -52,7 +52,7 @@ impl Accumulator for Fold {
 }
 
 fn mixed() -> SqlError {
-    SqlError::internal("values of different types in one aggregate")
+    SqlError::internal("aggregate received values of different types")
 }
 
 fn sum(a: &Datum, b: &Datum) -> Result<Datum, SqlError> {

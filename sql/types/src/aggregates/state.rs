@@ -39,7 +39,7 @@ impl<A: Accumulator> AggregateState for State<A> {
     fn merge(&mut self, _: &EvalContext<'_>, other: Box<dyn AggregateState>) -> Result<(), SqlError> {
         match other.into_any().downcast::<Self>() {
             Ok(other) => self.0.merge(other.0),
-            Err(_) => Err(SqlError::internal("merged states of different aggregates")),
+            Err(_) => Err(SqlError::internal("cannot merge states of different aggregates")),
         }
     }
 

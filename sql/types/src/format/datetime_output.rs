@@ -200,13 +200,14 @@ impl FieldValues {
             DateKey::Second => number(self.second, 2, out),
             DateKey::Fraction(digits) => {
                 let unit = 10_i64.pow(6 - digits);
-                write!(out, "{:0width$}", self.micros / unit, width = digits as usize).expect("memory");
+                write!(out, "{:0width$}", self.micros / unit, width = digits as usize)
+                    .expect("writing to memory cannot fail");
             }
-            DateKey::Millisecond => write!(out, "{:03}", self.micros / 1000).expect("memory"),
-            DateKey::Microsecond => write!(out, "{:06}", self.micros).expect("memory"),
+            DateKey::Millisecond => write!(out, "{:03}", self.micros / 1000).expect("writing to memory cannot fail"),
+            DateKey::Microsecond => write!(out, "{:06}", self.micros).expect("writing to memory cannot fail"),
             DateKey::SecondOfDay => {
                 let seconds = self.hour * 3600 + self.minute * 60 + self.second;
-                write!(out, "{seconds}").expect("memory");
+                write!(out, "{seconds}").expect("writing to memory cannot fail");
             }
             DateKey::Zone(case) => {
                 self.date()?;
@@ -214,18 +215,20 @@ impl FieldValues {
             }
             DateKey::ZoneHour => {
                 self.date()?;
-                write!(out, "{}{:02}", self.offset_sign(), self.offset.abs() / 3600).expect("memory");
+                write!(out, "{}{:02}", self.offset_sign(), self.offset.abs() / 3600)
+                    .expect("writing to memory cannot fail");
             }
             DateKey::ZoneMinute => {
                 self.date()?;
-                write!(out, "{:02}", self.offset.abs() / 60 % 60).expect("memory");
+                write!(out, "{:02}", self.offset.abs() / 60 % 60).expect("writing to memory cannot fail");
             }
             DateKey::Offset => {
                 self.date()?;
                 let width = if fill { 0 } else { 2 };
-                write!(out, "{}{:0width$}", self.offset_sign(), self.offset.abs() / 3600).expect("memory");
+                write!(out, "{}{:0width$}", self.offset_sign(), self.offset.abs() / 3600)
+                    .expect("writing to memory cannot fail");
                 if self.offset % 3600 != 0 {
-                    write!(out, ":{:02}", self.offset.abs() / 60 % 60).expect("memory");
+                    write!(out, ":{:02}", self.offset.abs() / 60 % 60).expect("writing to memory cannot fail");
                 }
             }
             DateKey::MonthName(case) => {
@@ -251,14 +254,18 @@ impl FieldValues {
                 number(i64::from(days) - iso_week_start(iso_week(days).0, 1) + 1, 3, out);
             }
             DateKey::Day => signed(self.day, 2, out),
-            DateKey::Weekday => write!(out, "{}", day_of_week(self.date()?) + 1).expect("memory"),
-            DateKey::IsoWeekday => write!(out, "{}", iso_day_of_week(self.date()?)).expect("memory"),
+            DateKey::Weekday => {
+                write!(out, "{}", day_of_week(self.date()?) + 1).expect("writing to memory cannot fail")
+            }
+            DateKey::IsoWeekday => {
+                write!(out, "{}", iso_day_of_week(self.date()?)).expect("writing to memory cannot fail")
+            }
             DateKey::Week => number((self.day_of_year - 1) / 7 + 1, 2, out),
             DateKey::IsoWeek => number(iso_week(self.date()?).1.into(), 2, out),
-            DateKey::WeekOfMonth => write!(out, "{}", (self.day - 1) / 7 + 1).expect("memory"),
+            DateKey::WeekOfMonth => write!(out, "{}", (self.day - 1) / 7 + 1).expect("writing to memory cannot fail"),
             DateKey::Quarter => {
                 if self.month != 0 {
-                    write!(out, "{}", (self.month - 1) / 3 + 1).expect("memory");
+                    write!(out, "{}", (self.month - 1) / 3 + 1).expect("writing to memory cannot fail");
                 }
             }
             DateKey::Century => {
@@ -286,7 +293,7 @@ impl FieldValues {
             }
             DateKey::Julian => {
                 let days = i64::from(self.days_or_parts());
-                write!(out, "{}", days + i64::from(JULIAN_2000)).expect("memory");
+                write!(out, "{}", days + i64::from(JULIAN_2000)).expect("writing to memory cannot fail");
             }
             DateKey::Fixed => {}
         }
@@ -304,14 +311,14 @@ impl FieldValues {
 
     fn print_year(&self, year: i64, digits: u32, fill: bool, out: &mut String) {
         match digits {
-            5 => write!(out, "{},{:03}", year / 1000, year % 1000).expect("memory"),
+            5 => write!(out, "{},{:03}", year / 1000, year % 1000).expect("writing to memory cannot fail"),
             4 => {
                 let width = if fill { 0 } else { 4 + usize::from(year < 0) };
-                write!(out, "{year:0width$}").expect("memory");
+                write!(out, "{year:0width$}").expect("writing to memory cannot fail");
             }
             _ => {
                 let width = if fill { 0 } else { digits as usize + usize::from(year < 0) };
-                write!(out, "{:0width$}", year % 10_i64.pow(digits)).expect("memory");
+                write!(out, "{:0width$}", year % 10_i64.pow(digits)).expect("writing to memory cannot fail");
             }
         }
     }

@@ -23,6 +23,8 @@ pub fn call(
         Body::Scalar(kernel) => kernel(context, args),
         Body::Typed(kernel) => kernel(context, types, args),
         Body::Host => context.host.call(function, context, args),
-        Body::Set(..) | Body::Window => Err(SqlError::internal(format!("{function:?} has no single value"))),
+        Body::Set(..) | Body::Window => {
+            Err(SqlError::internal(format!("cannot call {function:?} as a scalar function")))
+        }
     }
 }

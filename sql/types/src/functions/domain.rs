@@ -23,6 +23,6 @@ pub static CHECKED: Function = Function {
 fn checked(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     match args {
         [value, Datum::Oid(domain)] => context.host.check_domain(crate::TypeId(*domain), value.clone(), context),
-        _ => Err(SqlError::internal("a domain's check takes a value and the domain")),
+        _ => Err(SqlError::internal("invalid arguments to domain_check")),
     }
 }

@@ -30,7 +30,7 @@ fn with_labels<T>(
 ) -> Result<T, SqlError> {
     let ty = enum_of(types)?;
     let found = lookup(context, ty)?;
-    let labels = found.labels().ok_or_else(|| SqlError::internal("an enum has labels"))?;
+    let labels = found.labels().ok_or_else(|| SqlError::internal("type is not an enum"))?;
     Ok(read(ty, labels))
 }
 

@@ -119,7 +119,7 @@ fn size_bytes(text: &str) -> Result<i64, SqlError> {
 
 /// Does this row belong to the sample? With a seed the row itself decides, without one chance does.
 fn is_sampled(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
-    let [percent, seed, row] = args else { return Err(SqlError::internal("a sample has three arguments")) };
+    let [percent, seed, row] = args else { return Err(SqlError::internal("invalid arguments to cairn_sampled")) };
     let percent = match percent {
         Datum::Float4(percent) if (0.0..=100.0).contains(percent) => f64::from(*percent),
         Datum::Null => {
@@ -141,7 +141,7 @@ fn is_sampled(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlErr
             crate::compare::hash_datum(TypeId::RECORD, row, &mut hasher);
             std::hash::Hasher::finish(&hasher).wrapping_mul(0x9E37_79B9_7F4A_7C15)
         }
-        _ => return Err(SqlError::internal("a seed is a number")),
+        _ => return Err(SqlError::internal("TABLESAMPLE seed is not of type double precision")),
     };
     // 53 bits are what a double holds.
     Ok(Datum::Bool((random >> 11) as f64 / (1_u64 << 53) as f64 * 100.0 < percent))
@@ -155,9 +155,9 @@ fn increment_depth(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlErro
                 let fields = std::iter::once(Datum::Int4(depth + 1)).chain(rest.iter().cloned());
                 Ok(Datum::record(next.types.clone(), fields.collect()))
             }
-            _ => Err(SqlError::internal("a row without depth")),
+            _ => Err(SqlError::internal("search record has no depth field")),
         },
-        _ => Err(SqlError::internal("depths are those of rows")),
+        _ => Err(SqlError::internal("invalid arguments to cairn_one_deeper")),
     }
 }
 

@@ -46,8 +46,8 @@ fn field(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     match args {
         [Datum::Record(fields), Datum::Int4(at)] => {
             let field = usize::try_from(*at).ok().and_then(|at| fields.get(at));
-            field.cloned().ok_or_else(|| SqlError::internal("a record without this field"))
+            field.cloned().ok_or_else(|| SqlError::internal("record field number is out of range"))
         }
-        _ => Err(SqlError::internal("a field is taken of a record")),
+        _ => Err(SqlError::internal("invalid arguments to record_field")),
     }
 }

@@ -75,14 +75,17 @@ static NUMBERS: LazyLock<Mutex<Numbers>> = LazyLock::new(Mutex::default);
 
 impl Numbers {
     fn number(&mut self, table: u32, values: &[Datum]) -> Result<u64, SqlError> {
-        let bytes = record_bytes(values).ok_or_else(|| SqlError::unsupported("the ctid of a row with such a key"))?;
+        let bytes = record_bytes(values).ok_or_else(|| SqlError::unsupported("ctid for a key of this type"))?;
         let key = (table, Arc::from(bytes));
         if let Some(number) = self.numbers.get(&key) {
             return Ok(*number);
         }
         while self.keys.len() >= NUMBERED_MAX {
             if self.keys.front().is_some_and(|(_, _, since)| since.elapsed() < MIN_LIFETIME) {
-                return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "too many rows were asked for their ctid")
+                return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "too many ctid values in use")
+                    .detail(
+                        "Each requested ctid of a row without a small integer key is retained for at least one hour.",
+                    )
                     .hint("Use the primary key of the table instead."));
             }
             if let Some((key, ..)) = self.keys.pop_front() {
@@ -167,7 +170,8 @@ fn version(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         // The other side of an outer join, or a row of NULLs.
         return Ok(Datum::Null);
     }
-    let bytes = record_bytes(args).ok_or_else(|| SqlError::unsupported("the xmin of a row with such values"))?;
+    let bytes =
+        record_bytes(args).ok_or_else(|| SqlError::unsupported("xmin for a row with columns of these types"))?;
     let hash = bytes.iter().fold(START, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(PRIME));
     Ok(Datum::Oid(((hash >> 32) as u32 ^ hash as u32).max(FIRST)))
 }

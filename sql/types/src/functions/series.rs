@@ -17,7 +17,7 @@ pub(crate) fn collect<T>(members: impl IntoIterator<Item = Result<T, SqlError>>)
     let mut rows = Vec::new();
     for member in members {
         if rows.len() == ROWS_MAX {
-            let message = format!("a series has more than {ROWS_MAX} rows");
+            let message = format!("series size exceeds the maximum allowed ({ROWS_MAX})");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         rows.push(member?);

@@ -20,7 +20,7 @@ fn with_elements<const OID: u32>(
     types: &[TypeId],
     args: &[Datum],
 ) -> Result<Datum, SqlError> {
-    let function = super::by_oid(OID).ok_or_else(|| SqlError::internal("a function that is not there"))?;
+    let function = super::by_oid(OID).ok_or_else(|| SqlError::internal("cache lookup failed for variadic function"))?;
     let fixed = function.args.len() - 1;
     let mut types = types.to_vec();
     if types.get(fixed).and_then(|ty| ty.element()).is_none() {
@@ -39,7 +39,7 @@ fn with_elements<const OID: u32>(
     match function.body {
         Body::Scalar(kernel) => kernel(context, &values),
         Body::Typed(kernel) => kernel(context, &types, &values),
-        _ => Err(SqlError::internal("only kernels take any number of arguments")),
+        _ => Err(SqlError::internal("variadic function has no scalar kernel")),
     }
 }
 

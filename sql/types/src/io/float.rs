@@ -240,7 +240,8 @@ impl Scientific {
                 out.extend_from_slice(rest);
             }
             let sign = if exponent < 0 { '-' } else { '+' };
-            std::io::Write::write_fmt(out, format_args!("e{sign}{:02}", exponent.unsigned_abs())).expect("memory");
+            std::io::Write::write_fmt(out, format_args!("e{sign}{:02}", exponent.unsigned_abs()))
+                .expect("writing to memory cannot fail");
         } else if exponent < 0 {
             out.extend_from_slice(b"0.");
             out.resize(out.len() + exponent.unsigned_abs() as usize - 1, b'0');

@@ -21,7 +21,7 @@ pub fn check(text: &str) -> Result<(), SqlError> {
 
 fn invalid(error: &serde_json::Error, text: &str) -> SqlError {
     if error.to_string().starts_with("recursion limit") {
-        return SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "JSON nests too deeply");
+        return SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "JSON value is nested too deeply");
     }
     let (detail, context) = super::json_error::describe(text);
     SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type json")

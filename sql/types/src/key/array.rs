@@ -38,7 +38,7 @@ pub(super) fn decode(element: TypeId, order: KeyOrder, from: &mut KeyReader<'_>)
     }
     let count = from.take_i32(order).map_err(corrupted)?;
     if !(0..=DIMENSIONS_MAX).contains(&count) {
-        return Err(damaged("the key holds an array of too many dimensions"));
+        return Err(damaged("index key contains an array with too many dimensions"));
     }
     let mut dimensions = Vec::new();
     for _ in 0..count {
@@ -47,7 +47,7 @@ pub(super) fn decode(element: TypeId, order: KeyOrder, from: &mut KeyReader<'_>)
     }
     let held = dimensions.iter().try_fold(1usize, |all, (length, _)| all.checked_mul(usize::try_from(*length).ok()?));
     if held.filter(|_| count > 0).unwrap_or(0) != elements.len() {
-        return Err(damaged("the key holds an array of another size than it says"));
+        return Err(damaged("index key contains an array that does not match its dimensions"));
     }
     Ok(Array { element, dimensions, elements })
 }

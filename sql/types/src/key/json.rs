@@ -32,7 +32,7 @@ pub(super) fn decode(order: KeyOrder, from: &mut KeyReader<'_>) -> Result<Datum,
 }
 
 fn invalid_key() -> SqlError {
-    damaged("the key holds no jsonb")
+    damaged("index key contains an invalid jsonb value")
 }
 
 fn value(from: &mut KeyReader<'_>, depth: usize, out: &mut Vec<u8>) -> Result<(), SqlError> {

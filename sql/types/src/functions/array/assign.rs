@@ -48,7 +48,9 @@ fn target(types: &[TypeId], array: &Datum) -> Array {
 
 /// `wanted` says which subscripts count; the others may be NULL.
 fn subscripts(list: &Datum, wanted: impl Fn(usize) -> bool) -> Result<Vec<i32>, SqlError> {
-    let Datum::Array(list) = list else { return Err(SqlError::internal("subscripts are an array")) };
+    let Datum::Array(list) = list else {
+        return Err(SqlError::internal("array subscripts must be passed as an array"));
+    };
     if list.elements.len() > DIMENSIONS_MAX {
         let message = format!(
             "number of array dimensions ({}) exceeds the maximum allowed ({DIMENSIONS_MAX})",
@@ -109,7 +111,7 @@ fn reach(context: &EvalContext<'_>, array: &mut Array, first: i64, last: i64) ->
 }
 
 fn set_element(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
-    let [array, at, value] = args else { return Err(SqlError::internal("three arguments")) };
+    let [array, at, value] = args else { return Err(SqlError::internal("invalid arguments to array_set_element")) };
     let at = subscripts(at, |_| true)?;
     let mut array = target(types, array);
     if array.dimensions.is_empty() {
@@ -138,7 +140,7 @@ fn set_element(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> R
 
 fn set_slice(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let [array, lower, upper, Datum::Int4(given), values] = args else {
-        return Err(SqlError::internal("five arguments"));
+        return Err(SqlError::internal("invalid arguments to array_set_slice"));
     };
     let has_lower = |at: usize| given >> (2 * at) & 1 == 1;
     let has_upper = |at: usize| given >> (2 * at + 1) & 1 == 1;

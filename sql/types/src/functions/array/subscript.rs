@@ -25,12 +25,12 @@ pub fn subscript<'a, E: 'a>(
     let value = |expr: &E| match eval(expr)? {
         Datum::Int4(value) => Ok(Some(value)),
         Datum::Null => Ok(None),
-        other => Err(SqlError::internal(format!("a subscript {other:?}"))),
+        other => Err(SqlError::internal(format!("unexpected array subscript: {other:?}"))),
     };
     if !subscripts.clone().any(|subscript| matches!(subscript, Subscript::Slice(..))) {
         let indexes = subscripts.map(|subscript| match subscript {
             Subscript::Index(index) => value(index),
-            Subscript::Slice(..) => Err(SqlError::internal("a slice among indexes")),
+            Subscript::Slice(..) => Err(SqlError::internal("unexpected slice in array element subscripts")),
         });
         let indexes = indexes.collect::<Result<Option<Vec<i32>>, SqlError>>()?;
         return Ok(indexes.map_or(Datum::Null, |indexes| element_at(array, &indexes)));

@@ -12,7 +12,7 @@ use crate::ty::TypeId;
 
 /// Column by column, element by element; NULLs are equal and last.
 fn order(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Ordering, SqlError> {
-    let [a, b] = args else { return Err(SqlError::internal("two values are compared")) };
+    let [a, b] = args else { return Err(SqlError::internal("comparison requires exactly two arguments")) };
     let ty = |at: usize| types.get(at).copied().unwrap_or(TypeId::RECORD);
     try_compare(context, [ty(0), ty(1)], a, b)
 }

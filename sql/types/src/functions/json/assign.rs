@@ -31,7 +31,7 @@ pub static SET_PART: Function = Function {
 
 fn set_part(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     let [target, Datum::Array(path), value, Datum::Bool(array)] = args else {
-        return Err(SqlError::internal("a jsonb value, a path, a value and a hint"));
+        return Err(SqlError::internal("invalid arguments to jsonb_set_part"));
     };
     let step = |step: &'_ Datum| match step {
         Datum::Text(step) => Ok(step.clone()),

@@ -35,7 +35,7 @@ pub(crate) fn write_value(
         (_, Datum::Array(array)) => write_array(out, context, array, array_lines)?,
         (_, Datum::Record(fields)) if ty.is_user_defined() => write_composite(out, context, ty, fields)?,
         // Nobody knows the names of its fields.
-        (_, Datum::Record(_)) => return Err(SqlError::unsupported("a row inside a function that builds JSON")),
+        (_, Datum::Record(_)) => return Err(SqlError::unsupported("converting a nested anonymous record to JSON")),
         (_, Datum::Text(text)) => write_string(out, text),
         (_, Datum::Packed(TypeId::HSTORE, pairs)) => out.push_str(&crate::functions::packed::hstore::to_json(pairs)),
         (_, Datum::Date(_) | Datum::Timestamp(_) | Datum::Timestamptz(_)) => {

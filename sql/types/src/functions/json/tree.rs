@@ -54,7 +54,7 @@ pub(crate) struct Reader<'a> {
 }
 
 fn corrupt() -> SqlError {
-    SqlError::internal("a json value holds invalid text")
+    SqlError::internal("json value contains invalid text")
 }
 
 impl<'a> Reader<'a> {

@@ -22,7 +22,7 @@ struct Pairs<'a>(Vec<Pair<'a>>);
 impl<'a> Arg<'a> for Pairs<'a> {
     fn get(datum: Option<&'a Datum>) -> Result<Self, SqlError> {
         let Bytes(bytes) = Arg::get(datum)?;
-        pairs(bytes).map(Self).ok_or_else(|| SqlError::internal("kernel got a damaged hstore"))
+        pairs(bytes).map(Self).ok_or_else(|| SqlError::internal("invalid hstore value"))
     }
 }
 

@@ -13,7 +13,7 @@ use super::args::Lsn;
 fn parts(text: &str) -> Result<(u64, u64, Vec<u64>), SqlError> {
     match snapshot_numbers(text).as_deref() {
         Some([low, high, in_progress @ ..]) => Ok((*low, *high, in_progress.to_vec())),
-        _ => Err(SqlError::internal("a snapshot holds invalid text")),
+        _ => Err(SqlError::internal("pg_snapshot value contains invalid text")),
     }
 }
 

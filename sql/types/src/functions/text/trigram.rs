@@ -99,7 +99,7 @@ fn word_similarity(context: &EvalContext<'_>, wanted: &str, text: &str, strict: 
 fn threshold(context: &EvalContext<'_>, name: &str, default: f32) -> Result<f32, SqlError> {
     let name = Datum::text(format!("pg_trgm.{name}"));
     let setting = by_name("current_setting").iter().find(|function| function.args.len() == 2);
-    let setting = setting.ok_or_else(|| SqlError::internal("current_setting is a function"))?;
+    let setting = setting.ok_or_else(|| SqlError::internal("cache lookup failed for function current_setting"))?;
     match context.host.call(setting, context, &[name, Datum::Bool(true)])? {
         Datum::Text(text) if !text.is_empty() => float4(&text),
         _ => Ok(default),
@@ -124,7 +124,9 @@ fn set_limit(context: &EvalContext<'_>, limit: f32) -> Result<f32, SqlError> {
             format!("{limit} is outside the valid range for parameter \"pg_trgm.similarity_threshold\" (0 .. 1)");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    let set = by_name("set_config").first().ok_or_else(|| SqlError::internal("set_config is a function"))?;
+    let set = by_name("set_config")
+        .first()
+        .ok_or_else(|| SqlError::internal("cache lookup failed for function set_config"))?;
     let name = Datum::text("pg_trgm.similarity_threshold");
     context.host.call(set, context, &[name, Datum::text(limit.to_string()), Datum::Bool(false)])?;
     Ok(limit)

@@ -36,7 +36,7 @@ fn unaccent(text: &str) -> String {
 fn by_dictionary(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     match args {
         [Datum::Oid(UNACCENT), Datum::Text(text)] => Ok(Datum::text(unaccent(text))),
-        _ => Err(SqlError::unsupported("another text search dictionary than unaccent")),
+        _ => Err(SqlError::unsupported("a text search dictionary other than unaccent")),
     }
 }
 

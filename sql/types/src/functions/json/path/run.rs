@@ -115,7 +115,7 @@ impl<'a> Run<'a> {
             Head::Current => self.current.clone(),
             Head::Last => match self.size {
                 Some(size) => of_number(&Numeric::integer(size as i64 - 1)),
-                None => return Err(SqlError::internal("LAST outside of a subscript")),
+                None => return Err(SqlError::internal("evaluating jsonpath LAST outside of array subscript")),
             },
             Head::Binary(operator, left, right) => of_number(&self.binary(*operator, left, right)?),
             Head::Unary(operator, inner) => return self.unary(*operator, inner, &expr.steps, found),
@@ -128,7 +128,9 @@ impl<'a> Run<'a> {
     }
 
     fn variable(&self, name: &str) -> Result<Item<'a>, SqlError> {
-        let Value::Object(members) = self.variables else { return Err(SqlError::internal("variables are an object")) };
+        let Value::Object(members) = self.variables else {
+            return Err(SqlError::internal("jsonpath variables are not an object"));
+        };
         match members.iter().find(|(known, _)| known == name) {
             Some((_, value)) => Ok(Cow::Borrowed(value)),
             None => {
@@ -184,7 +186,7 @@ impl<'a> Run<'a> {
             Step::Filter(condition) => {
                 let inner = Run { current: item.clone(), ..self.clone() };
                 let Head::Predicate(predicate) = &condition.head else {
-                    return Err(SqlError::internal("a filter is a predicate"));
+                    return Err(SqlError::internal("jsonpath filter is not a predicate"));
                 };
                 match inner.truth(predicate)? {
                     Some(true) => go_on(item, found),
@@ -390,7 +392,7 @@ impl<'a> Run<'a> {
         };
         // PostgreSQL numbers objects by where they lie in its binary form. Only the document itself is sure to be 0.
         if !matches!((item, &self.root), (Cow::Borrowed(item), Cow::Borrowed(root)) if std::ptr::eq(*item, *root)) {
-            return Err(SqlError::unsupported("jsonpath method .keyvalue() of an object within the document"));
+            return Err(SqlError::unsupported("jsonpath item method .keyvalue() on a nested object"));
         }
         let text = |text: &'static str| Cow::Borrowed(text);
         let pair = |(key, value): &(Cow<'a, str>, Value<'a>)| {
@@ -406,7 +408,7 @@ impl<'a> Run<'a> {
     fn truth(&self, predicate: &'a Predicate) -> Result<Truth, SqlError> {
         let nested = |expr: &'a Expr| match &expr.head {
             Head::Predicate(predicate) => self.truth(predicate),
-            _ => Err(SqlError::internal("a condition is a predicate")),
+            _ => Err(SqlError::internal("jsonpath condition is not a predicate")),
         };
         Ok(match predicate {
             Predicate::And(left, right) => match nested(left)? {
