@@ -1,6 +1,8 @@
-//! Order, equality and hash of datums, as btree operator classes define them. Text compares by its bytes (collation "C").
-//! NULLs: a top-level NULL sorts last here (callers decide NULLS FIRST or LAST before they ask); inside arrays and records
-//! NULLs equal each other and are greater than everything, as in PostgreSQL.
+//! Ordering, equality and hashing of datums, as PostgreSQL's default btree operator classes define them. Text compares
+//! bytewise (collation "C").
+//!
+//! A top-level NULL sorts last; [`compare_ordered`] applies NULLS FIRST or LAST. Inside arrays and records, NULLs are
+//! equal to each other and greater than any other value, as in PostgreSQL.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -13,7 +15,7 @@ use crate::functions::lower;
 use crate::kernel::EvalContext;
 use crate::ty::TypeId;
 
-/// The order of two values where ORDER BY or an index wants it so.
+/// Compares two values using the direction and NULL placement of a sort key or index column.
 pub fn compare_ordered(ty: TypeId, order: KeyOrder, a: &Datum, b: &Datum) -> Ordering {
     let nulls = if order.nulls_first { Ordering::Less } else { Ordering::Greater };
     match (a.is_null(), b.is_null()) {
@@ -25,18 +27,18 @@ pub fn compare_ordered(ty: TypeId, order: KeyOrder, a: &Datum, b: &Datum) -> Ord
     }
 }
 
-/// Microseconds of a day.
+/// Microseconds per day.
 const DAY: i128 = 86_400_000_000;
 
 impl Interval {
-    /// Length in microseconds for comparison: months count 30 days.
+    /// Returns the length in microseconds for comparison, counting a month as 30 days.
     pub const fn span(&self) -> i128 {
         (self.months as i128 * 30 + self.days as i128) * DAY + self.micros as i128
     }
 }
 
-/// The order of two values of type `ty` in ORDER BY and btree indexes. Values must be of that type; where they are not
-/// (a bug of the caller) the order is still total, by kind of datum.
+/// Compares two values of type `ty` as ORDER BY and btree indexes do. Both must be of that type. If they are not (a bug
+/// in the caller), they are ordered by `Datum` variant, so the order is still total.
 pub fn compare(ty: TypeId, a: &Datum, b: &Datum) -> Ordering {
     match ty {
         TypeId::BPCHAR => match (a, b) {
@@ -55,14 +57,14 @@ pub fn compare(ty: TypeId, a: &Datum, b: &Datum) -> Ordering {
     }
 }
 
-/// `char(n)` without its blanks, which do not count in comparisons.
+/// Strips the trailing spaces of a `char(n)` value, which comparisons ignore.
 pub fn unpadded(text: &str) -> &str {
-    // A blank is one byte, and part of no other character.
+    // A byte search is safe, because no multibyte UTF-8 character contains the byte of a space.
     let end = text.bytes().rposition(|byte| byte != b' ').map_or(0, |last| last + 1);
     &text[..end]
 }
 
-/// -0 equals 0; NaN equals itself and is the greatest.
+/// Compares floats. -0 equals 0, and NaN equals itself and is greater than every other value.
 pub fn compare_floats(a: f64, b: f64) -> Ordering {
     a.partial_cmp(&b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
 }
@@ -93,7 +95,7 @@ fn compare_datums(a: &Datum, b: &Datum) -> Ordering {
     }
 }
 
-/// Element by element, then by number of dimensions, lengths and lower bounds: PostgreSQL's `array_cmp`.
+/// Compares elements, then the number of dimensions, lengths and lower bounds, like PostgreSQL's `array_cmp`.
 fn compare_arrays(a: &Array, b: &Array) -> Ordering {
     compare_slices(a.element, &a.elements, &b.elements)
         .then_with(|| a.dimensions.len().cmp(&b.dimensions.len()))
@@ -110,8 +112,8 @@ fn compare_records(a: &Record, b: &Record) -> Ordering {
     pairs.find(|order| order.is_ne()).unwrap_or_else(|| a.len().cmp(&b.len()))
 }
 
-/// The order of two values where rows must have columns of the same types. 42804 for rows that have not, as far as their columns must be
-/// looked at; 42883 for columns of a type without an order. `types`: those that the values were declared with.
+/// Compares two values whose declared types are `types`, checking that record columns have matching types. Fails with
+/// 42804 if a column that the comparison reaches has different types, and with 42883 if its type has no ordering.
 pub fn try_compare(context: &EvalContext<'_>, types: [TypeId; 2], a: &Datum, b: &Datum) -> Result<Ordering, SqlError> {
     match (a, b) {
         (Datum::Record(x), Datum::Record(y)) => try_compare_records(context, types, x, y),
@@ -137,7 +139,7 @@ fn try_compare_records(
     for (at, ((one, x), (two, y))) in a.typed().zip(b.typed()).enumerate() {
         let mut own = [one, two];
         if one != two {
-            // A stored row may know less of its columns than its type does.
+            // A stored record may have less precise column types than its composite type, so consult the catalog.
             own =
                 [(types[0], one), (types[1], two)].map(|(row, found)| attribute_of(context, row, at).unwrap_or(found));
         }
@@ -162,13 +164,13 @@ fn try_compare_records(
     Ok(Ordering::Equal)
 }
 
-/// The type of a composite type's attribute.
+/// Returns the type of attribute `at` of a composite type.
 fn attribute_of(context: &EvalContext<'_>, row: TypeId, at: usize) -> Option<TypeId> {
     let known = if row.is_user_defined() { context.host.user_type(row)? } else { return None };
     known.attributes()?.get(at).map(|attribute| attribute.ty.id)
 }
 
-/// A number per kind of datum; NULL is the greatest.
+/// Returns the sort rank of a `Datum` variant. NULL ranks highest.
 fn kind(datum: &Datum) -> u8 {
     match datum {
         Datum::Bool(_) => 1,
@@ -196,7 +198,7 @@ fn kind(datum: &Datum) -> u8 {
     }
 }
 
-/// A value with its type's equality and hash, for hash tables (DISTINCT, GROUP BY, sets). NULLs equal each other.
+/// A hash table key (DISTINCT, GROUP BY, set operations) that uses its type's equality. NULLs are equal to each other.
 #[derive(Clone, Debug)]
 pub struct HashKey {
     /// Type of the value.
@@ -219,7 +221,7 @@ impl Hash for HashKey {
     }
 }
 
-/// Feeds a value to a hasher; values that [`compare`] finds equal hash alike.
+/// Hashes a value. Values that are equal under [`compare`] have equal hashes.
 pub fn hash_datum<H: Hasher>(ty: TypeId, datum: &Datum, state: &mut H) {
     kind(datum).hash(state);
     match datum {
@@ -267,7 +269,8 @@ fn hash_float<H: Hasher>(value: f64, state: &mut H) {
 }
 
 impl Datum {
-    /// Equality under the type's default operator class; NULL equals NULL (IS NOT DISTINCT FROM).
+    /// Returns whether the values are equal under the type's default operator class. NULL equals NULL, as in IS NOT
+    /// DISTINCT FROM.
     pub fn same(&self, ty: TypeId, other: &Datum) -> bool {
         compare(ty, self, other).is_eq()
     }

@@ -1,4 +1,4 @@
-//! Which kernels are comparisons, and how a value of one type is looked for in an index on another.
+//! Indexable comparisons: identifies btree comparison operators and converts a search value to an index column's type.
 
 use std::sync::OnceLock;
 
@@ -8,7 +8,7 @@ use crate::kernel::Function;
 use crate::numeric::Numeric;
 use crate::{Datum, TypeId, operators};
 
-/// A comparison that an ordered index can answer.
+/// A comparison that a btree index can evaluate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Comparison {
     /// `<`
@@ -24,7 +24,7 @@ pub enum Comparison {
 }
 
 impl Comparison {
-    /// `a op b` as `b op' a`.
+    /// Returns the commutator: the `op2` for which `a op b` equals `b op2 a`.
     #[must_use]
     pub fn commuted(self) -> Self {
         match self {
@@ -36,7 +36,7 @@ impl Comparison {
         }
     }
 
-    /// The comparison that this kernel computes.
+    /// Returns the comparison that the function implements, if any.
     pub fn of(function: &'static Function) -> Option<Self> {
         static BY_FUNCTION: OnceLock<FxHashMap<u32, Comparison>> = OnceLock::new();
         let by_function = BY_FUNCTION.get_or_init(|| {
@@ -54,7 +54,7 @@ impl Comparison {
     }
 }
 
-/// Types whose comparisons agree with each other's keys.
+/// Returns one representative for all types whose values can be compared through index keys.
 fn family(ty: TypeId) -> TypeId {
     match ty {
         TypeId::INT2 | TypeId::INT4 | TypeId::INT8 => TypeId::INT8,
@@ -64,17 +64,17 @@ fn family(ty: TypeId) -> TypeId {
     }
 }
 
-/// Can a value of type `operand` be looked for in an index on a column of type `column`?
+/// Returns whether an index on a column of type `column` can be searched with a value of type `operand`.
 pub fn comparable(column: TypeId, operand: TypeId) -> bool {
     family(column) == family(operand)
 }
 
-/// A value on its way into a key.
+/// A search value converted to an index column's type.
 #[derive(Clone, Debug)]
 pub enum KeyValue {
     /// NULL: no comparison is true.
     Null,
-    /// The column's own representation.
+    /// A value in the column's representation.
     Exact(Datum),
     /// Below every value of the column's type.
     Below,
@@ -83,7 +83,7 @@ pub enum KeyValue {
 }
 
 impl KeyValue {
-    /// Brings a value to the column's representation.
+    /// Converts a value to the column's representation.
     pub fn of(value: Datum, column: TypeId) -> Self {
         let wide = match (&value, column) {
             (Datum::Null, _) => return KeyValue::Null,
@@ -110,8 +110,8 @@ impl KeyValue {
         }
     }
 
-    /// A foreign key may have another type of numbers than the key that it refers to. What the column's type does not have equals nothing
-    /// there; it counts as below.
+    /// Converts between numeric types, because a foreign key and its referenced key may have different ones. A value
+    /// that the column's type cannot represent matches no row and is reported as `Below`.
     fn of_no_integer(value: Datum, column: TypeId) -> Self {
         let integer = |whole: Option<i64>| whole.map_or(Self::Below, |whole| Self::of(Datum::Int8(whole), column));
         let exact = |value: Option<Datum>| value.map_or(Self::Below, Self::Exact);
@@ -123,7 +123,7 @@ impl KeyValue {
             (Datum::Numeric(number), TypeId::FLOAT8) => Self::Exact(Datum::Float8(number.to_f64())),
             (Datum::Numeric(number), TypeId::FLOAT4) => exact(number.to_f32().ok().map(Datum::Float4)),
             (Datum::Float8(number), TypeId::INT2 | TypeId::INT4 | TypeId::INT8) => {
-                // Beyond 2^63 no float is an int8.
+                // Floats of magnitude 2^63 or more are outside the range of `int8`.
                 integer((number.fract() == 0.0 && number.abs() < 9.2e18).then_some(*number as i64))
             }
             (Datum::Float8(number), TypeId::NUMERIC) => exact(Numeric::from_f64(*number).ok().map(Datum::Numeric)),

@@ -1,4 +1,4 @@
-//! Dates, times and intervals: text in and out, time zones, arithmetic, fields.
+//! Dates, times and intervals: input, output, time zones, arithmetic and field extraction.
 //!
 //! ```text
 //!  date                 days          since 2000-01-01            i32::MIN, i32::MAX: -infinity, infinity
@@ -7,9 +7,9 @@
 //!  timestamptz          microseconds  since 2000-01-01 UTC        the same
 //!  interval             months, days, microseconds                three parts that never convert by themselves
 //! ```
-//! The calendar is the proleptic Gregorian one; year 0 is 1 BC. What a text means depends on the session: field order
-//! (`DateStyle`), time zone, and the transaction's start for `now`. All of that comes in as [`EvalSettings`], so that
-//! every function here is a pure one.
+//! Dates use the proleptic Gregorian calendar, in which year 0 is 1 BC. Parsing depends on the session's `DateStyle`,
+//! its time zone and, for `now`, the transaction start time. The caller passes these in [`EvalSettings`], so every
+//! function in this module is pure.
 //!
 //! [`EvalSettings`]: crate::kernel::EvalSettings
 
@@ -47,13 +47,13 @@ use crate::error::{SqlError, SqlState};
 
 pub use crate::compat::datetime::*;
 
-/// Microseconds of a second.
+/// Microseconds per second.
 pub const SECOND: i64 = 1_000_000;
-/// Microseconds of a minute.
+/// Microseconds per minute.
 pub const MINUTE: i64 = 60 * SECOND;
-/// Microseconds of an hour.
+/// Microseconds per hour.
 pub const HOUR: i64 = 60 * MINUTE;
-/// Microseconds of a day.
+/// Microseconds per day.
 pub const DAY: i64 = 24 * HOUR;
 /// Days from 1970-01-01 to 2000-01-01.
 pub const UNIX_EPOCH_DAYS: i32 = 10_957;
@@ -78,17 +78,17 @@ pub const TIMESTAMP_MIN: i64 = -211_813_488_000_000_000;
 /// The first microsecond after the last timestamp, 294277-01-01 00:00.
 pub const TIMESTAMP_END: i64 = 9_223_371_331_200_000_000;
 
-/// Is this timestamp infinite?
+/// Returns whether the timestamp is infinite.
 pub const fn is_infinite(timestamp: i64) -> bool {
     timestamp == TIMESTAMP_INFINITY || timestamp == TIMESTAMP_NEG_INFINITY
 }
 
-/// Is this date infinite?
+/// Returns whether the date is infinite.
 pub const fn is_infinite_date(date: i32) -> bool {
     date == DATE_INFINITY || date == DATE_NEG_INFINITY
 }
 
-/// 22008 unless the timestamp is in range (infinities are not).
+/// Fails with 22008 unless the timestamp is finite and in range.
 pub fn check_timestamp(timestamp: i64) -> Result<i64, SqlError> {
     match timestamp {
         TIMESTAMP_MIN..TIMESTAMP_END => Ok(timestamp),
@@ -96,7 +96,7 @@ pub fn check_timestamp(timestamp: i64) -> Result<i64, SqlError> {
     }
 }
 
-/// 22008 unless the date is in range.
+/// Fails with 22008 unless the date is finite and in range.
 pub fn check_date(date: i64) -> Result<i32, SqlError> {
     match i32::try_from(date) {
         Ok(date @ DATE_MIN..DATE_END) => Ok(date),
@@ -104,17 +104,17 @@ pub fn check_date(date: i64) -> Result<i32, SqlError> {
     }
 }
 
-/// 22008 `timestamp out of range`
+/// Returns error 22008, `timestamp out of range`.
 pub fn timestamp_out_of_range() -> SqlError {
     overflow("timestamp out of range")
 }
 
-/// 22008 `interval out of range`
+/// Returns error 22008, `interval out of range`.
 pub fn interval_out_of_range() -> SqlError {
     overflow("interval out of range")
 }
 
-/// 22008 with a message of its own.
+/// Returns error 22008 with the given message.
 pub(crate) fn overflow(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message)
 }

@@ -1,4 +1,4 @@
-//! One SQL value.
+//! [`Datum`], the in-memory representation of an SQL value.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub enum Datum {
     Int4(i32),
     /// int8
     Int8(i64),
-    /// oid, xid, cid, regclass and its kin
+    /// oid, xid, cid and the OID alias types such as regclass
     Oid(u32),
     /// float4
     Float4(f32),
@@ -39,7 +39,7 @@ pub enum Datum {
     Time(i64),
     /// timestamp: microseconds since 2000-01-01; `i64::MIN` and `i64::MAX` are -infinity and infinity
     Timestamp(i64),
-    /// timestamptz: the same in UTC
+    /// timestamptz: like `Timestamp`, but in UTC
     Timestamptz(i64),
     /// interval
     Interval(Interval),
@@ -51,13 +51,13 @@ pub enum Datum {
     Enum(TypeId, i64),
     /// record and composite types
     Record(Arc<Record>),
-    /// inet, bit, money, point and others, by their type: see [`crate::packed`]
+    /// inet, bit, money, point and other types stored as bytes: see [`crate::packed`]
     Packed(TypeId, Arc<[u8]>),
     /// Any range or multirange type
     Ranges(Arc<Ranges>),
 }
 
-/// PostgreSQL's interval: three parts that do not convert into each other.
+/// PostgreSQL's interval. The three fields are independent and are never normalized implicitly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Interval {
     /// Months (years are 12).
@@ -79,23 +79,24 @@ pub struct Array {
     pub elements: Vec<Datum>,
 }
 
-/// A row as a value: its fields, and the types that they were given. The fields' names are the row type's business.
+/// A row value: its fields and their types. The field names belong to the row type.
 #[derive(Clone, Debug)]
 pub struct Record {
-    /// One for each field. A row that an older version has written knows them only so far as its bytes tell.
+    /// The type of each field. For a record stored by an older version, this may be another type with the same
+    /// representation.
     pub types: Arc<[TypeId]>,
     fields: Vec<Datum>,
 }
 
 impl Record {
-    /// A row of fields of these types.
+    /// Creates a record from field types and values.
     pub fn new(types: impl Into<Arc<[TypeId]>>, fields: Vec<Datum>) -> Self {
         let types = types.into();
         debug_assert_eq!(types.len(), fields.len(), "every field has a type");
         Self { types, fields }
     }
 
-    /// Fields with their types.
+    /// Returns each field with its type.
     pub fn typed(&self) -> impl ExactSizeIterator<Item = (TypeId, &Datum)> {
         self.types.iter().copied().zip(&self.fields)
     }
@@ -110,17 +111,17 @@ impl std::ops::Deref for Record {
 }
 
 impl Datum {
-    /// Is this NULL?
+    /// Returns whether the value is NULL.
     pub const fn is_null(&self) -> bool {
         matches!(self, Datum::Null)
     }
 
-    /// A row of fields of these types.
+    /// Creates a record from field types and values.
     pub fn record(types: impl Into<Arc<[TypeId]>>, fields: Vec<Datum>) -> Self {
         Datum::Record(Arc::new(Record::new(types, fields)))
     }
 
-    /// A text value.
+    /// Creates a text value.
     pub fn text(text: impl Into<Arc<str>>) -> Self {
         Datum::Text(text.into())
     }

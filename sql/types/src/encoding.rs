@@ -1,4 +1,4 @@
-//! Character encodings: their names and their text. The database is UTF8; clients and files may speak another one.
+//! Character set conversion. The server encoding is always UTF8, but clients and files may use other encodings.
 
 mod multibyte;
 
@@ -14,7 +14,7 @@ use crate::error::{SqlError, SqlState};
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Encoding(u8);
 
-/// Names by number. PostgreSQL's `pg_enc`.
+/// Encoding names, indexed by the values of PostgreSQL's `pg_enc`.
 const NAMES: [&str; 42] = [
     "SQL_ASCII",
     "EUC_JP",
@@ -60,7 +60,7 @@ const NAMES: [&str; 42] = [
     "SHIFT_JIS_2004",
 ];
 
-/// Other names, letters and digits only.
+/// Aliases, in lower case and without punctuation.
 const ALIASES: [(&str, &str); 43] = [
     ("abc", "WIN1258"),
     ("alt", "WIN866"),
@@ -107,7 +107,7 @@ const ALIASES: [(&str, &str); 43] = [
     ("iso88598", "ISO_8859_8"),
 ];
 
-/// The upper half of a code page: what each byte from 128 on means, and back.
+/// The mapping between bytes 128..=255 of a single-byte encoding and Unicode, in both directions.
 struct Page {
     letters: Vec<Option<char>>,
     bytes: FxHashMap<char, u8>,
@@ -129,12 +129,13 @@ fn pages() -> &'static FxHashMap<&'static str, Page> {
 }
 
 impl Encoding {
-    /// What everything inside speaks.
+    /// The server encoding.
     pub const UTF8: Self = Self(6);
-    /// No encoding: bytes pass as they are. Here they must be UTF-8 all the same.
+    /// No conversion. Unlike in PostgreSQL, the bytes must still be valid UTF-8.
     pub const SQL_ASCII: Self = Self(0);
 
-    /// By any of its names, in any case: `UTF-8`, `latin1`, `ISO-8859-1`, `windows-1252`.
+    /// Looks up an encoding by name or alias, ignoring case and punctuation: `UTF-8`, `latin1`, `ISO-8859-1`,
+    /// `windows-1252`.
     pub fn named(name: &str) -> Option<Self> {
         let plain = |name: &str| {
             name.chars()
@@ -147,28 +148,28 @@ impl Encoding {
         NAMES.iter().position(|name| plain(name) == own).map(|number| Self(number as u8))
     }
 
-    /// By PostgreSQL's number.
+    /// Looks up an encoding by PostgreSQL's encoding number.
     pub fn numbered(number: i32) -> Option<Self> {
         let number = u8::try_from(number).ok().filter(|number| usize::from(*number) < NAMES.len())?;
         Some(Self(number))
     }
 
-    /// Its own name.
+    /// Returns the canonical name.
     pub fn name(self) -> &'static str {
         NAMES[usize::from(self.0)]
     }
 
-    /// PostgreSQL's number.
+    /// Returns PostgreSQL's encoding number.
     pub fn number(self) -> i32 {
         self.0.into()
     }
 
-    /// Does text pass as it is?
+    /// Returns whether text in this encoding needs no conversion.
     pub fn is_plain(self) -> bool {
         matches!(self, Self::UTF8 | Self::SQL_ASCII)
     }
 
-    /// Can text be read and written in it?
+    /// Returns whether Cairn can convert to and from this encoding.
     pub fn is_supported(self) -> bool {
         self.is_plain() || multibyte::is_known(self.name()) || pages().contains_key(self.name())
     }
@@ -177,7 +178,8 @@ impl Encoding {
         pages().get(self.name()).ok_or_else(|| SqlError::unsupported(format!("text in encoding {}", self.name())))
     }
 
-    /// Text from its bytes. 22021 for what is no text, 22P05 for what UTF8 does not have.
+    /// Converts bytes in this encoding to UTF-8. Fails with 22021 for an invalid byte sequence and 22P05 for a
+    /// character without an equivalent.
     pub fn decode(self, bytes: &[u8]) -> Result<Cow<'_, str>, SqlError> {
         if self.is_plain() {
             return crate::io::utf8(bytes).map(Cow::Borrowed);
@@ -192,8 +194,8 @@ impl Encoding {
         }
     }
 
-    /// Adds the text of some bytes, which may end within a character. Answers how many bytes that took; on an error the text before it
-    /// was added.
+    /// Converts bytes that may end in the middle of a character, appends the result to `text` and returns the number of
+    /// bytes consumed. On an error, `text` includes the characters before the invalid one.
     pub fn decode_part(self, bytes: &[u8], text: &mut String) -> Result<usize, SqlError> {
         let Some(multibyte) = multibyte::named(self.name()) else {
             let page = self.page()?;
@@ -221,13 +223,13 @@ impl Encoding {
         Ok(at)
     }
 
-    /// 22021
+    /// Returns error 22021 for an invalid byte sequence.
     pub fn invalid(self, bytes: &[u8]) -> SqlError {
         let message = format!("invalid byte sequence for encoding \"{}\": {}", self.name(), shown(bytes));
         SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
     }
 
-    /// The bytes of a text. 22P05 for what this encoding does not have.
+    /// Converts text to this encoding. Fails with 22P05 for a character without an equivalent.
     pub fn encode(self, text: &str) -> Result<Cow<'_, [u8]>, SqlError> {
         if self.is_plain() || text.is_ascii() {
             return Ok(Cow::Borrowed(text.as_bytes()));
@@ -254,7 +256,7 @@ impl Encoding {
     }
 }
 
-/// `0xe2 0x82`
+/// Formats bytes as `0xe2 0x82`.
 fn shown(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("0x{byte:02x}")).collect::<Vec<_>>().join(" ")
 }

@@ -7,12 +7,12 @@ use std::fmt;
 pub struct SqlState(pub [u8; 5]);
 
 impl SqlState {
-    /// From its text, for constants: `SqlState::of(b"42P01")`.
+    /// Creates a SQLSTATE from its code: `SqlState::of(b"42P01")`.
     pub const fn of(code: &[u8; 5]) -> Self {
         Self(*code)
     }
 
-    /// The five characters.
+    /// Returns the five characters.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).unwrap_or("XX000")
     }
@@ -37,9 +37,9 @@ pub struct ErrorFields {
     pub message: String,
     /// Detail: full sentences.
     pub detail: Option<String>,
-    /// Hint: what to do about it.
+    /// Hint: suggests a remedy, in full sentences.
     pub hint: Option<String>,
-    /// Position in the statement's text: characters from 1.
+    /// Position in the statement text, in characters starting from 1.
     pub position: Option<u32>,
     /// Schema, table, column, type and constraint names, where PostgreSQL gives them.
     pub schema: Option<String>,
@@ -49,16 +49,16 @@ pub struct ErrorFields {
     pub column: Option<String>,
     /// See `schema`.
     pub constraint: Option<String>,
-    /// Where it came from: lines such as `COPY t, line 2, column id: "x"`.
+    /// Context: lines such as `COPY t, line 2, column id: "x"`.
     pub context: Option<String>,
-    /// Name of PostgreSQL's function that raises it, only where drivers decide by it.
+    /// Name of the PostgreSQL function that raises this error. Set only where drivers depend on it.
     pub routine: Option<&'static str>,
     /// FATAL: the connection ends after this error.
     pub fatal: bool,
 }
 
 impl SqlError {
-    /// An error with SQLSTATE and primary message.
+    /// Creates an error with a SQLSTATE and a primary message.
     pub fn new(state: SqlState, message: impl Into<String>) -> Self {
         Self(Box::new(ErrorFields {
             state,
@@ -76,58 +76,58 @@ impl SqlError {
         }))
     }
 
-    /// `0A000`: not supported (yet).
+    /// Creates error `0A000` with the message "`what` is not supported".
     pub fn unsupported(what: impl fmt::Display) -> Self {
         Self::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"))
     }
 
-    /// `0A000` with a message of its own.
+    /// Creates error `0A000` with the given message.
     pub fn unsupported_message(message: impl Into<String>) -> Self {
         Self::new(SqlState::FEATURE_NOT_SUPPORTED, message)
     }
 
-    /// `XX000`: a bug in Cairn.
+    /// Creates error `XX000`, which indicates a bug in Cairn.
     pub fn internal(what: impl Into<String>) -> Self {
         Self::new(SqlState::INTERNAL_ERROR, what)
     }
 
-    /// All fields.
+    /// Returns all fields.
     pub fn fields(&self) -> &ErrorFields {
         &self.0
     }
 
-    /// All fields, to change.
+    /// Returns all fields for modification.
     pub fn fields_mut(&mut self) -> &mut ErrorFields {
         &mut self.0
     }
 
-    /// SQLSTATE.
+    /// Returns the SQLSTATE.
     pub fn state(&self) -> SqlState {
         self.0.state
     }
 
-    /// With a detail sentence.
+    /// Sets the DETAIL field.
     #[must_use]
     pub fn detail(mut self, detail: impl Into<String>) -> Self {
         self.0.detail = Some(detail.into());
         self
     }
 
-    /// With a hint.
+    /// Sets the HINT field.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.0.hint = Some(hint.into());
         self
     }
 
-    /// With a line of context, unless it has one already.
+    /// Sets the CONTEXT field, unless it is already set.
     #[must_use]
     pub fn context(mut self, context: impl FnOnce() -> String) -> Self {
         self.0.context.get_or_insert_with(context);
         self
     }
 
-    /// With one more line of context, behind those that it has.
+    /// Appends a line to the CONTEXT field.
     #[must_use]
     pub fn within(mut self, context: impl FnOnce() -> String) -> Self {
         let context = match self.0.context.take() {
@@ -138,7 +138,7 @@ impl SqlError {
         self
     }
 
-    /// With a position (characters from 1), unless it has one already.
+    /// Sets the position (in characters starting from 1), unless it is already set.
     #[must_use]
     pub fn at(mut self, position: u32) -> Self {
         self.0.position.get_or_insert(position);

@@ -1,20 +1,22 @@
-//! What belongs to an extension of PostgreSQL: types, functions and operators that are there once CREATE EXTENSION has been said.
+//! Extension membership: the types, functions and operators that become visible after CREATE EXTENSION.
 //!
-//! All are built in. PostgreSQL numbers such objects as they are made, so clients look them up by name; here the number is always the
-//! same, and says whose it is. That of a type lies where clients expect types that are not PostgreSQL's own, and no counter comes. Whoever binds a statement asks the catalog whether that extension is there.
+//! All supported extensions are built in. PostgreSQL assigns OIDs when an extension is created, so clients look these
+//! objects up by name. In Cairn the OIDs are fixed, and the range of an OID identifies its extension. Type OIDs lie in
+//! the range that clients expect for user-defined types, where Cairn's OID counter never reaches. The binder checks in
+//! the catalog that the extension is installed.
 
 use crate::ty::TypeId;
 
 pub use crate::compat::extension::*;
 
-/// The types of extensions that users can name.
+/// The extension types that users can name.
 pub const TYPES: [TypeId; 2] = [TypeId::CITEXT, TypeId::HSTORE];
 
-/// The text search dictionary that `unaccent` brings, the only one.
+/// The OID of the `unaccent` dictionary, which is the only text search dictionary.
 pub const UNACCENT: u32 = 9_240_000;
 
 impl TypeId {
-    /// The extension that this type, or the type of its elements, belongs to.
+    /// Returns the extension that this type or its element type belongs to.
     pub const fn extension(self) -> Option<&'static str> {
         match self.0 {
             536_870_913 | 536_870_914 => Some("citext"),
@@ -24,7 +26,8 @@ impl TypeId {
     }
 }
 
-/// The extension in whose schema the function of this number is, once it was created.
+/// Returns the extension that provides the function with this OID. After CREATE EXTENSION, the function is in that
+/// extension's schema.
 pub const fn provider_of(oid: u32) -> Option<&'static str> {
     match oid {
         9_200_000..9_200_020 => Some("uuid-ossp"),
@@ -33,8 +36,8 @@ pub const fn provider_of(oid: u32) -> Option<&'static str> {
     }
 }
 
-/// The extension that the function, aggregate or operator of this number belongs to. Those of `pgcrypto` and `uuid-ossp` are there
-/// without it.
+/// Returns the extension that must be installed to use the function, aggregate or operator with this OID. The functions
+/// of `pgcrypto` and `uuid-ossp` are always available.
 pub const fn of_number(oid: u32) -> Option<&'static str> {
     match oid {
         9_210_000..9_220_000 => Some("citext"),

@@ -1,8 +1,9 @@
 //! Formatting patterns: `to_char`, `to_timestamp`, `to_date`, `to_number`.
 //!
-//! A pattern such as `YYYY-MM-DD "at" HH24:MI` or `FM999,990.00` is cut into nodes once (`pattern.rs`); four interpreters
-//! walk them. Everything follows PostgreSQL's `formatting.c`, oddities included, because patterns are found by trial and
-//! error and their users rely on what came out. Locale is "C": decimal point `.`, group separator `,`, no currency sign.
+//! A pattern such as `YYYY-MM-DD "at" HH24:MI` or `FM999,990.00` is parsed into nodes (`pattern.rs`). Four interpreters
+//! then handle the input and output of date/time values and numbers. They follow PostgreSQL's `formatting.c`, including
+//! its quirks, because applications depend on the exact output. The locale is "C": the decimal point is `.`, the group
+//! separator is `,`, and there is no currency symbol.
 
 pub(crate) mod datetime_input;
 mod datetime_output;
@@ -18,7 +19,7 @@ pub use datetime_output::{interval, timestamp, timestamptz};
 pub use number_input::to_number;
 pub use number_output::{float4, float8, int4, int8, numeric};
 
-/// The English ending of an ordinal number whose digits these are: `st`, `nd`, `rd`, `th`.
+/// Returns the English ordinal suffix for a number: `st`, `nd`, `rd` or `th`.
 fn ordinal(digits: &str, upper: bool) -> &'static str {
     let bytes = digits.as_bytes();
     let teen = bytes.len() > 1 && bytes[bytes.len() - 2] == b'1';

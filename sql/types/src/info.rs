@@ -1,4 +1,4 @@
-//! What `pg_type` says about each type: width, category, delimiter, I/O function names.
+//! The `pg_type` attributes of each type: length, category, delimiter and I/O function names.
 
 use crate::ty::TypeId;
 use crate::user::UserKind;
@@ -27,13 +27,13 @@ pub struct TypeInfo {
     pub storage: char,
     /// `typcollation`: 100 default, 950 C, 0 none.
     pub collation: u32,
-    /// The prefix of the I/O functions: `int4` for `int4in`, `int4out`, `int4recv`, `int4send`; ends in `_` where PostgreSQL
-    /// writes `date_in`.
+    /// The prefix of the I/O function names: `int4` for `int4in`, `int4out`, `int4recv` and `int4send`, or `date_` for
+    /// `date_in` and so on.
     pub io: &'static str,
 }
 
 impl TypeInfo {
-    /// The row of this type; `None` for a type that Cairn does not have.
+    /// Returns the `pg_type` row for a type, or `None` if Cairn does not have the type.
     pub fn of(id: TypeId) -> Option<TypeInfo> {
         if let Some(info) = TypeInfo::of_scalar(id) {
             return Some(info);
@@ -55,7 +55,7 @@ impl TypeInfo {
         })
     }
 
-    /// A type that is no array. A domain is shown as its base type is; nobody knows that one here.
+    /// Returns the row for a non-array type. Returns `None` for a domain, whose base type only the catalog knows.
     fn of_scalar(id: TypeId) -> Option<TypeInfo> {
         let scalar = |id: TypeId| SCALARS.iter().find(|info| info.id == id).copied();
         let like =
@@ -108,7 +108,7 @@ impl TypeInfo {
     }
 }
 
-/// Every type that is no array, by `NAMED`'s order.
+/// Returns every built-in non-array type, in the order of `NAMED`.
 pub fn scalar_types() -> impl Iterator<Item = &'static TypeInfo> {
     SCALARS.iter()
 }

@@ -1,8 +1,8 @@
-//! Values in and out: text as a client types and sees it, binary as PostgreSQL's wire sends it.
+//! Text and binary input and output of values.
 //!
-//! [`input`] and [`output`] are PostgreSQL's `typinput` and `typoutput`, [`receive`] and [`send`] its `typreceive` and
-//! `typsend`. Messages and SQLSTATEs of bad input are PostgreSQL's. Length limits (`varchar(3)`, `numeric(10,2)`) are not
-//! applied here: that is `casts::coerce_length`.
+//! [`input`], [`output`], [`receive`] and [`send`] correspond to PostgreSQL's `typinput`, `typoutput`, `typreceive` and
+//! `typsend`. Invalid input produces PostgreSQL's messages and SQLSTATEs. Length limits (`varchar(3)`, `numeric(10,2)`)
+//! are applied separately, by `casts::coerce_length`.
 
 mod array;
 mod binary;
@@ -30,26 +30,26 @@ pub use utf8::utf8;
 
 use crate::error::{SqlError, SqlState};
 
-/// Longest `name`, in bytes.
+/// Maximum length of a `name`, in bytes.
 pub const NAME_BYTES_MAX: usize = 63;
 
-/// A `name`: cut after 63 bytes, at the end of a character.
+/// Truncates a `name` to at most 63 bytes, at a character boundary.
 pub fn truncate_name(text: &str) -> &str {
     &text[..text.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
-/// 22P02 `invalid input syntax for type integer: "abc"`
+/// Returns error 22P02, such as `invalid input syntax for type integer: "abc"`.
 pub fn invalid_syntax(type_name: &str, text: &str) -> SqlError {
     let message = format!("invalid input syntax for type {type_name}: \"{text}\"");
     SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
 }
 
-/// 08P01: a binary value ends too early.
+/// Returns error 08P01 for a truncated binary value.
 pub(crate) fn insufficient() -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
-/// 22003 `value "99999999999" is out of range for type integer`
+/// Returns error 22003, such as `value "99999999999" is out of range for type integer`.
 pub(crate) fn out_of_range(type_name: &str, text: &str) -> SqlError {
     let message = format!("value \"{text}\" is out of range for type {type_name}");
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
@@ -60,7 +60,7 @@ pub(crate) const fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0x0b | 0x0c)
 }
 
-/// Without blanks on both sides.
+/// Strips leading and trailing white space.
 pub(crate) fn trimmed(text: &str) -> &str {
     text.trim_matches(|c: char| u8::try_from(c).is_ok_and(is_space))
 }

@@ -1,5 +1,6 @@
-//! What a kernel is: one PostgreSQL function, operator, cast or aggregate, defined once over datums. Both executors
-//! call these; the analytics back end lifts them to Arrow arrays. Nobody else computes with SQL values.
+//! Kernels and their evaluation context. A kernel is the single implementation of a PostgreSQL function, operator, cast
+//! or aggregate over datums. Both executors call the same kernels; the analytical executor applies them to Arrow
+//! arrays.
 
 use std::any::Any;
 use std::fmt;
@@ -13,40 +14,39 @@ use crate::user::UserType;
 
 pub use crate::compat::kernel::*;
 
-/// May a call be folded, moved or repeated? PostgreSQL's `provolatile`.
+/// PostgreSQL's `provolatile`, which determines whether a call may be constant-folded, moved or repeated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Volatility {
-    /// Same arguments, same result, for ever.
+    /// Always returns the same result for the same arguments.
     Immutable,
-    /// Same result within one statement.
+    /// Returns the same result for the same arguments within one statement.
     Stable,
-    /// Every call may differ or have an effect.
+    /// May return a different result on every call, or have side effects.
     Volatile,
 }
 
-/// Computes one value. Strict functions are not called with NULL arguments: the caller answers NULL.
+/// A scalar kernel. If the function is strict and an argument is NULL, the caller returns NULL without calling it.
 pub type ScalarFn = fn(&EvalContext<'_>, &[Datum]) -> Result<Datum, SqlError>;
 
-/// Computes one value of functions whose answer depends on the types of their arguments and not only on the values:
-/// `to_json`, `concat`, `format`, `pg_typeof`, `array_append`, ... The types are those of the arguments as passed (after
-/// coercion), one per argument.
+/// A scalar kernel whose result also depends on the argument types, such as `to_json`, `concat` or `pg_typeof`. It
+/// receives one type per argument, after coercion.
 pub type TypedFn = fn(&EvalContext<'_>, &[TypeId], &[Datum]) -> Result<Datum, SqlError>;
 
-/// Computes rows (each a slice of output columns) for a set-returning function.
+/// A set-returning kernel. It returns all rows at once, each with one value per output column.
 pub type SetFn = fn(&EvalContext<'_>, &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError>;
 
-/// How a function is computed.
+/// The implementation of a function.
 #[derive(Clone, Copy)]
 pub enum Body {
     /// A pure kernel.
     Scalar(ScalarFn),
     /// A pure kernel that also sees the types of its arguments.
     Typed(TypedFn),
-    /// Answered by the session or catalog through [`Host`]: sequences, `pg_get_indexdef`, `current_setting`, ...
+    /// Implemented by the session or catalog through [`Host`]: sequences, `pg_get_indexdef`, `current_setting`, ...
     Host,
     /// Returns rows: `generate_series`, `unnest`, `json_array_elements`, ... Columns: (name, type).
     Set(SetFn, &'static [(&'static str, TypeId)]),
-    /// A pure window function (`row_number`, `lag`, ...): computed by the window operator of the back end.
+    /// A window function (`row_number`, `lag`, ...), which the executor's window operator implements.
     Window,
 }
 
@@ -64,11 +64,11 @@ pub struct Function {
     pub variadic: bool,
     /// Result type (of one row for set-returning functions).
     pub result: TypeId,
-    /// NULL in, NULL out, without a call.
+    /// Whether a NULL argument gives a NULL result without calling the kernel.
     pub strict: bool,
-    /// Folding and caching.
+    /// The volatility category.
     pub volatility: Volatility,
-    /// The computation.
+    /// The implementation.
     pub body: Body,
 }
 
@@ -97,14 +97,14 @@ pub struct Operator {
     pub negator: Option<&'static str>,
 }
 
-/// Where a cast applies by itself. PostgreSQL's `castcontext`.
+/// The contexts in which a cast may be applied: PostgreSQL's `castcontext`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, PartialOrd, Ord)]
 pub enum CastContext {
-    /// Anywhere.
+    /// In any context.
     Implicit,
     /// In assignments to columns.
     Assignment,
-    /// Only where written.
+    /// Only in an explicit cast.
     Explicit,
 }
 
@@ -115,11 +115,11 @@ pub struct Cast {
     pub from: TypeId,
     /// Target type.
     pub to: TypeId,
-    /// Where it applies by itself.
+    /// The contexts in which the cast may be applied.
     pub context: CastContext,
-    /// How PostgreSQL does it; decides what counts as binary-coercible when overloads are resolved.
+    /// PostgreSQL's method for this cast, which determines binary coercibility during overload resolution.
     pub method: CastMethod,
-    /// The kernel; `None` when both types share one representation (relabel) or the text form is the way (`InOut`).
+    /// The kernel, or `None` if the cast is a relabeling or an I/O conversion.
     pub function: Option<&'static Function>,
 }
 
@@ -146,9 +146,9 @@ pub struct Aggregate {
     pub result: TypeId,
     /// Rows with a NULL argument are skipped.
     pub strict: bool,
-    /// Number of leading direct arguments before WITHIN GROUP (ordered-set aggregates such as `percentile_cont`), else `None`.
+    /// For an ordered-set aggregate such as `percentile_cont`, the number of direct arguments before WITHIN GROUP.
     pub ordered_set: Option<usize>,
-    /// A fresh state, given the types of the arguments as passed (direct arguments first).
+    /// Creates an empty state for these argument types, with direct arguments first.
     pub state: fn(&[TypeId]) -> Box<dyn AggregateState>,
 }
 
@@ -160,25 +160,26 @@ impl fmt::Debug for Aggregate {
 
 /// The running state of one aggregate over one group.
 pub trait AggregateState: Send + Any {
-    /// Takes in one row's arguments.
+    /// Consumes one row's arguments.
     fn update(&mut self, context: &EvalContext<'_>, args: &[Datum]) -> Result<(), SqlError>;
-    /// Takes in another state of the same aggregate (partial aggregation). `other` is of the same concrete type.
+    /// Merges a partial state of the same aggregate. `other` must have the same concrete type.
     fn merge(&mut self, context: &EvalContext<'_>, other: Box<dyn AggregateState>) -> Result<(), SqlError>;
-    /// The result so far.
+    /// Returns the result for the rows consumed so far.
     fn finish(&self, context: &EvalContext<'_>) -> Result<Datum, SqlError>;
-    /// A copy, if the state is small and merging gives exactly what taking in the rows would: not for sums of floats.
+    /// Returns a copy if the state is small and merging it gives exactly the same result as consuming its rows. That
+    /// does not hold for sums of floats.
     fn copy(&self) -> Option<Box<dyn AggregateState>> {
         None
     }
-    /// Bytes held, for memory accounting.
+    /// Returns the state's size in bytes, for memory accounting.
     fn bytes(&self) -> usize;
-    /// For `merge`'s downcast.
+    /// Converts to `Any`, so that `merge` can downcast.
     fn into_any(self: Box<Self>) -> Box<dyn Any>;
 }
 
-/// What a kernel may know about the session that runs it.
+/// The session state that is available to a kernel.
 pub struct EvalContext<'a> {
-    /// Settings that change how values are read, computed and shown.
+    /// Settings that affect input, output and computation.
     pub settings: &'a EvalSettings,
     /// The catalog and session functions.
     pub host: &'a dyn Host,
@@ -206,7 +207,7 @@ pub struct EvalSettings {
 }
 
 impl Default for EvalSettings {
-    /// PostgreSQL's defaults, in UTC, at the beginning of its time.
+    /// Returns PostgreSQL's defaults, with the UTC zone and both start times at 2000-01-01.
     fn default() -> Self {
         Self {
             time_zone: crate::zone::Zone::UTC,
@@ -221,11 +222,12 @@ impl Default for EvalSettings {
     }
 }
 
-/// Functions that need the session or the catalog ([`Body::Host`]), and names behind OIDs for the `reg*` types.
+/// The interface through which kernels reach the session and the catalog. It implements [`Body::Host`] functions and
+/// resolves names for the `reg*` types.
 pub trait Host {
     /// Calls a host function.
     fn call(&self, function: &'static Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError>;
-    /// Calls a volatile kernel. A statement that runs again may be given the value that it had.
+    /// Calls a volatile kernel. When a statement is restarted, the host may replay the value from the previous attempt.
     fn draw(
         &self,
         _name: &'static str,
@@ -235,38 +237,41 @@ pub trait Host {
     ) -> Result<Datum, SqlError> {
         kernel(context, args)
     }
-    /// The text of a `regclass`, `regtype`, `regproc`, `regnamespace` or `regrole` value; `None`: print the number.
+    /// Returns the name for a value of a `reg*` type, or `None` if the OID should be printed instead.
     fn reg_out(&self, ty: TypeId, oid: u32) -> Option<String>;
-    /// The OID behind a name of such a type.
+    /// Resolves a name to a value of a `reg*` type.
     fn reg_in(&self, ty: TypeId, name: &str) -> Result<u32, SqlError>;
-    /// Wall clock, microseconds since 2000-01-01 UTC (`clock_timestamp()`).
+    /// Returns the wall-clock time in microseconds since 2000-01-01 UTC, for `clock_timestamp()`.
     fn clock(&self) -> i64;
-    /// A random 64-bit number for `random()`. Who sees some can compute the next: nothing secret comes from here.
+    /// Returns a pseudo-random number for `random()`. The sequence is predictable, so it must not be used for secrets.
     fn random(&self) -> u64;
-    /// A kernel is about to make a value of so many bytes out of much shorter ones. Errors: 53200; and, where that would take too
-    /// long, [`large::offloaded`].
+    /// Called before a kernel builds a value of `bytes` bytes from much smaller inputs. Fails with 53200 if memory is
+    /// insufficient, or with [`large::offloaded`] if the work must move to another thread.
     fn grow(&self, bytes: usize) -> Result<(), SqlError> {
         large::check_memory(bytes)
     }
-    /// Computes a call that may take long; or takes it away and answers [`large::offloaded`].
+    /// Runs a call that may be slow, or offloads it and returns the [`large::offloaded`] error.
     fn compute(&self, context: &EvalContext<'_>, call: large::Call) -> Result<Datum, SqlError> {
         call.run(context)
     }
-    /// The type that a user has defined under this number, see [`crate::user`]. There are none without a catalog.
+    /// Looks up a user-defined type (see [`crate::user`]). The default implementation has no catalog and returns
+    /// `None`.
     fn user_type(&self, _ty: TypeId) -> Option<Arc<UserType>> {
         None
     }
-    /// The value, already of the base type, if the rules of this domain (or of the domain of an array's elements) allow it.
+    /// Checks a value of the base type against a domain's constraints and returns it. For an array of a domain, checks
+    /// each element.
     fn check_domain(&self, domain: TypeId, _value: Datum, _context: &EvalContext<'_>) -> Result<Datum, SqlError> {
         Err(SqlError::internal(format!("cannot look up domain {} without a catalog", domain.0)))
     }
-    /// Rows of a relation of pg_catalog that shows the session (`pg_settings`). There are none without a session.
+    /// Returns the rows of a session-specific `pg_catalog` relation, such as `pg_settings`. The default implementation
+    /// returns none.
     fn session_rows(&self, _relation: &str) -> Vec<Vec<Datum>> {
         Vec::new()
     }
 }
 
-/// A host that knows no names: users' types and labels are shown by number.
+/// A host without a catalog. User-defined types and enum labels are printed by number.
 #[derive(Clone, Copy, Debug)]
 pub struct NoCatalogHost;
 

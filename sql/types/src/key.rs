@@ -1,8 +1,7 @@
-//! Index keys: a datum as order-preserving bytes (see `cairn_base::key`) and back.
+//! Index key encoding: converts datums to and from order-preserving bytes (see `cairn_base::key`).
 //!
-//! Keys compare as values do, so values that are equal have equal keys and the key keeps no more than that: `1.00` comes
-//! back as `1`, `-0` as `0`, `char(n)` without its blanks, `citext` in small letters, an interval in days and time. Read the row for the value
-//! itself.
+//! Equal values have equal keys, so decoding is lossy: `1.00` decodes as `1`, `-0` as `0`, `char(n)` without padding,
+//! `citext` in lower case, and an interval as days and time. Read the row to get the original value.
 
 mod array;
 mod json;
@@ -19,23 +18,23 @@ use crate::numeric::Numeric;
 use crate::range::{Bound, Ranges, Span};
 use crate::ty::TypeId;
 
-/// Microseconds of a day.
+/// Microseconds per day.
 const DAY: i128 = 86_400_000_000;
 
 /// One column of an index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeyColumn {
-    /// Its type.
+    /// The column's type.
     pub ty: TypeId,
-    /// Its direction and where NULLs go.
+    /// The sort direction and NULL placement.
     pub order: KeyOrder,
-    /// May it be NULL? Columns that may not save the tag byte.
+    /// Whether the column may be NULL. Only nullable columns have a tag byte.
     pub nullable: bool,
 }
 
 impl KeyColumn {
-    /// Appends a value. `XX000` for NULL in a column that is not nullable and for a value of another type; 0A000 for a type
-    /// that cannot be indexed.
+    /// Appends a value. Fails with XX000 for NULL in a non-nullable column, and with 0A000 for a type that cannot be
+    /// indexed.
     pub fn encode(&self, datum: &Datum, out: &mut KeyWriter<'_>) -> Result<(), SqlError> {
         match (datum, self.nullable) {
             (Datum::Null, true) => {
@@ -49,7 +48,7 @@ impl KeyColumn {
         encode_key(datum, self.ty, self.order, out)
     }
 
-    /// Takes a value from the front of a key.
+    /// Decodes the next value of a key.
     pub fn decode(&self, from: &mut KeyReader<'_>) -> Result<Datum, SqlError> {
         if self.nullable && !from.take_present(self.order).map_err(corrupted)? {
             return Ok(Datum::Null);
@@ -58,7 +57,7 @@ impl KeyColumn {
     }
 }
 
-/// Can values of this type be the key of an index?
+/// Returns whether values of this type can be index keys.
 pub fn is_indexable(ty: TypeId) -> bool {
     let scalar = matches!(
         ty,
@@ -89,7 +88,8 @@ pub fn is_indexable(ty: TypeId) -> bool {
     scalar || array || ty.is_enum() || ty.is_oid_alias() || crate::packed::has_order(ty) || ty.subtype().is_some()
 }
 
-/// Appends a value that is not NULL, without a tag. Allocates nothing besides the key's buffer, but for `jsonb`.
+/// Appends a non-NULL value without a tag byte. Common types need no temporary allocation; `jsonb`, `citext` and very
+/// long numerics do.
 pub fn encode_key(datum: &Datum, ty: TypeId, order: KeyOrder, out: &mut KeyWriter<'_>) -> Result<(), SqlError> {
     match datum {
         Datum::Bool(value) => out.put_bool(*value, order),
@@ -128,7 +128,7 @@ pub fn encode_key(datum: &Datum, ty: TypeId, order: KeyOrder, out: &mut KeyWrite
     Ok(())
 }
 
-/// Takes a value of type `ty` that is not NULL from the front of a key. `XX001` for foreign bytes.
+/// Decodes the next non-NULL value of type `ty`. Fails with XX001 for invalid bytes.
 pub fn decode_key(ty: TypeId, order: KeyOrder, from: &mut KeyReader<'_>) -> Result<Datum, SqlError> {
     let datum = match ty {
         TypeId::BOOL => from.take_bool(order).map(Datum::Bool),
@@ -180,8 +180,9 @@ pub fn decode_key(ty: TypeId, order: KeyOrder, from: &mut KeyReader<'_>) -> Resu
     datum.map_err(corrupted)
 }
 
-/// A multirange's spans each behind a byte 1, then 0. Of a span: is there anything in it; then of either end where it lies: before or
-/// behind all values, or at a value and on which side of it.
+/// Encodes a range or multirange. In a multirange, byte 1 precedes each span and byte 0 ends the list. A span is a
+/// non-empty flag followed by its two bounds. A bound is a byte that orders infinite against finite bounds and then, if
+/// it is finite, its value and a byte for inclusivity.
 fn encode_ranges(ranges: &Ranges, order: KeyOrder, out: &mut KeyWriter<'_>) -> Result<(), SqlError> {
     let (subtype, several) = (ranges.subtype(), ranges.ty.is_multirange());
     for span in &ranges.spans {
@@ -193,7 +194,7 @@ fn encode_ranges(ranges: &Ranges, order: KeyOrder, out: &mut KeyWriter<'_>) -> R
             continue;
         }
         for (bound, is_upper) in [(&span.lower, false), (&span.upper, true)] {
-            // No lower end comes before all others, no upper end after them.
+            // An infinite lower bound sorts before all others, and an infinite upper bound after them.
             out.put_bool(bound.value.is_some() != is_upper, order);
             if let Some(value) = &bound.value {
                 encode_key(value, subtype, order, out)?;
@@ -228,8 +229,8 @@ fn decode_ranges(ty: TypeId, order: KeyOrder, from: &mut KeyReader<'_>) -> Resul
     Ok(Datum::Ranges(Ranges { ty, spans }.into()))
 }
 
-/// Days and time. Days beyond an `i32` move into months of 30 days, and what is beyond those too into the time: an interval may
-/// have the most of all three.
+/// Decodes an interval from days and time. Days beyond the range of `i32` are moved into 30-day months, and any
+/// remaining excess into the time field, because all three fields may be at their limits.
 fn decode_interval(order: KeyOrder, from: &mut KeyReader<'_>) -> Result<Datum, SqlError> {
     let days = from.take_i64(order).map_err(corrupted)?;
     let micros = from.take_i64(order).map_err(corrupted)?;
@@ -261,7 +262,7 @@ fn corrupted(error: KeyError) -> SqlError {
 impl TryFrom<&Numeric> for NumericKey {
     type Error = LongDecimal;
 
-    /// The error is the number in its long form.
+    /// Fails with the number's long form if it has more than 38 digits.
     fn try_from(number: &Numeric) -> Result<Self, LongDecimal> {
         match number {
             Numeric::Finite { coefficient, scale } => Ok(NumericKey::from_parts(*coefficient, u32::from(*scale))),
@@ -278,7 +279,7 @@ impl TryFrom<&Numeric> for NumericKey {
 impl TryFrom<LongDecimal> for Numeric {
     type Error = SqlError;
 
-    /// XX001 for what no numeric holds.
+    /// Fails with XX001 if the number is outside the range of `numeric`.
     fn try_from(long: LongDecimal) -> Result<Self, SqlError> {
         Numeric::from_long(&long).ok_or_else(|| damaged("index key contains an out-of-range numeric"))
     }
@@ -287,7 +288,7 @@ impl TryFrom<LongDecimal> for Numeric {
 impl TryFrom<NumericKey> for Numeric {
     type Error = SqlError;
 
-    /// 22003 beyond PostgreSQL's scale, which no key of ours holds.
+    /// Fails with 22003 if the scale exceeds PostgreSQL's limit, which never happens for a key that Cairn wrote.
     fn try_from(key: NumericKey) -> Result<Self, SqlError> {
         Ok(match key {
             NumericKey::NaN => Numeric::NaN,

@@ -1,5 +1,11 @@
-//! Calls over large values take long. A thread that must not be held up has them computed elsewhere: its [`Host`] takes the call
-//! away ([`Host::compute`]), the statement stops, and finds the result when it runs again.
+//! Offloading of slow function calls, and memory checks for large values.
+//!
+//! A call on a large value can block its thread for too long. The [`Host`] of a latency-sensitive thread therefore
+//! hands the call to a worker in [`Host::compute`] and returns the [`offloaded`] error. The statement stops, and reuses
+//! the worker's result when it is restarted.
+//!
+//! [`Host`]: crate::kernel::Host
+//! [`Host::compute`]: crate::kernel::Host::compute
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,20 +18,20 @@ use crate::ty::{Type, TypeId};
 
 pub use crate::compat::large::*;
 
-/// Bytes from which on a value is large: the slowest kernels take about a millisecond for it.
+/// The size in bytes above which a value is large. The slowest kernels take about a millisecond at this size.
 pub const LARGE_BYTES: usize = 64 << 10;
 
-/// Elements from which on an array is large.
+/// The number of elements above which an array is large.
 const LARGE_ELEMENTS: usize = 4 << 10;
 
-/// Allocations below this are not asked for first.
+/// Allocations smaller than this are not probed in advance.
 const PROBED_BYTES: usize = 16 << 20;
 
-/// State of the error that stands for a call which was taken away. No client ever sees it.
+/// The internal SQLSTATE that signals an offloaded call. It is never sent to a client.
 const OFFLOADED: SqlState = SqlState::of(b"CAIRN");
 
 impl Datum {
-    /// Does working with this value take long?
+    /// Returns whether operating on this value may be slow.
     #[inline]
     pub fn is_large(&self) -> bool {
         match self {
@@ -36,7 +42,7 @@ impl Datum {
         }
     }
 
-    /// The very same value? May be wrong about values that are not large: `false` is always a safe answer.
+    /// Returns whether two values are identical, not merely equal. Callers must tolerate a false negative.
     pub fn is_same_as(&self, other: &Datum) -> bool {
         match (self, other) {
             (Datum::Text(a), Datum::Text(b)) => Arc::ptr_eq(a, b) || a == b,
@@ -51,34 +57,34 @@ impl Datum {
             (Datum::Float4(a), Datum::Float4(b)) => a.to_bits() == b.to_bits(),
             (Datum::Float8(a), Datum::Float8(b)) => a.to_bits() == b.to_bits(),
             (Datum::Text(_) | Datum::Bytea(_) | Datum::Array(_), _) => false,
-            // Short, and printed as exactly as they are.
+            // These values are short, and their `Debug` output is exact.
             _ => format!("{self:?}") == format!("{other:?}"),
         }
     }
 }
 
-/// What a call calls.
+/// The operation that a [`Call`] performs.
 #[derive(Clone, Debug)]
 pub enum Callee {
     /// A kernel.
     Scalar(ScalarFn),
     /// A kernel that sees the types of its arguments.
     Typed(TypedFn, Arc<[TypeId]>),
-    /// The text form, read as another type.
+    /// An I/O conversion cast from the first type to the second.
     ViaText(Type, Type),
 }
 
 /// A call with its arguments, ready for another thread.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// What is called.
+    /// The operation.
     pub callee: Callee,
-    /// With what.
+    /// The arguments.
     pub args: Vec<Datum>,
 }
 
 impl Call {
-    /// Computes it, here and now.
+    /// Runs the call on the current thread.
     pub fn run(&self, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
         match &self.callee {
             Callee::Scalar(kernel) => kernel(context, &self.args),
@@ -87,7 +93,7 @@ impl Call {
         }
     }
 
-    /// Is it the same call, so that it has the same result within a statement?
+    /// Returns whether two calls are identical, and so have the same result within one statement.
     pub fn is_same_as(&self, other: &Call) -> bool {
         let same_callee = match (&self.callee, &other.callee) {
             (Callee::Scalar(a), Callee::Scalar(b)) => std::ptr::fn_addr_eq(*a, *b),
@@ -100,25 +106,25 @@ impl Call {
     }
 }
 
-/// What a host answers that has taken a call away.
+/// Returns the error with which a host signals that it has offloaded a call.
 pub fn offloaded() -> SqlError {
     SqlError::new(OFFLOADED, "function call was offloaded to a worker thread")
 }
 
-/// Is it [`offloaded`]?
+/// Returns whether the error is [`offloaded`].
 pub fn is_offloaded(error: &SqlError) -> bool {
     error.state() == OFFLOADED
 }
 
-/// Is the process' memory short? Whoever watches it says so.
+/// Whether the process is low on memory. Set through [`set_low_memory`].
 static LOW_MEMORY: AtomicBool = AtomicBool::new(false);
 
-/// Says whether there is little memory left. While there is, statements that take more and more are ended.
+/// Records whether the process is low on memory. While it is, statements that keep allocating fail.
 pub fn set_low_memory(short: bool) {
     LOW_MEMORY.store(short, Ordering::Relaxed);
 }
 
-/// 53200 while memory is short: for statements that go on for long, now and then.
+/// Fails with 53200 while the process is low on memory. Long-running statements call this periodically.
 pub fn check_low_memory() -> Result<(), SqlError> {
     match LOW_MEMORY.load(Ordering::Relaxed) {
         true => Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
@@ -127,10 +133,10 @@ pub fn check_low_memory() -> Result<(), SqlError> {
     }
 }
 
-/// 53200 where the system does not give memory for a value of so many bytes and the copies that are made of it. Rust ends the
-/// process when an allocation fails, so large ones are tried first.
+/// Fails with 53200 if the system cannot provide memory for a value of this size and its copies. Rust aborts the
+/// process when an allocation fails, so large allocations are probed first.
 pub fn check_memory(bytes: usize) -> Result<(), SqlError> {
-    /// The value as it is made, as it is kept, in a column, and on its way out.
+    /// The value is copied when it is built, stored, placed in a column and sent to the client.
     const COPIES: usize = 4;
     if bytes >= PROBED_BYTES {
         check_low_memory()?;

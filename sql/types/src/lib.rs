@@ -1,59 +1,64 @@
-//! # cairn-sql-types: PostgreSQL's types, values, kernels and errors
+//! # cairn-sql-types: PostgreSQL's types, values, functions and errors
 //!
-//! Everything that SQL computes with, and nothing that executes it: what a type is, what a value is, how values are read,
-//! shown, sent, stored, ordered and indexed, and every operator, cast, function and aggregate, each defined once. Both
-//! executors call these definitions, so that the short path and DataFusion cannot drift apart.
+//! This crate defines the SQL type system: how values are represented, parsed, printed, stored, compared and indexed.
+//! It also implements every operator, cast, function and aggregate exactly once, as a *kernel* over [`Datum`]s. The row
+//! executor and the analytical executor (DataFusion) call the same kernels, so their results cannot diverge. The crate
+//! does not execute statements.
 //!
 //! ```text
 //!   text, binary            io ──────┐                 ┌────── row    bytes of a table row
 //!   'Jan 8 1999', {1,2}              │                 │
 //!                                    ▼                 ▼
-//!   TypeId, Type  ── says what ──>  Datum  <── key ──> bytes that sort as the values do
+//!   TypeId, Type  ── describes ──>  Datum  <── key ──> order-preserving bytes
 //!        │                           │  ▲
 //!        │ info, type_name           │  │  functions, casts, aggregates (kernels)
 //!        │                           ▼  │
-//!        └──── resolve ── which ──> Function(&[Datum]) -> Datum | SqlError
+//!        └─── resolve ── selects ──> Function(&[Datum]) -> Datum | SqlError
 //! ```
 //!
-//! ## What it promises
+//! ## Invariants
 //!
-//! - **PostgreSQL 15 is the specification.** Results, their scales, text, binary formats, SQLSTATEs and messages are its
-//!   own. `tests/golden` holds thousands of its answers; the few lines where Cairn differs on purpose are marked there.
-//! - **Pure.** A kernel sees its arguments and an [`kernel::EvalContext`]: settings, and the [`kernel::Host`] for what only a session or
-//!   the catalog knows (sequences, names behind OIDs, the clock). No locale, and no IO but two: the system's time zone files,
-//!   each read once ([`datetime`]), and its random generator for what nobody may guess (`gen_random_uuid()`).
-//! - **Input is never trusted.** Text, messages, row bytes and keys from outside give errors, never panics; property tests
-//!   feed all of them garbage.
-//! - **Hot paths do not allocate**: integer output, reading a fixed column of a row, encoding an index key.
+//! - **PostgreSQL 15 is the specification** for results, scales, text and binary formats, SQLSTATEs and messages.
+//!   `tests/golden` contains thousands of results recorded from PostgreSQL and marks the few intentional differences.
+//! - **Kernels depend only on their arguments and an [`kernel::EvalContext`].** The context holds the settings and a
+//!   [`kernel::Host`], which provides sequences, object names and the clock. The exception is the process-wide `ctid`
+//!   mapping in [`functions::row_address`]. The crate never uses the operating system's locale. Its only I/O is reading
+//!   time zone files once each ([`datetime`]) and obtaining secure random bytes ([`secret`]).
+//! - **Input is untrusted.** Invalid text, binary values, rows and keys produce errors, never panics. Property tests
+//!   check this with random input.
+//! - **Hot paths do not allocate.** These include integer output, reading a fixed-width column and encoding common
+//!   index keys.
 //!
-//! ## The model
+//! ## Values and types
 //!
-//! A [`Datum`] is a value without its type: `text`, `varchar` and `json` share one representation, all oid aliases another. The
-//! type comes with the column or expression as a [`Type`]: an OID (PostgreSQL's own, because drivers know them by heart) and a
-//! modifier. Who needs to tell `char(5)` from `text` passes the [`TypeId`] along: [`compare::compare`], [`io::output`],
-//! [`key::encode_key`].
+//! A [`Datum`] does not carry its SQL type: `text`, `varchar` and `json` share one representation, and all OID aliases
+//! share another. The type comes from the column or expression as a [`Type`], which is an OID and a modifier. Built-in
+//! types have PostgreSQL's OIDs, because drivers hard-code them. Functions that must distinguish `char(5)` from `text`,
+//! such as [`compare::compare`], [`io::output`] and [`key::encode_key`], take a [`TypeId`] argument.
 //!
-//! | module | holds |
+//! ## Modules, in reading order
+//!
+//! | module | contents |
 //! |---|---|
-//! | [`ty`], [`info`], [`type_name`] | type ids and modifiers; rows of `pg_type`; names in and out |
-//! | [`user`] | enums, domains and composite types of the catalog |
-//! | [`extension`] | types, functions and operators that CREATE EXTENSION makes visible |
-//! | [`datum`], [`numeric`], [`datetime`], [`zone`] | values; decimals of any length; calendar, zones, intervals |
-//! | [`packed`], [`range`] | network addresses, bit strings, money, geometric types ...; ranges and multiranges |
-//! | [`io`], [`mod@format`] | text and binary forms; `to_char` and its family |
-//! | [`compare`], [`key`], [`row`] | order and hash; index keys; rows (`docs/formats/row.md`) |
-//! | [`comparison`] | which kernels an ordered index can answer, and with which key values |
-//! | [`kernel`], [`functions`], [`operators`], [`casts`], [`aggregates`] | what a kernel is; all of them |
-//! | [`resolve`] | PostgreSQL's rules of overloads and coercions |
-//! | [`large`] | calls that take long, for other threads |
-//! | [`encoding`] | other encodings than UTF8 |
-//! | [`error`] | SQLSTATE, message, detail, hint, position |
+//! | [`datum`], [`error`] | values; errors with SQLSTATE, message, detail, hint and position |
+//! | [`ty`], [`info`], [`type_name`] | type OIDs and modifiers; `pg_type` rows; parsing and printing of type names |
+//! | [`kernel`] | the definitions of functions, operators, casts and aggregates, and their context |
+//! | [`functions`], [`operators`], [`casts`], [`aggregates`] | the built-in kernels |
+//! | [`resolve`] | PostgreSQL's overload resolution and coercion rules |
+//! | [`io`], [`mod@format`], [`encoding`] | text and binary formats; `to_char` and its relatives; client encodings |
+//! | [`compare`], [`key`], [`row`] | ordering and hashing; index keys; rows (`docs/formats/row.md`) |
+//! | [`comparison`], [`members`] | indexable comparisons; hashed `IN` sets |
+//! | [`numeric`], [`datetime`], [`zone`] | arbitrary-precision decimals; dates, times and intervals; time zones |
+//! | [`packed`], [`range`] | network, bit string, money and geometric types; ranges and multiranges |
+//! | [`user`], [`extension`] | enums, domains and composite types; objects that belong to extensions |
+//! | [`large`] | offloading of slow calls; memory checks |
+//! | [`password`], [`secret`] | password verifiers; secure random bytes |
 //!
-//! ## What is deliberately missing
+//! ## Limits
 //!
-//! - Text is ordered by its bytes: collation "C" only. Names of months and days are English.
-//! - No text search types.
-//! - `json` nests at most 127 deep.
+//! - Text is ordered bytewise, as in collation "C". Month and day names are English.
+//! - There are no text search types.
+//! - JSON values nest at most 127 levels deep.
 
 pub mod aggregates;
 pub mod casts;

@@ -1,4 +1,4 @@
-//! The right side of `IN`, hashed: rows of values among which others are looked for.
+//! A hash set of rows for evaluating the right-hand side of `IN`.
 
 use rustc_hash::FxHashSet;
 
@@ -7,18 +7,18 @@ use crate::comparison::comparable;
 use crate::key::is_indexable;
 use crate::{Datum, TypeId};
 
-/// Rows of values, all of one width.
+/// A set of rows that all have the same number of columns.
 #[derive(Debug)]
 pub struct Members {
-    /// The type that each column hashes as.
+    /// The type used to hash each column.
     kinds: Vec<TypeId>,
     whole: FxHashSet<Vec<HashKey>>,
-    /// Rows with a NULL, which equal nothing, but may leave the answer open.
+    /// Rows that contain a NULL. They never match, but may make the result unknown.
     partial: FxHashSet<Vec<HashKey>>,
 }
 
 impl Members {
-    /// The type that `=` of these two hashes by, if there is one.
+    /// Returns the type under which equality between these two types can be hashed, if any.
     pub fn kind(left: TypeId, right: TypeId) -> Option<TypeId> {
         match left {
             TypeId::INT2 | TypeId::INT4 | TypeId::INT8 => comparable(left, right).then_some(TypeId::INT8),
@@ -27,12 +27,12 @@ impl Members {
         }
     }
 
-    /// None yet, of these [kinds](Self::kind).
+    /// Creates an empty set whose columns have these [kinds](Self::kind).
     pub fn new(kinds: Vec<TypeId>) -> Self {
         Self { kinds, whole: FxHashSet::default(), partial: FxHashSet::default() }
     }
 
-    /// One more.
+    /// Adds a row.
     pub fn insert(&mut self, row: impl IntoIterator<Item = Datum>) {
         let key = self.key(row);
         if has_null(&key) {
@@ -42,7 +42,7 @@ impl Members {
         };
     }
 
-    /// `row IN (members)`; `None` is unknown.
+    /// Evaluates `row IN (members)`. `None` is the unknown truth value.
     pub fn has(&self, row: impl IntoIterator<Item = Datum>) -> Option<bool> {
         let key = self.key(row);
         let may_be = |member: &Vec<HashKey>| {

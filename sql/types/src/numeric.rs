@@ -1,8 +1,8 @@
 //! `numeric`: exact decimal numbers, with PostgreSQL's limits: 131072 digits before the point, 16383 after it.
 //!
-//! Nearly all numbers have at most 38 digits. Those fit one `i128`, are copied like an integer and never allocate; what is longer is
-//! a big integer behind a pointer (`big`). A number is [`Numeric::Big`] only where it must be, so equal numbers of equal
-//! scale have one form. Scales of results, rounding (half away from zero) and messages are PostgreSQL's.
+//! Most numbers have at most 38 digits. They fit in an `i128` and never allocate. Longer numbers use a heap-allocated
+//! big integer (`big`). [`Numeric::Big`] is used only when necessary, so each value has one representation at a given
+//! scale. Result scales, rounding (half away from zero) and error messages follow PostgreSQL.
 
 mod arith;
 mod big;
@@ -51,26 +51,26 @@ pub enum Numeric {
 }
 
 impl Numeric {
-    /// Digits that a [`Numeric::Finite`] holds at most.
+    /// Maximum number of digits in a [`Numeric::Finite`].
     pub const DIGITS_MAX: u32 = 38;
-    /// Digits after the point at most (PostgreSQL's limit of a display scale).
+    /// Maximum number of digits after the point, which is PostgreSQL's limit for the display scale.
     pub const SCALE_MAX: u16 = 16383;
     /// 0
     pub const ZERO: Self = Self::integer(0);
     /// 1
     pub const ONE: Self = Self::integer(1);
 
-    /// A whole number.
+    /// Creates an integer with scale 0.
     pub const fn integer(n: i64) -> Self {
         Self::Finite { coefficient: n as i128, scale: 0 }
     }
 
-    /// Does a coefficient belong into a [`Numeric::Finite`]?
+    /// Returns whether the coefficient fits in a [`Numeric::Finite`].
     pub(crate) const fn is_small(coefficient: i128) -> bool {
         coefficient.unsigned_abs() < pow10(Self::DIGITS_MAX)
     }
 
-    /// `coefficient / 10^scale`; 22003 when the scale is too large.
+    /// Creates `coefficient / 10^scale`. Fails with 22003 if the scale is too large.
     pub fn new(coefficient: i128, scale: u16) -> Result<Self, SqlError> {
         match scale {
             ..=Self::SCALE_MAX if Self::is_small(coefficient) => Ok(Self::Finite { coefficient, scale }),
@@ -79,7 +79,7 @@ impl Numeric {
         }
     }
 
-    /// The same from a coefficient of any length, in two's complement, low byte first.
+    /// Like [`Self::new`], for a little-endian two's complement coefficient of any length.
     pub fn from_bytes(coefficient: &[u8], scale: u16) -> Result<Self, SqlError> {
         if scale > Self::SCALE_MAX {
             return Err(overflow());
@@ -87,7 +87,7 @@ impl Numeric {
         Self::from_big(BigInt::from_signed_bytes_le(coefficient), scale.into())
     }
 
-    /// From a magnitude that may be too large for a coefficient.
+    /// Creates a number from a sign and a magnitude, which may exceed 38 digits.
     pub(crate) fn from_parts(negative: bool, magnitude: u128, scale: u16) -> Result<Self, SqlError> {
         if scale > Self::SCALE_MAX {
             return Err(overflow());
@@ -100,7 +100,7 @@ impl Numeric {
         Ok(Self::Finite { coefficient: if negative { -coefficient } else { coefficient }, scale })
     }
 
-    /// Digits shown after the point; `None` for NaN and the infinities.
+    /// Returns the display scale, or `None` for NaN and infinities.
     pub fn scale(&self) -> Option<u16> {
         match self {
             Self::Finite { scale, .. } => Some(*scale),
@@ -109,27 +109,27 @@ impl Numeric {
         }
     }
 
-    /// Is this NaN?
+    /// Returns whether the value is NaN.
     pub const fn is_nan(&self) -> bool {
         matches!(self, Self::NaN)
     }
 
-    /// Is this an infinity?
+    /// Returns whether the value is infinite.
     pub const fn is_infinite(&self) -> bool {
         matches!(self, Self::Infinity | Self::NegInfinity)
     }
 
-    /// Is this 0?
+    /// Returns whether the value is zero.
     pub const fn is_zero(&self) -> bool {
         matches!(self, Self::Finite { coefficient: 0, .. })
     }
 
-    /// Below zero (NaN is not).
+    /// Returns whether the value is less than zero. NaN is not.
     pub fn is_negative(&self) -> bool {
         self.signum() < 0
     }
 
-    /// -1, 0 or 1; 0 for NaN, as in PostgreSQL's internal sign.
+    /// Returns -1, 0 or 1. NaN gives 0.
     pub fn signum(&self) -> i32 {
         match self {
             Self::Finite { coefficient, .. } => coefficient.signum() as i32,
@@ -140,23 +140,24 @@ impl Numeric {
         }
     }
 
-    /// An infinity of this sign.
+    /// Returns the infinity with this sign.
     pub(crate) const fn infinity(negative: bool) -> Self {
         if negative { Self::NegInfinity } else { Self::Infinity }
     }
 }
 
-/// 22003: more digits than a numeric holds.
+/// Returns error 22003 for a value with too many digits.
 pub(crate) fn overflow() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
 
-/// 22012
+/// Returns error 22012.
 pub(crate) fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
 }
 
-/// Digits that stand before the point; 0 or less for numbers below 1 (as many as there are zeros after the point).
+/// Returns the number of digits before the point. For magnitudes below 1, returns minus the number of leading zeros
+/// after the point.
 pub(crate) fn digits_before_point(number: &Numeric) -> i32 {
     number.exponent().map_or(i32::MIN, |exponent| exponent + 1)
 }

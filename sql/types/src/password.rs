@@ -1,4 +1,4 @@
-//! What a server keeps of a password: `SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey` (RFC 5803), as PostgreSQL writes it.
+//! Password verifiers in PostgreSQL's formats: `SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey` (RFC 5803) and MD5.
 
 use std::borrow::Cow;
 use std::num::NonZeroU32;
@@ -49,16 +49,16 @@ pub fn scram(password: &str, salt: &[u8]) -> String {
     format!("SCRAM-SHA-256${ITERATIONS}:{}${stored}:{server}", STANDARD.encode(salt))
 }
 
-/// The parts of a verifier.
+/// A parsed SCRAM verifier.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Verifier {
-    /// How often it was hashed.
+    /// The PBKDF2 iteration count.
     pub iterations: usize,
-    /// What was hashed with the password.
+    /// The PBKDF2 salt.
     pub salt: Vec<u8>,
-    /// Checks the client's proof.
+    /// The key that verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// Proves the server.
+    /// The key that signs the server's final message.
     pub server_key: Vec<u8>,
 }
 
@@ -69,7 +69,7 @@ impl std::fmt::Debug for Verifier {
 }
 
 impl Verifier {
-    /// Reads `SCRAM-SHA-256$...`; `None`: it is none.
+    /// Parses `SCRAM-SHA-256$...`. Returns `None` if the text is not a valid verifier.
     pub fn parse(text: &str) -> Option<Self> {
         let (iterations, rest) = text.strip_prefix("SCRAM-SHA-256$")?.split_once(':')?;
         let (salt, keys) = rest.split_once('$')?;
@@ -90,7 +90,8 @@ fn md5(password: &str, role: &str) -> String {
     hash.iter().fold("md5".to_owned(), |text, byte| format!("{text}{byte:02x}"))
 }
 
-/// What is kept of a password: itself, if it is hashed already; nothing of an empty one. `use_md5`: by MD5, which includes the role's name.
+/// Returns the `rolpassword` value for a password, or `None` if the password is empty. A password that is already
+/// hashed is stored unchanged. Others are hashed with SCRAM, or with MD5 and the role name if `use_md5` is set.
 pub fn stored_password(password: &str, role: &str, use_md5: bool) -> Result<Option<String>, SqlError> {
     if let Some(known) = Verifier::parse(password) {
         let empty = scram("", &known.salt);
@@ -111,7 +112,7 @@ pub fn stored_password(password: &str, role: &str, use_md5: bool) -> Result<Opti
 mod tests {
     use super::{Verifier, from_base64, scram, stored_password};
 
-    /// RFC 7677's example has the keys of this password.
+    /// The password and salt are those of the example in RFC 7677.
     #[test]
     fn scram_matches_rfc_7677() {
         let salt = from_base64("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();

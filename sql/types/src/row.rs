@@ -1,4 +1,4 @@
-//! The bytes of one table row.
+//! The row format: the stored bytes of one table row.
 //!
 //! ```text
 //!  0       2            2 + b               2 + b + f           ... + v * w
@@ -6,14 +6,14 @@
 //! | head  | null bits  | fixed columns     | ends of variable  | variable columns' bytes|
 //! +-------+------------+-------------------+-------------------+------------------------+
 //! ```
-//! Every fixed-width column has one place, computed once per table: a NULL leaves its place zeroed. Variable columns are
-//! found through the table of their ends. So any ONE column is read without a look at the others, and an UPDATE of
-//! some columns copies the rest as bytes. The whole grid, byte by byte, is in `docs/formats/row.md`.
+//! Each fixed-width column has an offset that is computed once per table, and a NULL leaves its slot zeroed.
+//! Variable-width columns are located through an array of end offsets. Any single column can therefore be read without
+//! decoding the others, and an UPDATE copies unchanged columns as bytes. `docs/formats/row.md` specifies the format.
 //!
-//! The head says how many columns the row was written with. ADD COLUMN does not rewrite rows: columns that a row does not
-//! have read as the layout's *missing value*. Dropped columns keep their place in the layout and are written as NULL.
+//! The header records how many columns the row was written with. ADD COLUMN does not rewrite rows: a column that a row
+//! lacks reads as the layout's *missing value*. Dropped columns keep their slots and are written as NULL.
 //!
-//! Nothing here trusts its input: foreign bytes give a [`RowError`], never a panic.
+//! Decoding does not trust its input. Invalid bytes produce a [`RowError`], never a panic.
 
 mod field;
 mod layout;
@@ -28,7 +28,7 @@ pub use layout::{Parts, RowLayout, Stored};
 
 use crate::error::{SqlError, SqlState};
 
-/// What can be wrong with a row's bytes, or with a value that is to go into one.
+/// An error in encoding or decoding a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RowError {
     /// The bytes end before the column.
@@ -44,16 +44,16 @@ pub enum RowError {
     ColumnCount {
         /// Columns that the row claims.
         found: usize,
-        /// Columns that the layout knows.
+        /// Columns in the table's layout.
         known: usize,
     },
-    /// The column's bytes are no value of its type.
+    /// The column's bytes are not a valid value of its type.
     #[error("column {column} contains malformed data")]
     Malformed {
         /// Column number from 0.
         column: usize,
     },
-    /// A value of another type than the column's, or as many values as the table does not have.
+    /// A value has the wrong type, or the number of values differs from the number of columns.
     #[error("value for column {column} has the wrong type")]
     WrongType {
         /// Column number from 0.

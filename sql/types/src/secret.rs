@@ -1,5 +1,5 @@
-//! Random bytes that nobody can guess, from the operating system's generator. A call for each value would cost more than the value,
-//! so a thread takes some in advance; what was handed out is wiped.
+//! Cryptographically secure random bytes from the operating system. Each thread buffers them to avoid a system call per
+//! value, and erases bytes from the buffer once they are used.
 
 use std::cell::RefCell;
 
@@ -8,7 +8,7 @@ use rand::rngs::OsRng;
 
 use crate::error::{SqlError, SqlState};
 
-/// Bytes taken in advance: 256 UUIDs.
+/// The buffer size, enough for 256 UUIDs.
 const BUFFER_BYTES: usize = 4096;
 
 struct Buffer {
@@ -20,7 +20,7 @@ thread_local! {
     static BUFFER: RefCell<Buffer> = const { RefCell::new(Buffer { bytes: [0; BUFFER_BYTES], used: BUFFER_BYTES }) };
 }
 
-/// Fills a buffer. XX000 when the system has no randomness to give.
+/// Fills `out` with random bytes. Fails with XX000 if the system's generator fails.
 pub fn fill(out: &mut [u8]) -> Result<(), SqlError> {
     let from_system = |out: &mut [u8]| {
         OsRng

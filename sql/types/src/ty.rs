@@ -1,69 +1,69 @@
-//! PostgreSQL types by their object identifiers.
+//! Type OIDs and type modifiers.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
 pub use crate::compat::ty::*;
 
-/// A type's OID, equal to PostgreSQL's for every built-in type, because drivers know these numbers by heart.
+/// A type's OID. Built-in types have the same OIDs as in PostgreSQL, because drivers hard-code them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TypeId(pub u32);
 
 /// A type with its modifier: `numeric(10,2)`, `varchar(20)`, `timestamp(3)`. The modifier is PostgreSQL's `atttypmod`
 /// (-1: none; varchar and char: length + 4; numeric: ((precision << 16) | (scale & 0x7ff)) + 4; times: digits).
 ///
-/// Two types are equal if their values are alike, whatever was [`TypeAnnotations`] of them.
+/// Equality and hashing ignore the [`TypeAnnotations`].
 #[derive(Clone, Copy)]
 pub struct Type {
-    /// Which type.
+    /// The type's OID.
     pub id: TypeId,
     /// Its modifier, -1 for none.
     pub modifier: i32,
-    /// What else is known of an expression of this type.
+    /// The expression's declared domain and collation.
     pub said: TypeAnnotations,
 }
 
-/// What was said of an expression and changes none of its values.
+/// Properties of an expression's type that do not affect the representation of its values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TypeAnnotations {
-    /// The domain (or array of one) that it was declared with. Its values are of that domain's base type.
+    /// The declared domain, or array of a domain. The values have the domain's base type.
     pub domain: Option<TypeId>,
-    /// Whose order its text has.
+    /// The expression's collation.
     pub collation: Collated,
 }
 
-/// Where an expression has its collation from; numbers are those of `pg_collation`.
+/// An expression's collation and its derivation. The numbers are `pg_collation` OIDs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Collated {
-    /// From what it is made of, or the default.
+    /// Derived from the operands, or the default collation.
     #[default]
     Derived,
-    /// It is a column with this one.
+    /// The collation of a column.
     Implicit(u32),
-    /// COLLATE names it.
+    /// Specified by a COLLATE clause.
     Explicit(u32),
-    /// It is a column made of parts that differ.
+    /// Indeterminate: the column was computed from inputs with conflicting collations.
     Unknown,
 }
 
 impl Type {
-    /// A type with a modifier.
+    /// Creates a type with a modifier.
     pub const fn new(id: TypeId, modifier: i32) -> Self {
         Self { id, modifier, said: TypeAnnotations { domain: None, collation: Collated::Derived } }
     }
 
-    /// A type without modifier.
+    /// Creates a type without a modifier.
     pub const fn plain(id: TypeId) -> Self {
         Self::new(id, -1)
     }
 
-    /// The same, declared with a domain or without.
+    /// Returns the type with its declared domain set or cleared.
     #[must_use]
     pub const fn of_domain(self, domain: Option<TypeId>) -> Self {
         Self { said: TypeAnnotations { domain, ..self.said }, ..self }
     }
 
-    /// The same, collated like this.
+    /// Returns the type with the given collation.
     #[must_use]
     pub const fn collated(self, collation: Collated) -> Self {
         Self { said: TypeAnnotations { collation, ..self.said }, ..self }
@@ -201,7 +201,8 @@ type_ids! {
 }
 
 impl TypeId {
-    /// `pg_type.typname`; arrays are `_element`. `None` for users' types, whose names the catalog knows.
+    /// Returns `pg_type.typname`, which is `_element` for arrays. Returns `None` for user-defined types, whose names
+    /// are in the catalog.
     pub fn internal_name(self) -> Option<String> {
         NAMED.iter().find_map(|&(id, array, name)| match self {
             _ if self == id => Some(name.to_owned()),
@@ -210,7 +211,7 @@ impl TypeId {
         })
     }
 
-    /// One of the types that show an object's name and are its OID: `regclass` and its kin.
+    /// Returns whether this is an OID alias type, such as `regclass`.
     pub const fn is_oid_alias(self) -> bool {
         matches!(
             self,
@@ -228,22 +229,24 @@ impl TypeId {
         )
     }
 
-    /// `int2vector` and `oidvector`: their parts can be subscripted, but each is one value of an array.
+    /// Returns whether this is `int2vector` or `oidvector`. They can be subscripted, but an array of them treats each
+    /// as one element.
     pub const fn is_vector(self) -> bool {
         matches!(self, TypeId::INT2VECTOR | TypeId::OIDVECTOR)
     }
 
-    /// Do values of this type become one more dimension of the array that they are put into?
+    /// Returns whether collecting values of this type into an array adds a dimension instead of nesting them as
+    /// elements.
     pub fn nests(self) -> bool {
         !self.is_vector() && self.element().is_some()
     }
 
-    /// The type of an array made of values of this type.
+    /// Returns the type of `ARRAY[...]` over values of this type.
     pub fn gathered(self) -> Option<TypeId> {
         if self.nests() { Some(self) } else { self.array() }
     }
 
-    /// The array type whose elements are this type.
+    /// Returns the array type whose elements are this type.
     pub fn array(self) -> Option<TypeId> {
         if self.is_user_defined() {
             return (!self.is_user_array()).then(|| self.user_array());
@@ -251,7 +254,7 @@ impl TypeId {
         NAMED.iter().find(|(id, array, _)| *id == self && array.0 != 0).map(|(_, array, _)| *array)
     }
 
-    /// The type of this array's elements; `None` when it is no array.
+    /// Returns the element type, or `None` if this is not an array type.
     pub fn element(self) -> Option<TypeId> {
         match self {
             TypeId::INT2VECTOR => Some(TypeId::INT2),

@@ -1,13 +1,13 @@
-//! Names of types: `format_type` writes them as SQL does, `parse_type_name` reads every spelling.
+//! Type names. `format_type` prints a type's SQL name, and `parse_type_name` accepts every spelling.
 
 use crate::error::{SqlError, SqlState};
 use crate::numeric::{NumericLimit, numeric_modifier};
 use crate::ty::{NAMED, Type, TypeId};
 use crate::user::marked;
 
-/// Longest `varchar(n)` and `char(n)`.
+/// Maximum n in `varchar(n)` and `char(n)`.
 const LENGTH_MAX: i32 = 10 * 1024 * 1024;
-/// Most fraction digits of a second.
+/// Maximum number of fractional digits of a second.
 const SECOND_DIGITS_MAX: i32 = 6;
 
 /// Bits of an interval's `fields`, in the upper half of its modifier.
@@ -49,8 +49,9 @@ pub mod interval_fields {
 
 use interval_fields::{ALL, ANY_PRECISION};
 
-/// `format_type(oid, typmod)`: the type as SQL writes it. `???` for an unknown OID, `-` for 0. A `modifier` of `None` is
-/// the NULL of `format_type(oid, NULL)`: differs from -1 only for bare `char`. A user's type is [marked](crate::user::MARK).
+/// Implements `format_type(oid, typmod)`. Returns `???` for an unknown OID and `-` for 0. A `modifier` of `None` is SQL
+/// NULL, which differs from -1 only for `character` and `bit`. A user-defined type is printed as a
+/// [marker](crate::user::MARK).
 pub fn format_type(id: TypeId, modifier: Option<i32>) -> String {
     if id.0 == 0 {
         return "-".to_owned();
@@ -75,7 +76,7 @@ pub fn format_type(id: TypeId, modifier: Option<i32>) -> String {
         },
         TypeId::TIME => with_precision("time", given, " without time zone"),
         TypeId::TIMETZ => with_precision("time", given, " with time zone"),
-        // In quotes it has no length; `bit` alone would mean `bit(1)`.
+        // The quoted name has no length limit, whereas plain `bit` means `bit(1)`.
         TypeId::BIT if given.is_none() && modifier.is_some() => "\"bit\"".to_owned(),
         TypeId::BIT => with_precision("bit", given, ""),
         TypeId::VARBIT => with_precision("bit varying", given, ""),
@@ -117,14 +118,14 @@ fn format_interval(modifier: Option<i32>) -> String {
 }
 
 impl Type {
-    /// The type as SQL writes it, with its modifier.
+    /// Returns the type's SQL name, including its modifier.
     pub fn name(self) -> String {
         format_type(self.id, Some(self.modifier))
     }
 }
 
 impl TypeId {
-    /// The type as SQL writes it: `integer`, `timestamp with time zone`. For error messages.
+    /// Returns the type's SQL name for error messages, such as `integer` or `timestamp with time zone`.
     pub fn sql_name(self) -> String {
         match self {
             TypeId::BPCHAR => "character".to_owned(),
@@ -135,7 +136,8 @@ impl TypeId {
         }
     }
 
-    /// The type called by this internal name (`int4`, `_text`, `bpchar`), in lower case. The catalog knows those of extensions.
+    /// Looks up a built-in type by its lower-case internal name (`int4`, `_text`, `bpchar`). Extension types are looked
+    /// up in the catalog instead.
     pub fn by_internal_name(name: &str) -> Option<TypeId> {
         let built_in = NAMED.iter().filter(|(id, _, _)| id.extension().is_none());
         built_in.into_iter().find_map(|&(id, array, own)| match name.strip_prefix('_') {
@@ -146,7 +148,8 @@ impl TypeId {
     }
 }
 
-/// The modifier for the numbers in parentheses after a type's name. 22023 out of bounds, 42601 where the type takes none.
+/// Encodes the parenthesized numbers after a type name as a modifier. Fails with 22023 if they are out of range, and
+/// with 42601 if the type has no modifier.
 pub fn type_modifier(id: TypeId, numbers: &[i32]) -> Result<i32, SqlError> {
     match (id, numbers) {
         (_, []) => Ok(-1),
@@ -202,7 +205,8 @@ fn bit_length(name: &str, length: i32) -> Result<i32, SqlError> {
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
 }
 
-/// More than six digits are reduced to six, as PostgreSQL does (with a warning there).
+/// Validates a fractional seconds precision. Values above six are reduced to six, as in PostgreSQL but without its
+/// warning.
 fn second_digits(id: TypeId, digits: i32) -> Result<i32, SqlError> {
     if digits >= 0 {
         return Ok(digits.min(SECOND_DIGITS_MAX));
@@ -218,8 +222,8 @@ fn second_digits(id: TypeId, digits: i32) -> Result<i32, SqlError> {
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
 }
 
-/// Reads a type's name as written in SQL: `int`, `double precision`, `varchar(20)`, `timestamp(3) with time zone`,
-/// `pg_catalog.int4`, `"char"`, `_int4`, `int[]`, `interval day to second`. 42704 for an unknown one.
+/// Parses an SQL type name, such as `int`, `double precision`, `varchar(20)`, `timestamp(3) with time zone`,
+/// `pg_catalog.int4`, `"char"`, `_int4`, `int[]` or `interval day to second`. Fails with 42704 for an unknown type.
 pub fn parse_type_name(text: &str) -> Result<Type, SqlError> {
     let mut words = Words { rest: text.trim() };
     let parsed = words.type_name()?.filter(|_| words.rest.is_empty());
@@ -228,7 +232,7 @@ pub fn parse_type_name(text: &str) -> Result<Type, SqlError> {
     })
 }
 
-/// What remains of a type's name.
+/// A cursor over the unparsed part of a type name.
 struct Words<'a> {
     rest: &'a str,
 }
@@ -285,7 +289,7 @@ impl<'a> Words<'a> {
         self.with_modifier(id).map(Some)
     }
 
-    /// `float(n)` counts binary digits.
+    /// Parses the optional precision of `float(n)`, which is in bits.
     fn float(&mut self) -> Result<Type, SqlError> {
         let refuse = |message| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         match self.numbers()?[..] {
@@ -366,7 +370,7 @@ impl<'a> Words<'a> {
         base.id.array().map(|id| Type::new(id, base.modifier))
     }
 
-    /// `(n)`, `(n, m)` or nothing.
+    /// Parses an optional `(n)` or `(n, m)`.
     fn numbers(&mut self) -> Result<Vec<i32>, SqlError> {
         if !self.eat("(") {
             return Ok(Vec::new());
@@ -377,7 +381,7 @@ impl<'a> Words<'a> {
         inside.split(',').map(|number| number.trim().parse().map_err(|_| invalid())).collect()
     }
 
-    /// An identifier, quoted or not.
+    /// Parses a quoted or unquoted identifier.
     fn word(&mut self) -> Option<&'a str> {
         let (word, rest) = match self.rest.strip_prefix('"') {
             Some(quoted) => quoted.split_once('"')?,

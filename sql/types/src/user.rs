@@ -1,25 +1,27 @@
-//! Types that users define: enums, domains and composite types.
+//! User-defined types: enums, domains and composite types.
 //!
-//! A type of the catalog is a plain [`TypeId`]. Its number alone says what nobody should need a catalog for: that it is an enum, a
-//! domain or a composite type, which object it belongs to, and what its array type is. So row codecs, keys, comparisons and the
-//! rules of overloads stay functions of numbers, and statements without such types pay nothing.
+//! A user-defined type is a plain [`TypeId`] whose bits encode its kind, its catalog object and whether it is an array.
+//! Row encoding, index keys, comparison and overload resolution therefore need no catalog access, and statements
+//! without such types pay no overhead.
 //!
 //! ```text
 //!   bit 31 30 29 28 27 ..................... 1  0
-//!        0  1  kind   number of the object      array of it?
+//!        0  1  kind   catalog object number     array flag
 //! ```
 //!
-//! What has a name (the type itself, labels, attributes) is in the catalog; kernels ask [`Host::user_type`](crate::kernel::Host::user_type).
+//! The names of types, labels and attributes are in the catalog. Kernels obtain them through
+//! [`Host::user_type`](crate::kernel::Host::user_type).
 //!
-//! - **Enum**: a value is its type and the *rank* of its label. Ranks never change and sort as the labels do, so keys and rows need
-//!   no rewriting when a label comes between two others or gets another name.
-//! - **Domain**: no value ever has the type of a domain. It is the target of a cast or the declaration of a column: the value has
-//!   the base type, and whoever binds a statement adds the checks.
-//! - **Composite**: a record whose fields have names. Every table's row type is one; its object is the table.
+//! - **Enum**: a value is its type and the *rank* of its label. Ranks never change and sort in label order, so adding
+//!   or renaming a label does not rewrite keys or rows.
+//! - **Domain**: a domain appears only as a cast target or in a declaration. Values always have the base type, and the
+//!   binder adds the constraint checks.
+//! - **Composite**: a record with named fields. Every table's row type is a composite type, whose catalog object is the
+//!   table.
 //!
-//! **Names in texts.** Messages and stored definitions are written where no catalog is in sight. There a user's type is called by
-//! its number between two [`MARK`]s, and [`with_names`] puts the name in when somebody looks. A stored default therefore survives
-//! `ALTER TYPE ... RENAME`.
+//! **Names in text.** Some error messages and stored definitions are built without access to the catalog. They refer to
+//! a user-defined type by its OID between two [`MARK`]s, and [`with_names`] substitutes the current name for display. A
+//! stored default therefore survives `ALTER TYPE ... RENAME`.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -29,7 +31,7 @@ use crate::error::{SqlError, SqlState};
 use crate::kernel::EvalContext;
 use crate::ty::{Type, TypeId};
 
-/// What kind of type a user has defined.
+/// The kind of a user-defined type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UserKind {
     /// CREATE TYPE ... AS ENUM
@@ -40,15 +42,15 @@ pub enum UserKind {
     Composite = 2,
 }
 
-/// Marks the number of a user's type.
+/// The OID bit that marks a user-defined type.
 const USER: u32 = 1 << 30;
 const KIND_SHIFT: u32 = 28;
 const ARRAY: u32 = 1;
-/// Objects with greater numbers can have no type.
+/// The largest catalog object number that a type OID can encode.
 pub const OBJECT_MAX: u32 = (1 << 27) - 1;
 
 impl TypeId {
-    /// The type of this kind that belongs to an object of the catalog; `None` beyond [`OBJECT_MAX`].
+    /// Returns the OID of a catalog object's type, or `None` if `object` exceeds [`OBJECT_MAX`].
     pub const fn user(kind: UserKind, object: u32) -> Option<TypeId> {
         if object > OBJECT_MAX {
             return None;
@@ -56,12 +58,12 @@ impl TypeId {
         Some(TypeId(USER | (kind as u32) << KIND_SHIFT | object << 1))
     }
 
-    /// Is it, or its elements, a type that a user has defined?
+    /// Returns whether this is a user-defined type or an array of one.
     pub const fn is_user_defined(self) -> bool {
         self.0 >> 30 == 1
     }
 
-    /// What kind of user's type it is; `None` for built-in types and for arrays.
+    /// Returns the kind of a user-defined type, or `None` for built-in types and arrays.
     pub const fn user_kind(self) -> Option<UserKind> {
         if !self.is_user_defined() || self.0 & ARRAY != 0 {
             return None;
@@ -74,22 +76,22 @@ impl TypeId {
         }
     }
 
-    /// The catalog's object that a user's type, or the type of its elements, belongs to.
+    /// Returns the catalog object that defines this user-defined type or its element type.
     pub const fn object(self) -> Option<u32> {
         if self.is_user_defined() { Some((self.0 >> 1) & OBJECT_MAX) } else { None }
     }
 
-    /// A composite type or `record`.
+    /// Returns whether this is a composite type or `record`.
     pub const fn is_record(self) -> bool {
         self.0 == TypeId::RECORD.0 || matches!(self.user_kind(), Some(UserKind::Composite))
     }
 
-    /// An enum.
+    /// Returns whether this is an enum type.
     pub const fn is_enum(self) -> bool {
         matches!(self.user_kind(), Some(UserKind::Enum))
     }
 
-    /// A domain, or an array of one: the type of no value.
+    /// Returns whether this is a domain or an array of one. No datum has such a type.
     pub const fn is_domain(self) -> bool {
         self.is_user_defined() && self.0 >> KIND_SHIFT & 3 == UserKind::Domain as u32
     }
@@ -107,20 +109,20 @@ impl TypeId {
     }
 }
 
-/// A type as the catalog has it.
+/// The catalog definition of a user-defined type.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UserType {
-    /// Its number.
+    /// The type's OID.
     pub id: TypeId,
     /// The OID of its schema.
     pub schema: u32,
-    /// Its name.
+    /// The type's name.
     pub name: Arc<str>,
-    /// What it is.
+    /// The type's definition.
     pub form: Form,
 }
 
-/// What a user's type consists of.
+/// The kind-specific part of a type definition.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Form {
     /// An enum.
@@ -131,12 +133,12 @@ pub enum Form {
     Composite(Vec<Attribute>),
 }
 
-/// A domain: another type with rules.
+/// A domain: a base type with constraints.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Domain {
-    /// The type of its values, never a domain itself.
+    /// The base type, which is never a domain itself.
     pub base: Type,
-    /// The domain (or array of one) that it was made of, whose rules hold, too.
+    /// The domain (or array of a domain) that this one was defined over. Its constraints also apply.
     pub parent: Option<TypeId>,
     /// NOT NULL
     pub not_null: bool,
@@ -144,20 +146,20 @@ pub struct Domain {
     pub default: Option<Arc<str>>,
     /// CHECK constraints.
     pub checks: Vec<DomainCheck>,
-    /// COLLATE: its number in `pg_collation`; 0: that of the base type. All text is ordered alike.
+    /// The `pg_collation` OID from COLLATE, or 0 for the base type's collation. All collations sort bytewise.
     pub collation: u32,
 }
 
 /// CHECK (expression over VALUE).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DomainCheck {
-    /// Identity.
+    /// The constraint's OID.
     pub oid: u32,
     /// Name.
     pub name: Arc<str>,
     /// The expression as SQL text.
     pub expression: Arc<str>,
-    /// Values that were there before were not looked at: NOT VALID.
+    /// Whether the constraint is NOT VALID, meaning that existing values were not checked.
     pub not_valid: bool,
 }
 
@@ -177,16 +179,16 @@ pub struct Attribute {
 pub struct Label {
     /// `pg_enum.oid`
     pub oid: u32,
-    /// Its place in the order; what values store.
+    /// The label's sort position, which is what values store.
     pub rank: i64,
-    /// Its text.
+    /// The label's text.
     pub text: Arc<str>,
-    /// Added by the running transaction: 55P04 for who uses it.
+    /// Whether the current transaction added the label. Using it then fails with 55P04.
     pub fresh: bool,
 }
 
 impl Label {
-    /// 55P04 for a label that may still go, while rows with it would stay.
+    /// Fails with 55P04 for an uncommitted label, which could be rolled back while stored values still refer to it.
     pub(crate) fn check_committed(&self, ty: TypeId) -> Result<(), SqlError> {
         if !self.fresh {
             return Ok(());
@@ -200,19 +202,19 @@ impl Label {
 /// An enum's labels.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Labels {
-    /// By rank.
+    /// The labels, sorted by rank.
     sorted: Vec<Label>,
-    /// Positions in `sorted`, by text.
+    /// Indexes into `sorted`, ordered by label text.
     by_text: Vec<u32>,
 }
 
-/// Greatest distance between the ranks of a new enum's labels.
+/// The maximum gap between the ranks of a new enum's labels.
 const STEP: i64 = 1 << 56;
-/// Distance of a label that is added at an end.
+/// The gap used when a label is added at either end.
 const END_STEP: i64 = 1 << 40;
 
 impl Labels {
-    /// Labels in any order.
+    /// Creates the set from labels in any order.
     pub fn new(mut labels: Vec<Label>) -> Self {
         labels.sort_by_key(|label| label.rank);
         let mut by_text: Vec<u32> = (0..labels.len() as u32).collect();
@@ -220,31 +222,31 @@ impl Labels {
         Self { sorted: labels, by_text }
     }
 
-    /// In the declared order.
+    /// Returns the labels in their declared order.
     pub fn iter(&self) -> std::slice::Iter<'_, Label> {
         self.sorted.iter()
     }
 
-    /// The label of this text.
+    /// Looks up a label by its text.
     pub fn by_text(&self, text: &str) -> Option<&Label> {
         let found = self.by_text.binary_search_by(|at| (*self.sorted[*at as usize].text).cmp(text)).ok()?;
         Some(&self.sorted[self.by_text[found] as usize])
     }
 
-    /// The label of this rank.
+    /// Looks up a label by its rank.
     pub fn by_rank(&self, rank: i64) -> Option<&Label> {
         self.sorted.binary_search_by_key(&rank, |label| label.rank).ok().map(|at| &self.sorted[at])
     }
 
-    /// Ranks for the labels of a new enum.
+    /// Returns evenly spaced ranks for the labels of a new enum.
     pub fn ranks(count: usize) -> impl Iterator<Item = i64> {
         let count = count as i64;
         let step = STEP.min(i64::MAX / 2 / (count + 1));
         (0..count).map(move |at| at * step)
     }
 
-    /// The rank of a new label behind the one at position `after` (`None`: before all). `None`: no room is left there, which takes
-    /// hundreds of labels at one place.
+    /// Returns a rank for a new label after position `after`, or before all labels if `after` is `None`. Returns `None`
+    /// if no rank is free there, which happens only after hundreds of insertions at one position.
     pub fn rank_behind(&self, after: Option<usize>) -> Option<i64> {
         let low = after.map(|at| &self.sorted[at]);
         let high = self.sorted.get(after.map_or(0, |at| at + 1));
@@ -253,7 +255,8 @@ impl Labels {
             (Some(low), None) => low.rank.checked_add(END_STEP),
             (None, Some(high)) => high.rank.checked_sub(END_STEP),
             (Some(low), Some(high)) => {
-                // The next label will most likely stand beside this one, on the side of the older neighbour: leave the room there.
+                // The next label will probably be inserted between this one and the older adjacent label, so leave most
+                // of the gap on that side.
                 let room = high.rank.saturating_sub(low.rank);
                 let near = (room / 8).max(1);
                 (room > 1).then(|| if low.oid > high.oid { low.rank + near } else { high.rank - near })
@@ -263,7 +266,7 @@ impl Labels {
 }
 
 impl UserType {
-    /// The labels of an enum.
+    /// Returns the labels of an enum.
     pub fn labels(&self) -> Option<&Labels> {
         match &self.form {
             Form::Enum(labels) => Some(labels),
@@ -271,7 +274,7 @@ impl UserType {
         }
     }
 
-    /// The attributes of a composite type.
+    /// Returns the attributes of a composite type.
     pub fn attributes(&self) -> Option<&[Attribute]> {
         match &self.form {
             Form::Composite(attributes) => Some(attributes),
@@ -279,7 +282,7 @@ impl UserType {
         }
     }
 
-    /// The rules of a domain.
+    /// Returns the definition of a domain.
     pub fn domain(&self) -> Option<&Domain> {
         match &self.form {
             Form::Domain(domain) => Some(domain),
@@ -288,20 +291,21 @@ impl UserType {
     }
 }
 
-/// The types of a row's fields.
+/// Returns the attributes' type OIDs.
 pub fn types_of(attributes: &[Attribute]) -> Vec<TypeId> {
     attributes.iter().map(|attribute| attribute.ty.id).collect()
 }
 
-/// The type behind a number. XX000 when it has gone: statements are bound again when the catalog changes.
+/// Looks up a user-defined type. Fails with XX000 if it no longer exists, which should not happen because statements
+/// are rebound after catalog changes.
 pub fn lookup(context: &EvalContext<'_>, ty: TypeId) -> Result<Arc<UserType>, SqlError> {
     context.host.user_type(ty).ok_or_else(|| SqlError::internal(format!("cache lookup failed for type {}", ty.0)))
 }
 
-/// `enum_in`
+/// Parses an enum label, like `enum_in`.
 pub(crate) fn enum_input(context: &EvalContext<'_>, ty: TypeId, text: &str) -> Result<Datum, SqlError> {
     let found = lookup(context, ty)?;
-    // A stored definition names a label by its rank, so that it survives a rename.
+    // A stored definition refers to a label by its rank, so that it survives a rename.
     let label = match text.strip_prefix(MARK).and_then(|rest| rest.strip_suffix(MARK)) {
         Some(marked) => {
             let rank = marked.rsplit_once(':').and_then(|(_, rank)| rank.parse().ok());
@@ -318,7 +322,7 @@ pub(crate) fn enum_input(context: &EvalContext<'_>, ty: TypeId, text: &str) -> R
     }
 }
 
-/// `enum_out`; the rank where the label is unknown.
+/// Appends an enum label, like `enum_out`. If the label is unknown, appends a marker with its type and rank.
 pub(crate) fn enum_output(context: &EvalContext<'_>, ty: TypeId, rank: i64, out: &mut Vec<u8>) {
     let found = context.host.user_type(ty);
     match found.as_ref().and_then(|found| found.labels()?.by_rank(rank)) {
@@ -327,16 +331,16 @@ pub(crate) fn enum_output(context: &EvalContext<'_>, ty: TypeId, rank: i64, out:
     }
 }
 
-/// Stands around the number of a user's type (`number`) or of an enum's label (`number:rank`) in texts that are written without a
-/// catalog in sight. No name and no literal contains it in practice: it is the control character SUBSTITUTE.
+/// Delimits a user-defined type (`oid`) or an enum label (`oid:rank`) in text that is built without a catalog. It is
+/// the control character SUBSTITUTE, which does not occur in names or literals in practice.
 pub const MARK: char = '\u{1a}';
 
-/// A type's name for such a text.
+/// Returns the marker that refers to a type.
 pub fn marked(ty: TypeId) -> String {
     format!("{MARK}{}{MARK}", ty.0)
 }
 
-/// The text with names instead of marks. What `name` does not know stays.
+/// Replaces markers with names. Markers for which `name` returns `None` are left unchanged.
 pub fn with_names<'t>(text: &'t str, name: &dyn Fn(TypeId, Option<i64>) -> Option<String>) -> Cow<'t, str> {
     if !text.contains(MARK) {
         return Cow::Borrowed(text);
@@ -364,13 +368,13 @@ pub fn with_names<'t>(text: &'t str, name: &dyn Fn(TypeId, Option<i64>) -> Optio
     Cow::Owned(out)
 }
 
-/// The types that a stored text uses, with repetitions.
+/// Returns the types that stored text refers to, including duplicates.
 pub fn named_types(text: &str) -> impl Iterator<Item = TypeId> + '_ {
     let marked = text.split(MARK).skip(1).step_by(2);
     marked.filter_map(|part| part.split(':').next()?.parse().ok().map(TypeId)).filter(|ty| ty.is_user_defined())
 }
 
-/// Does a stored text use this type or an array of it?
+/// Returns whether stored text contains a marker for this type.
 pub fn is_named(text: &str, ty: TypeId) -> bool {
     let Some(start) = text.find(MARK) else { return false };
     let number = ty.0.to_string();
@@ -412,7 +416,7 @@ mod tests {
 
     #[test]
     fn labels_find_room_wherever_they_are_added() {
-        // Always before the last, always behind the newest, always behind the first, always before the newest; at either end.
+        // Insert repeatedly before the last label, after the first, at the end, and at the start.
         let places: [fn(usize) -> Option<usize>; 4] =
             [|count| Some(count - 2), |_| Some(0), |count| Some(count - 1), |_| None];
         for (case, place) in places.into_iter().enumerate() {

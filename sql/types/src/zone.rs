@@ -7,7 +7,7 @@ use crate::datetime::{Rules, ZoneTable};
 pub enum Zone {
     /// From the IANA database.
     Named(&'static ZoneTable),
-    /// By a rule for every year: `CST7CDT,M4.1.0,M10.5.0`.
+    /// A POSIX specification, such as `CST7CDT,M4.1.0,M10.5.0`.
     Rules(Rules),
     /// Seconds east of Greenwich.
     Fixed(i32),

@@ -1,7 +1,8 @@
-//! Answers of PostgreSQL 15, line by line: `golden/*.txt`, filled in by `golden/ask_postgres.py`.
+//! Checks the results in `golden/*.txt`, which `golden/ask_postgres.py` records from PostgreSQL 15.
 //!
-//! A line is `operation | argument | ... => answer`. An answer that begins with `!` is an error: SQLSTATE, message, and
-//! after ` // ` the detail. Where Cairn differs on purpose the line says so: `=> answer ## ours`.
+//! Each line is `operation | argument | ... => result`. A result that begins with `!` is an error: the SQLSTATE, the
+//! message and, after ` // `, the detail. An intentional difference is written `=> PostgreSQL's result ## Cairn's
+//! result`.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -18,7 +19,7 @@ use cairn_sql_types::type_name::{format_type, parse_type_name};
 use cairn_sql_types::zone::{IntervalStyle, Zone};
 use cairn_sql_types::{Datum, Numeric, SqlError, SqlState, Type, TypeId};
 
-/// There is no catalog here: names of `reg*` values are unknown.
+/// A host without a catalog, which cannot resolve `reg*` names.
 struct NoCatalog;
 
 impl Host for NoCatalog {
@@ -330,7 +331,8 @@ fn check(file: &str) {
     assert!(count > 0, "{file} asks nothing");
 }
 
-/// An argument: blanks around it do not count unless it is in backquotes; `\p` is a bar, `\n` a line feed.
+/// Decodes an argument. Surrounding spaces are ignored unless it is in backquotes. `\p` is a vertical bar and `\n` is a
+/// line feed.
 fn argument(text: &str) -> String {
     let text = text.trim();
     let text = text.replace("\\n", "\n").replace("\\p", "|");

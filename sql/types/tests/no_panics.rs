@@ -1,5 +1,6 @@
-//! No kernel panics, whatever values of its argument types it gets. The values are the corners of each type, combined at
-//! random by a fixed seed (`SEED=...` takes another one, `ROUNDS=...` more calls per function). Debug builds check arithmetic, so an overflow counts as a panic.
+//! Checks that no kernel panics for any values of its argument types. The inputs are boundary values of each type,
+//! combined randomly with a fixed seed. `SEED=...` selects another seed, and `ROUNDS=...` sets the number of calls per
+//! function. Builds with overflow checks also detect arithmetic overflow.
 
 #[path = "expressions/host.rs"]
 mod host;
@@ -12,7 +13,7 @@ use cairn_sql_types::io;
 use cairn_sql_types::kernel::{Body, EvalContext, Function};
 use cairn_sql_types::ty::TypeId;
 
-/// These allocate as much as they are told to, or count as far: they get small numbers only.
+/// These functions allocate or iterate in proportion to their arguments, so they receive only small numbers.
 const GREEDY: &[&str] = &["generate_series", "repeat", "lpad", "rpad", "array_fill"];
 
 /// xorshift64*
@@ -27,7 +28,7 @@ impl Random {
     }
 }
 
-/// Texts of a type's corners.
+/// Returns the text of a type's boundary values.
 fn corners(ty: TypeId, greedy: bool) -> &'static [&'static str] {
     match ty {
         TypeId::BOOL => &["t", "f"],
@@ -133,7 +134,7 @@ fn corners(ty: TypeId, greedy: bool) -> &'static [&'static str] {
     }
 }
 
-/// A value for a declared type, with the type it has.
+/// Returns a random value for a declared type, with its actual type.
 fn value(context: &EvalContext<'_>, random: &mut Random, declared: TypeId, greedy: bool) -> (TypeId, Datum) {
     let ty = match declared {
         TypeId::ANY | TypeId::ANYELEMENT | TypeId::ANYNONARRAY | TypeId::ANYCOMPATIBLE => TypeId::INT4,

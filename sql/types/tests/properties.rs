@@ -1,4 +1,4 @@
-//! Round trips and order for values of every type; foreign bytes and text never panic.
+//! Property tests: values of every type round-trip and sort correctly, and invalid bytes and text never cause a panic.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -144,7 +144,7 @@ fn row() -> impl Strategy<Value = Vec<(TypeId, Datum)>> {
     proptest::collection::vec(prop_oneof![8 => value, 1 => array], 0..20)
 }
 
-/// Equal in every bit that a client can see.
+/// Returns whether a client could not distinguish the two values.
 fn identical(ty: TypeId, a: &Datum, b: &Datum) -> bool {
     let settings = settings("UTC");
     let context = EvalContext { settings: &settings, host: &NoCatalog };
@@ -162,7 +162,7 @@ proptest! {
 
     #[test]
     fn text_reads_back((ty, datum) in typed(), zone in proptest::sample::select(vec!["UTC", "America/New_York", "Asia/Kathmandu", "Europe/Dublin"])) {
-        // Local time in a fall-back hour names two instants; with its offset it names one.
+        // A local time in a fall-back hour is ambiguous, but the printed offset disambiguates it.
         let settings = settings(zone);
         let context = EvalContext { settings: &settings, host: &NoCatalog };
         let text = io::output_string(&context, ty, &datum);

@@ -1,4 +1,4 @@
-//! `string_agg` and `array_agg`: values in the order they come.
+//! `string_agg` and `array_agg`. Values are collected in input order.
 
 use std::sync::Arc;
 
@@ -13,10 +13,11 @@ use super::state::{Accumulator, argument, boxed, datum_heap_bytes};
 /// Reads an argument's bytes; `None` for NULL.
 type ReadBytes = for<'a> fn(&'a [Datum], usize) -> Result<Option<&'a [u8]>, SqlError>;
 
-/// Concatenation; each value but the first is preceded by its own row's delimiter.
+/// State of `string_agg`. Each value except the first is preceded by the delimiter from its own row.
 struct Concatenation {
     bytes: Option<Vec<u8>>,
-    /// Length of the first row's delimiter, which leads `bytes` and is left out of the result unless states are merged.
+    /// Length of the first row's delimiter. It stays at the start of `bytes` because a merge needs it, but is omitted
+    /// from the result.
     first_delimiter: usize,
     read: ReadBytes,
     answer: fn(&[u8]) -> Datum,
@@ -74,7 +75,7 @@ fn byte_strings() -> Concatenation {
     }
 }
 
-/// Values of any type, NULLs included.
+/// State of `array_agg` over non-array values, including NULLs.
 struct Collection {
     element: TypeId,
     values: Vec<Datum>,
@@ -117,9 +118,9 @@ fn collected_bytes(values: &[Datum]) -> usize {
     size_of_val(values) + values.iter().map(datum_heap_bytes).sum::<usize>()
 }
 
-/// Arrays of one shape become slices of an array with one more dimension.
+/// State of `array_agg` over arrays. The inputs must have equal dimensions, and the result has one more dimension.
 struct Slices {
-    /// What the aggregate answers: the type of the arrays.
+    /// The type of the input arrays, which is also the result type.
     ty: TypeId,
     arrays: Vec<Arc<Array>>,
 }
@@ -152,7 +153,8 @@ impl Accumulator for Slices {
 
     fn finish(&self, _: &EvalContext<'_>) -> Result<Datum, SqlError> {
         let Some(first) = self.arrays.first() else { return Ok(Datum::Null) };
-        // A vector has one dimension. (ARRAY(SELECT ...) makes an array of vectors.)
+        // `int2vector` and `oidvector` have exactly one dimension. (`ARRAY(SELECT ...)` builds an array of vectors
+        // instead.)
         if self.ty.is_vector() {
             let message = format!("array is not a valid {}", self.ty.sql_name());
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));

@@ -1,4 +1,4 @@
-//! `count(*)` and `count(x)`. The caller skips NULLs for the second.
+//! `count(*)` and `count(x)`. For `count(x)`, the caller skips NULL inputs.
 
 use crate::datum::Datum;
 use crate::error::SqlError;

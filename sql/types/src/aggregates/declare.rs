@@ -1,13 +1,13 @@
-//! How aggregates are declared.
+//! The macro that declares aggregates.
 
-/// A table of aggregates named `AGGREGATES`. Rows with NULL arguments are skipped unless the row is `[lax]`;
-/// `[within_group(n)]` has n direct arguments before WITHIN GROUP.
+/// Declares a table of aggregates named `AGGREGATES`. An aggregate is strict (skips rows with a NULL argument) unless
+/// it is marked `[lax]`. `[within_group(n)]` marks an ordered-set aggregate with n direct arguments.
 macro_rules! aggregates {
     ($(
         $oid:literal $name:ident ( $($arg:ident),* ) -> $result:ident
         $([ $($flag:ident $(($count:literal))?),* ])? = $state:expr;
     )*) => {
-        /// The aggregates of this family.
+        /// The aggregates declared in this module.
         pub(super) static AGGREGATES: &[$crate::kernel::Aggregate] = {
             use $crate::functions::types;
             &[$(
@@ -27,16 +27,16 @@ macro_rules! aggregates {
     };
 }
 
-/// A row under construction.
+/// Builder for one aggregate declaration.
 pub(super) struct Row(pub(super) crate::kernel::Aggregate);
 
 impl Row {
-    /// NULL arguments are taken in, too.
+    /// Makes the aggregate non-strict, so that it also receives NULL arguments.
     pub(super) const fn lax(self) -> Self {
         Self(crate::kernel::Aggregate { strict: false, ..self.0 })
     }
 
-    /// An ordered-set aggregate with so many direct arguments.
+    /// Makes this an ordered-set aggregate with `direct` direct arguments.
     pub(super) const fn within_group(self, direct: usize) -> Self {
         Self(crate::kernel::Aggregate { ordered_set: Some(direct), ..self.0 })
     }

@@ -13,7 +13,7 @@ use super::state::{Accumulator, boxed, datum_heap_bytes};
 
 struct Extreme {
     ty: TypeId,
-    /// How a new value must compare with the old one to take its place.
+    /// The ordering that a new value must have relative to `best` to replace it.
     wins: Ordering,
     best: Datum,
 }

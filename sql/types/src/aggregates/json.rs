@@ -9,13 +9,13 @@ use crate::ty::TypeId;
 use super::declare::aggregates;
 use super::state::{Accumulator, boxed};
 
-/// JSON text under construction, without its brackets.
+/// State of the JSON aggregates: the text so far, without the enclosing brackets.
 struct Json {
     types: Vec<TypeId>,
     object: bool,
-    /// Every value stands on a line of its own.
+    /// Whether each value starts a new line.
     lines: bool,
-    /// jsonb: the result is made canonical.
+    /// Whether the result is `jsonb`, and must therefore be canonicalized.
     binary: bool,
     body: Option<String>,
 }
@@ -25,7 +25,7 @@ impl Json {
         Self { types: types.to_vec(), object, lines: false, binary, body: None }
     }
 
-    /// `json_agg` of rows, which come as objects.
+    /// Creates the state for `json_agg` over rows that are already converted to JSON objects.
     fn of_rows(types: &[TypeId]) -> Self {
         Self { lines: true, ..Self::new(types, false, false) }
     }

@@ -8,7 +8,7 @@ use crate::kernel::EvalContext;
 use super::declare::aggregates;
 use super::state::{Accumulator, argument, boxed};
 
-/// NULL until the first value, then folded.
+/// A running value that is NULL until the first input.
 struct Fold<T> {
     value: Option<T>,
     combine: fn(T, T) -> T,

@@ -1,4 +1,5 @@
-//! Aggregates: a state per group that takes in rows, merges with other states of its kind, and gives a result.
+//! Aggregate functions. Each group has a transition state that consumes rows, can be merged with another state of the
+//! same aggregate, and produces the result.
 //!
 //! ```text
 //!   rows -> update() -> state --+
@@ -6,10 +7,10 @@
 //!   rows -> update() -> state --+
 //! ```
 //!
-//! Callers do what every aggregate has in common: FILTER, DISTINCT, ORDER BY (WITHIN GROUP included: rows come in that
-//! order), and skipping rows with a NULL argument where [`Aggregate::strict`] says so.
+//! The caller implements FILTER, DISTINCT and ORDER BY (including WITHIN GROUP) and passes rows in the requested order.
+//! It also skips rows with a NULL argument if [`Aggregate::strict`] is set.
 //!
-//! Not here: hypothetical-set aggregates (`rank(...) WITHIN GROUP`).
+//! Hypothetical-set aggregates (`rank(...) WITHIN GROUP`) are not defined in this module.
 
 mod collect;
 mod count;
@@ -58,17 +59,17 @@ fn registry() -> &'static FxHashMap<&'static str, Vec<&'static Aggregate>> {
     })
 }
 
-/// Every aggregate that SQL can name.
+/// Returns every aggregate that can be called by name.
 pub fn all() -> impl Iterator<Item = &'static Aggregate> {
     FAMILIES.iter().copied().flatten()
 }
 
-/// The overloads of `name` (lower case, without schema).
+/// Returns the overloads of `name` (lower case, without schema).
 pub fn by_name(name: &str) -> &'static [&'static Aggregate] {
     registry().get(name).map_or(&[], Vec::as_slice)
 }
 
-/// The aggregate with this `pg_proc.oid`.
+/// Returns the aggregate with this `pg_proc.oid`.
 pub fn by_oid(oid: u32) -> Option<&'static Aggregate> {
     all().find(|aggregate| aggregate.oid == oid)
 }

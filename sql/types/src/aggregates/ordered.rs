@@ -1,4 +1,5 @@
-//! Ordered-set aggregates: `percentile_cont`, `percentile_disc`, `mode`. Rows come in the order of WITHIN GROUP, without NULLs.
+//! Ordered-set aggregates: `percentile_cont`, `percentile_disc` and `mode`. The caller passes rows in WITHIN GROUP
+//! order and omits NULLs.
 
 use crate::compare::compare;
 use crate::datetime::arith::{interval_minus, interval_plus};
@@ -12,7 +13,7 @@ use crate::ty::TypeId;
 use super::declare::aggregates;
 use super::state::{Accumulator, boxed, datum_heap_bytes};
 
-/// How a percentile is read off the sorted values.
+/// Computes one percentile from the sorted values.
 type Pick = fn(&[Datum], f64) -> Result<Datum, SqlError>;
 
 struct Percentile {
@@ -76,13 +77,13 @@ impl Accumulator for Percentile {
     }
 }
 
-/// The first value whose position reaches the fraction.
+/// Returns the first value whose position in the ordering equals or exceeds the fraction.
 fn discrete(values: &[Datum], fraction: f64) -> Result<Datum, SqlError> {
     let row = (fraction * values.len() as f64).ceil().max(1.0) as usize;
     Ok(values[row.min(values.len()) - 1].clone())
 }
 
-/// Between the two neighbours, in proportion.
+/// Interpolates linearly between the two values nearest to the fraction.
 fn continuous(values: &[Datum], fraction: f64) -> Result<Datum, SqlError> {
     let position = fraction * (values.len() - 1) as f64;
     let (low, high) = (position.floor() as usize, position.ceil() as usize);
@@ -102,7 +103,7 @@ fn interpolate(low: Interval, high: Interval, share: f64) -> Result<Interval, Sq
     interval_plus(interval::multiply(difference, share)?, low)
 }
 
-/// The most frequent value; the first of equally frequent ones.
+/// State of `mode`. Among equally frequent values, the first one wins.
 struct Mode {
     ty: TypeId,
     best: Option<(Datum, u64)>,
@@ -110,7 +111,7 @@ struct Mode {
 }
 
 impl Mode {
-    /// Ends the current run of equal values.
+    /// Returns the most frequent value so far and its count, including the current run of equal values.
     fn most_frequent(&self) -> Option<&(Datum, u64)> {
         match (&self.best, &self.current) {
             (Some(best), Some(current)) if best.1 >= current.1 => Some(best),

@@ -12,7 +12,7 @@ use crate::ty::TypeId;
 use super::declare::aggregates;
 use super::state::{Accumulator, boxed, datum_heap_bytes};
 
-/// Values put together two by two, from the first on.
+/// A left fold over the non-NULL inputs.
 struct Fold {
     combine: fn(&Datum, &Datum) -> Result<Datum, SqlError>,
     so_far: Datum,
@@ -91,7 +91,7 @@ fn common(a: &Datum, b: &Datum) -> Result<Datum, SqlError> {
     Ok(Datum::Ranges(Arc::new(Ranges { ty: a.ty, spans })))
 }
 
-/// `range_agg`: all that the ranges cover, as a multirange.
+/// State of `range_agg`, which returns the union of its inputs as a multirange.
 #[derive(Default)]
 struct Union {
     ty: Option<TypeId>,

@@ -1,4 +1,4 @@
-//! `corr`, `covar_*` and `regr_*`: pairs (y, x) of floats, by the Youngs-Cramer recurrence.
+//! `corr`, `covar_*` and `regr_*` over pairs (y, x) of `float8`, using the Youngs-Cramer algorithm.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -8,7 +8,7 @@ use crate::kernel::EvalContext;
 use super::declare::aggregates;
 use super::state::{Accumulator, argument, boxed};
 
-/// Sums over pairs: values, and products of differences from the means.
+/// The number of pairs, the sums of x and y, and the sums of products of their deviations from the means.
 #[derive(Clone, Copy, Default)]
 struct Sums {
     n: f64,
@@ -85,7 +85,7 @@ impl Accumulator for Regression {
     }
 }
 
-/// `regr_count` counts pairs, as bigint.
+/// State of `regr_count`.
 struct Pairs(i64);
 
 impl Accumulator for Pairs {
@@ -108,7 +108,7 @@ fn state(answer: fn(&Sums) -> Option<f64>) -> Box<dyn crate::kernel::AggregateSt
     boxed(Regression { sums: Sums::default(), answer })
 }
 
-/// `None` without pairs.
+/// Returns `value`, or `None` if there were no input pairs.
 fn some(s: &Sums, value: f64) -> Option<f64> {
     (s.n > 0.0).then_some(value)
 }

@@ -1,4 +1,4 @@
-//! Two aggregates that SQL cannot name: they stand for scalar subqueries and functionally dependent columns.
+//! Internal aggregates for scalar subqueries and functionally dependent columns. SQL cannot call them by name.
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
@@ -7,7 +7,8 @@ use crate::kernel::{Aggregate, EvalContext};
 
 use super::state::{Accumulator, boxed, datum_heap_bytes};
 
-/// The value of the only row; NULL without rows; 21000 at the second row. What a scalar subquery means.
+/// Implements a scalar subquery: returns the value of the only row, or NULL if there is none. A second row fails with
+/// 21000.
 pub static SINGLE_ROW: Aggregate = Aggregate {
     oid: 9_000_101,
     name: "cairn: single row",
@@ -18,7 +19,8 @@ pub static SINGLE_ROW: Aggregate = Aggregate {
     state: |_| boxed(SingleRow(None)),
 };
 
-/// The value of the first row, NULL included. For columns that depend on the group keys: every row has the same value.
+/// Returns the first row's value, even if it is NULL. Used for columns that are functionally dependent on the grouping
+/// keys, and therefore equal in every row of a group.
 pub static ANY_FIRST: Aggregate = Aggregate {
     oid: 9_000_102,
     name: "cairn: any first",

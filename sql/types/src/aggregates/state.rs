@@ -1,4 +1,4 @@
-//! From a typed accumulator to an [`AggregateState`].
+//! Adapter from a statically typed accumulator to an [`AggregateState`].
 
 use std::any::Any;
 
@@ -6,25 +6,25 @@ use crate::datum::Datum;
 use crate::error::SqlError;
 use crate::kernel::{AggregateState, EvalContext};
 
-/// What an aggregate computes; [`boxed`] makes a state of it.
+/// The computation of one aggregate. [`boxed`] wraps it as an [`AggregateState`].
 pub(super) trait Accumulator: Send + Sized + 'static {
-    /// Takes in one row's arguments.
+    /// Consumes one row's arguments.
     fn update(&mut self, context: &EvalContext<'_>, args: &[Datum]) -> Result<(), SqlError>;
-    /// Takes in another accumulator; its rows come after this one's.
+    /// Merges another accumulator, whose rows follow this one's in input order.
     fn merge(&mut self, other: Self) -> Result<(), SqlError>;
-    /// The result so far.
+    /// Returns the result for the rows consumed so far.
     fn finish(&self, context: &EvalContext<'_>) -> Result<Datum, SqlError>;
     /// See [`AggregateState::copy`].
     fn copy(&self) -> Option<Self> {
         None
     }
-    /// Bytes held outside of the accumulator itself.
+    /// Returns the number of heap bytes that the accumulator owns.
     fn heap_bytes(&self) -> usize {
         0
     }
 }
 
-/// A fresh state.
+/// Wraps an accumulator as an [`AggregateState`].
 pub(super) fn boxed(accumulator: impl Accumulator) -> Box<dyn AggregateState> {
     Box::new(State(accumulator))
 }
@@ -60,12 +60,12 @@ impl<A: Accumulator> AggregateState for State<A> {
     }
 }
 
-/// The first argument of a row.
+/// Reads the argument at index `at`.
 pub(super) fn argument<'a, T: crate::functions::args::Arg<'a>>(args: &'a [Datum], at: usize) -> Result<T, SqlError> {
     T::get(args.get(at))
 }
 
-/// Bytes of a datum that it keeps outside of itself.
+/// Estimates the number of heap bytes that a datum owns.
 pub(super) fn datum_heap_bytes(datum: &Datum) -> usize {
     match datum {
         Datum::Text(text) => text.len(),

@@ -11,7 +11,7 @@ use super::declare::aggregates;
 use super::state::{Accumulator, argument, boxed};
 use super::youngs_cramer::FloatStats;
 
-/// Exact total of integers: 2^63 rows of 2^63 fit.
+/// Exact sum of integers. An `i128` cannot overflow for up to 2^63 `int8` inputs.
 struct Integers<T> {
     count: i64,
     total: i128,
@@ -59,12 +59,12 @@ fn mean_numeric(total: i128, count: i64) -> Result<Datum, SqlError> {
     Numeric::try_from(total)?.checked_div(Numeric::from(count))?.answer()
 }
 
-/// A running total on its way into a sum: moved, because a long one is not cheap to copy.
+/// Moves a running total out and leaves zero, which avoids cloning a large number.
 pub(super) fn take(total: &mut Numeric) -> Numeric {
     std::mem::replace(total, Numeric::ZERO)
 }
 
-/// Total of numerics at the largest scale seen.
+/// Sum of `numeric` values, at the largest input scale.
 struct Numerics {
     count: i64,
     total: Numeric,
@@ -107,7 +107,7 @@ impl Accumulator for Numerics {
 struct Double(Option<f64>);
 
 impl Double {
-    /// An infinity that no input explains is an overflow.
+    /// Adds a value. An infinite result from finite operands is an overflow error.
     fn add(&mut self, value: f64) -> Result<(), SqlError> {
         let after = self.0.map_or(value, |before| before + value);
         if after.is_infinite() && value.is_finite() && self.0.is_none_or(f64::is_finite) {
@@ -132,7 +132,8 @@ impl Accumulator for Double {
     }
 }
 
-/// `avg` of floats keeps track of the spread, too, and overflows where the spread does: as in PostgreSQL.
+/// State of `avg` over floats. Like PostgreSQL, it also tracks the sum of squared deviations and fails if that
+/// overflows.
 struct Mean {
     stats: FloatStats,
     input: fn(&[Datum]) -> Result<f64, SqlError>,

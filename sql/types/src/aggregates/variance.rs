@@ -1,7 +1,7 @@
 //! `variance`, `stddev` and their population forms.
 //!
-//! Floats use the Youngs-Cramer recurrence, which does not cancel; integers and numerics are computed exactly from the sums of
-//! values and squares, with PostgreSQL's result scale.
+//! Floats use the Youngs-Cramer algorithm, which avoids catastrophic cancellation. Integers and numerics are computed
+//! exactly from the sum and the sum of squares, with PostgreSQL's result scale.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -14,7 +14,7 @@ use super::state::{Accumulator, argument, boxed};
 use super::sum::take;
 use super::youngs_cramer::FloatStats;
 
-/// Which measure of spread.
+/// Selects variance or standard deviation, of a sample or of a population.
 #[derive(Clone, Copy)]
 struct Measure {
     /// Divide by n - 1 instead of n.
@@ -67,7 +67,7 @@ struct Exact {
     count: i64,
     sum: Numeric,
     sum_of_squares: Numeric,
-    /// Takes over from the two sums when a value is met whose square is too long for them.
+    /// Replaces the two sums after an input whose square does not fit in a `numeric`.
     long: Option<PowerSums>,
 }
 
@@ -107,7 +107,7 @@ impl Accumulator for Exact {
                 self.long().merge(others);
             }
         }
-        // Once there are long sums, these only say whether a value was not finite.
+        // Once `long` is in use, these two sums only record whether an input was NaN or infinite.
         self.sum = take(&mut self.sum).checked_add(other.sum)?;
         self.sum_of_squares = take(&mut self.sum_of_squares).checked_add(other.sum_of_squares)?;
         self.count += other.count;

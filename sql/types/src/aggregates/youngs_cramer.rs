@@ -1,9 +1,9 @@
-//! Count, sum and spread of doubles by the Youngs-Cramer recurrence.
+//! The Youngs-Cramer algorithm for the count, sum and sum of squared deviations of `float8` values.
 
 use crate::error::SqlError;
 use crate::functions::float::overflow;
 
-/// What has been seen. Once a value was infinite or NaN, the spread is NaN.
+/// The transition state. After an infinite or NaN input, `squares` is NaN.
 #[derive(Clone, Copy, Default)]
 pub(super) struct FloatStats {
     pub(super) count: f64,
@@ -13,7 +13,7 @@ pub(super) struct FloatStats {
 }
 
 impl FloatStats {
-    /// Takes in a value; 22003 where finite values overflow.
+    /// Adds a value. Fails with 22003 if finite inputs overflow.
     pub(super) fn add(&mut self, value: f64) -> Result<(), SqlError> {
         let before = *self;
         self.count += 1.0;
@@ -35,7 +35,7 @@ impl FloatStats {
         Ok(())
     }
 
-    /// Takes in what another has seen; 22003 where finite values overflow.
+    /// Merges another state into this one. Fails with 22003 if finite inputs overflow.
     pub(super) fn merge(&mut self, other: Self) -> Result<(), SqlError> {
         if self.count == 0.0 || other.count == 0.0 {
             *self = if self.count == 0.0 { other } else { *self };

@@ -1,4 +1,4 @@
-//! The kernels behind `pg_cast`: numbers, strings, oids, booleans. Casts between dates and times stand with their family.
+//! Cast functions for numbers, strings, OIDs and booleans. Casts between date/time types are in `functions::datetime`.
 
 use crate::compare::unpadded;
 use crate::datum::Datum;
@@ -14,12 +14,12 @@ use crate::ty::TypeId;
 
 use super::length;
 
-/// A narrower integer.
+/// Converts to a narrower integer type, with a range check.
 fn shrink<A, B: TryFrom<A> + Integer>(value: A) -> Result<B, SqlError> {
     B::try_from(value).map_err(|_| out_of_range::<B>())
 }
 
-/// Half to even, then a range check against the first value beyond the type.
+/// Rounds half to even and checks that the result is in `-limit..limit`.
 fn float_to_int<T: Integer>(value: f64, limit: f64, convert: fn(f64) -> T) -> Result<T, SqlError> {
     let whole = value.round_ties_even();
     if whole >= -limit && whole < limit { Ok(convert(whole)) } else { Err(out_of_range::<T>()) }
@@ -41,7 +41,7 @@ fn int8_to_oid(value: i64) -> Result<Oid, SqlError> {
     u32::try_from(value).map(Oid).map_err(|_| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "OID out of range"))
 }
 
-/// `"char"` holds one byte: an ASCII character, or a high byte shown as `\nnn`; the zero byte is the empty string.
+/// Returns the text form of a `"char"` value: an ASCII character, `\nnn` for a high byte, or the empty string for zero.
 pub(crate) fn char_of_byte(byte: u8) -> String {
     match byte {
         0 => String::new(),
@@ -68,7 +68,8 @@ pub(crate) fn text_to_char(text: &str) -> String {
     char_of_byte(byte_of_char(text))
 }
 
-/// The number behind a name, if there is one; 42602 and 42601 for what is no name.
+/// Looks up an object's OID for the `to_reg*` functions. Returns `None` if it does not exist, but fails (42602 or
+/// 42601) if the name is malformed.
 fn found(context: &EvalContext<'_>, ty: TypeId, name: &str) -> Result<Option<Oid>, SqlError> {
     match context.host.reg_in(ty, name) {
         Ok(oid) => Ok(Some(Oid(oid))),
@@ -118,7 +119,8 @@ functions! {
 
     1287 oid(INT8) -> OID = f!(|a: i64| int8_to_oid(a));
     1288 int8(OID) -> INT8 = f!(|a: Oid| i64::from(a.0));
-    // PostgreSQL casts these without a function (same bits); Cairn keeps oids apart from integers.
+    // PostgreSQL needs no function for these binary-coercible casts, but Cairn represents OIDs and integers
+    // differently.
     9000001 cairn_int4_to_oid(INT4) -> OID = f!(|a: i32| Oid(a as u32));
     9000002 cairn_oid_to_int4(OID) -> INT4 = f!(|a: Oid| a.0 as i32);
     9000003 cairn_int2_to_oid(INT2) -> OID = f!(|a: i16| Oid(a as u32));

@@ -1,5 +1,5 @@
-//! Length coercion: the second step of a cast to a type with a modifier. Assignment refuses what does not fit (22001),
-//! except trailing blanks; an explicit cast cuts silently, as SQL demands.
+//! Length coercion, the second step of a cast to a type with a modifier. An assignment fails with 22001 if the value is
+//! too long, unless the excess is all spaces. An explicit cast truncates silently, as the SQL standard requires.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use crate::functions::bits::{at_most, exactly};
 use crate::packed::timetz::TimeTz;
 use crate::ty::{Type, TypeId};
 
-/// Brings a value of `ty.id` to `ty.modifier`. `explicit`: written as a cast. NULL stays NULL; no modifier, no change.
+/// Coerces a value of type `ty.id` to `ty.modifier`. `explicit` is set for an explicit cast. Returns the value
+/// unchanged if it is NULL or the type has no modifier.
 ///
 /// Errors: 22001 `value too long for type character varying(3)`, 22003 `numeric field overflow`.
 pub fn coerce_length(value: Datum, ty: Type, explicit: bool) -> Result<Datum, SqlError> {
@@ -36,7 +37,7 @@ pub fn coerce_length(value: Datum, ty: Type, explicit: bool) -> Result<Datum, Sq
             }
             Datum::Array(Arc::new(array))
         }
-        // A constant of bits is a `bit` until it becomes part of a `bit varying`: the new type counts.
+        // A bit string constant has type `bit` even when it is coerced to `bit varying`, so use the target type.
         Datum::Packed(id, bytes) => match ty.id {
             TypeId::BIT => Datum::Packed(ty.id, exactly(&bytes, ty.modifier, explicit)?.into()),
             TypeId::VARBIT => Datum::Packed(ty.id, at_most(&bytes, ty.modifier, explicit)?.into()),
@@ -53,17 +54,17 @@ pub fn coerce_length(value: Datum, ty: Type, explicit: bool) -> Result<Datum, Sq
     })
 }
 
-/// The coerced text, sharing the original where nothing changed.
+/// Returns the coerced text, reusing the original allocation if nothing changed.
 fn changed(coerced: Cow<'_, str>, original: &Arc<str>) -> Datum {
     if coerced.len() == original.len() { Datum::Text(original.clone()) } else { Datum::text(coerced) }
 }
 
-/// Characters that `varchar(n)` and `char(n)` allow.
+/// Returns the n of `varchar(n)` or `char(n)` from the type modifier.
 fn limit(modifier: i32) -> usize {
     (modifier - 4).max(0) as usize
 }
 
-/// The longest part that fits; beyond it an assignment finds only blanks, or fails.
+/// Truncates text to the length limit. An assignment fails unless all removed characters are spaces.
 fn fitting<'a>(text: &'a str, modifier: i32, explicit: bool, name: &str) -> Result<&'a str, SqlError> {
     let limit = limit(modifier);
     if text.len() <= limit {
@@ -79,7 +80,7 @@ fn fitting<'a>(text: &'a str, modifier: i32, explicit: bool, name: &str) -> Resu
     Ok(&text[..end])
 }
 
-/// `varchar(n)`
+/// Coerces to `varchar(n)`.
 pub(crate) fn bounded(text: &str, modifier: i32, explicit: bool) -> Result<Cow<'_, str>, SqlError> {
     if modifier < 4 {
         return Ok(Cow::Borrowed(text));
@@ -87,7 +88,7 @@ pub(crate) fn bounded(text: &str, modifier: i32, explicit: bool) -> Result<Cow<'
     fitting(text, modifier, explicit, "character varying").map(Cow::Borrowed)
 }
 
-/// `char(n)`: padded with blanks to n characters.
+/// Coerces to `char(n)`, padding with spaces.
 pub(crate) fn padded(text: &str, modifier: i32, explicit: bool) -> Result<Cow<'_, str>, SqlError> {
     if modifier < 4 {
         return Ok(Cow::Borrowed(text));
@@ -97,7 +98,7 @@ pub(crate) fn padded(text: &str, modifier: i32, explicit: bool) -> Result<Cow<'_
     Ok(if missing == 0 { Cow::Borrowed(text) } else { Cow::Owned(text.to_owned() + &" ".repeat(missing)) })
 }
 
-/// Microseconds rounded to `digits` fraction digits of a second, half away from zero. The infinities stay.
+/// Rounds microseconds to `digits` fractional digits of a second, half away from zero. Infinities are unchanged.
 pub(crate) fn rounded(micros: i64, digits: i32) -> i64 {
     if !(0..6).contains(&digits) || micros == i64::MIN || micros == i64::MAX {
         return micros;
@@ -111,7 +112,7 @@ pub(crate) fn rounded(micros: i64, digits: i32) -> i64 {
     }
 }
 
-/// Bits of an interval modifier's upper half: which fields it keeps.
+/// Field bits in the upper half of an interval's type modifier.
 mod field {
     pub(super) const MONTH: i32 = 1 << 1;
     pub(super) const YEAR: i32 = 1 << 2;
@@ -121,7 +122,8 @@ mod field {
     pub(super) const SECOND: i32 = 1 << 12;
 }
 
-/// `interval day to minute`, `interval(3)`: smaller fields than the smallest named one are dropped, seconds rounded.
+/// Applies a modifier such as `interval day to minute` or `interval(3)`. Drops the fields below the smallest named
+/// field and rounds the seconds.
 pub(crate) fn interval_fields(interval: Interval, modifier: i32) -> Interval {
     const ALL: i32 = 0x7fff;
     const MICROS_PER_HOUR: i64 = 3_600_000_000;

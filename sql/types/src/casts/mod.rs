@@ -1,8 +1,8 @@
 //! Casts: PostgreSQL's `pg_cast` between Cairn's types, and length coercion.
 //!
-//! A cast brings a value to another type; a modifier (`varchar(3)`, `numeric(10,2)`, `timestamp(0)`) is enforced afterwards by
-//! [`coerce_length`]. Casts that this table does not hold may still exist: through text, element by element, or by
-//! relabelling. The whole answer is [`crate::resolve::coercion`].
+//! A cast converts a value to another type. [`coerce_length`] then enforces the type modifier (`varchar(3)`,
+//! `numeric(10,2)`, `timestamp(0)`). This table omits I/O conversion casts, element-wise array casts and some
+//! relabelings; [`crate::resolve::coercion`] covers all of them.
 
 mod kernels;
 pub(crate) mod length;
@@ -21,7 +21,7 @@ pub(crate) use length::{interval_fields, rounded};
 
 pub(crate) use kernels::{FUNCTIONS, byte_of_char, char_of_byte, text_to_char};
 
-/// One row of the table: a cast whose function is still an OID.
+/// A row of the cast table, with its function given by OID.
 struct Row {
     from: TypeId,
     to: TypeId,
@@ -40,12 +40,12 @@ fn registry() -> &'static FxHashMap<(TypeId, TypeId), Cast> {
     REGISTRY.get_or_init(|| table::ROWS.iter().map(|row| ((row.from, row.to), build(row))).collect())
 }
 
-/// Every cast, in no particular order; what `pg_cast` shows.
+/// Returns the rows of `pg_cast`, in no particular order.
 pub fn all() -> impl Iterator<Item = &'static Cast> {
     registry().values()
 }
 
-/// The cast between two different types, if `pg_cast` has one.
+/// Returns the cast between two different types, if `pg_cast` has one.
 pub fn find(from: TypeId, to: TypeId) -> Option<&'static Cast> {
     registry().get(&(from, to))
 }

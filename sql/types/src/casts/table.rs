@@ -1,4 +1,4 @@
-//! `pg_cast`: source, target, where the cast applies by itself, how, and its function.
+//! The contents of `pg_cast`: source type, target type, context, method and function.
 
 use super::Row;
 use crate::functions::types;

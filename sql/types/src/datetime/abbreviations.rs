@@ -1,19 +1,19 @@
 //! Time zone abbreviations that text input accepts: PostgreSQL's `Default` set.
 
-/// What an abbreviation stands for.
+/// The meaning of a time zone abbreviation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Abbreviation {
     /// Seconds east of Greenwich, standard time.
     Standard(i32),
-    /// The same, daylight saving time.
+    /// Seconds east of Greenwich, daylight saving time.
     Daylight(i32),
-    /// Whatever the zone uses (or used last) under this abbreviation.
+    /// The offset that the named zone uses, or last used, for this abbreviation.
     Zone(&'static str),
 }
 
 use Abbreviation::{Daylight, Standard, Zone};
 
-/// An abbreviation in lower case and its meaning.
+/// Looks up a lower-case abbreviation and returns its table entry.
 pub(super) fn entry(name: &str) -> Option<(&'static str, Abbreviation)> {
     TABLE.binary_search_by_key(&name, |(abbreviation, _)| abbreviation).ok().map(|at| TABLE[at])
 }

@@ -9,10 +9,11 @@ use crate::datum::Interval;
 use crate::error::SqlError;
 use crate::zone::Zone;
 
-/// Days of a month in `justify_days` and comparisons.
+/// Days per month in `justify_days` and in comparisons.
 const DAYS_PER_MONTH: i32 = 30;
 
-/// `timestamp + interval`: months first (the day is held within the month), then days, then time. 22008 out of range.
+/// Computes `timestamp + interval`. Adds months (clamping the day to the end of the month), then days, then time. Fails
+/// with 22008 if out of range.
 pub fn timestamp_plus(timestamp: i64, interval: Interval) -> Result<i64, SqlError> {
     if is_infinite(timestamp) {
         return Ok(timestamp);
@@ -35,7 +36,8 @@ pub fn timestamp_minus(timestamp: i64, interval: Interval) -> Result<i64, SqlErr
     timestamp_plus(timestamp, negate(interval)?)
 }
 
-/// `timestamptz + interval`: months and days are counted in local time of `zone`, so that a day may have 23 or 25 hours.
+/// Computes `timestamptz + interval`. Months and days are added in the local time of `zone`, so a day may have 23 or 25
+/// hours.
 pub fn timestamptz_plus(instant: i64, interval: Interval, zone: &Zone) -> Result<i64, SqlError> {
     if is_infinite(instant) {
         return Ok(instant);
@@ -61,14 +63,14 @@ fn at(days: i64, micros: i64) -> Result<i64, SqlError> {
     check_timestamp(join(days, micros).ok_or_else(timestamp_out_of_range)?)
 }
 
-/// The date some months later; the last day of a shorter month stands in for days that it lacks.
+/// Adds months to a date, clamping the day to the end of the resulting month.
 pub(super) fn add_months(date: Civil, months: i32) -> Civil {
     let total = i64::from(date.year) * 12 + i64::from(date.month) - 1 + i64::from(months);
     let (year, month) = (total.div_euclid(12) as i32, total.rem_euclid(12) as i32 + 1);
     Civil { year, month, day: date.day.min(days_in_month(year, month)) }
 }
 
-/// `timestamp - timestamp` (both kinds): days and time. 22008 for infinities.
+/// Subtracts two `timestamp` or `timestamptz` values, giving days and time. Fails with 22008 for infinities.
 pub fn difference(a: i64, b: i64) -> Result<Interval, SqlError> {
     if is_infinite(a) || is_infinite(b) {
         return Err(overflow("cannot subtract infinite timestamps"));
@@ -77,7 +79,7 @@ pub fn difference(a: i64, b: i64) -> Result<Interval, SqlError> {
     justify_hours(Interval { months: 0, days: 0, micros })
 }
 
-/// `date + integer`. 22008 out of range.
+/// Computes `date + integer`. Fails with 22008 if out of range.
 pub fn date_plus(date: i32, days: i32) -> Result<i32, SqlError> {
     if is_infinite_date(date) {
         return Ok(date);
@@ -93,7 +95,7 @@ pub fn date_minus(date: i32, days: i32) -> Result<i32, SqlError> {
     check_date(i64::from(date) - i64::from(days))
 }
 
-/// `date - date`, in days. 22008 for infinities.
+/// Computes `date - date` in days. Fails with 22008 for infinities.
 pub fn date_difference(a: i32, b: i32) -> Result<i32, SqlError> {
     match is_infinite_date(a) || is_infinite_date(b) {
         true => Err(overflow("cannot subtract infinite dates")),
@@ -101,7 +103,7 @@ pub fn date_difference(a: i32, b: i32) -> Result<i32, SqlError> {
     }
 }
 
-/// A date's midnight. 22008 beyond a timestamp's range.
+/// Returns midnight of the date. Fails with 22008 outside the range of `timestamp`.
 pub fn date_to_timestamp(date: i32) -> Result<i64, SqlError> {
     match date {
         DATE_INFINITY => Ok(TIMESTAMP_INFINITY),
@@ -113,12 +115,12 @@ pub fn date_to_timestamp(date: i32) -> Result<i64, SqlError> {
     }
 }
 
-/// A date's midnight in `zone`.
+/// Returns midnight of the date in `zone`.
 pub fn date_to_timestamptz(date: i32, zone: &Zone) -> Result<i64, SqlError> {
     zone.to_utc(date_to_timestamp(date)?).map_err(|_| overflow("date out of range for timestamp"))
 }
 
-/// The day of a timestamp.
+/// Returns the date of a timestamp.
 pub fn timestamp_to_date(timestamp: i64) -> i32 {
     match timestamp {
         TIMESTAMP_INFINITY => DATE_INFINITY,
@@ -127,7 +129,7 @@ pub fn timestamp_to_date(timestamp: i64) -> i32 {
     }
 }
 
-/// The day of an instant in `zone`.
+/// Returns the date of an instant in `zone`.
 pub fn timestamptz_to_date(instant: i64, zone: &Zone) -> i32 {
     match is_infinite(instant) {
         true => timestamp_to_date(instant),
@@ -135,17 +137,17 @@ pub fn timestamptz_to_date(instant: i64, zone: &Zone) -> i32 {
     }
 }
 
-/// The time of day of a timestamp; `None` (NULL) for infinities.
+/// Returns the time of day of a timestamp, or `None` (NULL) for infinities.
 pub fn timestamp_to_time(timestamp: i64) -> Option<i64> {
     (!is_infinite(timestamp)).then(|| split(timestamp).1)
 }
 
-/// The time of day of an instant in `zone`; `None` (NULL) for infinities.
+/// Returns the time of day of an instant in `zone`, or `None` (NULL) for infinities.
 pub fn timestamptz_to_time(instant: i64, zone: &Zone) -> Option<i64> {
     (!is_infinite(instant)).then(|| split(zone.local_for_output(instant).0).1)
 }
 
-/// `time + interval`: its time part, round the clock.
+/// Computes `time + interval` from the interval's time part, modulo 24 hours.
 pub const fn time_plus(time: i64, interval: Interval) -> i64 {
     time.wrapping_add(interval.micros % DAY).rem_euclid(DAY)
 }
@@ -155,7 +157,7 @@ pub const fn time_minus(time: i64, interval: Interval) -> i64 {
     time.wrapping_sub(interval.micros % DAY).rem_euclid(DAY)
 }
 
-/// `interval::time`: the time part, round the clock.
+/// Casts an interval to `time`: its time part modulo 24 hours.
 pub const fn interval_to_time(interval: Interval) -> i64 {
     interval.micros.rem_euclid(DAY)
 }
@@ -165,7 +167,7 @@ pub const fn time_difference(a: i64, b: i64) -> Interval {
     Interval { months: 0, days: 0, micros: a - b }
 }
 
-/// `interval + interval`, part by part. 22008 out of range.
+/// Adds two intervals field by field. Fails with 22008 on overflow.
 pub fn interval_plus(a: Interval, b: Interval) -> Result<Interval, SqlError> {
     let sum = || {
         Some(Interval {
@@ -177,7 +179,7 @@ pub fn interval_plus(a: Interval, b: Interval) -> Result<Interval, SqlError> {
     sum().ok_or_else(interval_out_of_range)
 }
 
-/// `interval - interval`, part by part. 22008 out of range.
+/// Subtracts two intervals field by field. Fails with 22008 on overflow.
 pub fn interval_minus(a: Interval, b: Interval) -> Result<Interval, SqlError> {
     let difference = || {
         Some(Interval {
@@ -189,12 +191,12 @@ pub fn interval_minus(a: Interval, b: Interval) -> Result<Interval, SqlError> {
     difference().ok_or_else(interval_out_of_range)
 }
 
-/// `- interval`. 22008 out of range.
+/// Negates an interval. Fails with 22008 on overflow.
 pub fn negate(interval: Interval) -> Result<Interval, SqlError> {
     interval_minus(Interval::default(), interval)
 }
 
-/// `justify_hours`: 24 hours become a day; days and time get the same sign.
+/// Implements `justify_hours`: converts each 24 hours to a day, and gives days and time the same sign.
 pub fn justify_hours(interval: Interval) -> Result<Interval, SqlError> {
     let carried = (interval.micros / DAY) as i32;
     let mut result = Interval {
@@ -212,7 +214,7 @@ pub fn justify_hours(interval: Interval) -> Result<Interval, SqlError> {
     Ok(result)
 }
 
-/// `justify_days`: 30 days become a month; months and days get the same sign.
+/// Implements `justify_days`: converts each 30 days to a month, and gives months and days the same sign.
 pub fn justify_days(interval: Interval) -> Result<Interval, SqlError> {
     let carried = interval.days / DAYS_PER_MONTH;
     let mut result = Interval {
@@ -230,10 +232,10 @@ pub fn justify_days(interval: Interval) -> Result<Interval, SqlError> {
     Ok(result)
 }
 
-/// `justify_interval`: both, and one sign for all parts.
+/// Implements `justify_interval`: applies both conversions and gives all fields the same sign.
 pub fn justify_interval(interval: Interval) -> Result<Interval, SqlError> {
     let Interval { months, days, micros } = interval;
-    // Days of the same sign as the time may overflow together: carry them first.
+    // If days and time have the same sign, their sum could overflow, so carry days into months first.
     let (mut months, mut days) = match (days > 0 && micros > 0) || (days < 0 && micros < 0) {
         true => (months.checked_add(days / DAYS_PER_MONTH).ok_or_else(interval_out_of_range)?, days % DAYS_PER_MONTH),
         false => (months, days),
@@ -260,8 +262,8 @@ pub fn justify_interval(interval: Interval) -> Result<Interval, SqlError> {
     Ok(Interval { months, days, micros })
 }
 
-/// `age(a, b)` of timestamps: years, months, days and time between them, as a person counts. For timestamptz pass local
-/// times. 22008 for infinities.
+/// Implements `age(a, b)`: the difference in calendar years, months, days and time. For `timestamptz`, pass local
+/// times. Fails with 22008 for infinities.
 pub fn age(a: i64, b: i64) -> Result<Interval, SqlError> {
     if is_infinite(a) || is_infinite(b) {
         return Err(timestamp_out_of_range());
@@ -277,14 +279,14 @@ pub fn age(a: i64, b: i64) -> Result<Interval, SqlError> {
         days -= 1;
     }
     while days < 0 {
-        // Borrow the month that the earlier date stands in.
+        // Borrow the length of the earlier date's month.
         days += days_in_month(from.year, from.month);
         months -= 1;
     }
     Ok(Interval { months: sign * months, days: sign * days, micros: i64::from(sign) * micros })
 }
 
-/// Rounds microseconds to this many fraction digits of a second, half away from zero.
+/// Rounds microseconds to `digits` fractional digits of a second, half away from zero.
 pub fn round_micros(micros: i64, digits: i32) -> i64 {
     let unit = 10_i64.pow(6 - digits.clamp(0, 6) as u32);
     let half = unit / 2;

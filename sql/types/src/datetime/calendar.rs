@@ -1,4 +1,4 @@
-//! Days and dates: the proleptic Gregorian calendar by Julian day numbers, ISO weeks, time of day.
+//! Calendar arithmetic: the proleptic Gregorian calendar, ISO weeks and time of day.
 
 use super::{DAY, HOUR, MINUTE, SECOND};
 
@@ -16,7 +16,7 @@ pub struct Civil {
     pub day: i32,
 }
 
-/// A time of day; the hour may be 24 at midnight's end, and beyond in intervals.
+/// A time of day. The hour is 24 for the midnight that ends a day, and may be larger in an interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Clock {
     /// Hours.
@@ -29,12 +29,12 @@ pub struct Clock {
     pub micros: i32,
 }
 
-/// Is this a leap year?
+/// Returns whether the year is a leap year.
 pub const fn is_leap(year: i32) -> bool {
     year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
 }
 
-/// Days of a month.
+/// Returns the number of days in a month.
 pub const fn days_in_month(year: i32, month: i32) -> i32 {
     match month {
         2 => 28 + is_leap(year) as i32,
@@ -44,10 +44,11 @@ pub const fn days_in_month(year: i32, month: i32) -> i32 {
 }
 
 impl Civil {
-    /// Days since 2000-01-01. Months outside 1..=12 and days outside the month count on into the neighbours.
+    /// Returns the number of days since 2000-01-01. An out-of-range month or day carries into the adjacent year or
+    /// month.
     pub const fn to_days(self) -> i64 {
-        // Years of 12 months from March, so that the leap day is the last of its year (Hinnant, "chrono-compatible
-        // low-level date algorithms").
+        // Start each year in March, so that the leap day is its last day (Howard Hinnant, "chrono-Compatible Low-Level
+        // Date Algorithms").
         let months = self.year as i64 * 12 + self.month as i64 - 3;
         let (year, month) = (months.div_euclid(12), months.rem_euclid(12));
         let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
@@ -56,7 +57,7 @@ impl Civil {
         era * 146_097 + day_of_era - 730_425
     }
 
-    /// The date that lies this many days after 2000-01-01.
+    /// Returns the date that is `days` days after 2000-01-01.
     pub const fn from_days(days: i32) -> Self {
         let shifted = days as i64 + 730_425;
         let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
@@ -71,23 +72,23 @@ impl Civil {
         }
     }
 
-    /// Is the day one of its month, and the month one of the year?
+    /// Returns whether the month and the day are in range.
     pub const fn is_valid(self) -> bool {
         1 <= self.month && self.month <= 12 && 1 <= self.day && self.day <= days_in_month(self.year, self.month)
     }
 
-    /// 1..=366
+    /// Returns the day of the year, 1..=366.
     pub const fn day_of_year(self) -> i32 {
         (self.to_days() - Self { year: self.year, month: 1, day: 1 }.to_days()) as i32 + 1
     }
 }
 
-/// 0 = Sunday to 6 = Saturday.
+/// Returns the day of the week, from 0 (Sunday) to 6 (Saturday).
 pub const fn day_of_week(days: i32) -> i32 {
     (days as i64 + 6).rem_euclid(7) as i32 // 2000-01-01 was a Saturday
 }
 
-/// 1 = Monday to 7 = Sunday.
+/// Returns the ISO day of the week, from 1 (Monday) to 7 (Sunday).
 pub const fn iso_day_of_week(days: i32) -> i32 {
     match day_of_week(days) {
         0 => 7,
@@ -95,7 +96,7 @@ pub const fn iso_day_of_week(days: i32) -> i32 {
     }
 }
 
-/// Year and week (1..=53) of the ISO calendar.
+/// Returns the ISO year and week number (1..=53).
 pub const fn iso_week(days: i32) -> (i32, i32) {
     // The week belongs to the year of its Thursday.
     let thursday = days - iso_day_of_week(days) + 4;
@@ -103,14 +104,14 @@ pub const fn iso_week(days: i32) -> (i32, i32) {
     (date.year, (date.day_of_year() - 1) / 7 + 1)
 }
 
-/// The Monday that begins a week of the ISO calendar, in days since 2000-01-01.
+/// Returns the Monday of an ISO week, in days since 2000-01-01.
 pub const fn iso_week_start(year: i32, week: i32) -> i64 {
     let fourth = Civil { year, month: 1, day: 4 }.to_days(); // always in week 1
     fourth - (iso_day_of_week(fourth as i32) as i64 - 1) + (week as i64 - 1) * 7
 }
 
 impl Clock {
-    /// From microseconds since midnight (or of an interval's time, when not negative).
+    /// Splits microseconds since midnight, or an interval's non-negative time part, into fields.
     pub const fn from_micros(micros: i64) -> Self {
         Self {
             hour: micros / HOUR,
@@ -120,12 +121,12 @@ impl Clock {
         }
     }
 
-    /// Microseconds since midnight. Hours are expected in a day's range.
+    /// Returns microseconds since midnight. The hour must be within a day's range.
     pub const fn to_micros(self) -> i64 {
         self.hour * HOUR + self.minute as i64 * MINUTE + self.second as i64 * SECOND + self.micros as i64
     }
 
-    /// Outside 00:00:00 to 24:00:00?
+    /// Returns whether a field is out of range or the time is after 24:00:00.
     pub const fn overflows(self) -> bool {
         self.hour < 0
             || self.hour > 24
@@ -144,7 +145,7 @@ pub const fn split(timestamp: i64) -> (i32, i64) {
     (timestamp.div_euclid(DAY) as i32, timestamp.rem_euclid(DAY))
 }
 
-/// Joins what [`split`] parted; `None` beyond 64 bits.
+/// Reverses [`split`]. Returns `None` if the result overflows an `i64`.
 pub fn join(days: i64, micros: i64) -> Option<i64> {
     days.checked_mul(DAY)?.checked_add(micros)
 }

@@ -1,4 +1,4 @@
-//! The last step of decoding: are the fields complete, do they make a date, which offset applies.
+//! The final step of date/time decoding: checks that the fields are complete and valid, and determines the UTC offset.
 
 use super::calendar::{Civil, days_in_month};
 use super::decode::DecodeError::{self, Format, MonthDayOverflow, Overflow};
@@ -7,7 +7,7 @@ use super::zones::Offset;
 use crate::zone::Zone;
 
 impl Decoder<'_> {
-    /// What the fields say, once all are taken.
+    /// Validates the decoded fields and combines them into the result.
     pub(super) fn finish(mut self) -> Result<Decoded, DecodeError> {
         if let Some(special) = self.special {
             return Ok(special);
@@ -27,16 +27,16 @@ impl Decoder<'_> {
     fn offset(&self) -> Result<Offset, DecodeError> {
         let dst_given = self.daylight != 0;
         let local = || {
-            // What no timestamp holds is refused later; until then it must only not overflow.
+            // The caller rejects out-of-range timestamps later. Clamp only to prevent arithmetic overflow.
             let date = match self.expect {
-                // A time alone is one of today.
+                // A time without a date uses today's date.
                 Expect::Time if !self.has(found::DATE) => Civil::from_days(super::calendar::split(self.now().0).0),
                 _ => self.date,
             };
             let days = date.to_days().clamp(i64::from(super::DATE_MIN), super::TIMESTAMP_END / super::DAY);
             (days * super::DAY).saturating_add(self.clock.to_micros())
         };
-        // With a time may stand a whole date or none.
+        // Time input may include a complete date or none, but not a partial one.
         let half_date = self.expect == Expect::Time && self.found & found::DATE != 0 && !self.has(found::DATE);
         match &self.zone_source {
             ZoneSource::Offset(offset) => Ok(offset + self.daylight),
@@ -45,14 +45,14 @@ impl Decoder<'_> {
             ZoneSource::Abbreviation(meaning) => Ok(meaning.offset_of_local(local()) + self.daylight),
             ZoneSource::Session => Ok(self.settings.time_zone.offset_of_local(local())),
             ZoneSource::Zone(zone) => match self.expect {
-                // Without a date only a zone without daylight saving time says enough.
+                // Without a date, the offset is known only if the zone has never had another offset.
                 Expect::Time if !self.has(found::DATE) && !is_constant(zone) => Err(Format),
                 _ => Ok(zone.offset_of_local(local())),
             },
         }
     }
 
-    /// PostgreSQL's `ValidateDate`.
+    /// Validates the date fields, like PostgreSQL's `ValidateDate`.
     fn check_date(&mut self) -> Result<(), DecodeError> {
         if self.has(found::YEAR) && !self.julian {
             let year = &mut self.date.year;
@@ -94,7 +94,7 @@ impl Decoder<'_> {
     }
 }
 
-/// Does the zone have one offset only?
+/// Returns whether the zone has only ever had one offset.
 fn is_constant(zone: &Zone) -> bool {
     match zone {
         Zone::Fixed(_) => true,

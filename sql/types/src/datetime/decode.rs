@@ -1,5 +1,5 @@
-//! From fields to a date and time. Follows the rules of PostgreSQL's `DecodeDateTime` step by step, because "permissive"
-//! has no other definition.
+//! Decodes lexed fields into a date and time. This follows PostgreSQL's `DecodeDateTime` step by step, because that
+//! code is the only precise definition of the accepted formats.
 
 use super::UNIX_EPOCH_DAYS;
 use super::calendar::{Civil, Clock};
@@ -10,7 +10,7 @@ use super::zones::{self, DynamicAbbreviation, Offset, ZoneWord};
 use crate::kernel::EvalSettings;
 use crate::zone::{DateOrder, Zone};
 
-/// Why a text is no date or time.
+/// The reason why date/time input is invalid.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum DecodeError {
     /// 22007
@@ -27,7 +27,7 @@ pub(super) enum DecodeError {
 
 use DecodeError::{Format, Overflow, UnknownZone};
 
-/// What a text says.
+/// A decoded date/time value.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Decoded {
     /// `infinity`
@@ -36,20 +36,20 @@ pub(super) enum Decoded {
     Early,
     /// `epoch`
     Epoch,
-    /// A date and time with the offset it was given in.
+    /// A date and time, with the UTC offset that applies to it.
     DateTime { date: Civil, clock: Clock, offset: Offset },
 }
 
-/// What the text is expected to be.
+/// The kind of value to parse.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Expect {
-    /// A date, perhaps with a time.
+    /// A date with an optional time.
     Date,
-    /// A time, perhaps with a date in front that is ignored.
+    /// A time with an optional leading date.
     Time,
 }
 
-/// Fields found so far, one bit each.
+/// Bit masks for the fields decoded so far.
 pub(super) mod found {
     pub(in crate::datetime) const YEAR: u32 = 1;
     pub(in crate::datetime) const MONTH: u32 = 1 << 1;
@@ -69,7 +69,7 @@ pub(super) mod found {
     pub(in crate::datetime) const TIME: u32 = HOUR | MINUTE | SECONDS;
 }
 
-/// How the zone was given.
+/// The source of the time zone.
 pub(super) enum ZoneSource {
     Session,
     Offset(Offset),
@@ -82,7 +82,7 @@ pub(super) struct Decoder<'a> {
     pub(super) expect: Expect,
     /// Bits of [`found`].
     pub(super) found: u32,
-    /// What the next number is, when a word before it said so.
+    /// The meaning of the next number, if a preceding keyword specified it.
     pub(super) label: Option<Label>,
     pub(super) text_month: bool,
     pub(super) two_digit_year: bool,
@@ -98,7 +98,7 @@ pub(super) struct Decoder<'a> {
     pub(super) special: Option<Decoded>,
 }
 
-/// Decodes the fields of a date or time. `ZoneSource::Session` resolves in the session's zone.
+/// Decodes the fields of a date or time. Input without a zone uses the session's time zone.
 pub(super) fn decode(fields: &[Field], expect: Expect, settings: &EvalSettings) -> Result<Decoded, DecodeError> {
     let mut decoder = Decoder {
         settings,
@@ -158,7 +158,8 @@ impl Decoder<'_> {
         }
     }
 
-    /// A date; or, when there is one already, a zone's name or a run-together time with an offset.
+    /// Decodes a `Kind::Date` field. Once a date has been seen, such a field is a zone name or a concatenated time with
+    /// an offset.
     fn date_like(&mut self, fields: &[Field], at: usize) -> Result<u32, DecodeError> {
         let text = fields[at].text.as_str();
         if self.label == Some(Label::Julian) {
@@ -191,7 +192,7 @@ impl Decoder<'_> {
         Ok(found::ZONE)
     }
 
-    /// A date in one field: `1999-01-08`, `jan-8-1999`, `8/1/99`.
+    /// Decodes a date given as one field: `1999-01-08`, `jan-8-1999`, `8/1/99`.
     fn whole_date(&mut self, text: &str) -> Result<u32, DecodeError> {
         let parts = date_parts(text).ok_or(Format)?;
         let (mut mask, mut text_month) = (0, false);
@@ -224,7 +225,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// A number that a word announced: `y 1999`, `j2451187`, `t040506`.
+    /// Decodes a number that follows a keyword: `y 1999`, `j2451187`, `t040506`.
     fn labelled(&mut self, label: Label, text: &str) -> Result<u32, DecodeError> {
         let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
         let (whole, fraction) = text.split_at(digits);
@@ -292,7 +293,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// A number by itself: part of a date, a run-together date or time, or a year.
+    /// Decodes an unlabelled number, which may be part of a date, a concatenated date or time, or a year.
     fn number_like(&mut self, fields: &[Field], at: usize) -> Result<u32, DecodeError> {
         let text = fields[at].text.as_str();
         let point = text.find('.');
@@ -317,7 +318,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// One number of a date, by what is known already.
+    /// Decodes one number of a date. The fields in `known` and `DateStyle` determine its meaning.
     fn number(&mut self, text: &str, text_month: bool, known: u32) -> Result<u32, DecodeError> {
         let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
         let (whole, fraction) = text.split_at(digits);
@@ -350,7 +351,7 @@ impl Decoder<'_> {
             found::MONTH if text_month && year_like => found::YEAR,
             found::MONTH => found::DAY,
             YEAR_MONTH if text_month && length >= 3 && self.two_digit_year => {
-                // The first number was the day after all.
+                // The number previously taken as a two-digit year was actually the day.
                 self.date.day = self.date.year;
                 self.date.year = value;
                 self.two_digit_year = false;
@@ -373,7 +374,7 @@ impl Decoder<'_> {
         Ok(mask)
     }
 
-    /// `20040821`, `040821`, `040506`, `0405`, `040506.789`
+    /// Decodes a date or time without separators: `20040821`, `040821`, `040506`, `0405`, `040506.789`.
     fn concatenated(&mut self, text: &str, known: u32) -> Result<u32, DecodeError> {
         let (digits, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
         let number = |part: &str| part.parse::<i32>().map_err(|_| Format);
@@ -409,7 +410,7 @@ impl Decoder<'_> {
             None => {}
         }
         let Some(word) = date_word(text) else {
-            // Some zones are all letters: `japan`, `gmt0` is not.
+            // Some zone names consist only of letters, such as `japan`.
             self.zone_source = ZoneSource::Zone(zones::named(text).ok_or(Format)?);
             return Ok(found::ZONE);
         };
@@ -479,7 +480,7 @@ impl Decoder<'_> {
         self.settings.time_zone.local_for_output(self.settings.transaction_start)
     }
 
-    /// A month in letters; a number taken for the month before was the day.
+    /// Decodes a month name. A number previously taken as the month becomes the day.
     fn month_word(&mut self, month: i32) -> u32 {
         let swap = self.has(found::MONTH)
             && !self.text_month

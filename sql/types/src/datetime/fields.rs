@@ -1,7 +1,7 @@
-//! `extract(field FROM value)` with PostgreSQL's scales; `date_part` is the same as a double.
+//! `extract(field FROM value)`, with PostgreSQL's result scales. `date_part` returns the same values as `float8`.
 //!
-//! `None` is NULL: a field that goes round and round (day, hour, ...) has no value at infinity, one that grows (year,
-//! epoch, ...) is infinite there.
+//! `None` is SQL NULL. For infinite inputs, oscillating fields (day, hour, ...) are NULL, and monotonically increasing
+//! fields (year, epoch, ...) are infinite.
 
 use super::calendar::{Civil, JULIAN_2000, day_of_week, iso_day_of_week, iso_week, split};
 use super::words::{Unit, Word, date_word, unit_word};
@@ -27,7 +27,8 @@ pub(super) enum Field {
     IsoYear,
 }
 
-/// A field by name. 22023 for an unknown one, 0A000 for a word of dates that is no field.
+/// Looks up a field by name. Fails with 22023 for an unknown name, and with 0A000 for a date keyword that is not a
+/// field.
 pub(super) fn field(name: &str, ty: TypeId) -> Result<Field, SqlError> {
     let lower = name.to_ascii_lowercase();
     if let Some(unit) = unit_word(&lower) {
@@ -67,7 +68,7 @@ fn scaled(micros: i128, scale: u16) -> Result<Option<Numeric>, SqlError> {
     Numeric::new(micros, scale).map(Some)
 }
 
-/// The value of a field at an infinity.
+/// Returns a field's value for an infinite input.
 fn at_infinity(field: Field, negative: bool) -> Option<Numeric> {
     match field {
         Field::Epoch
@@ -125,7 +126,7 @@ fn of_local_timestamp(name: &str, field: Field, local: i64, ty: TypeId) -> Resul
     }
 }
 
-/// Hours down to microseconds.
+/// Extracts a time-of-day field, from hours to microseconds. Returns `None` for other fields.
 fn of_clock(field: Field, micros: i64) -> Option<Result<Option<Numeric>, SqlError>> {
     Some(match field {
         Field::Unit(Unit::Microsecond) => whole(micros % MINUTE),
@@ -137,7 +138,7 @@ fn of_clock(field: Field, micros: i64) -> Option<Result<Option<Numeric>, SqlErro
     })
 }
 
-/// Days up to millennia.
+/// Extracts a date field, from days to millennia. Returns `None` for other fields.
 fn of_day(field: Field, days: i32) -> Option<Result<Option<Numeric>, SqlError>> {
     let date = Civil::from_days(days);
     let year = date.year;
@@ -164,7 +165,8 @@ fn of_day(field: Field, days: i32) -> Option<Result<Option<Numeric>, SqlError>> 
     })
 }
 
-/// `extract(field FROM date)`: only fields of a day. (`date_part` takes the date as a timestamp instead.)
+/// Implements `extract(field FROM date)`, which accepts date fields only. (`date_part` casts the date to a timestamp
+/// instead.)
 pub fn of_date(name: &str, date: i32) -> Result<Option<Numeric>, SqlError> {
     let field = field(name, TypeId::DATE)?;
     let refused = || unsupported(name, TypeId::DATE);
@@ -211,7 +213,7 @@ pub fn of_interval(name: &str, interval: Interval) -> Result<Option<Numeric>, Sq
     let (years, month) = (months / 12, months % 12);
     match field {
         Field::Epoch => {
-            // A year counts 365.25 days; in quarters of a day everything is whole.
+            // A year counts as 365.25 days. Compute in quarter days to stay in integers.
             let quarter_days = 1461 * i128::from(years) + 120 * i128::from(month) + 4 * i128::from(days);
             scaled(quarter_days * i128::from(DAY / 4) + i128::from(micros), 6)
         }

@@ -1,4 +1,4 @@
-//! Text to date, time, timestamp and timestamptz.
+//! Input functions for `date`, `time`, `timetz`, `timestamp` and `timestamptz`.
 
 use super::calendar::{Civil, join};
 use super::decode::{self, DecodeError, Decoded, Expect, decode};
@@ -9,7 +9,7 @@ use super::{
 use crate::error::{SqlError, SqlState};
 use crate::kernel::EvalSettings;
 
-/// Reads a `date`: days since 2000-01-01. 22007 for what is no date, 22008 out of range.
+/// Parses a `date` into days since 2000-01-01. Fails with 22007 for invalid syntax and 22008 if out of range.
 pub fn date(text: &str, settings: &EvalSettings) -> Result<i32, SqlError> {
     if let Some(days) = iso_date(text.as_bytes()) {
         return Ok(days);
@@ -30,7 +30,8 @@ pub fn time(text: &str, settings: &EvalSettings) -> Result<i64, SqlError> {
     }
 }
 
-/// Reads a `timetz`: microseconds since midnight, and the offset. Without a zone in the text, the session's counts, as it is today.
+/// Parses a `timetz` into microseconds since midnight and a UTC offset. Without a zone in the text, uses today's offset
+/// of the session's time zone.
 pub fn timetz(text: &str, settings: &EvalSettings) -> Result<(i64, Offset), SqlError> {
     let name = "time with time zone";
     match decode_text(text, Expect::Time, settings).map_err(|error| decode_error(error, text, name))? {
@@ -55,7 +56,8 @@ pub fn timestamp(text: &str, settings: &EvalSettings) -> Result<i64, SqlError> {
     }
 }
 
-/// Reads a `timestamptz`: microseconds since 2000-01-01 UTC. Without a zone in the text, the session's counts.
+/// Parses a `timestamptz` into microseconds since 2000-01-01 UTC. Without a zone in the text, uses the session's time
+/// zone.
 pub fn timestamptz(text: &str, settings: &EvalSettings) -> Result<i64, SqlError> {
     let decoded = decode_text(text, Expect::Date, settings);
     match decoded.map_err(|error| decode_error(error, text, "timestamp with time zone"))? {
@@ -78,7 +80,7 @@ fn decode_text(text: &str, expect: Expect, settings: &EvalSettings) -> Result<De
     decode(&fields, expect, settings)
 }
 
-/// `YYYY-MM-DD` exactly; everything else goes the long way.
+/// Fast path for exactly `YYYY-MM-DD`.
 fn iso_date(text: &[u8]) -> Option<i32> {
     let [y0, y1, y2, y3, b'-', m0, m1, b'-', d0, d1] = *text else { return None };
     let date = Civil {
@@ -89,7 +91,7 @@ fn iso_date(text: &[u8]) -> Option<i32> {
     (date.year > 0 && date.is_valid()).then(|| date.to_days() as i32)
 }
 
-/// `YYYY-MM-DD HH:MM:SS` with up to six fraction digits.
+/// Fast path for `YYYY-MM-DD HH:MM:SS` with up to six fractional digits.
 fn iso_timestamp(text: &[u8]) -> Option<i64> {
     let (date, rest) = text.split_first_chunk::<10>()?;
     let ([b' ' | b'T', h0, h1, b':', m0, m1, b':', s0, s1], fraction) = rest.split_first_chunk::<9>()? else {
@@ -115,7 +117,7 @@ fn two_digits(tens: u8, ones: u8) -> Option<i32> {
     (tens.is_ascii_digit() && ones.is_ascii_digit()).then(|| i32::from(tens - b'0') * 10 + i32::from(ones - b'0'))
 }
 
-/// The error for a text that could not be decoded.
+/// Converts a decoding error to PostgreSQL's error for the type `name`.
 fn decode_error(error: DecodeError, text: &str, name: &str) -> SqlError {
     let out_of_range = || {
         let message = format!("date/time field value out of range: \"{text}\"");

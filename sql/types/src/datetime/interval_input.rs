@@ -1,4 +1,4 @@
-//! Text to interval: `1 day 02:03:04`, `@ 1 year ago`, `1-2 3 4:05:06` (SQL), `P1Y2M3DT4H` (ISO 8601).
+//! Interval input: `1 day 02:03:04`, `@ 1 year ago`, `1-2 3 4:05:06` (SQL standard) and `P1Y2M3DT4H` (ISO 8601).
 
 use super::decode::DecodeError::{self, Format, Overflow};
 use super::interval_iso;
@@ -11,8 +11,8 @@ use crate::kernel::EvalSettings;
 use crate::type_name::interval_fields as range;
 use crate::zone::IntervalStyle;
 
-/// Reads an `interval`. `modifier` names the fields of an `INTERVAL '1' HOUR` literal (-1: none); rounding to it is a
-/// separate step. 22007 for what is no interval, 22015 for fields out of range.
+/// Parses an `interval`. `modifier` gives the fields of a literal such as `INTERVAL '1' HOUR`, or is -1. Truncating to
+/// those fields is a separate step. Fails with 22007 for invalid syntax and 22015 if a field is out of range.
 pub fn interval(text: &str, modifier: i32, settings: &EvalSettings) -> Result<Interval, SqlError> {
     let fields = if modifier < 0 { range::ALL } else { (modifier >> 16) & range::ALL };
     let decoded = match decode(text, fields, settings.interval_style) {
@@ -32,7 +32,7 @@ pub fn interval(text: &str, modifier: i32, settings: &EvalSettings) -> Result<In
     }
 }
 
-/// An interval being read.
+/// The fields accumulated while parsing an interval.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Parts {
     pub(super) years: i32,
@@ -110,7 +110,7 @@ impl Parts {
     }
 }
 
-/// Units that have had their value, one bit each.
+/// Bit masks for the units that already have a value.
 mod found {
     pub(super) const TIME: u32 = 0b1_1111;
     pub(super) const MICROSECOND: u32 = 1;
@@ -128,10 +128,10 @@ mod found {
     pub(super) const MILLENNIUM: u32 = 1 << 11;
 }
 
-/// Fields are read from the back, so that a unit is known before its number.
+/// Decodes the fields from last to first, so that each unit is known before its number.
 fn decode(text: &str, fields: i32, style: IntervalStyle) -> Result<Parts, DecodeError> {
     let words = lex::fields(text).ok_or(Format)?;
-    // In the SQL standard a sign in front counts for all fields, unless another one follows.
+    // In the SQL standard style, a leading sign applies to all fields unless another field has its own sign.
     let signed = |field: &Field| field.text.starts_with(['-', '+']);
     let negative = style == IntervalStyle::SqlStandard
         && words.first().is_some_and(|first| first.text.starts_with('-'))
@@ -155,15 +155,15 @@ fn decode(text: &str, fields: i32, style: IntervalStyle) -> Result<Parts, Decode
 }
 
 struct Decoder {
-    /// Fields of the type's modifier: they say what a bare number counts.
+    /// The fields in the type modifier, which determine the unit of a bare number.
     fields: i32,
-    /// Every number is below zero.
+    /// Whether a leading minus sign applies to every field.
     negative: bool,
-    /// Unit of the number to the left.
+    /// The unit of the next number to the left.
     unit: Option<Unit>,
     found: u32,
     ago: bool,
-    /// Directly before `ago` stands a unit, never a number.
+    /// Set after `ago`, which must be preceded by a unit and not by a number.
     needs_unit: bool,
     parts: Parts,
 }
@@ -229,7 +229,7 @@ impl Decoder {
         self.add(unit, value, fraction)
     }
 
-    /// SQL's `years-months`.
+    /// Decodes the SQL standard form `years-months`.
     fn years_months(&mut self, years: i64, negative: bool, months: &str) -> Result<u32, DecodeError> {
         let months: i64 = months.parse().map_err(|_| Format)?;
         if !(0..12).contains(&months) {
@@ -299,7 +299,7 @@ impl Decoder {
     }
 }
 
-/// What the rightmost bare number counts: the smallest field of the type.
+/// Returns the unit of the rightmost bare number: the smallest field in the type modifier.
 fn default_unit(fields: i32) -> Unit {
     match fields {
         range::YEAR => Unit::Year,
@@ -311,7 +311,7 @@ fn default_unit(fields: i32) -> Unit {
     }
 }
 
-/// `hh:mm`, `hh:mm:ss`, `mm:ss.fff`, in microseconds. Hours are not bounded by the day.
+/// Parses `hh:mm`, `hh:mm:ss` or `mm:ss.fff` into microseconds. Hours may exceed 24.
 fn time(text: &str, fields: i32) -> Result<i64, DecodeError> {
     let clock = super::parts::time(text)?;
     let minutes_to_seconds = fields == range::MINUTE | range::SECOND && text.matches(':').count() == 1;

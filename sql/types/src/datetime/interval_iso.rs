@@ -88,7 +88,7 @@ pub(super) fn decode(text: &str) -> Result<Parts, DecodeError> {
     Ok(parts)
 }
 
-/// `MM-DD` after `YYYY-`; what follows the date.
+/// Parses the `MM-DD` after `YYYY-` and returns the remaining text.
 fn extended_date<'a>(parts: &mut Parts, text: &'a str) -> Result<&'a str, DecodeError> {
     let (months, fraction, _, rest) = number(text)?;
     parts.add_months(months, fraction)?;
@@ -103,7 +103,7 @@ fn extended_date<'a>(parts: &mut Parts, text: &'a str) -> Result<&'a str, Decode
     }
 }
 
-/// `MM:SS` after `HH:`.
+/// Parses the `MM:SS` after `HH:`.
 fn extended_time(mut parts: Parts, text: &str) -> Result<Parts, DecodeError> {
     let (minutes, fraction, _, rest) = number(text)?;
     parts.add_micros(minutes, fraction, MINUTE)?;
@@ -115,7 +115,8 @@ fn extended_time(mut parts: Parts, text: &str) -> Result<Parts, DecodeError> {
     if rest.is_empty() { Ok(parts) } else { Err(Format) }
 }
 
-/// A signed decimal number: its whole part, its fraction, the count of whole digits, and what follows.
+/// Parses a signed decimal number. Returns its integer part, its fraction, the number of integer digits and the
+/// remaining text.
 fn number(text: &str) -> Result<(i64, f64, usize, &str), DecodeError> {
     let digits = |at: usize| text[at..].bytes().take_while(u8::is_ascii_digit).count();
     let start = usize::from(text.starts_with('-'));

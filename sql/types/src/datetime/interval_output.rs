@@ -1,4 +1,4 @@
-//! Intervals as text, in the four styles.
+//! Interval output in the four `IntervalStyle` formats.
 
 use std::io::Write;
 
@@ -7,7 +7,7 @@ use super::{HOUR, MINUTE, SECOND};
 use crate::datum::Interval;
 use crate::zone::IntervalStyle;
 
-/// An interval's parts with one sign each.
+/// An interval split into fields, each with its own sign.
 struct Parts {
     years: i32,
     months: i32,
@@ -40,7 +40,7 @@ impl Parts {
         self.hours < 0 || self.minutes < 0 || self.seconds < 0 || self.micros < 0
     }
 
-    /// `ss[.ffffff]`, without sign.
+    /// Appends `ss[.ffffff]` without a sign.
     fn put_seconds(&self, width: usize, out: &mut Vec<u8>) {
         put(out, format_args!("{:0width$}", self.seconds.unsigned_abs()));
         fraction(self.micros.unsigned_abs() as i32, out);
@@ -62,7 +62,7 @@ pub fn interval(interval: Interval, style: IntervalStyle, out: &mut Vec<u8>) {
     }
 }
 
-/// `1 year -2 mons +3 days 04:05:06`: a plus sign where the part before was negative.
+/// Appends `1 year -2 mons +3 days 04:05:06`. A positive field gets a plus sign if the previous field was negative.
 fn postgres(parts: &Parts, out: &mut Vec<u8>) {
     let start = out.len();
     let mut after_negative = false;
@@ -91,7 +91,7 @@ fn postgres(parts: &Parts, out: &mut Vec<u8>) {
     parts.put_seconds(2, out);
 }
 
-/// `@ 1 year 2 mons -3 days 4 hours ago`: the first part decides the sign of the whole.
+/// Appends `@ 1 year 2 mons -3 days 4 hours ago`. The sign of the first nonzero field decides whether `ago` is used.
 fn verbose(parts: &Parts, out: &mut Vec<u8>) {
     out.push(b'@');
     let mut ago = None;
@@ -129,7 +129,7 @@ fn verbose(parts: &Parts, out: &mut Vec<u8>) {
     }
 }
 
-/// `1-2 3 4:05:06`, with a sign for each part where the parts' signs differ.
+/// Appends `1-2 3 4:05:06`. If the fields' signs differ, each field gets its own sign.
 fn sql_standard(parts: &Parts, out: &mut Vec<u8>) {
     let year_month = parts.years != 0 || parts.months != 0;
     let day_time = parts.days != 0 || parts.has_time();
@@ -143,7 +143,7 @@ fn sql_standard(parts: &Parts, out: &mut Vec<u8>) {
         || parts.micros > 0;
     let sign = |negative: bool| if negative { '-' } else { '+' };
     if (negative && positive) || (year_month && day_time) {
-        // Not in the standard: every part with its sign.
+        // The standard cannot express this value, so print every field with a sign.
         let time_sign = sign(parts.time_is_negative());
         put(
             out,

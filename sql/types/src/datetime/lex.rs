@@ -1,15 +1,15 @@
-//! Cuts date, time and interval text into fields.
+//! The lexer for date, time and interval input.
 
-/// A field's kind, by its first characters.
+/// The kind of a field, determined by its leading characters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
-    /// Digits, perhaps with a decimal point.
+    /// Digits with an optional decimal point.
     Number,
     /// Letters.
     Text,
-    /// Something with `-`, `/` or `.` between: a date, or a zone such as `america/new_york`.
+    /// Text containing `-`, `/` or `.`: a date, or a zone name such as `america/new_york`.
     Date,
-    /// Something with `:` between.
+    /// Digits separated by `:`.
     Time,
     /// A sign and digits: a zone offset, or a signed number.
     Signed,
@@ -24,12 +24,12 @@ pub(super) struct Field {
     pub(super) text: String,
 }
 
-/// Most fields of one text.
+/// Maximum number of fields.
 const FIELDS_MAX: usize = 25;
-/// Longest text, after which there is nothing sensible to read.
+/// Maximum total length of the fields.
 const LENGTH_MAX: usize = 128;
 
-/// The fields of a text; `None` when it holds something that no date, time or interval has.
+/// Splits text into fields. Returns `None` for an invalid character or if a limit is exceeded.
 pub(super) fn fields(text: &str) -> Option<Vec<Field>> {
     let mut scanner = Scanner { rest: text.as_bytes(), text: String::new() };
     let mut fields = Vec::new();
@@ -94,7 +94,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// Begins with a digit: a time, a date, or a number.
+    /// Scans a field that starts with a digit: a time, a date or a number.
     fn number_like(&mut self) -> Kind {
         self.digits();
         match self.peek() {
@@ -105,7 +105,7 @@ impl Scanner<'_> {
             Some(delimiter @ (b'-' | b'/' | b'.')) => {
                 self.take();
                 if !self.peek().is_some_and(|byte| byte.is_ascii_digit()) {
-                    // A month in letters.
+                    // A month name follows.
                     self.take_while(|byte| byte.is_ascii_alphanumeric() || byte == delimiter);
                     return Kind::Date;
                 }
@@ -121,7 +121,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// Begins with a letter: a word, a date such as `jan-8-1999`, or a zone's name.
+    /// Scans a field that starts with a letter: a keyword, a date such as `jan-8-1999`, or a zone name.
     fn word_like(&mut self) -> Kind {
         self.take_while(|byte| byte.is_ascii_alphabetic());
         let goes_on = match self.peek() {

@@ -8,7 +8,7 @@ use super::{
 use crate::datum::Interval;
 use crate::error::SqlError;
 
-/// `make_date`: a negative year is BC. 22008 for a day that the calendar lacks.
+/// Implements `make_date`. A negative year is BC. Fails with 22008 for an invalid date.
 pub fn date(year: i32, month: i32, day: i32) -> Result<i32, SqlError> {
     let refused = || overflow(format!("date field value out of range: {year}-{month:02}-{day:02}"));
     let astronomical = match year {
@@ -23,7 +23,7 @@ pub fn date(year: i32, month: i32, day: i32) -> Result<i32, SqlError> {
     check_date(date.to_days()).map_err(|_| overflow(format!("date out of range: {astronomical}-{month:02}-{day:02}")))
 }
 
-/// `make_time`: microseconds since midnight.
+/// Implements `make_time`, returning microseconds since midnight.
 pub fn time(hour: i32, minute: i32, second: f64) -> Result<i64, SqlError> {
     let refused = || {
         let message = format!("time field value out of range: {hour}:{minute:02}:{}", padded(second));
@@ -38,7 +38,7 @@ pub fn time(hour: i32, minute: i32, second: f64) -> Result<i64, SqlError> {
     if micros > DAY { Err(refused()) } else { Ok(micros) }
 }
 
-/// C's `%02g`, as far as seconds need it.
+/// Formats seconds like C's `%02g`.
 fn padded(second: f64) -> String {
     let mut text = Vec::new();
     crate::io::float::print8(second, -9, &mut text);
@@ -61,7 +61,7 @@ pub fn timestamp(year: i32, month: i32, day: i32, hour: i32, minute: i32, second
     })
 }
 
-/// `make_interval(years, months, weeks, days, hours, mins, secs)`. 22008 out of range.
+/// Implements `make_interval(years, months, weeks, days, hours, mins, secs)`. Fails with 22008 on overflow.
 pub fn interval(parts: [i32; 6], seconds: f64) -> Result<Interval, SqlError> {
     let [years, months, weeks, days, hours, minutes] = parts;
     let build = || {
@@ -77,7 +77,7 @@ pub fn interval(parts: [i32; 6], seconds: f64) -> Result<Interval, SqlError> {
     build().ok_or_else(interval_out_of_range)
 }
 
-/// `to_timestamp(double precision)`: seconds since 1970. 22008 for NaN and out of range.
+/// Implements `to_timestamp(double precision)` from seconds since 1970. Fails with 22008 for NaN or if out of range.
 pub fn from_epoch(seconds: f64) -> Result<i64, SqlError> {
     match seconds {
         f64::INFINITY => return Ok(TIMESTAMP_INFINITY),

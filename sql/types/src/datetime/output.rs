@@ -1,4 +1,4 @@
-//! Dates and times as text, in the session's style.
+//! Date and time output in the session's `DateStyle`.
 
 use std::io::Write;
 
@@ -95,7 +95,7 @@ fn put(out: &mut Vec<u8>, text: std::fmt::Arguments<'_>) {
     out.write_fmt(text).expect("writing to memory cannot fail");
 }
 
-/// 1 BC is year 0.
+/// Returns the year as displayed, in which astronomical year 0 is 1 BC.
 const fn shown_year(date: Civil) -> i32 {
     if date.year > 0 { date.year } else { 1 - date.year }
 }
@@ -140,7 +140,7 @@ fn two_digits(value: i32, out: &mut Vec<u8>) {
     out.extend_from_slice(&[b'0' + (value / 10) as u8, b'0' + (value % 10) as u8]);
 }
 
-/// `HH:MM:SS` and as many of six fraction digits as are not trailing zeros.
+/// Appends `HH:MM:SS` and up to six fractional digits, without trailing zeros.
 pub(super) fn clock(clock: Clock, out: &mut Vec<u8>) {
     two_digits(clock.hour as i32, out);
     out.push(b':');
@@ -150,7 +150,7 @@ pub(super) fn clock(clock: Clock, out: &mut Vec<u8>) {
     fraction(clock.micros, out);
 }
 
-/// `.ffffff` without trailing zeros; nothing for 0.
+/// Appends `.ffffff` without trailing zeros, or nothing if `micros` is 0.
 pub(super) fn fraction(micros: i32, out: &mut Vec<u8>) {
     if micros == 0 {
         return;

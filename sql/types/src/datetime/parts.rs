@@ -1,11 +1,11 @@
-//! The pieces of date and time text: runs of a date, times of day, fractions, zone offsets.
+//! Parsers for components of date/time input: date parts, times of day, fractions and zone offsets.
 
 use super::SECOND;
 use super::calendar::Clock;
 use super::decode::DecodeError::{self, Format, Overflow, ZoneOverflow};
 use super::zones::Offset;
 
-/// The runs of digits and of letters in a date; `None` when it ends in separators (one is tolerated).
+/// Splits a date into runs of digits and runs of letters. Returns `None` if it ends in more than one separator.
 pub(super) fn date_parts(text: &str) -> Option<Vec<&str>> {
     let mut parts = Vec::new();
     let mut rest = text;
@@ -18,12 +18,12 @@ pub(super) fn date_parts(text: &str) -> Option<Vec<&str>> {
         let same = |c: char| if first.is_ascii_digit() { c.is_ascii_digit() } else { c.is_ascii_alphabetic() };
         let end = rest.find(|c| !same(c)).unwrap_or(rest.len());
         parts.push(&rest[..end]);
-        // The character after a run separates, whatever it is.
+        // Any character after a run is treated as a separator.
         rest = rest.get(end + 1..).unwrap_or("");
     }
 }
 
-/// `.789` as microseconds, rounded half to even.
+/// Converts a fraction such as `.789` to microseconds, rounding half to even.
 pub(super) fn micros(fraction: &str) -> Result<i32, DecodeError> {
     let value: f64 = match fraction {
         "." => 0.0,
@@ -32,7 +32,7 @@ pub(super) fn micros(fraction: &str) -> Result<i32, DecodeError> {
     Ok((value * SECOND as f64).round_ties_even() as i32)
 }
 
-/// `hh:mm`, `hh:mm:ss`, `hh:mm:ss.ffffff`, `mm:ss.ffffff`
+/// Parses `hh:mm`, `hh:mm:ss`, `hh:mm:ss.ffffff` or `mm:ss.ffffff`.
 pub(super) fn time(text: &str) -> Result<Clock, DecodeError> {
     let (whole, fraction) = text.split_at(text.find('.').unwrap_or(text.len()));
     let mut parts = whole.split(':');
@@ -56,7 +56,7 @@ pub(super) fn time(text: &str) -> Result<Clock, DecodeError> {
     Ok(Clock { hour, minute: minute as i32, second: second as i32, micros })
 }
 
-/// `+hh`, `+hhmm`, `+hh:mm`, `+hh:mm:ss` as seconds east.
+/// Parses `+hh`, `+hhmm`, `+hh:mm` or `+hh:mm:ss` into seconds east of Greenwich.
 pub(super) fn offset(text: &str) -> Result<Offset, DecodeError> {
     const HOURS_MAX: i32 = 15;
     let (negative, digits) = match text.as_bytes().first() {
@@ -75,7 +75,7 @@ pub(super) fn offset(text: &str) -> Result<Offset, DecodeError> {
             (*part, more) = offset_part(&mut rest)?;
         }
     }
-    // In this order: a number too large is reported before what follows it.
+    // An out-of-range number is reported in preference to trailing junk.
     if hour > HOURS_MAX || minute > 59 || second > 59 {
         return Err(ZoneOverflow);
     }
@@ -86,7 +86,7 @@ pub(super) fn offset(text: &str) -> Result<Offset, DecodeError> {
     Ok(if negative { -offset } else { offset })
 }
 
-/// A number of an offset, and whether a colon follows it (which is taken).
+/// Consumes one number of an offset and the colon after it, if any. Returns the number and whether there was a colon.
 fn offset_part(rest: &mut &str) -> Result<(i32, bool), DecodeError> {
     let end = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
     let (part, after) = rest.split_at(end);

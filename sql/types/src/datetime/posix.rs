@@ -1,5 +1,5 @@
-//! Daylight saving by rule, as POSIX writes it in `TZ`: `CST6CDT,M3.2.0,M11.1.0`. Time zone files end with such a rule for the
-//! years after their last change, and `SET TimeZone` takes one as a zone of its own.
+//! POSIX time zone specifications, such as `CST6CDT,M3.2.0,M11.1.0`. A TZif file ends with one, which covers the years
+//! after its last transition. `SET TimeZone` also accepts them directly.
 
 use std::fmt;
 
@@ -8,10 +8,10 @@ use super::calendar::{Civil, is_leap};
 use super::zones::{DisplayOffset, Offset};
 
 const DAY_SECONDS: i64 = 86_400;
-/// Offsets and times of a change stay below a week.
+/// Exclusive upper bound for offsets and transition times.
 const WEEK_SECONDS: i64 = 7 * DAY_SECONDS;
 
-/// A zone's abbreviation, short enough to be copied.
+/// A time zone abbreviation, stored inline so that it is `Copy`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ZoneAbbreviation {
     length: u8,
@@ -19,10 +19,10 @@ pub struct ZoneAbbreviation {
 }
 
 impl ZoneAbbreviation {
-    /// The longest abbreviation.
+    /// Maximum length of an abbreviation in bytes.
     pub const BYTES_MAX: usize = 15;
 
-    /// `None` for what is too long.
+    /// Returns `None` if the text is too long.
     pub const fn new(text: &str) -> Option<Self> {
         let text = text.as_bytes();
         if text.len() > Self::BYTES_MAX {
@@ -37,35 +37,35 @@ impl ZoneAbbreviation {
         Some(Self { length: text.len() as u8, bytes })
     }
 
-    /// As text.
+    /// Returns the abbreviation as a string.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.bytes[..usize::from(self.length)]).unwrap_or_default()
     }
 }
 
-/// What holds between two changes of a zone.
+/// The offset and abbreviation in effect between two transitions: a "local time type" in RFC 8536.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LocalTimeType {
     /// Seconds east of Greenwich.
     pub offset: Offset,
-    /// Is it daylight saving time?
+    /// Whether this is daylight saving time.
     pub daylight: bool,
-    /// `CET`, `-03`
+    /// The abbreviation, such as `CET` or `-03`.
     pub letters: ZoneAbbreviation,
 }
 
-/// The day of a change.
+/// The day of a transition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Day {
     /// `Jn`: 1 to 365, without leap days.
     Julian(i64),
     /// `n`: 0 to 365, leap days counted.
     OfYear(i64),
-    /// `Mm.w.d`: a weekday's n-th time in a month; 5 is the last.
+    /// `Mm.w.d`: occurrence w of weekday d in month m. Occurrence 5 means the last one.
     Weekday { month: i32, week: i64, weekday: i64 },
 }
 
-/// When the clocks change: a day, and seconds of local time since its midnight.
+/// A daylight saving transition: a day, and the local time in seconds since midnight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Transition {
     day: Day,
@@ -73,7 +73,7 @@ struct Transition {
 }
 
 impl Transition {
-    /// Local seconds since 1970.
+    /// Returns the time of the transition in `year`, as local seconds since 1970.
     fn in_year(self, year: i32) -> i64 {
         let first = |month| Civil { year, month, day: 1 }.to_days() + i64::from(UNIX_EPOCH_DAYS);
         let day = match self.day {
@@ -91,18 +91,18 @@ impl Transition {
     }
 }
 
-/// A zone by rule.
+/// A POSIX time zone specification.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rules {
     standard: LocalTimeType,
-    /// Daylight saving time, its begin and its end.
+    /// Daylight saving time, with its start and end transitions.
     summer: Option<(LocalTimeType, Transition, Transition)>,
 }
 
 impl Rules {
     /// Reads `std offset [dst [offset] [,start[/time],end[/time]]]`.
     pub fn parse(text: &str) -> Option<Self> {
-        /// What holds where a zone has daylight saving time and no rule.
+        /// The default rule for a zone that has daylight saving time but specifies no transitions.
         const USUAL: &str = ",M3.2.0,M11.1.0";
         let mut reader = Reader(text);
         let letters = reader.letters()?;
@@ -124,7 +124,7 @@ impl Rules {
         reader.0.is_empty().then_some(Self { standard, summer: Some((season, start, end)) })
     }
 
-    /// What holds at an instant, in seconds since 1970.
+    /// Returns the local time type in effect at `instant`, given in seconds since 1970.
     pub fn at(&self, instant: i64) -> &LocalTimeType {
         let Some((season, start, end)) = &self.summer else { return &self.standard };
         let local = instant + i64::from(self.standard.offset);
@@ -139,13 +139,13 @@ impl Rules {
         if summer { season } else { &self.standard }
     }
 
-    /// The seasons of a year.
+    /// Returns standard time and, if the zone has it, daylight saving time.
     pub fn seasons(&self) -> impl Iterator<Item = &LocalTimeType> {
         std::iter::once(&self.standard).chain(self.summer.as_ref().map(|(season, _, _)| season))
     }
 }
 
-/// What is left of the text.
+/// A cursor over the unparsed text.
 struct Reader<'a>(&'a str);
 
 impl Reader<'_> {
@@ -235,7 +235,7 @@ impl fmt::Display for Transition {
     }
 }
 
-/// `5`, `-3`, `5:30`: without the zeros and the plus of [`DisplayOffset`].
+/// Displays an offset as `5`, `-3` or `5:30`: like [`DisplayOffset`], but without a leading zero or plus sign.
 struct Hours(i64);
 
 impl fmt::Display for Hours {
@@ -248,7 +248,7 @@ impl fmt::Display for Hours {
 }
 
 impl fmt::Display for Rules {
-    /// As it is written in `TZ`.
+    /// Writes the specification in `TZ` syntax.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.standard.letters, Hours(-i64::from(self.standard.offset)))?;
         let Some((season, start, end)) = &self.summer else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! `DateStyle` and `IntervalStyle` as SET takes and SHOW gives them.
+//! Parsing and display of the `DateStyle` and `IntervalStyle` settings.
 
 use std::fmt;
 
@@ -8,8 +8,8 @@ impl DateStyle {
     /// PostgreSQL's default: `ISO, MDY`.
     pub const ISO_MDY: Self = Self { format: DateFormat::Iso, order: DateOrder::Mdy };
 
-    /// This style with the words of a `SET datestyle` applied: a format, a field order, or both. `None` for other words
-    /// and for two that contradict each other.
+    /// Applies the keywords of `SET datestyle`, which may give a format, a field order or both. Returns `None` for
+    /// unknown or conflicting keywords.
     pub fn changed(self, words: &str) -> Option<Self> {
         let (mut format, mut order) = (None, None);
         for word in words.split(',') {
@@ -39,7 +39,7 @@ impl DateStyle {
                 _ => return None,
             }
         }
-        // German dates begin with the day, unless the order is given.
+        // `German` implies DMY unless an order is given.
         let german = format == Some(DateFormat::German) && order.is_none();
         let order = if german { Some(DateOrder::Dmy) } else { order };
         Some(Self { format: format.unwrap_or(self.format), order: order.unwrap_or(self.order) })
@@ -70,7 +70,7 @@ impl fmt::Display for DateStyle {
 }
 
 impl IntervalStyle {
-    /// The style of this name, in any case.
+    /// Parses a style name, ignoring case.
     pub fn parse(name: &str) -> Option<Self> {
         Some(match name.trim().to_ascii_lowercase().as_str() {
             "postgres" => Self::Postgres,

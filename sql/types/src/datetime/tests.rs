@@ -2,7 +2,7 @@ use super::calendar::Civil;
 use super::*;
 use crate::zone::Zone;
 
-/// What PostgreSQL 15 answers to `SET timezone`, as the offset in July 2001.
+/// The expected values are PostgreSQL 15's offsets in July 2001 after `SET timezone`.
 #[test]
 fn names_of_zones() {
     const JULY_2001: i64 = 547 * DAY;
@@ -52,8 +52,8 @@ fn resolves_skipped_and_ambiguous_local_times() {
     let berlin = Zone::parse("Europe/Berlin").unwrap();
     let at =
         |month, day, hour, minute| Civil { year: 2021, month, day }.to_days() * DAY + hour * HOUR + minute * MINUTE;
-    assert_eq!(berlin.offset_of_local(at(3, 28, 2, 30)), 3600); // in the gap: the offset before it
-    assert_eq!(berlin.offset_of_local(at(10, 31, 2, 30)), 3600); // twice: the offset after the change
+    assert_eq!(berlin.offset_of_local(at(3, 28, 2, 30)), 3600); // skipped time: the offset before the transition
+    assert_eq!(berlin.offset_of_local(at(10, 31, 2, 30)), 3600); // ambiguous time: the offset after it
     assert_eq!(berlin.offset_of_local(at(10, 31, 1, 59)), 7200);
     assert_eq!(berlin.offset_of_local(at(3, 28, 3, 0)), 7200);
 }

@@ -11,7 +11,7 @@ use crate::error::{SqlError, SqlState};
 use crate::ty::TypeId;
 use crate::zone::Zone;
 
-/// The unit of this name. Unlike `extract`, this knows no `dow` and no `epoch`.
+/// Looks up a unit by name. Unlike `extract`, this rejects `dow`, `epoch` and similar fields.
 fn unit(name: &str, ty: TypeId) -> Result<Unit, SqlError> {
     match unit_word(&name.to_ascii_lowercase()) {
         Some(Unit::Timezone | Unit::TimezoneHour | Unit::TimezoneMinute) => Err(unsupported(name, ty)),
@@ -20,7 +20,7 @@ fn unit(name: &str, ty: TypeId) -> Result<Unit, SqlError> {
     }
 }
 
-/// Microseconds of the units below a day.
+/// Returns the length in microseconds of a unit shorter than a day.
 const fn clock_unit(unit: Unit) -> Option<i64> {
     Some(match unit {
         Unit::Microsecond => 1,
@@ -32,24 +32,24 @@ const fn clock_unit(unit: Unit) -> Option<i64> {
     })
 }
 
-/// `date_trunc(unit, timestamp)`. 22023 for an unknown unit, 0A000 for one that is none of a timestamp.
+/// Implements `date_trunc(unit, timestamp)`. Fails with 22023 for an unknown unit and 0A000 for an unsupported one.
 pub fn timestamp(name: &str, timestamp: i64) -> Result<i64, SqlError> {
     if is_infinite(timestamp) {
-        return Ok(timestamp); // whatever the unit's name
+        return Ok(timestamp); // the unit is not validated
     }
     let unit = unit(name, TypeId::TIMESTAMP)?;
     truncated(unit, timestamp)
 }
 
-/// `date_trunc(unit, timestamptz [, zone])`: in local time of `zone`.
+/// Implements `date_trunc(unit, timestamptz [, zone])`, truncating in the local time of `zone`.
 pub fn timestamptz(name: &str, instant: i64, zone: &Zone) -> Result<i64, SqlError> {
     if is_infinite(instant) {
-        return Ok(instant); // whatever the unit's name
+        return Ok(instant); // the unit is not validated
     }
     let unit = unit(name, TypeId::TIMESTAMPTZ)?;
     let (local, offset) = zone.local_for_output(instant);
     match clock_unit(unit) {
-        // Within the hour the offset stays what it was, even in the doubled hour of a fall-back change.
+        // Units up to an hour keep the original offset, even in the repeated hour of a fall-back transition.
         Some(micros) => check_timestamp(local - local.rem_euclid(micros) - i64::from(offset) * SECOND),
         None => zone.to_utc(truncated(unit, local)?),
     }
@@ -79,7 +79,7 @@ fn truncated(unit: Unit, local: i64) -> Result<i64, SqlError> {
     check_timestamp(join(first_day, 0).ok_or_else(timestamp_out_of_range)?)
 }
 
-/// The first year of a century or millennium: 2001 for 2001..=2100.
+/// Returns the first year of a century or millennium, for example 2001 for 2001..=2100.
 const fn first_year(year: i32, length: i32) -> i32 {
     match year {
         1.. => (year + length - 1) / length * length - (length - 1),
@@ -110,7 +110,8 @@ pub fn interval(name: &str, interval: Interval) -> Result<Interval, SqlError> {
     })
 }
 
-/// `date_bin(stride, timestamp, origin)` of both kinds of timestamp: the start of the bin that holds it.
+/// Implements `date_bin(stride, timestamp, origin)` for `timestamp` and `timestamptz`: returns the start of the bin
+/// that contains the timestamp.
 pub fn bin(stride: Interval, timestamp: i64, origin: i64) -> Result<i64, SqlError> {
     if is_infinite(timestamp) {
         return Ok(timestamp);

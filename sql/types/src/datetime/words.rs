@@ -1,6 +1,6 @@
-//! The words of date and interval input.
+//! Keywords of date, time and interval input.
 
-/// What a word means in a date or time.
+/// The meaning of a keyword in date/time input.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Word {
     /// 1..=12
@@ -27,19 +27,19 @@ pub(super) enum Word {
     Bc,
     /// `ad`
     Ad,
-    /// `dst`: one hour more than the zone before it.
+    /// `dst`: adds one hour to the preceding zone's offset.
     DaylightModifier,
-    /// `j`, `y`, `m`, `d`, `h`, `mm`, `s`: says what the next number is.
+    /// `j`, `y`, `m`, `d`, `h`, `mm`, `s`: labels the next number.
     Label(Label),
     /// `t`: an ISO time follows.
     IsoTime,
     /// `at`, `on`
     Ignored,
-    /// `dow`, `doy`, `isodow`, `isoyear`: fields that input does not take.
+    /// `dow`, `doy`, `isodow`, `isoyear`: field names that are invalid in input.
     Refused,
 }
 
-/// What the next number is.
+/// The meaning of the next number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Label {
     Year,
@@ -52,14 +52,14 @@ pub(super) enum Label {
     IsoTime,
 }
 
-/// Words are told apart by their first ten characters.
+/// Only the first ten characters of a keyword are significant.
 const LENGTH_MAX: usize = 10;
 
 fn shortened(word: &str) -> &str {
     word.get(..LENGTH_MAX).unwrap_or(word)
 }
 
-/// The meaning of a word (in lower case) in a date or time.
+/// Looks up a lower-case date/time keyword.
 pub(super) fn date_word(word: &str) -> Option<Word> {
     Some(match shortened(word) {
         "jan" | "january" => Word::Month(1),
@@ -124,7 +124,7 @@ pub(super) enum Unit {
     TimezoneMinute,
 }
 
-/// The unit that a word (in lower case) names.
+/// Looks up a lower-case unit name.
 pub(super) fn unit_word(word: &str) -> Option<Unit> {
     Some(match shortened(word) {
         "us" | "usec" | "usecs" | "usecond" | "useconds" | "microsecon" => Unit::Microsecond,

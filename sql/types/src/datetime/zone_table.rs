@@ -1,8 +1,8 @@
-//! Named time zones: their history as the system's time zone files tell it (RFC 8536), so that an update of the system's `tzdata`
-//! is an update of Cairn. Where there are no such files, the tables compiled in count.
+//! Named time zones. They are loaded from the system's TZif files (RFC 8536), so updating the `tzdata` package also
+//! updates Cairn. If a file is missing, Cairn uses the tables compiled into `chrono-tz`.
 //!
-//! A file is read when its zone is first named, and kept. Only names that the directory has are looked for in it, so that wrong
-//! names cost a look-up in a hash table.
+//! A file is read on first use and cached for the life of the process. Names are first checked against a listing of the
+//! directory, so an invalid name costs only a hash lookup.
 
 use std::fmt;
 use std::path::Path;
@@ -17,31 +17,31 @@ use super::posix::{LocalTimeType, Rules, ZoneAbbreviation};
 use super::zones::{DisplayOffset, Offset};
 use super::{UNIX_EPOCH_DAYS, UNIX_EPOCH_SECONDS};
 
-/// Where systems keep their zones.
+/// The system's time zone directory.
 const DIRECTORY: &str = "/usr/share/zoneinfo";
-/// No zone's file is nearly as long.
+/// Size limit for a TZif file, far above that of any real one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// One zone's history.
+/// The transitions of one time zone.
 pub struct ZoneTable {
     name: &'static str,
-    /// From when (seconds since 1970) which season holds, by time.
+    /// Transition times in seconds since 1970, in ascending order, each with an index into `seasons`.
     transitions: &'static [(i64, u8)],
-    /// The first one holds before all changes.
+    /// The local time types. The first one applies before the first transition.
     seasons: &'static [LocalTimeType],
     after: AfterLastTransition,
 }
 
-/// What holds after the last change.
+/// The rule for times after the last transition.
 enum AfterLastTransition {
-    /// Nothing changes any more.
+    /// The last local time type stays in effect.
     Same,
     Rules(Rules),
-    /// What held in a year of the table that has the same calendar.
+    /// Use a year in the table that has the same calendar.
     Repeats,
 }
 
-/// Greenwich.
+/// The UTC zone.
 pub(super) static UTC: ZoneTable = ZoneTable {
     name: "UTC",
     transitions: &[],
@@ -69,12 +69,12 @@ impl fmt::Debug for ZoneTable {
 }
 
 impl ZoneTable {
-    /// `Europe/Berlin`
+    /// Returns the zone's name, such as `Europe/Berlin`.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// What holds at an instant, in seconds since 1970.
+    /// Returns the local time type in effect at `instant`, given in seconds since 1970.
     pub fn at(&self, instant: i64) -> &LocalTimeType {
         let next = self.transitions.partition_point(|(from, _)| *from <= instant);
         match &self.after {
@@ -84,14 +84,14 @@ impl ZoneTable {
         }
     }
 
-    /// The season before change `next`.
+    /// Returns the local time type in effect before transition number `next`.
     fn season(&self, next: usize) -> &LocalTimeType {
         let at = next.checked_sub(1).map_or(0, |last| usize::from(self.transitions[last].1));
         &self.seasons[at]
     }
 
-    /// The offset that an abbreviation stood for at an instant: its latest use up to then, else its first use after; `None` where
-    /// the zone never used it.
+    /// Returns an abbreviation's offset at an instant, from its latest use up to then or else its first later use.
+    /// Returns `None` if the zone never used it.
     pub(super) fn meaning(&self, letters: &str, instant: i64) -> Option<Offset> {
         let uses = |season: &&LocalTimeType| season.letters.as_str().eq_ignore_ascii_case(letters);
         let next = self.transitions.partition_point(|(from, _)| *from <= instant);
@@ -106,7 +106,7 @@ impl ZoneTable {
         found.or_else(|| self.seasons.first().filter(uses)).map(|season| season.offset)
     }
 
-    /// Has the zone had one offset only?
+    /// Returns whether the zone has only ever had one offset.
     pub(super) fn is_constant(&self) -> bool {
         let offset = self.seasons[0].offset;
         let rules = match &self.after {
@@ -118,7 +118,7 @@ impl ZoneTable {
 }
 
 struct Registry {
-    /// Names in lower case, and as they are written.
+    /// Maps lower-case zone names to their canonical spelling.
     names: FxHashMap<String, &'static str>,
     loaded: Mutex<FxHashMap<&'static str, Option<&'static ZoneTable>>>,
 }
@@ -133,7 +133,7 @@ fn registry() -> &'static Registry {
     })
 }
 
-/// Adds the names below a directory. `right` holds zones with leap seconds, which PostgreSQL does not take either.
+/// Adds the zone names under a directory. Skips `right`, whose zones have leap seconds; PostgreSQL rejects those too.
 fn find_names(directory: &Path, prefix: &str, names: &mut FxHashMap<String, &'static str>) {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let file = entry.file_name();
@@ -147,12 +147,12 @@ fn find_names(directory: &Path, prefix: &str, names: &mut FxHashMap<String, &'st
     }
 }
 
-/// The names of all zones.
+/// Returns the names of all zones.
 pub fn names() -> impl Iterator<Item = &'static str> {
     registry().names.values().copied()
 }
 
-/// The zone of this name, in any case.
+/// Looks up a zone by its case-insensitive name, loading it on first use.
 pub(super) fn find(name: &str) -> Option<&'static ZoneTable> {
     if name.eq_ignore_ascii_case("UTC") {
         return Some(&UTC);
@@ -171,7 +171,7 @@ fn load(name: &'static str) -> Option<ZoneTable> {
     read(name, &std::fs::read(path).ok()?)
 }
 
-/// Sizes in a file's header.
+/// The counts in a TZif header.
 struct Counts {
     in_utc: usize,
     in_standard: usize,
@@ -181,7 +181,7 @@ struct Counts {
     letters: usize,
 }
 
-/// Reads a file of version 2 or later: a block with 32-bit times, one with 64-bit times, and a rule.
+/// Parses a TZif file of version 2 or later: a block with 32-bit times, a block with 64-bit times, and a POSIX rule.
 fn read(name: &'static str, file: &[u8]) -> Option<ZoneTable> {
     let mut reader = Reader(file);
     let old = reader.header()?;
@@ -240,12 +240,12 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The compiled tables list changes one by one up to some year, and repeat their rules until 2100.
+/// The compiled-in tables list explicit transitions up to 2100. Times after this year are mapped to an earlier year.
 const REPEATS_AFTER_YEAR: i32 = 2090;
 const REPEATS_FROM: i64 = 3_818_448_000; // 2091-01-01
 
-/// An instant of the far future, moved to a year of the tables that begins on the same weekday and is as long: the rules
-/// (`last Sunday of March`) fall on the same dates there.
+/// Maps an instant beyond the tables to a year within them that has the same length and starts on the same weekday.
+/// Rules such as "last Sunday of March" fall on the same dates in both years.
 fn repeated(instant: i64) -> i64 {
     const DAY_SECONDS: i64 = 86_400;
     let days = instant.div_euclid(DAY_SECONDS) - i64::from(UNIX_EPOCH_DAYS);
@@ -258,7 +258,7 @@ fn repeated(instant: i64) -> i64 {
     (days - start(year) + start(other)) * DAY_SECONDS + UNIX_EPOCH_SECONDS + instant.rem_euclid(DAY_SECONDS)
 }
 
-/// A zone of the compiled tables, asked week by week for what changed.
+/// Builds a zone from the `chrono-tz` tables by sampling it weekly and bisecting to find each transition.
 fn compiled(name: &'static str) -> Option<ZoneTable> {
     const WEEK_SECONDS: i64 = 7 * 86_400;
     const FIRST: i64 = -4_102_444_800; // 1840
@@ -266,7 +266,7 @@ fn compiled(name: &'static str) -> Option<ZoneTable> {
     let season = |instant: i64| {
         let offset = zone.offset_from_utc_datetime(&DateTime::from_timestamp(instant, 0)?.naive_utc());
         let seconds = offset.fix().local_minus_utc();
-        // Zones without letters are called by their offset: `+0545`.
+        // A zone without an abbreviation uses its offset, such as `+0545`.
         let letters =
             offset.abbreviation().map_or_else(|| DisplayOffset(seconds).to_string().replace(':', ""), str::to_owned);
         let daylight = chrono_tz::OffsetComponents::dst_offset(&offset).num_seconds() != 0;

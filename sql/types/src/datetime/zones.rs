@@ -14,22 +14,22 @@ use crate::zone::Zone;
 pub type Offset = i32;
 
 impl Zone {
-    /// Greenwich.
+    /// The UTC zone.
     pub const UTC: Self = Self::Named(&zone_table::UTC);
 
-    /// The zone of this name, as `SET TimeZone` takes it: an IANA name in any case, an offset (`+3`, `-8.5`, `03:00`), or
-    /// a POSIX zone (`EST5`, `<+03>-03`, `CST7CDT,M4.1.0,M10.5.0`).
+    /// Parses a zone as `SET TimeZone` does: a case-insensitive IANA name, an offset (`+3`, `-8.5`, `03:00`) or a POSIX
+    /// specification (`EST5`, `<+03>-03`, `CST7CDT,M4.1.0,M10.5.0`).
     pub fn parse(name: &str) -> Option<Self> {
         let name = name.trim();
         named(name).or_else(|| hours(name)).or_else(|| posix(name))
     }
 
-    /// A fixed offset east of Greenwich, in seconds.
+    /// Creates a zone with a fixed offset, in seconds east of Greenwich.
     pub const fn fixed(offset: Offset) -> Self {
         Self::Fixed(offset)
     }
 
-    /// What holds at an instant; `None` for a fixed offset.
+    /// Returns the local time type at an instant, or `None` for a fixed offset.
     fn local_time_type_at(&self, instant: i64) -> Option<&LocalTimeType> {
         let seconds = instant.div_euclid(SECOND) + UNIX_EPOCH_SECONDS;
         match self {
@@ -39,7 +39,7 @@ impl Zone {
         }
     }
 
-    /// The offset in force at an instant (a finite timestamptz).
+    /// Returns the offset in force at an instant (a finite timestamptz).
     pub fn offset_at(&self, instant: i64) -> Offset {
         match self {
             Self::Fixed(offset) => *offset,
@@ -47,12 +47,12 @@ impl Zone {
         }
     }
 
-    /// Is daylight saving time in force at an instant?
+    /// Returns whether daylight saving time is in effect at an instant.
     pub fn is_daylight_at(&self, instant: i64) -> bool {
         self.local_time_type_at(instant).is_some_and(|season| season.daylight)
     }
 
-    /// The abbreviation in force at an instant: `CET`, `CEST`, `+03`.
+    /// Returns the abbreviation in force at an instant: `CET`, `CEST`, `+03`.
     pub fn abbreviation_at(&self, instant: i64) -> String {
         match self {
             Self::Fixed(offset) => DisplayOffset(*offset).to_string(),
@@ -60,8 +60,8 @@ impl Zone {
         }
     }
 
-    /// The offset that a local time (a finite timestamp) has here. In the gap of a spring-forward change the offset before
-    /// it counts, in the doubled hour of a fall-back change the offset after it.
+    /// Returns the offset of a finite local time in this zone. A time skipped by a spring-forward transition uses the
+    /// offset before the transition. A time repeated by a fall-back transition uses the offset after it.
     pub fn offset_of_local(&self, local: i64) -> Offset {
         if let Self::Fixed(offset) = self {
             return *offset;
@@ -80,7 +80,7 @@ impl Zone {
         }
     }
 
-    /// `timestamp AT TIME ZONE zone`: the instant of a local time. 22008 out of range.
+    /// Converts a local time to UTC (`timestamp AT TIME ZONE zone`). Fails with 22008 if out of range.
     pub fn to_utc(&self, local: i64) -> Result<i64, SqlError> {
         if is_infinite(local) {
             return Ok(local);
@@ -89,7 +89,7 @@ impl Zone {
         check_timestamp(local.checked_sub(offset).unwrap_or(i64::MAX))
     }
 
-    /// `timestamptz AT TIME ZONE zone`: the local time of an instant. 22008 out of range.
+    /// Converts an instant to local time (`timestamptz AT TIME ZONE zone`). Fails with 22008 if out of range.
     pub fn to_local(&self, instant: i64) -> Result<i64, SqlError> {
         if is_infinite(instant) {
             return Ok(instant);
@@ -98,7 +98,8 @@ impl Zone {
         check_timestamp(instant.checked_add(offset).unwrap_or(i64::MAX))
     }
 
-    /// The local time of an instant in `timestamptz`'s range, which may lie some hours outside of it.
+    /// Returns the local time and offset of an instant without a range check. The local time may be a few hours outside
+    /// the range of `timestamp`.
     pub(crate) fn local_for_output(&self, instant: i64) -> (i64, Offset) {
         let offset = self.offset_at(instant);
         (instant.saturating_add(i64::from(offset) * SECOND), offset)
@@ -106,7 +107,7 @@ impl Zone {
 }
 
 impl fmt::Display for Zone {
-    /// As `SHOW TimeZone` answers: the IANA name, or `<+03>-03` for a fixed offset.
+    /// Formats the zone as `SHOW TimeZone` does: the IANA name, or `<+03>-03` for a fixed offset.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Named(zone) => f.write_str(zone.name()),
@@ -135,21 +136,22 @@ impl fmt::Display for DisplayOffset {
     }
 }
 
-/// An IANA name in any case.
+/// Looks up a case-insensitive IANA name.
 pub(super) fn named(name: &str) -> Option<Zone> {
     zone_table::find(name).map(Zone::Named)
 }
 
-/// Offsets stay below a week.
+/// Exclusive upper bound for offsets: one week.
 const OFFSET_END: i64 = 168 * HOUR / SECOND;
 
-/// `3`, `-8.5`: hours EAST of Greenwich, as `SET TIME ZONE` counts a plain number.
+/// Parses a plain number such as `3` or `-8.5` as hours EAST of Greenwich, as `SET TIME ZONE` does.
 fn hours(text: &str) -> Option<Zone> {
     let seconds = text.parse::<f64>().ok().filter(|hours| hours.is_finite())? * 3600.0;
     (seconds.abs() < OFFSET_END as f64).then_some(Zone::Fixed(seconds as i32))
 }
 
-/// `EST5`, `<+03>-03`, `+05:30`: hours WEST of Greenwich after a name, as POSIX has it, or after none.
+/// Parses a POSIX specification such as `EST5`, `<+03>-03` or `+05:30`. The name is optional, and the offset is WEST of
+/// Greenwich.
 fn posix(text: &str) -> Option<Zone> {
     if text.starts_with(|c: char| c.is_ascii_alphabetic())
         && let Some(rules) = Rules::parse(text)
@@ -172,13 +174,13 @@ fn posix(text: &str) -> Option<Zone> {
     (west < OFFSET_END).then_some(Zone::Fixed(east as i32))
 }
 
-/// One to three digits.
+/// Parses one to three digits.
 fn number(text: &str) -> Option<i64> {
     let is_number = (1..=3).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
     text.parse().ok().filter(|_| is_number)
 }
 
-/// An abbreviation in input: a fixed offset, or a zone that decides by the date.
+/// An abbreviation in input, with either a fixed offset or one that depends on the date.
 pub(super) enum ZoneWord {
     Offset { offset: Offset, daylight: bool },
     Dynamic(DynamicAbbreviation),
@@ -192,21 +194,21 @@ pub(super) struct DynamicAbbreviation {
 }
 
 impl DynamicAbbreviation {
-    /// The offset that the abbreviation stood for at an instant: its latest use up to then, else its first use after; where
-    /// the zone's history does not know it, the zone's own offset.
+    /// Returns the abbreviation's offset at an instant, from its latest use up to then or else its first later use.
+    /// Falls back to the zone's offset if the zone never used the abbreviation.
     fn offset_at(&self, instant: i64) -> Offset {
         let seconds = instant.div_euclid(SECOND) + UNIX_EPOCH_SECONDS;
         self.zone.meaning(self.name, seconds).unwrap_or_else(|| Zone::Named(self.zone).offset_at(instant))
     }
 
-    /// The same for a local time.
+    /// Returns the abbreviation's offset at a local time.
     pub(super) fn offset_of_local(&self, local: i64) -> Offset {
         let offset = Zone::Named(self.zone).offset_of_local(local);
         self.offset_at(local.saturating_sub(i64::from(offset) * SECOND))
     }
 }
 
-/// The meaning of an abbreviation (in lower case).
+/// Looks up a lower-case abbreviation.
 pub(super) fn abbreviation(word: &str) -> Option<ZoneWord> {
     let (name, meaning) = abbreviations::entry(word)?;
     Some(match meaning {
@@ -216,17 +218,19 @@ pub(super) fn abbreviation(word: &str) -> Option<ZoneWord> {
     })
 }
 
-/// The zone that a function's argument names, where no moment tells what a changing abbreviation stands for.
+/// Resolves a time zone argument when no timestamp is available. A date-dependent abbreviation is resolved at
+/// 2000-01-01.
 pub fn zone_argument(text: &str) -> Result<Zone, SqlError> {
     zone_argument_at(text, 0)
 }
 
-/// The zone in `timestamptz AT TIME ZONE 'text'`: an abbreviation first, then a name. 22023 for neither.
+/// Resolves the zone in `timestamptz AT TIME ZONE 'text'`, trying abbreviations before zone names. Fails with 22023 if
+/// it is unknown.
 pub fn zone_argument_at(text: &str, instant: i64) -> Result<Zone, SqlError> {
     zone_argument_by(text, instant, DynamicAbbreviation::offset_at)
 }
 
-/// The zone in `timestamp AT TIME ZONE 'text'`, for the local time to convert.
+/// Resolves the zone in `timestamp AT TIME ZONE 'text'` for the given local time.
 pub fn zone_argument_of_local(text: &str, local: i64) -> Result<Zone, SqlError> {
     zone_argument_by(text, local, DynamicAbbreviation::offset_of_local)
 }
@@ -246,7 +250,8 @@ fn zone_argument_by(
     named(name).or_else(|| posix(name)).ok_or_else(|| unknown_zone(text))
 }
 
-/// The zone that `make_timestamptz` is given: an offset east of Greenwich with its sign, else as in AT TIME ZONE.
+/// Resolves the zone argument of `make_timestamptz`. A signed offset is east of Greenwich; anything else is resolved as
+/// in AT TIME ZONE.
 pub fn zone_to_make(text: &str, local: i64) -> Result<Zone, SqlError> {
     let refuse = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
     if text.starts_with(|c: char| c.is_ascii_digit()) {

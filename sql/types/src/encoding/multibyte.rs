@@ -1,35 +1,35 @@
-//! Encodings with several bytes a character. Where a character ends is PostgreSQL's rule (`wchar.c`), and so is what counts as one.
-//! What each means comes from `encoding_rs`, and from `multibyte.tsv` where PostgreSQL has it otherwise.
+//! Multibyte encodings. Character lengths and validity follow PostgreSQL's `wchar.c`. The mappings to Unicode come from
+//! `encoding_rs`, with overrides in `multibyte.tsv` where PostgreSQL differs.
 
 use std::sync::OnceLock;
 
 use rustc_hash::FxHashMap;
 
-/// Whose characters end how.
+/// The rule that determines a character's length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Shape {
-    /// Two bytes from 0xa1 on; `true`: also two behind 0x8e and three behind 0x8f.
+    /// Two bytes of 0xa1 or more. If `true`, 0x8e also starts a two-byte character and 0x8f a three-byte one.
     Euc(bool),
-    /// Two bytes, but for the letters from 0xa1 to 0xdf.
+    /// Two bytes, except for the single-byte characters 0xa1..=0xdf.
     Sjis,
-    /// Two bytes, the second one any.
+    /// Two bytes, of which the second may be any nonzero value.
     Double,
     /// Two bytes, or four if the second one is a digit.
     Gb18030,
 }
 
-/// What stands at the beginning of some bytes.
+/// The result of scanning the first character of a byte string.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Next {
-    /// A character of so many bytes.
+    /// A valid character of this length.
     Character(usize),
-    /// One that needs more bytes than there are.
+    /// The input ends in the middle of a character.
     Incomplete,
-    /// None; so many bytes are to blame.
+    /// An invalid sequence of this length.
     Invalid(usize),
 }
 
-/// One such encoding.
+/// The conversion tables of one multibyte encoding.
 pub(super) struct Multibyte {
     shape: Shape,
     library: &'static encoding_rs::Encoding,
@@ -37,7 +37,7 @@ pub(super) struct Multibyte {
     codes: FxHashMap<char, u32>,
 }
 
-/// Names, shapes, and where their letters are.
+/// Each supported encoding's name, length rule and `encoding_rs` equivalent.
 static KNOWN: [(&str, Shape, &encoding_rs::Encoding); 8] = [
     ("EUC_JP", Shape::Euc(true), encoding_rs::EUC_JP),
     ("EUC_CN", Shape::Euc(false), encoding_rs::GBK),
@@ -49,7 +49,7 @@ static KNOWN: [(&str, Shape, &encoding_rs::Encoding); 8] = [
     ("GB18030", Shape::Gb18030, encoding_rs::GB18030),
 ];
 
-/// The encoding of this name, made ready when it is first asked for.
+/// Looks up an encoding by name, building its tables on first use.
 pub(super) fn named(name: &str) -> Option<&'static Multibyte> {
     static READY: [OnceLock<Multibyte>; 8] = [const { OnceLock::new() }; 8];
     let at = KNOWN.iter().position(|(known, ..)| *known == name)?;
@@ -72,8 +72,8 @@ impl Multibyte {
                 new.codes.entry(letter).or_insert(code);
             }
         }
-        // The encoding, its first and last code, the first one's letter, and what holds: `=` both ways, `<` only read, `>` only written,
-        // `-` none of them.
+        // Each line has the encoding, the first and last code, the first code's character, and the direction: `=` both
+        // ways, `<` decoding only, `>` encoding only, `-` neither.
         for line in include_str!("multibyte.tsv").lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('\t'))
         {
             let mut fields = line.split('\t');
@@ -100,14 +100,14 @@ impl Multibyte {
         new
     }
 
-    /// What the library makes of one character.
+    /// Decodes one character with `encoding_rs`.
     fn library_char(&self, bytes: &[u8]) -> Option<char> {
         let text = self.library.decode_without_bom_handling_and_without_replacement(bytes)?;
         let mut letters = text.chars();
         letters.next().filter(|_| letters.next().is_none())
     }
 
-    /// The letter of one character.
+    /// Decodes one character.
     pub(super) fn letter(&self, bytes: &[u8]) -> Option<char> {
         if bytes.len() == 4 {
             return self.library_char(bytes);
@@ -116,7 +116,7 @@ impl Multibyte {
         if code < 0x80 { char::from_u32(code) } else { self.letters.get(&code).copied() }
     }
 
-    /// Adds a letter's bytes. `false`: it has none.
+    /// Appends a character's bytes. Returns `false` if the encoding lacks the character.
     pub(super) fn write(&self, letter: char, out: &mut Vec<u8>) -> bool {
         if letter.is_ascii() {
             out.push(letter as u8);
@@ -135,7 +135,7 @@ impl Multibyte {
         !missing
     }
 
-    /// Where the first character ends. There is at least one byte.
+    /// Scans the first character. `bytes` must not be empty.
     pub(super) fn next(&self, bytes: &[u8]) -> Next {
         let euc = |byte: u8| (0xa1..0xff).contains(&byte);
         let first = bytes[0];
@@ -165,7 +165,7 @@ impl Multibyte {
     }
 }
 
-/// The bytes of a code, the highest first.
+/// Returns a code's big-endian bytes without leading zeros.
 fn bytes_of(code: u32) -> Vec<u8> {
     let bytes = code.to_be_bytes();
     let start = bytes.iter().position(|byte| *byte != 0).unwrap_or(3);

@@ -9,8 +9,8 @@ use crate::datetime::{Offset, SECOND, check_date, check_timestamp};
 use crate::error::{SqlError, SqlState};
 use crate::zone::Zone;
 
-/// `to_timestamp(text, pattern)`: an instant; without TZH in the pattern the text is local time in `zone`.
-/// 22007 for text that does not match, 22008 for fields out of range.
+/// Implements `to_timestamp(text, pattern)`. Without TZH in the pattern, the text is a local time in `zone`. Fails with
+/// 22007 if the text does not match and 22008 if a field is out of range.
 pub fn to_timestamp(text: &str, pattern: &str, zone: &Zone) -> Result<i64, SqlError> {
     let ParsedDateTime { date, clock, offset, digits } = read(text, pattern)?;
     let out_of_range = || SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range");
@@ -23,19 +23,19 @@ pub fn to_timestamp(text: &str, pattern: &str, zone: &Zone) -> Result<i64, SqlEr
     Ok(if digits > 0 { crate::casts::rounded(instant, digits as i32) } else { instant })
 }
 
-/// `to_date(text, pattern)`: a time in the text is checked and ignored.
+/// Implements `to_date(text, pattern)`. Time fields are validated and ignored.
 pub fn to_date(text: &str, pattern: &str) -> Result<i32, SqlError> {
     let date = read(text, pattern)?.date;
     check_date(date.to_days())
         .map_err(|_| SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("date out of range: \"{text}\"")))
 }
 
-/// What the text gives.
+/// The result of parsing text with a pattern.
 struct ParsedDateTime {
     date: Civil,
     clock: Clock,
     offset: Option<Offset>,
-    /// Of the seconds' fraction, as `FF1` to `FF6` say; 0: all.
+    /// The fractional precision given by `FF1` to `FF6`, or 0 for full precision.
     digits: u32,
 }
 
@@ -60,17 +60,17 @@ fn read(text: &str, pattern: &str) -> Result<ParsedDateTime, SqlError> {
     Ok(ParsedDateTime { date, clock, offset, digits: reader.digits })
 }
 
-/// What a text gives by a pattern of SQL's standard.
+/// The result of parsing in the SQL standard's strict mode, which jsonpath uses.
 pub(crate) struct Standard {
-    /// Days since 2000, where the pattern has a date.
+    /// Days since 2000-01-01, if the pattern has date fields.
     pub(crate) days: Option<i32>,
-    /// Microseconds of the day, where it has a time.
+    /// Microseconds since midnight, if the pattern has time fields.
     pub(crate) micros: Option<i64>,
-    /// Where it has a time zone.
+    /// The UTC offset, if the pattern has time zone fields.
     pub(crate) offset: Option<Offset>,
 }
 
-/// Text and pattern have the same separators, and the same length.
+/// Parses in strict mode: separators must match exactly, and the text must end where the pattern does.
 pub(crate) fn standard(text: &str, pattern: &str) -> Result<Standard, SqlError> {
     use DateKey as K;
     let mut reader = Reader {
@@ -114,14 +114,14 @@ struct Reader<'a> {
     given: ParsedFields,
     /// `FX`: the text must match the pattern's width.
     exact: bool,
-    /// What is no field must be in the text as it is in the pattern.
+    /// Whether literal characters and separators must match the pattern exactly.
     strict: bool,
-    /// Characters skipped beyond those that the pattern has.
+    /// The number of characters skipped in excess of those in the pattern.
     extra: i32,
     digits: u32,
 }
 
-/// Sets a field; a second value must be the same.
+/// Sets a field. Fails if it already has a different value.
 fn set(place: &mut i32, value: i32, name: &str) -> Result<(), SqlError> {
     if *place != 0 && *place != value {
         return Err(malformed(format!("conflicting values for \"{name}\" field in formatting string"))
@@ -262,7 +262,7 @@ impl<'a> Reader<'a> {
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             DateKey::ZoneHour => {
-                // A minus that was taken for a separator belongs to the offset.
+                // A minus sign that was skipped as a separator is the sign of the offset.
                 let sign = self.rest.chars().next().filter(|c| matches!(c, '+' | '-' | ' '));
                 let negative = match sign {
                     Some(c) => c == '-',
@@ -326,7 +326,7 @@ impl<'a> Reader<'a> {
             }
             DateKey::IsoWeekday => {
                 let (value, _) = int(1)?;
-                // From Monday = 1 to Sunday = 1.
+                // Convert from ISO numbering (Monday = 1) to Sunday = 1.
                 set(&mut self.given.weekday, if value >= 7 { 1 } else { value + 1 }, name)?;
             }
             DateKey::Week | DateKey::IsoWeek => {
@@ -338,7 +338,7 @@ impl<'a> Reader<'a> {
                 set(&mut self.given.week_of_month, value, name)?;
             }
             DateKey::Quarter => {
-                int(1)?; // says nothing that could be used
+                int(1)?; // parsed but ignored
             }
             DateKey::Century => {
                 let (value, _) = int(2)?;
@@ -363,7 +363,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// `1,999`
+    /// Parses the `Y,YYY` field, such as `1,999`.
     fn year_with_comma(&mut self, name: &str) -> Result<(), SqlError> {
         let parse = || {
             let (thousands, rest) = self.rest.split_once(',')?;
@@ -378,8 +378,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// A number of at most `width` characters; of any length where something else than a digit must follow. Answers the
-    /// number and how many characters it took, leading blanks included.
+    /// Parses a number of at most `width` characters, or of any length if the next node cannot start with a digit.
+    /// Returns the value and the number of characters consumed, including leading spaces.
     fn integer(
         &mut self,
         width: usize,
@@ -425,7 +425,7 @@ impl<'a> Reader<'a> {
         Ok((value, start.len() - self.rest.len()))
     }
 
-    /// One of some words, in any case; answers its index.
+    /// Matches one of `words`, ignoring case, and returns its index.
     fn word(&mut self, words: &[&str], name: &str) -> Result<usize, SqlError> {
         let fits = |word: &str| {
             let begin = self.rest.as_bytes().get(..word.len());
@@ -444,14 +444,14 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Length of a number at the beginning: sign and digits; 0 without digits.
+/// Returns the length of the leading sign and digits, or 0 if there are no digits.
 fn digits_end(text: &str) -> usize {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let digits = unsigned.find(|c: char| !c.is_ascii_digit()).unwrap_or(unsigned.len());
     if digits == 0 { 0 } else { text.len() - unsigned.len() + digits }
 }
 
-/// Can the next node not begin with a digit?
+/// Returns whether the next node cannot start with a digit.
 fn ends_number(next: Option<&Node<DateField>>) -> bool {
     use DateKey as K;
     match next {
@@ -474,12 +474,13 @@ fn ends_number(next: Option<&Node<DateField>>) -> bool {
     }
 }
 
-/// What makes `length` digits `places` ones: 25 ms are 250 ms, as in 0.25.
+/// Returns the factor that scales a fraction of `length` digits to `places` digits. For example, `25` in an MS field
+/// means 250 ms.
 const fn shift(places: u32, length: usize) -> i32 {
     10_i32.pow(places.saturating_sub(length as u32))
 }
 
-/// Years of one to three digits are those nearest to 2020.
+/// Expands a year of one to three digits to the year nearest to 2020.
 const fn near_2020(year: i32) -> i32 {
     match year {
         0..70 => year + 2000,

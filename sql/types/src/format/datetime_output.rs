@@ -29,7 +29,7 @@ pub(super) const MONTHS: [&str; 12] = [
 ];
 pub(super) const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
-/// What is shown.
+/// The field values of the timestamp or interval being formatted.
 struct FieldValues {
     is_interval: bool,
     year: i64,
@@ -46,7 +46,7 @@ struct FieldValues {
     zone: String,
 }
 
-/// `to_char(timestamp, pattern)`; `None` (NULL) for infinities and an empty pattern.
+/// Implements `to_char(timestamp, pattern)`. Returns `None` (NULL) for infinities and for an empty pattern.
 pub fn timestamp(timestamp: i64, pattern: &str) -> Result<Option<String>, SqlError> {
     format_local(timestamp, 0, String::new(), pattern)
 }
@@ -83,7 +83,8 @@ fn format_local(local: i64, offset: Offset, zone: String, pattern: &str) -> Resu
     shown.print(pattern).map(Some)
 }
 
-/// `to_char(interval, pattern)`; `None` (NULL) for an empty pattern. 22007 for fields that only a date has.
+/// Implements `to_char(interval, pattern)`. Returns `None` (NULL) for an empty pattern. Fails with 22007 for fields
+/// that need a calendar date.
 pub fn interval(interval: Interval, pattern: &str) -> Result<Option<String>, SqlError> {
     if pattern.is_empty() {
         return Ok(None);
@@ -140,12 +141,12 @@ impl FieldValues {
         Ok(out)
     }
 
-    /// The day, for fields that an interval has not.
+    /// Returns the date in days since 2000-01-01. Fails for an interval.
     fn date(&self) -> Result<i32, SqlError> {
         self.days.ok_or_else(only_dates)
     }
 
-    /// The day; for an interval the one that its parts would name if they were a date.
+    /// Returns the date in days since 2000-01-01, treating an interval's fields as a date.
     fn days_or_parts(&self) -> i32 {
         self.days.unwrap_or_else(|| {
             let date = Civil { year: self.year as i32, month: self.month as i32, day: self.day as i32 };
@@ -155,12 +156,12 @@ impl FieldValues {
 
     fn field(&self, field: DateField, out: &mut String) -> Result<(), SqlError> {
         let fill = field.fill;
-        // Negative numbers get a place more, for the sign.
+        // Negative numbers get one extra position for the sign.
         let number = |value: i64, width: usize, out: &mut String| {
             let width = if fill { 0 } else { width + usize::from(value < 0) };
             write!(out, "{value:0width$}").expect("writing to memory cannot fail");
         };
-        // Of these fields the sign takes one of the places.
+        // In these fields the sign counts toward the width.
         let signed = |value: i64, width: usize, out: &mut String| {
             let width = if fill { 0 } else { width };
             write!(out, "{value:0width$}").expect("writing to memory cannot fail");
@@ -192,7 +193,7 @@ impl FieldValues {
             DateKey::Hour24 => number(self.hour, 2, out),
             DateKey::Hour12 => {
                 let hour = if self.hour % 12 == 0 { 12 } else { self.hour % 12 };
-                // The padding goes by the hour of the day, also where the shown one differs in sign.
+                // The width depends on the sign of the 24-hour value, even if the displayed hour has another sign.
                 let width = if fill { 0 } else { 2 + usize::from(self.hour < 0) };
                 write!(out, "{hour:0width$}").expect("writing to memory cannot fail");
             }
@@ -304,7 +305,7 @@ impl FieldValues {
         if self.offset >= 0 { '+' } else { '-' }
     }
 
-    /// Years BC are shown without sign.
+    /// Returns the year as displayed: BC years have no sign.
     const fn shown_year(&self, year: i64) -> i64 {
         if self.is_interval || year > 0 { year } else { 1 - year }
     }

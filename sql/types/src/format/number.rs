@@ -1,9 +1,9 @@
-//! What a number pattern says as a whole: how many digits, which sign, where.
+//! Analysis of a number pattern: its digit counts, sign style and flags.
 
 use super::pattern::{Node, NumberKey, number_nodes};
 use crate::error::{SqlError, SqlState};
 
-/// Where the locale's sign (`S`) stands.
+/// The position of the locale's sign (`S`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SignPosition {
     None,
@@ -11,20 +11,20 @@ pub(super) enum SignPosition {
     After,
 }
 
-/// A number pattern, read once.
+/// A parsed number pattern, like PostgreSQL's `NUMDesc`.
 #[derive(Clone, Debug)]
 pub(super) struct Picture {
     pub(super) nodes: Vec<Node<NumberKey>>,
     /// Digits before the point.
     pub(super) whole: i32,
-    /// Digits after it.
+    /// Digits after the point.
     pub(super) fraction: i32,
     /// Digits after `V`.
     pub(super) multiplier: i32,
     pub(super) sign: SignPosition,
-    /// Digits before the point when `S` was met.
+    /// Digits before the point that precede `S` in the pattern.
     pub(super) whole_at_sign: i32,
-    /// Position of the first and behind the last `0`.
+    /// The position of the first `0`. `zero_end` is the position just after the last one.
     pub(super) zero_start: i32,
     pub(super) zero_end: i32,
     pub(super) has_zero: bool,
@@ -44,7 +44,7 @@ fn refused<T>(message: &str) -> Result<T, SqlError> {
 }
 
 impl Picture {
-    /// Reads a pattern. 42601 for parts that exclude each other.
+    /// Parses a pattern. Fails with 42601 for incompatible elements.
     pub(super) fn of(pattern: &str) -> Result<Self, SqlError> {
         let mut picture = Self {
             nodes: number_nodes(pattern),

@@ -5,8 +5,8 @@ use super::pattern::{Node, NumberKey};
 use crate::error::{SqlError, SqlState};
 use crate::numeric::{Numeric, numeric_modifier};
 
-/// Reads a number by a pattern; `None` (NULL) for an empty pattern. 22P02 when no number comes out, 22003 when it has more
-/// digits than the pattern.
+/// Parses a number with a pattern. Returns `None` (NULL) for an empty pattern. Fails with 22P02 if the text contains no
+/// number and 22003 if it has more digits than the pattern.
 pub fn to_number(text: &str, pattern: &str) -> Result<Option<Numeric>, SqlError> {
     if pattern.is_empty() {
         return Ok(None);
@@ -45,7 +45,7 @@ struct Reader<'a> {
     picture: &'a Picture,
     chars: Vec<char>,
     at: usize,
-    /// Blank until a sign was read.
+    /// A space until a sign has been read.
     sign: char,
     digits: String,
     has_point: bool,
@@ -63,7 +63,7 @@ impl Reader<'_> {
         for node in &self.picture.nodes {
             let Some(next) = self.peek() else { return };
             let Node::Field(key) = node else {
-                self.at += 1; // skipped, whatever it is
+                self.at += 1; // a literal in the pattern skips any one character
                 continue;
             };
             match key {
@@ -101,7 +101,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Skips characters that belong to no number.
+    /// Skips up to `count` characters that cannot be part of a number.
     fn skip_decoration(&mut self, count: usize) {
         for _ in 0..count {
             match self.peek() {

@@ -10,7 +10,7 @@ use crate::numeric::Numeric;
 /// `to_char(integer, pattern)`
 pub fn int4(value: i32, pattern: &str) -> Result<Option<String>, SqlError> {
     match Picture::of(pattern)?.exponent {
-        // PostgreSQL takes the exponent of an integer from its double, which rounds into the next decade rightly.
+        // PostgreSQL formats an integer with `EEEE` as a `float8`, which adjusts the exponent when rounding carries.
         true => float8(f64::from(value), pattern),
         false => int8(i64::from(value), pattern),
     }
@@ -33,7 +33,7 @@ pub fn float8(value: f64, pattern: &str) -> Result<Option<String>, SqlError> {
     float(value, DIGITS, pattern)
 }
 
-/// Floats show no more digits than they are good for.
+/// Formats a float with at most `digits` significant digits.
 fn float(value: f64, digits: usize, pattern: &str) -> Result<Option<String>, SqlError> {
     if pattern.is_empty() {
         return Ok(Some(String::new()));
@@ -62,7 +62,7 @@ fn float(value: f64, digits: usize, pattern: &str) -> Result<Option<String>, Sql
     finish(picture, text)
 }
 
-/// `V`: shifted by as many digits as follow it.
+/// Applies `V`: multiplies by 10^n, where n is the number of digits after it.
 fn scaled(value: f64, picture: &mut Picture) -> f64 {
     match picture.multiply {
         true => {
@@ -73,7 +73,8 @@ fn scaled(value: f64, picture: &mut Picture) -> f64 {
     }
 }
 
-/// `to_char(numeric, pattern)` (the empty text for an empty pattern). 42601 for a pattern that contradicts itself.
+/// Implements `to_char(numeric, pattern)`. An empty pattern gives an empty string. Fails with 42601 for an invalid
+/// pattern.
 pub fn numeric(value: Numeric, pattern: &str) -> Result<Option<String>, SqlError> {
     if pattern.is_empty() {
         return Ok(Some(String::new()));
@@ -105,7 +106,7 @@ fn numeric_scientific(value: &Numeric, fraction: i32) -> String {
     let digits = text.trim_start_matches('0');
     let digits = if digits.is_empty() { "0" } else { digits };
     let sign = if value.is_negative() { "-" } else { "" };
-    // Rounded to one digit and the fraction, half away from zero.
+    // Round to one integer digit and `fraction` fractional digits, half away from zero.
     let kept = 1 + fraction.max(0) as usize;
     let exponent = if value.is_zero() { 0 } else { digits.len() as i32 - 1 - i32::from(scale) };
     let mut first = digits[..1].to_owned();
@@ -127,7 +128,7 @@ fn numeric_scientific(value: &Numeric, fraction: i32) -> String {
     scientific(&format!("{sign}{first}{point}{rest}e{exponent}"))
 }
 
-/// Rust's `1.5e-7` as C's ` 1.5e-07`, with room for a sign.
+/// Converts Rust's `1.5e-7` to C's ` 1.5e-07`, with a space in place of a plus sign.
 fn scientific(text: &str) -> String {
     let (mantissa, exponent) = text.split_once('e').unwrap_or((text, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
@@ -136,7 +137,7 @@ fn scientific(text: &str) -> String {
     format!("{blank}{mantissa}e{sign}{:02}", exponent.abs())
 }
 
-/// Hash signs in the shape of the pattern: what `EEEE` shows for NaN and infinities.
+/// Returns `#` characters in the shape of the pattern, which `EEEE` prints for NaN and infinities.
 fn no_number(picture: &Picture) -> String {
     let length = (picture.whole + picture.fraction + 6).max(0) as usize;
     let mut text = vec!['#'; length];
@@ -151,7 +152,7 @@ fn roman_text(number: i64) -> String {
     numeral(number).unwrap_or_else(|| "#".repeat(15))
 }
 
-/// Sign and digits into the pattern.
+/// Formats the sign and digits in `text` according to the pattern.
 fn finish(mut picture: Picture, text: String) -> Result<Option<String>, SqlError> {
     let (negative, mut digits) = match text.strip_prefix('-') {
         Some(digits) => (true, digits.to_owned()),
@@ -181,7 +182,7 @@ impl Picture {
     }
 }
 
-/// The state of PostgreSQL's `NUM_processor` on its way to text.
+/// The state of PostgreSQL's `NUM_processor` during output.
 struct Writer<'a> {
     picture: &'a Picture,
     negative: bool,
@@ -307,7 +308,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A zero before the point, which a `9` leaves out.
+    /// Returns whether the next digit is a lone zero before the point, which `9` suppresses.
     fn leading_zero(&self) -> bool {
         let picture = self.picture;
         !picture.has_zero && self.next == 0 && self.number.first() == Some(&b'0') && picture.fraction != 0
@@ -375,7 +376,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The point, or a digit of the number.
+    /// Writes the decimal point or the next digit of the number.
     fn significant(&mut self, key: NumberKey) {
         let picture = self.picture;
         match self.number.get(self.next).copied() {
@@ -405,7 +406,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The last digit after the point that is not 0, or the point.
+/// Returns the position of the last nonzero fractional digit, or of the point if there is none.
 fn last_relevant(number: &[u8]) -> Option<usize> {
     let point = number.iter().position(|byte| *byte == b'.')?;
     number[point + 1..].iter().rposition(|digit| *digit != b'0').map_or(Some(point), |at| Some(point + 1 + at))

@@ -1,17 +1,17 @@
-//! The fields that a text gave, and the moment they make together.
+//! The fields parsed by `to_timestamp` and `to_date`, and their conversion to a date and time.
 
 use crate::datetime::calendar::{Civil, Clock, JULIAN_2000, days_in_month, iso_week_start};
 use crate::datetime::{Offset, SECOND};
 use crate::error::{SqlError, SqlState};
 
-/// Which calendar the pattern's fields belong to.
+/// The date convention that the pattern's fields use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Convention {
     Gregorian,
     IsoWeek,
 }
 
-/// Fields read; 0 is "not given", as in PostgreSQL.
+/// The parsed fields. As in PostgreSQL, 0 means that a field was not given.
 #[derive(Default)]
 pub(super) struct ParsedFields {
     pub(super) convention: Option<Convention>,
@@ -40,7 +40,7 @@ pub(super) struct ParsedFields {
     pub(super) zone_minute: i32,
 }
 
-/// 22007
+/// Returns error 22007 with the given message.
 pub(super) fn malformed(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
 }
@@ -50,7 +50,7 @@ fn overflow(text: &str) -> SqlError {
 }
 
 impl ParsedFields {
-    /// 22008 where the fields contradict the calendar or the clock.
+    /// Combines the fields into a date, a time and an offset. Fails with 22008 if a field is out of range.
     pub(super) fn resolve(mut self, text: &str) -> Result<(Civil, Clock, Option<Offset>), SqlError> {
         let clock = self.clock(text)?;
         let date = self.date(text)?;
@@ -91,7 +91,7 @@ impl ParsedFields {
             date = whole(i64::from(self.julian) - i64::from(JULIAN_2000))?;
         }
         if self.week != 0 && iso {
-            // From Sunday = 1 to days after Monday.
+            // Convert from Sunday = 1 to days after Monday.
             let day = if self.weekday == 0 { 0 } else { (self.weekday + 5) % 7 };
             date = whole(iso_week_start(date.year, self.week) + i64::from(day))?;
         } else if self.week != 0 {
@@ -132,7 +132,7 @@ impl ParsedFields {
         if in_month { Ok(date) } else { Err(overflow(text)) }
     }
 
-    /// 0 is 1 BC; without any year, that is the year.
+    /// Returns the astronomical year. Year 0 is 1 BC, which is also the default.
     fn astronomical_year(&mut self) -> i32 {
         let century = if self.before_christ { -self.century } else { self.century };
         match (self.year, century) {

@@ -1,11 +1,11 @@
-//! Cuts a pattern into nodes.
+//! The parser for date and number patterns.
 
-/// One piece of a date pattern.
+/// One element of a pattern.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Node<K> {
     /// A field.
     Field(K),
-    /// Blank in the pattern.
+    /// White space in the pattern.
     Space(char),
     /// Punctuation in the pattern.
     Separator(char),
@@ -17,7 +17,7 @@ pub(super) enum Node<K> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct DateField {
     pub(super) key: DateKey,
-    /// As written, for messages.
+    /// The field's name, for error messages.
     pub(super) name: &'static str,
     /// `FM`: without padding.
     pub(super) fill: bool,
@@ -25,7 +25,7 @@ pub(super) struct DateField {
     pub(super) ordinal: Option<bool>,
 }
 
-/// How letters are written.
+/// The letter case of a name in the output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Case {
     Upper,
@@ -33,7 +33,7 @@ pub(super) enum Case {
     Lower,
 }
 
-/// What a field shows.
+/// The kind of a date pattern field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DateKey {
     /// AM, PM; dotted: A.M.
@@ -84,7 +84,7 @@ pub(super) enum DateKey {
 use Case::{Capital, Lower, Upper};
 use DateKey as K;
 
-/// Field names; at one place the longest that fits counts.
+/// Field names. The longest match wins.
 const DATE_KEYS: &[(&str, DateKey)] = &[
     ("A.D.", K::Era { dotted: true, case: Upper }),
     ("B.C.", K::Era { dotted: true, case: Upper }),
@@ -160,7 +160,7 @@ const DATE_KEYS: &[(&str, DateKey)] = &[
     ("Y", K::Year(1)),
 ];
 
-/// Names that may also be written in lower case.
+/// Returns the longest field name at the start of `text`. Names may also be written in lower case.
 fn date_key(text: &str) -> Option<(&'static str, DateKey)> {
     let longest = |found: &[(&'static str, DateKey)]| found.iter().copied().max_by_key(|(name, _)| name.len());
     let exact: Vec<_> = DATE_KEYS.iter().copied().filter(|(name, _)| text.starts_with(name)).collect();
@@ -182,7 +182,7 @@ fn has_own_lower_case(name: &str) -> bool {
     lower != name && DATE_KEYS.iter().any(|(other, _)| *other == lower)
 }
 
-/// The nodes of a date pattern.
+/// Parses a date pattern.
 pub(super) fn date_nodes(pattern: &str) -> Vec<Node<DateField>> {
     let mut nodes = Vec::new();
     let mut rest = pattern;
@@ -193,7 +193,7 @@ pub(super) fn date_nodes(pattern: &str) -> Vec<Node<DateField>> {
             _ => (false, false, rest),
         };
         if let Some((name, key)) = date_key(after) {
-            // `TM`, translation: names lose their padding, and stay English in locale "C".
+            // The `TM` (translation) prefix suppresses the padding of names, which stay English in locale "C".
             let fill = fill && (!names_only || matches!(key, DateKey::MonthName(_) | DateKey::DayName(_)));
             rest = &after[name.len()..];
             let ordinal = match rest.as_bytes() {
@@ -216,7 +216,7 @@ pub(super) fn date_nodes(pattern: &str) -> Vec<Node<DateField>> {
     nodes
 }
 
-/// One character that is no field, or a quoted text.
+/// Consumes one literal character or a quoted string, and returns the remaining pattern.
 fn plain<'a, K>(first: char, rest: &'a str, nodes: &mut Vec<Node<K>>) -> &'a str {
     match first {
         '"' => {
@@ -249,12 +249,12 @@ fn plain<'a, K>(first: char, rest: &'a str, nodes: &mut Vec<Node<K>>) -> &'a str
     }
 }
 
-/// Printable ASCII that is neither letter nor digit.
+/// Returns whether a character is printable ASCII other than a letter or digit.
 pub(super) const fn is_separator(c: char) -> bool {
     c.is_ascii_punctuation()
 }
 
-/// A piece of a number pattern.
+/// The kind of a number pattern field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum NumberKey {
     Comma,
@@ -302,7 +302,7 @@ const NUMBER_KEYS: &[(&str, NumberKey)] = &[
     ("V", NumberKey::Multiply),
 ];
 
-/// The nodes of a number pattern.
+/// Parses a number pattern.
 pub(super) fn number_nodes(pattern: &str) -> Vec<Node<NumberKey>> {
     let mut nodes = Vec::new();
     let mut rest = pattern;

@@ -1,6 +1,6 @@
 //! Roman numerals.
 
-/// Roman numerals of 1 to 3999; `None` beyond.
+/// Returns the Roman numeral for 1 to 3999, or `None` outside that range.
 pub(super) fn numeral(number: i64) -> Option<String> {
     const DIGITS: [(i64, &str); 13] = [
         (1000, "M"),

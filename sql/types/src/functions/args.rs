@@ -1,4 +1,4 @@
-//! Between datums and Rust values: what kernels take ([`Arg`]) and what they give ([`Answer`]).
+//! Conversions between datums and Rust values, for kernel arguments ([`Arg`]) and results ([`Answer`]).
 
 use std::sync::Arc;
 
@@ -6,15 +6,15 @@ use crate::datum::{Array, Datum, Interval};
 use crate::error::SqlError;
 use crate::numeric::Numeric;
 
-/// An argument of a kernel. `None` is an optional argument that was left out.
+/// A Rust type that a kernel can take as an argument. `datum` is `None` for an omitted optional argument.
 pub(crate) trait Arg<'a>: Sized {
-    /// Reads the argument; a datum of another representation is a bug of the binder.
+    /// Converts the argument. A datum of the wrong variant indicates a bug in the binder.
     fn get(datum: Option<&'a Datum>) -> Result<Self, SqlError>;
 }
 
-/// What a kernel returns.
+/// A Rust type that a kernel can return.
 pub(crate) trait Answer {
-    /// As a datum.
+    /// Converts the result to a datum.
     fn answer(self) -> Result<Datum, SqlError>;
 }
 
@@ -112,7 +112,7 @@ impl<'a> Arg<'a> for &'a Datum {
     }
 }
 
-/// NULL, or an optional argument that was left out.
+/// `None` is NULL or an omitted optional argument.
 impl<'a, T: Arg<'a>> Arg<'a> for Option<T> {
     #[inline]
     fn get(datum: Option<&'a Datum>) -> Result<Self, SqlError> {

@@ -1,4 +1,4 @@
-//! `boolean` beyond AND, OR and NOT, which are forms of the language.
+//! Boolean functions. AND, OR and NOT are expression nodes, not functions.
 
 use crate::functions::declare::{f, functions};
 

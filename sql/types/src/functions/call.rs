@@ -1,14 +1,14 @@
-//! Calling a function whose arguments are at hand.
+//! Calls a scalar function with evaluated arguments.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
 use crate::kernel::{Body, EvalContext, Function};
 use crate::ty::TypeId;
 
-/// Computes a scalar function: NULL for a NULL argument of a strict one, else its kernel or the host. `types` are the arguments'
-/// types; only [`Body::Typed`] kernels look at them.
+/// Calls a scalar function's kernel, or the host. A strict function returns NULL if any argument is NULL. `types` gives
+/// the argument types, which only [`Body::Typed`] kernels use.
 ///
-/// Errors: the kernel's; XX000 for set-returning and window functions, which have no single value.
+/// Propagates the kernel's errors. Fails with XX000 for set-returning and window functions.
 #[inline]
 pub fn call(
     function: &'static Function,

@@ -1,4 +1,4 @@
-//! How kernels are declared: rows that read like `pg_proc`.
+//! Macros that declare functions in a form that resembles `pg_proc`.
 //!
 //! ```text
 //! functions! {
@@ -8,7 +8,7 @@
 //! }
 //! ```
 //!
-//! A row is immutable and strict unless its flags say otherwise.
+//! A function is immutable and strict unless its flags override that. The flag `lax` means non-strict.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -16,7 +16,7 @@ use crate::functions::args::Answer;
 use crate::kernel::{Body, Function, ScalarFn, TypedFn, Volatility};
 use crate::ty::TypeId;
 
-/// A row under construction.
+/// Builder for one function declaration.
 pub(crate) struct Row(pub(crate) Function);
 
 impl Row {
@@ -34,43 +34,43 @@ impl Row {
         })
     }
 
-    /// Same result within one statement.
+    /// Marks the function STABLE.
     pub(crate) const fn stable(self) -> Self {
         Self(Function { volatility: Volatility::Stable, ..self.0 })
     }
 
-    /// Every call may differ.
+    /// Marks the function VOLATILE.
     pub(crate) const fn volatile(self) -> Self {
         Self(Function { volatility: Volatility::Volatile, ..self.0 })
     }
 
-    /// Called with NULL arguments, too.
+    /// Marks the function non-strict, so that it is also called with NULL arguments.
     pub(crate) const fn lax(self) -> Self {
         Self(Function { strict: false, ..self.0 })
     }
 
-    /// The last argument repeats.
+    /// Marks the last argument VARIADIC.
     pub(crate) const fn variadic(self) -> Self {
         Self(Function { variadic: true, ..self.0 })
     }
 
-    /// The last `count` arguments may be left out.
+    /// Makes the last `count` arguments optional.
     pub(crate) const fn optional(self, count: usize) -> Self {
         Self(Function { optional: count, ..self.0 })
     }
 }
 
-/// A kernel that reads its arguments itself.
+/// Wraps a kernel that decodes its own arguments.
 pub(crate) const fn raw(kernel: ScalarFn) -> Body {
     Body::Scalar(kernel)
 }
 
-/// A kernel that also looks at the types of its arguments.
+/// Wraps a kernel that also receives its argument types.
 pub(crate) const fn typed(kernel: TypedFn) -> Body {
     Body::Typed(kernel)
 }
 
-/// A kernel from a typed closure; `context` names the [`crate::kernel::EvalContext`] where it is needed.
+/// Builds a kernel from a typed closure. An optional first argument names the [`crate::kernel::EvalContext`].
 macro_rules! f {
     (|| $value:expr) => {
         $crate::kernel::Body::Scalar(|_context, _args| $crate::functions::args::Answer::answer($value))
@@ -90,8 +90,8 @@ macro_rules! f {
     };
 }
 
-/// A set-returning kernel of one column from a typed closure over an iterable result:
-/// `set!(INT4 "generate_series", |from: i32, to: i32| ...)`.
+/// Builds a one-column set-returning kernel from a typed closure that returns an iterable: `set!(INT4
+/// "generate_series", |from: i32, to: i32| ...)`.
 macro_rules! set {
     ($ty:ident $column:literal, |$($name:ident: $arg:ty),*| $rows:expr) => {
         $crate::functions::declare::set!($ty $column, _context, |$($name: $arg),*| $rows)
@@ -108,20 +108,20 @@ macro_rules! set {
     };
 }
 
-/// Rows of one column.
+/// Converts values to rows of one column.
 pub(crate) fn single_column<T: Answer>(
     values: Result<impl IntoIterator<Item = T>, SqlError>,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
     values?.into_iter().map(|value| Ok(vec![value.answer()?])).collect()
 }
 
-/// A table of functions named `FUNCTIONS`.
+/// Declares a table of functions named `FUNCTIONS`.
 macro_rules! functions {
     ($(
         $oid:literal $name:ident ( $($arg:ident),* ) -> $result:ident
         $([ $($flag:ident $(($count:literal))?),* ])? = $body:expr;
     )*) => {
-        /// The functions of this family.
+        /// The functions declared in this module.
         pub(crate) static FUNCTIONS: &[$crate::kernel::Function] = {
             use $crate::functions::types;
             &[$(

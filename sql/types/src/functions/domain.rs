@@ -1,12 +1,12 @@
-//! `value::domain`: the value, if the domain's rules allow it.
+//! Domain constraint checks for `value::domain`.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
 use crate::functions::types;
 use crate::kernel::{Body, EvalContext, Function, Volatility};
 
-/// Arguments are the value, of the domain's base type, and the domain's number. The binder writes it where a value is cast to a domain or
-/// goes into a column of one.
+/// `(value of the base type, domain OID)`: returns the value if it satisfies the domain's constraints. The binder
+/// inserts this call where a value is cast or assigned to a domain.
 pub static CHECKED: Function = Function {
     oid: 0,
     name: "domain_check",
@@ -14,7 +14,7 @@ pub static CHECKED: Function = Function {
     optional: 0,
     variadic: false,
     result: types::ANYELEMENT,
-    // NULL may be forbidden, too.
+    // Not strict, because a domain may forbid NULL.
     strict: false,
     volatility: Volatility::Stable,
     body: Body::Scalar(checked),

@@ -1,4 +1,4 @@
-//! Enums: order, and the functions that list labels.
+//! Enum comparison and support functions.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ fn order(a: &Datum, b: &Datum) -> std::cmp::Ordering {
     compare(TypeId::ANYENUM, a, b)
 }
 
-/// The enum that a call is about: its arguments' type, also where they are NULL.
+/// Returns the enum type of the arguments, which is known even if their values are NULL.
 fn enum_of(types: &[TypeId]) -> Result<TypeId, SqlError> {
     types
         .iter()
@@ -54,7 +54,7 @@ fn enum_last(context: &EvalContext<'_>, types: &[TypeId], _: &[Datum]) -> Result
     end(context, types, true)
 }
 
-/// All labels, or those from the first argument to the second; NULL leaves an end open.
+/// Returns all labels, or those between the two arguments inclusive. A NULL bound is unbounded.
 fn enum_range(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let bound = |at: usize| match args.get(at).filter(|_| args.len() == 2) {
         Some(Datum::Enum(_, rank)) => Some(*rank),

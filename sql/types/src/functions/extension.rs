@@ -1,5 +1,5 @@
-//! Functions of PostgreSQL's extensions `uuid-ossp` and `pgcrypto` that programs call in defaults and migrations. They are there
-//! whether or not CREATE EXTENSION was said.
+//! The functions of `uuid-ossp` and `pgcrypto` that applications commonly call in defaults and migrations. They are
+//! available even without CREATE EXTENSION.
 
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use md5::Md5;
@@ -64,7 +64,7 @@ fn random_bytes(count: i32) -> Result<Vec<u8>, SqlError> {
     Ok(bytes)
 }
 
-/// A hash as a UUID of this version (RFC 9562).
+/// Builds a UUID of the given version from the first 16 bytes of a hash (RFC 9562).
 fn versioned(hash: &[u8], version: u8) -> [u8; 16] {
     let mut bytes = [0; 16];
     bytes.copy_from_slice(&hash[..16]);
@@ -73,7 +73,8 @@ fn versioned(hash: &[u8], version: u8) -> [u8; 16] {
     bytes
 }
 
-/// Version 1: the time in steps of 100 ns since 1582, then random bits with the mark that says so instead of a network card's address.
+/// Generates a version 1 UUID from the time in 100 ns units since 1582. The node field is random, with the multicast
+/// bit set to show that it is not a MAC address.
 fn time_uuid(context: &EvalContext<'_>) -> Result<[u8; 16], SqlError> {
     const SECONDS_1582_TO_2000: i64 = 13_165_977_600;
     let mut bytes = [0; 16];
@@ -91,7 +92,7 @@ fn named(namespace: [u8; 16], name: &str) -> Vec<u8> {
     [&namespace, name.as_bytes()].concat()
 }
 
-/// The namespaces of RFC 9562 differ in one byte.
+/// Returns one of the namespace UUIDs of RFC 9562, which differ in one byte.
 const fn namespace(byte: u8) -> [u8; 16] {
     [0x6b, 0xa7, 0xb8, byte, 0x9d, 0xad, 0x11, 0xd1, 0x80, 0xb4, 0x00, 0xc0, 0x4f, 0xd4, 0x30, 0xc8]
 }

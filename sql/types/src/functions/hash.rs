@@ -1,7 +1,8 @@
-//! Hash functions: what `pg_proc` has behind hash indexes. Programs call them for advisory locks, `pg_advisory_lock(hashtext('job'))`, and
-//! for sampling and sharding, so the numbers are PostgreSQL's: Bob Jenkins' hash of 2006 over the values' own bytes.
+//! The support functions of PostgreSQL's hash indexes. Applications call them for advisory locks
+//! (`pg_advisory_lock(hashtext('job'))`), sampling and sharding, so the results must equal PostgreSQL's. The algorithm
+//! is Bob Jenkins' 2006 hash over PostgreSQL's representation of the value.
 //!
-//! With a seed the result has 64 bits; with the seed 0 its lower half is the plain hash.
+//! The seeded variants return 64 bits. With seed 0, the low 32 bits equal the unseeded hash.
 
 use crate::casts::byte_of_char;
 use crate::datum::{Array, Datum, Interval};
@@ -10,7 +11,7 @@ use crate::functions::declare::{f, functions, typed};
 use crate::io::send_built_in;
 use crate::ty::TypeId;
 
-/// Three words that are stirred together.
+/// The three words of hash state.
 struct State {
     a: u32,
     b: u32,
@@ -72,7 +73,7 @@ fn bytes(bytes: &[u8], seed: u64) -> u64 {
     }
     let rest = whole.remainder();
     let part = |from: usize, to: usize| word(&rest[from.min(rest.len())..to.min(rest.len())]);
-    // The lowest byte of the third word belongs to the length.
+    // The lowest byte of the third word is reserved for the length.
     state.add([part(0, 4), part(4, 8), part(8, 12) << 8]);
     state.finish()
 }
@@ -83,13 +84,13 @@ fn word(value: u32, seed: u64) -> u64 {
     state.finish()
 }
 
-/// Numbers that fit into four bytes have the hash that they have there.
+/// Hashes an `int8`. A value that fits in an `int4` has the same hash as that `int4`.
 fn long(value: i64, seed: u64) -> u64 {
     let high = (value >> 32) as u32;
     word(value as u32 ^ if value >= 0 { high } else { !high }, seed)
 }
 
-/// -0 is 0, and there is one NaN.
+/// Hashes a float. -0 hashes like 0, and all NaNs hash alike.
 fn float(value: f64, seed: u64) -> u64 {
     match value {
         0.0 => seed,
@@ -103,7 +104,7 @@ fn interval(value: Interval, seed: u64) -> u64 {
     long((i128::from(value.micros) + (i128::from(value.days) + i128::from(value.months) * 30) * DAY) as i64, seed)
 }
 
-/// Its digits to the base of 10,000, without zeros at either end, and where they begin.
+/// Hashes a numeric's base-10000 digits, without leading or trailing zeros, and its weight.
 fn numeric(value: &Datum, seed: u64) -> u64 {
     let mut sent = Vec::new();
     send_built_in(TypeId::NUMERIC, value, &mut sent);
@@ -119,7 +120,7 @@ fn numeric(value: &Datum, seed: u64) -> u64 {
 }
 
 fn address(sent: &[u8], seed: u64) -> u64 {
-    // Family, bits and address; not whether it is a network, nor its length.
+    // Hash the family, mask length and address, but not the `is_cidr` flag or the address length.
     bytes(&[&sent[..2.min(sent.len())], &sent[4.min(sent.len())..]].concat(), seed)
 }
 
@@ -128,7 +129,7 @@ fn vector(array: &Array, seed: u64) -> u64 {
     bytes(&oids.flat_map(u32::to_le_bytes).collect::<Vec<_>>(), seed)
 }
 
-/// Of types that have no form of their own for it.
+/// Hashes a value through its binary send format.
 fn other(ty: TypeId, value: &Datum, seed: u64) -> u64 {
     let mut sent = Vec::new();
     send_built_in(ty, value, &mut sent);
@@ -154,7 +155,7 @@ const SEEDED: crate::kernel::Body = typed(|_, types, args| {
     Ok(Datum::Int8(other(types[0], &args[0], seed as u64) as i64))
 });
 
-/// `"char"`, as a signed number.
+/// Returns a `"char"` value sign-extended to 32 bits.
 fn character(text: &str) -> u32 {
     i32::from(byte_of_char(text) as i8) as u32
 }

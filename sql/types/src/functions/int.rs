@@ -1,4 +1,5 @@
-//! `smallint`, `integer` and `bigint`: checked arithmetic, bits, number theory. Nothing wraps.
+//! Arithmetic, bitwise operators, `gcd` and `lcm` for `smallint`, `integer` and `bigint`. Arithmetic overflow is an
+//! error.
 
 #[cfg(test)]
 mod tests;
@@ -8,7 +9,7 @@ use crate::functions::declare::{f, functions};
 
 /// The three integer types.
 pub(crate) trait Integer: Copy + Ord {
-    /// As PostgreSQL calls it in errors.
+    /// The type's name in error messages.
     const NAME: &'static str;
     const ZERO: Self;
     const MINUS_ONE: Self;
@@ -44,13 +45,13 @@ macro_rules! integer {
 
 integer! { i16 "smallint" i32 "integer" i64 "bigint" }
 
-/// 22003: `integer out of range`.
+/// Returns error 22003, such as `integer out of range`.
 #[cold]
 pub(crate) fn out_of_range<T: Integer>() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{} out of range", T::NAME))
 }
 
-/// 22012.
+/// Returns error 22012.
 #[cold]
 pub(crate) fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
@@ -80,7 +81,7 @@ fn divide<T: Integer>(a: T, b: T) -> Result<T, SqlError> {
     a.checked_div(b).ok_or_else(out_of_range::<T>)
 }
 
-/// The sign follows the dividend; `MIN % -1` is 0.
+/// Computes `a % b`, with the sign of the dividend. `MIN % -1` is 0.
 #[inline]
 fn remainder<T: Integer>(a: T, b: T) -> Result<T, SqlError> {
     if b == T::ZERO {
@@ -99,7 +100,7 @@ fn absolute<T: Integer>(a: T) -> Result<T, SqlError> {
     if a < T::ZERO { negate(a) } else { Ok(a) }
 }
 
-/// Euclid's algorithm; never negative, so `gcd(MIN, 0)` is out of range.
+/// Applies Euclid's algorithm. The result is never negative, so `gcd(MIN, 0)` is out of range.
 fn gcd<T: Integer>(mut a: T, mut b: T) -> Result<T, SqlError> {
     while b != T::ZERO {
         (a, b) = (b, remainder(a, b)?);

@@ -6,7 +6,7 @@ use crate::error::SqlError;
 
 const DAYS_PER_MONTH: f64 = 30.0;
 
-/// A computed part, rounded to whole units.
+/// Truncates a computed field to an integer, with a range check.
 fn part(value: f64) -> Result<i32, SqlError> {
     if value.is_nan() || value < f64::from(i32::MIN) || value > f64::from(i32::MAX) {
         return Err(interval_out_of_range());
@@ -14,12 +14,12 @@ fn part(value: f64) -> Result<i32, SqlError> {
     Ok(value as i32)
 }
 
-/// Seconds with the noise of double arithmetic removed: PostgreSQL's `TSROUND`.
+/// Rounds to six decimal places to remove floating-point error, like PostgreSQL's `TSROUND`.
 fn clean(value: f64) -> f64 {
     (value * 1_000_000.0).round_ties_even() / 1_000_000.0
 }
 
-/// Scales each part; fractions of months spill into days of a 30-day month, fractions of days into time.
+/// Scales each field. Fractional months carry into days at 30 days per month, and fractional days carry into time.
 fn scale(interval: Interval, apply: impl Fn(f64) -> f64) -> Result<Interval, SqlError> {
     let months = apply(f64::from(interval.months));
     let days = apply(f64::from(interval.days));
@@ -45,7 +45,7 @@ pub(crate) fn multiply(interval: Interval, factor: f64) -> Result<Interval, SqlE
     scale(interval, |part| part * factor)
 }
 
-/// `interval / float`; 22012 for zero.
+/// Computes `interval / float`. Fails with 22012 for a zero divisor.
 pub(crate) fn divide(interval: Interval, divisor: f64) -> Result<Interval, SqlError> {
     if divisor == 0.0 {
         return Err(crate::functions::int::division_by_zero());

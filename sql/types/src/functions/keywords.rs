@@ -1,4 +1,4 @@
-//! `pg_get_keywords()`: drivers ask it which names need quotes.
+//! `pg_get_keywords()`, which drivers call to learn which identifiers need quoting.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -6,7 +6,7 @@ use crate::functions::declare::functions;
 use crate::functions::types::{BOOL, CHAR, TEXT};
 use crate::kernel::{Body, EvalContext};
 
-/// PostgreSQL 15's words, each with its category; `!`: a column's label only behind AS.
+/// PostgreSQL 15's keywords with their categories. `!` marks a keyword that requires AS to be used as a column label.
 const WORDS: &str = include_str!("keywords.txt");
 
 fn keywords(_: &EvalContext<'_>, _: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {

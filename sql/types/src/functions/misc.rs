@@ -1,4 +1,4 @@
-//! What fits nowhere else: `pg_typeof`, sizes, uuids, counting NULLs.
+//! Miscellaneous functions: `pg_typeof`, size formatting, UUIDs, NULL counting and sampling.
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
@@ -13,7 +13,7 @@ fn pg_typeof(_: &EvalContext<'_>, types: &[TypeId], _: &[Datum]) -> Result<Datum
     Oid(types.first().map_or(0, |ty| ty.0)).answer()
 }
 
-/// A version 4 UUID.
+/// Generates a version 4 UUID.
 pub(crate) fn random_uuid() -> Result<[u8; 16], SqlError> {
     let mut bytes = [0; 16];
     secret::fill(&mut bytes)?;
@@ -34,13 +34,13 @@ fn num_nonnulls(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> 
     (args.len() as i32 - nulls(args)).answer()
 }
 
-/// A unit of sizes: shown while the size, in halves of the unit where `halves`, is below the limit.
+/// A unit of `pg_size_pretty`. It is used if the size is below `limit`, counted in half units if `halves` is set.
 struct Unit {
     name: &'static str,
     limit: i64,
-    /// log2 of its bytes.
+    /// The base-2 logarithm of the unit's size in bytes.
     bits: u32,
-    /// Sizes are kept doubled here, so that they can be rounded at the end.
+    /// Whether the size is held in half units, so that it can be rounded at the end.
     halves: bool,
 }
 
@@ -53,7 +53,7 @@ const UNITS: [Unit; 6] = [
     Unit { name: "PB", limit: 20 * 1024 - 1, bits: 50, halves: true },
 ];
 
-/// Bits by which sizes shrink from one unit to the next, halves counted.
+/// Returns the shift that converts a size from one unit to the next, allowing for half units.
 fn step(from: &Unit, to: &Unit) -> u32 {
     to.bits - from.bits - u32::from(to.halves) + u32::from(from.halves)
 }
@@ -85,7 +85,7 @@ fn size_pretty_numeric(mut size: Numeric) -> Result<String, SqlError> {
     unreachable!("the last unit has no next one")
 }
 
-/// `1.5 GB` in bytes.
+/// Parses a size such as `1.5 GB` into bytes.
 fn size_bytes(text: &str) -> Result<i64, SqlError> {
     let invalid = |detail: Option<String>| {
         let error = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid size: \"{text}\""));
@@ -98,7 +98,7 @@ fn size_bytes(text: &str) -> Result<i64, SqlError> {
     };
     let size = text.trim();
     let digits = size.find(|c: char| !(c.is_ascii_digit() || matches!(c, '.' | '+' | '-'))).unwrap_or(size.len());
-    // An exponent counts only with digits behind it: `1eb` has a unit.
+    // An `e` starts an exponent only if digits follow. In `1eb`, it starts the unit.
     let exponent = size[digits..].strip_prefix(['e', 'E']).map_or(0, |rest| {
         let unsigned = rest.strip_prefix(['+', '-']).unwrap_or(rest);
         let end = unsigned.find(|c: char| !c.is_ascii_digit()).unwrap_or(unsigned.len());
@@ -117,7 +117,8 @@ fn size_bytes(text: &str) -> Result<i64, SqlError> {
     number.checked_mul(Numeric::integer(1 << bits))?.to_i64()
 }
 
-/// Does this row belong to the sample? With a seed the row itself decides, without one chance does.
+/// Returns whether a row is in a TABLESAMPLE. With a REPEATABLE seed, the decision is a hash of the seed and the row;
+/// otherwise it is random.
 fn is_sampled(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     let [percent, seed, row] = args else { return Err(SqlError::internal("invalid arguments to cairn_sampled")) };
     let percent = match percent {
@@ -143,11 +144,11 @@ fn is_sampled(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlErr
         }
         _ => return Err(SqlError::internal("TABLESAMPLE seed is not of type double precision")),
     };
-    // 53 bits are what a double holds.
+    // A `float8` has 53 bits of precision.
     Ok(Datum::Bool((random >> 11) as f64 / (1_u64 << 53) as f64 * 100.0 < percent))
 }
 
-/// The row `next` with a first field one greater than that of the row it comes from (SEARCH BREADTH FIRST).
+/// Returns the second record with its depth field set to the first record's depth plus one, for SEARCH BREADTH FIRST.
 fn increment_depth(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     match args {
         [Datum::Record(from), Datum::Record(next)] => match (from.first(), &***next) {

@@ -1,14 +1,14 @@
-//! Functions: the kernels behind every call, operator and cast, declared family by family in tables that read like
-//! `pg_proc`, with PostgreSQL's OIDs.
+//! Built-in functions. These kernels implement every function call, operator and cast. Each module declares a table
+//! that resembles `pg_proc` and uses PostgreSQL's OIDs.
 //!
 //! ```text
-//!   int.rs  float/  numeric.rs  text/ ...      one family a file: rules first, then its table `FUNCTIONS`
+//!   int.rs  float/  numeric.rs  text/ ...      each file: implementations, then its `FUNCTIONS` table
 //!        \     |      /
-//!         by_name("abs") -> [int2 abs, int4 abs, ...]      built once, looked up by the resolver
+//!         by_name("abs") -> [int2 abs, int4 abs, ...]      built once, used by the resolver
 //!         by_oid(1251)
 //! ```
 //!
-//! Which overload a call means is decided in [`crate::resolve`].
+//! [`crate::resolve`] selects the overload for a call.
 
 pub(crate) mod args;
 pub mod array;

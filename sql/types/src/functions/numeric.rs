@@ -1,4 +1,4 @@
-//! `numeric`. The arithmetic is [`Numeric`]'s own; here are only its names in SQL.
+//! SQL functions for `numeric`. [`Numeric`] implements the arithmetic.
 
 use crate::error::SqlError;
 use crate::functions::declare::{f, functions};
@@ -10,7 +10,7 @@ fn sign(a: Numeric) -> Numeric {
     if a.is_nan() { a } else { Numeric::integer(i64::from(a.signum())) }
 }
 
-/// The least scale that shows the value whole; NULL for NaN and infinities.
+/// Returns the smallest scale that represents the value exactly, or NULL for NaN and infinities.
 fn min_scale(a: Numeric) -> Option<i32> {
     a.trim_scale().scale().map(i32::from)
 }

@@ -1,14 +1,14 @@
-//! Names of parameters, as `pg_proc.proargnames` has them, for calls like `make_interval(days => 3)`; and what stands for one that
-//! such a call leaves out.
+//! Parameter names (`pg_proc.proargnames`) and defaults of built-in functions, for calls in named notation such as
+//! `make_interval(days => 3)`.
 
-/// What a parameter is when it is not given.
+/// The default value of an omitted parameter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Missing {
     /// An integer.
     Integer(&'static str),
     /// A boolean.
     Bool(bool),
-    /// A literal without type.
+    /// A literal of unknown type.
     Text(&'static str),
 }
 
@@ -17,19 +17,19 @@ pub enum Missing {
 pub struct Parameters {
     /// All names, in order.
     pub names: &'static [&'static str],
-    /// Defaults of the last ones.
+    /// The defaults of the trailing parameters.
     pub defaults: &'static [Missing],
 }
 
 impl Parameters {
-    /// The default of the parameter at this position.
+    /// Returns the default of the parameter at this position.
     pub fn default(&self, at: usize) -> Option<Missing> {
         let first = self.names.len() - self.defaults.len();
         at.checked_sub(first).and_then(|at| self.defaults.get(at)).copied()
     }
 }
 
-/// The named parameters of a function; `None` where it has none.
+/// Returns a function's named parameters, or `None` if it has none.
 pub fn parameters(oid: u32) -> Option<Parameters> {
     let at = TABLE.binary_search_by_key(&oid, |row| row.0).ok()?;
     let (_, names, defaults) = TABLE[at];
@@ -46,7 +46,7 @@ const ELEMENT: &[&str] = &["from_json", "element_index"];
 const PATH: &[&str] = &["from_json", "path_elems"];
 const WHOLE: &[&str] = &["from_json"];
 
-/// (function, names, defaults), by function.
+/// (function OID, names, defaults), sorted by OID.
 #[rustfmt::skip]
 const TABLE: &[(u32, &[&str], &[Missing])] = &[
     (1177, JSON_PATH, JSON_PATH_DEFAULTS),

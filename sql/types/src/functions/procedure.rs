@@ -1,9 +1,9 @@
-//! Calls of functions in PL/pgSQL: whoever runs the statement carries them out.
+//! The placeholder for calls to PL/pgSQL functions, which the host executes.
 
 use crate::kernel::{Body, Function, Volatility};
 use crate::ty::TypeId;
 
-/// `(the function's oid, its arguments)`. The type of the call is what the function returns.
+/// `(function OID, arguments...)`. The call has the return type of the called function.
 pub static CALL: Function = Function {
     oid: 0,
     name: "call_procedure",
@@ -16,7 +16,7 @@ pub static CALL: Function = Function {
     body: Body::Host,
 };
 
-/// Is it this function?
+/// Returns whether the name is that of [`CALL`].
 pub fn is_call(function: &str) -> bool {
     function == CALL.name
 }

@@ -1,5 +1,5 @@
-//! Ranges and multiranges. Nearly every operator is one of [`crate::range`]'s over lists of spans, whichever of the two types stands
-//! on either side.
+//! Range and multirange functions. [`crate::range`] represents both types as lists of spans, so most operators have one
+//! implementation for every combination of operand types.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -29,7 +29,8 @@ impl Answer for Ranges {
     }
 }
 
-/// `int4range(1, 5, '[]')`: NULL stands for no end; the third argument says whether the ends belong to it.
+/// Implements range constructors such as `int4range(1, 5, '[]')`. A NULL bound is unbounded, and the third argument
+/// selects inclusive or exclusive bounds.
 fn construct(ty: TypeId, args: &[Datum]) -> Result<Datum, SqlError> {
     let flags = match args.get(2) {
         None => "[)",
@@ -56,7 +57,7 @@ fn construct(ty: TypeId, args: &[Datum]) -> Result<Datum, SqlError> {
     Ranges::one(ty, Span::new(subtype, bound(0, lower), bound(1, upper))?).answer()
 }
 
-/// Any number of ranges as a multirange.
+/// Builds a multirange from any number of ranges.
 fn collect(ty: TypeId, args: &[Datum]) -> Result<Datum, SqlError> {
     let mut spans = Vec::new();
     for arg in args {
@@ -79,7 +80,7 @@ fn collect(ty: TypeId, args: &[Datum]) -> Result<Datum, SqlError> {
     Ranges { ty, spans: normal(spans, ty.subtype().unwrap_or(TypeId::UNKNOWN)) }.answer()
 }
 
-/// A list of spans as a range again: there must be one at most.
+/// Converts a list of spans to a range. Fails if there is more than one span.
 fn single(ty: TypeId, spans: Vec<Span>, what: &str) -> Result<Ranges, SqlError> {
     if spans.len() > 1 {
         let message = format!("result of range {what} would not be contiguous");
@@ -111,7 +112,7 @@ fn spread(_: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlErr
     ranges.spans.iter().map(|span| Ok(vec![Ranges::one(ty, span.clone()).answer()?])).collect()
 }
 
-/// `range_agg` of an array of ranges, for the aggregate.
+/// Returns the union of the spans as a multirange, for `range_agg`.
 pub(crate) fn union_all(ty: TypeId, spans: Vec<Span>) -> Ranges {
     Ranges { ty, spans: normal(spans, ty.subtype().unwrap_or(TypeId::UNKNOWN)) }
 }

@@ -1,8 +1,8 @@
-//! Records whose fields have names: what a set-returning function of several columns gives in a select list.
+//! Record types with named fields, as returned by a multi-column set-returning function in a select list.
 //!
-//! As in PostgreSQL, where such a row type is registered for the session and known by its type modifier, the modifier of the
-//! `record` says which row type it is: here the function's OID, whose columns are its fields. Modifier -1 is a row of which
-//! nobody knows the fields' names (`ROW(1, 2)`).
+//! As in PostgreSQL, the type modifier of a `record` identifies its row type. In Cairn the modifier is the function's
+//! OID, and the fields are that function's output columns. A modifier of -1 denotes an anonymous record, such as
+//! `ROW(1, 2)`.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -10,7 +10,7 @@ use crate::functions::by_oid;
 use crate::kernel::{Body, EvalContext, Function, Volatility};
 use crate::ty::{Type, TypeId};
 
-/// The type of a row of this function in a select list: its own for one column, a record for several.
+/// Returns the function's result type in a select list: `single` for one output column, or a record type for several.
 pub fn row_type(function: &Function, single: TypeId) -> Type {
     match function.body {
         Body::Set(_, columns) if columns.len() > 1 => Type::new(TypeId::RECORD, function.oid as i32),
@@ -18,7 +18,7 @@ pub fn row_type(function: &Function, single: TypeId) -> Type {
     }
 }
 
-/// Names and types of a record's fields; `None` when the type does not tell.
+/// Returns the names and types of a record's fields, or `None` if its modifier does not identify them.
 pub fn fields(ty: Type) -> Option<&'static [(&'static str, TypeId)]> {
     if ty.id != TypeId::RECORD {
         return None;
@@ -29,7 +29,8 @@ pub fn fields(ty: Type) -> Option<&'static [(&'static str, TypeId)]> {
     }
 }
 
-/// `(record).field`: arguments are the record and the field's position from 0. The binder knows the result's type.
+/// Implements `(record).field`. The arguments are the record and the zero-based field number. The binder supplies the
+/// result type.
 pub static FIELD: Function = Function {
     oid: 0,
     name: "record_field",

@@ -1,4 +1,4 @@
-//! All functions, found by name and by OID.
+//! The registry of built-in functions, indexed by name and by OID.
 
 use std::sync::OnceLock;
 
@@ -58,24 +58,25 @@ fn registry() -> &'static Registry {
     })
 }
 
-/// Every function, in no particular order; what `pg_proc` shows.
+/// Returns every built-in function in `pg_proc`, in no particular order.
 pub fn all() -> impl Iterator<Item = &'static Function> {
     registry().by_oid.values().copied()
 }
 
-/// The overloads of `name` (lower case, without schema).
+/// Returns the overloads of `name` (lower case, without schema).
 pub fn by_name(name: &str) -> &'static [&'static Function] {
     registry().by_name.get(name).map_or(&[], Vec::as_slice)
 }
 
-/// Is this a function of PostgreSQL 15 that Cairn does not have? Such a name answers 0A000 instead of 42883.
+/// Returns whether PostgreSQL 15 has a function of this name that Cairn lacks. Calling one fails with 0A000 instead of
+/// 42883.
 pub fn is_unsupported(name: &str) -> bool {
-    // Sorted, one name a line.
+    // The file is sorted and has one name per line.
     static NAMES: OnceLock<Vec<&str>> = OnceLock::new();
     NAMES.get_or_init(|| include_str!("unsupported.txt").lines().collect()).binary_search(&name).is_ok()
 }
 
-/// The function with this `pg_proc.oid`.
+/// Returns the function with this `pg_proc.oid`.
 pub fn by_oid(oid: u32) -> Option<&'static Function> {
     registry().by_oid.get(&oid).copied()
 }

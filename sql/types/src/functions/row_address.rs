@@ -1,10 +1,11 @@
-//! `ctid` and `xmin`: what PostgreSQL's storage says about a row, made from its key and its values.
+//! Emulation of the system columns `ctid` and `xmin`, derived from a row's key and values.
 //!
-//! A `ctid` has 48 bits and must lead back to its row. Most keys are one small number (the hidden row id, a serial), which is
-//! the address itself: row 1 is `(0,1)`. Other keys are *numbered* as somebody asks for their address, in the upper half; the
-//! numbers are known until the process ends, or until there are too many of them.
+//! A `ctid` has 48 bits and must identify its row. A key that is one small non-negative integer (the hidden row ID or a
+//! serial) is used directly, so row 1 is `(0,1)`. Any other key is assigned a number in the upper half of the range
+//! when its `ctid` is first requested. These numbers last until the process exits or the mapping is full.
 //!
-//! `xmin` is a hash of the row's values: it changes when they do, which is what optimistic locking compares. It does not say when.
+//! `xmin` is a hash of the row's values. It changes when they do, which is enough for optimistic locking, but it is not
+//! a transaction ID and has no ordering.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -16,16 +17,16 @@ use crate::kernel::{Body, EvalContext, Function, Volatility};
 use crate::row::record_bytes;
 use crate::ty::TypeId;
 
-/// Keys below this are addresses themselves.
+/// Integer keys below this value are their own `ctid`. Assigned numbers start here.
 const NUMBERED: u64 = 1 << 47;
 
-/// Keys with numbers that are remembered at most.
+/// Maximum number of keys with an assigned number.
 const NUMBERED_MAX: usize = 1 << 20;
 
-/// How long a number is known at least.
+/// The minimum time for which an assigned number stays valid.
 const MIN_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// `(table's oid, key values)`: the row's `ctid`.
+/// `(table OID, key values...)`: returns the row's `ctid`.
 pub static ADDRESS: Function = Function {
     oid: 0,
     name: "row_address",
@@ -38,7 +39,8 @@ pub static ADDRESS: Function = Function {
     body: Body::Scalar(address),
 };
 
-/// `(table's oid, ctid, position, a NULL of the key column's type)`: one value of the key that the address leads to.
+/// `(table OID, ctid, position, NULL of the key column's type)`: returns one column of the key that the `ctid`
+/// identifies.
 pub static KEY: Function = Function {
     name: "row_address_key",
     args: &[TypeId::OID, TypeId::TID, TypeId::INT4, TypeId::ANYELEMENT],
@@ -49,7 +51,7 @@ pub static KEY: Function = Function {
     ..ADDRESS
 };
 
-/// `(the row's values)`: its `xmin`.
+/// `(row values...)`: returns the row's `xmin`.
 pub static VERSION: Function = Function {
     name: "row_version",
     args: &[TypeId::ANY],
@@ -60,10 +62,10 @@ pub static VERSION: Function = Function {
     ..ADDRESS
 };
 
-/// A table and the bytes of a key.
+/// A table OID and an encoded key.
 type Numbered = (u32, Arc<[u8]>);
 
-/// Keys that have numbers: the first one has number `first`.
+/// The keys with assigned numbers, oldest first. The first key has number `first`.
 #[derive(Default)]
 struct Numbers {
     first: u64,
@@ -106,10 +108,12 @@ impl Numbers {
     }
 }
 
-/// What a host calls the places of the session's cursors: (name, oid of the table that their rows are of, `ctid` of the row they are on).
+/// The pseudo-relation through which the host lists the session's cursors, as (name, table OID, `ctid` of the current
+/// row).
 pub const CURSOR_PLACES: &str = "places of cursors";
 
-/// `(cursor, table's oid)`: the `ctid` of the row that a cursor is on. 34000, 24000.
+/// `(cursor name, table OID)`: returns the `ctid` of the cursor's current row. Fails with 34000 if the cursor does not
+/// exist, and with 24000 if it is not positioned on a row of the table.
 pub fn current_row(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     let [Datum::Text(name), Datum::Oid(number)] = args else { return Ok(Datum::Null) };
     let places = context.host.session_rows(CURSOR_PLACES);
@@ -151,7 +155,7 @@ fn key(_: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, S
         let values = numbers.values(*table, place - NUMBERED);
         return Ok(values.and_then(|values| values.get(*at as usize)).cloned().unwrap_or(Datum::Null));
     }
-    // An address beyond the type is that of no row.
+    // An address outside the range of the key's type matches no row.
     Ok(match types.get(3) {
         Some(&TypeId::INT2) => i16::try_from(place).map_or(Datum::Null, Datum::Int2),
         Some(&TypeId::INT4) => i32::try_from(place).map_or(Datum::Null, Datum::Int4),
@@ -160,14 +164,15 @@ fn key(_: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, S
     })
 }
 
-/// FNV-1a: the same in every process, because clients keep what they have read.
+/// Hashes the row with FNV-1a. The hash must be the same in every process, because clients compare it with values that
+/// they read earlier.
 fn version(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     const START: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
-    // PostgreSQL's own first numbers mean something else.
+    // PostgreSQL reserves transaction IDs 0 to 2.
     const FIRST: u32 = 3;
     if args.iter().all(Datum::is_null) && args.len() > 1 {
-        // The other side of an outer join, or a row of NULLs.
+        // This is the null-extended side of an outer join, or a row of NULLs.
         return Ok(Datum::Null);
     }
     let bytes =

@@ -1,4 +1,4 @@
-//! Values in their binary form: `float8send(x)`, and what `pg_type.typsend` names.
+//! Binary output functions (`pg_type.typsend`) that can be called from SQL, such as `float8send(x)`.
 
 use crate::datum::Datum;
 use crate::functions::declare::{functions, typed};

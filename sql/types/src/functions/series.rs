@@ -1,18 +1,18 @@
-//! `generate_series` of numbers; of timestamps see the date and time family.
+//! `generate_series` for numbers. The timestamp variants are in `datetime::series`.
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{functions, set};
 use crate::numeric::Numeric;
 
-/// 22023
+/// Returns error 22023 with the given message.
 pub(crate) fn refuse(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// Rows that one call may return: the caller gets them all at once.
+/// Maximum number of rows per call, because the whole result is materialized.
 const ROWS_MAX: usize = 1 << 24;
 
-/// Collects a series. 54000 when it has more than 2^24 members.
+/// Collects a series. Fails with 54000 if it has more than 2^24 rows.
 pub(crate) fn collect<T>(members: impl IntoIterator<Item = Result<T, SqlError>>) -> Result<Vec<T>, SqlError> {
     let mut rows = Vec::new();
     for member in members {
@@ -25,7 +25,8 @@ pub(crate) fn collect<T>(members: impl IntoIterator<Item = Result<T, SqlError>>)
     Ok(rows)
 }
 
-/// From `start` to `stop`, both included; ends quietly where the type does.
+/// Generates values from `start` to `stop` inclusive. The series ends without an error if the next value would
+/// overflow.
 fn integers<T: Copy + PartialOrd + Default>(
     start: T,
     stop: T,
@@ -54,7 +55,7 @@ fn numerics(start: Numeric, stop: Numeric, step: Numeric) -> Result<Vec<Numeric>
         return Err(refuse("step size cannot equal zero"));
     }
     let inside = |value: &Numeric| if step.is_negative() { *value >= stop } else { *value <= stop };
-    // What follows the largest number is beyond every stop value.
+    // If the next value overflows, it is beyond any possible `stop`.
     let members = std::iter::successors(Some(start), |value| value.clone().checked_add(step.clone()).ok());
     collect(members.take_while(inside).map(Ok))
 }

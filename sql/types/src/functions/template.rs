@@ -1,4 +1,4 @@
-//! `to_char`, `to_number`, `to_date`, `to_timestamp`: the names of [`crate::format`] in SQL.
+//! Declares `to_char`, `to_number`, `to_date` and `to_timestamp`, which [`crate::format`] implements.
 
 use crate::datum::Interval;
 use crate::format;

@@ -1,4 +1,4 @@
-//! The tables as a whole.
+//! Consistency checks for the function, operator and cast tables.
 
 use std::collections::HashSet;
 
@@ -49,7 +49,7 @@ fn every_operator_and_cast_has_its_kernel() {
     }
     for cast in crate::casts::all() {
         let result = cast.function.map(|function| function.result);
-        // Text is citext as it stands.
+        // `text` and `citext` have the same representation.
         let kept = |result| crate::resolve::binary_coercible(result, cast.to) || cast.to == TypeId::CITEXT;
         let same_representation = result.is_none_or(|result| result == cast.to || kept(result));
         assert!(same_representation, "{cast:?}");

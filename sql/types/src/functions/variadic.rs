@@ -1,4 +1,4 @@
-//! `concat(VARIADIC array)`: functions that take any number of arguments of any types, called with an array of them.
+//! Calls such as `concat(VARIADIC array)`, which pass an array to a function declared `VARIADIC "any"`.
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
@@ -6,15 +6,16 @@ use crate::functions::declare::{functions, typed};
 use crate::kernel::{Body, EvalContext, Function};
 use crate::ty::TypeId;
 
-/// Added to a function's OID, gives that of the form declared here.
+/// Adding this to a function's OID gives the OID of its variant in this module.
 const OID_OFFSET: u32 = 9_100_000;
 
-/// The form of a function that takes its repeated arguments as one array.
+/// Returns the variant of a function that takes its variadic arguments as one array.
 pub fn variadic_form(function: &Function) -> Option<&'static Function> {
     super::by_oid(OID_OFFSET + function.oid)
 }
 
-/// Calls the function `OID` with the array's elements. A NULL array gives NULL, and no arguments to `format`.
+/// Calls function `OID` with the array's elements as arguments. A NULL array gives NULL, except that `format` treats it
+/// as empty.
 fn with_elements<const OID: u32>(
     context: &EvalContext<'_>,
     types: &[TypeId],

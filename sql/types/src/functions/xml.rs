@@ -1,4 +1,4 @@
-//! `xml`: text that is checked and put together, never searched.
+//! Basic `xml` functions. Cairn validates and concatenates XML but does not query it.
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
@@ -11,7 +11,7 @@ fn comment(text: &str) -> Result<String, SqlError> {
     Ok(format!("<!--{text}-->"))
 }
 
-/// Both, one behind the other; NULL only where both are.
+/// Concatenates two values. The result is NULL only if both are.
 fn concatenated(a: Option<&str>, b: Option<&str>) -> Option<String> {
     match (a, b) {
         (Some(a), Some(b)) => Some(format!("{a}{b}")),

@@ -1,5 +1,5 @@
-//! SQL's expressions that make XML. The parser writes each as a call: `XMLELEMENT(NAME a, XMLATTRIBUTES(x AS b), y)` is
-//! `xmlelement('a', 1, 'b', x, y)`.
+//! SQL/XML constructor expressions. The parser rewrites each as a function call: `XMLELEMENT(NAME a, XMLATTRIBUTES(x AS
+//! b), y)` becomes `xmlelement('a', 1, 'b', x, y)`.
 
 use std::borrow::Cow;
 
@@ -54,7 +54,7 @@ fn to_base64(bytes: &[u8]) -> String {
     bytes.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect::<Vec<_>>().join("\r\n")
 }
 
-/// A value as XML Schema writes it; text is escaped unless it is XML itself.
+/// Formats a value as XML Schema specifies. If `escape` is set, text is escaped unless its type is `xml`.
 fn value(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, escape: bool) -> Result<Option<String>, SqlError> {
     let dates = EvalSettings { date_style: DateStyle::ISO_MDY, ..context.settings.clone() };
     let iso = || io::output_string(&EvalContext { settings: &dates, host: context.host }, ty, datum);
@@ -94,7 +94,7 @@ fn value(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, escape: bool) -> 
     }))
 }
 
-/// Somebody has called by its name what only the parser writes: PostgreSQL has no such function.
+/// Returns the error for a direct call to one of these internal functions, which do not exist in PostgreSQL.
 fn no_function(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {name} does not exist"))
 }
@@ -147,7 +147,7 @@ fn forest(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result
     Ok(out.map_or(Datum::Null, Datum::text))
 }
 
-/// What a declaration says: version, `standalone`; and what follows it.
+/// Splits off an XML declaration. Returns its version, its `standalone` value and the remaining text.
 fn declared(text: &str) -> (Option<&str>, Option<bool>, &str) {
     let Some((inside, body)) = text.strip_prefix("<?xml ").and_then(|rest| rest.split_once("?>")) else {
         return (None, None, text);
@@ -160,7 +160,7 @@ fn declared(text: &str) -> (Option<&str>, Option<bool>, &str) {
     (value("version"), value("standalone").map(|value| value == "yes"), body)
 }
 
-/// Nothing where it would say nothing.
+/// Builds an XML declaration, or an empty string if it would contain only defaults.
 fn declaration(version: Option<&str>, standalone: Option<bool>) -> String {
     if version.is_none_or(|version| version == "1.0") && standalone.is_none() {
         return String::new();
@@ -173,7 +173,7 @@ fn declaration(version: Option<&str>, standalone: Option<bool>) -> String {
     format!("<?xml version=\"{}\"{standalone}?>", version.unwrap_or("1.0"))
 }
 
-/// One behind the other; what all declarations say stays.
+/// Concatenates XML values, merging their declarations into one.
 fn concatenated(parts: &Array) -> Option<String> {
     let parts =
         parts.elements.iter().filter_map(|part| if let Datum::Text(text) = part { Some(&**text) } else { None });
@@ -187,7 +187,7 @@ fn concatenated(parts: &Array) -> Option<String> {
     Some(declaration(version, standalone) + &parts.iter().map(|(.., body)| *body).collect::<String>())
 }
 
-/// `standalone`: 1 yes, 0 no, -1 no value, 2 as it was.
+/// Implements XMLROOT. `standalone` is 1 for YES, 0 for NO, -1 for NO VALUE and 2 to keep the existing value.
 fn root(text: &str, version: Option<&str>, standalone: i32) -> String {
     let (_, before, body) = declared(text);
     let standalone = if standalone == 2 { before } else { (standalone >= 0).then_some(standalone == 1) };

@@ -5,17 +5,17 @@ use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
 use crate::ty::TypeId;
 
-/// Most dimensions of an array.
+/// Maximum number of array dimensions.
 pub(super) const DIMENSIONS_MAX: usize = 6;
-/// Most elements of an array.
+/// Maximum number of array elements.
 pub(super) const ELEMENTS_MAX: usize = 134_217_727;
 
-/// What stands between the elements: `typdelim`.
+/// Returns the element type's `typdelim`.
 fn delimiter(element: TypeId) -> char {
     if element == TypeId::BOX { ';' } else { ',' }
 }
 
-/// Reads an array literal; `element` reads one element's text.
+/// Parses an array literal, using `read` to parse each element.
 pub(super) fn parse(
     text: &str,
     element: TypeId,
@@ -57,7 +57,7 @@ pub(super) fn parse(
     Ok(Array { element, dimensions: lengths.into_iter().zip(lowers).collect(), elements: parser.elements })
 }
 
-/// Why a literal is refused.
+/// The reason why a literal is invalid.
 enum Failure {
     /// Malformed, with this detail.
     Detail(String),
@@ -92,7 +92,7 @@ impl Parser<'_> {
         self.rest = self.rest.trim_start_matches(|c: char| u8::try_from(c).is_ok_and(is_space));
     }
 
-    /// `[lower:upper]...=`, as (lower bound, length).
+    /// Parses the optional `[lower:upper]...=` prefix into (lower bound, length) pairs.
     fn bounds(&mut self) -> Result<Vec<(i32, i32)>, Failure> {
         let mut bounds = Vec::new();
         loop {
@@ -131,7 +131,7 @@ impl Parser<'_> {
         Ok(bounds)
     }
 
-    /// One braced list. The parser stands at its `{`.
+    /// Parses one list in braces. The next character must be its `{`.
     fn level(&mut self, depth: usize) -> Result<(), Failure> {
         if depth == DIMENSIONS_MAX {
             return Err(Failure::Other(too_many_dimensions()));
@@ -144,7 +144,7 @@ impl Parser<'_> {
         self.blanks();
         if let Some(rest) = self.rest.strip_prefix('}') {
             self.rest = rest;
-            // Only a whole literal may be empty, not one list among others.
+            // Only the outermost list may be empty.
             return if depth == 0 { Ok(()) } else { detail("Unexpected \"}\" character.") };
         }
         loop {
@@ -190,14 +190,14 @@ impl Parser<'_> {
         }
         let mut text = String::new();
         let mut quoted = false;
-        // Blanks at the end of an unquoted element do not count; escaped ones do.
+        // `end` excludes trailing white space of an unquoted element, unless it is escaped.
         let mut end = 0;
         let mut chars = self.rest.char_indices();
         let mut stop = self.rest.len();
         let (mut in_quotes, mut closed) = (false, false);
         while let Some((at, c)) = chars.next() {
             match c {
-                // Quotes go around the whole element.
+                // Quotes must enclose the whole element.
                 '"' if !in_quotes && (closed || !text.trim_end().is_empty()) => {
                     return detail("Unexpected array element.");
                 }
@@ -308,7 +308,7 @@ fn print_level<'a>(
     out.push(b'}');
 }
 
-/// Appends an element's text, in quotes where array input would read it otherwise.
+/// Appends an element's text, quoted if array input would otherwise misread it.
 fn quoted_element(text: &[u8], delimiter: u8, out: &mut Vec<u8>) {
     let special = |byte: &u8| matches!(byte, b'"' | b'\\' | b'{' | b'}') || *byte == delimiter || is_space(*byte);
     if !(text.is_empty() || text.eq_ignore_ascii_case(b"null") || text.iter().any(special)) {
@@ -324,7 +324,7 @@ fn quoted_element(text: &[u8], delimiter: u8, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// Reads `int2vector` and `oidvector`: numbers with blanks between, lower bound 0.
+/// Parses `int2vector` or `oidvector`: numbers separated by white space, with lower bound 0.
 pub(super) fn parse_vector(
     text: &str,
     element: TypeId,

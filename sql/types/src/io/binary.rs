@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!  interval   time i64 | days i32 | months i32
-//!  array      dimensions i32 | has nulls i32 | element oid | (length i32 | lower bound i32)... | elements: size i32 (-1: NULL), bytes
+//!  array      dimensions i32 | has nulls i32 | element oid | per dimension: length i32, lower bound i32
+//!             | per element: size i32 (-1: NULL), bytes
 //!  record     fields i32 | per field: type oid | size i32 (-1: NULL) | bytes
 //!  jsonb      version 1 | text
 //! ```
@@ -22,7 +23,7 @@ use crate::ty::TypeId;
 use crate::user::{self, UserKind};
 use crate::{packed, range};
 
-/// Appends a value's binary form; nothing for NULL, whose length of -1 the message carries.
+/// Appends a value's binary form. Appends nothing for NULL, which the protocol represents as length -1.
 pub fn send(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Vec<u8>) {
     match datum {
         Datum::Null => {}
@@ -64,12 +65,12 @@ pub fn send(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Vec<
     }
 }
 
-/// [`send`] for a value that has nothing of a user's type in it.
+/// Like [`send`], for a value that involves no user-defined type.
 pub fn send_built_in(ty: TypeId, datum: &Datum, out: &mut Vec<u8>) {
     send(&EvalContext { settings: &EvalSettings::default(), host: &NoCatalogHost }, ty, datum, out);
 }
 
-/// [`receive`] for a type that no user has defined.
+/// Like [`receive`], for a built-in type.
 pub fn receive_built_in(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
     receive(&EvalContext { settings: &EvalSettings::default(), host: &NoCatalogHost }, ty, bytes)
 }
@@ -77,7 +78,8 @@ pub fn receive_built_in(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
 const JSONB_VERSION: u8 = 1;
 const JSONPATH_VERSION: u8 = 1;
 
-/// The fields of a composite type are sent as the catalog says, those of a `record` as the value does.
+/// Appends a record. Field types come from the catalog for a composite type, and from the value for an anonymous
+/// record.
 fn send_record(context: &EvalContext<'_>, ty: TypeId, record: &Record, out: &mut Vec<u8>) {
     let known = if ty.is_user_defined() { context.host.user_type(ty) } else { None };
     let attributes = known.as_ref().and_then(|known| known.attributes()).unwrap_or_default();
@@ -115,7 +117,8 @@ fn send_sized(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Ve
     out[at..at + 4].copy_from_slice(&size.to_be_bytes());
 }
 
-/// Reads a value's binary form. 08P01 when bytes are missing, 22P03 when some are left over or wrong.
+/// Decodes a value's binary form. Fails with 08P01 if it is truncated, and with 22P03 if it is invalid or has extra
+/// bytes.
 pub fn receive(context: &EvalContext<'_>, ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
     let mut message = Message { rest: bytes, depth: 0, context };
     let datum = message.value(ty)?;
@@ -125,7 +128,7 @@ pub fn receive(context: &EvalContext<'_>, ty: TypeId, bytes: &[u8]) -> Result<Da
     }
 }
 
-/// Types that users define have other numbers on every server, so these say nothing.
+/// Returns whether both types are user-defined. Their OIDs differ between servers, so a mismatch is not an error.
 fn are_user_defined(found: TypeId, expected: TypeId) -> bool {
     found.is_user_defined() && expected.is_user_defined()
 }
@@ -134,7 +137,7 @@ fn wrong(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message)
 }
 
-/// Records and arrays inside each other: a message must not choose the depth of recursion.
+/// Maximum nesting of records and arrays, so that a client cannot overflow the stack.
 const NESTING_MAX: u32 = 64;
 
 struct Message<'a> {
@@ -198,7 +201,7 @@ impl<'a> Message<'a> {
             }
             TypeId::JSONB => match self.take::<1>()? {
                 [JSONB_VERSION] => Datum::text(json::canonical(utf8(self.all())?)?),
-                // PostgreSQL calls this an internal error; it is the sender's.
+                // PostgreSQL reports this as an internal error, but it is the client's fault.
                 [version] => return Err(wrong(format!("unsupported jsonb version number {version}"))),
             },
             TypeId::BYTEA => Datum::Bytea(self.all().into()),
@@ -276,7 +279,7 @@ impl<'a> Message<'a> {
             let message = format!("array size exceeds the maximum allowed ({ELEMENTS_MAX})");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        // The count is the sender's word only: never reserve more than the bytes can hold.
+        // The count is untrusted, so reserve no more elements than the remaining bytes can hold.
         let mut elements = Vec::with_capacity(total.min(self.rest.len() / 4));
         for _ in 0..total {
             elements.push(self.sized(element)?);
@@ -295,7 +298,7 @@ impl<'a> Message<'a> {
         Ok(Datum::record(types, fields))
     }
 
-    /// A composite type: the record must have its columns.
+    /// Decodes a composite value, whose columns must match the type's attributes.
     fn composite(&mut self, ty: TypeId) -> Result<Datum, SqlError> {
         let known = user::lookup(self.context, ty)?;
         let attributes = known.attributes().unwrap_or_default();
@@ -327,7 +330,7 @@ impl<'a> Message<'a> {
         Ok(Datum::record(user::types_of(attributes), fields))
     }
 
-    /// Size and value; -1 is NULL.
+    /// Decodes a length-prefixed value. Length -1 is NULL.
     fn sized(&mut self, ty: TypeId) -> Result<Datum, SqlError> {
         match self.i32()? {
             -1 => Ok(Datum::Null),

@@ -2,7 +2,7 @@
 
 use super::trimmed;
 
-/// `true`, `yes`, `on`, `1`, their opposites, and every unique beginning of the words, in any case.
+/// Parses `true`, `yes`, `on`, `1`, their opposites, or any unique prefix of them, ignoring case.
 pub fn parse(text: &str) -> Option<bool> {
     let word = trimmed(text);
     let begins = |whole: &str, least: usize| {

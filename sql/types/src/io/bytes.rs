@@ -10,7 +10,7 @@ pub fn parse(text: &str) -> Result<Vec<u8>, SqlError> {
     }
 }
 
-/// Pairs of hex digits, with blanks between pairs. 22023 for anything else.
+/// Parses pairs of hex digits, with optional white space between pairs. Fails with 22023 for anything else.
 pub fn parse_hex(hex: &str) -> Result<Vec<u8>, SqlError> {
     let invalid = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
     let mut bytes = Vec::with_capacity(hex.len() / 2);
@@ -28,7 +28,7 @@ pub fn parse_hex(hex: &str) -> Result<Vec<u8>, SqlError> {
     Ok(bytes)
 }
 
-/// Bytes as they are, `\\` and `\ooo`. 22P02 for other backslashes.
+/// Parses the escape format: literal bytes, `\\` and `\ooo`. Fails with 22P02 for any other backslash.
 pub fn parse_escape(text: &[u8]) -> Result<Vec<u8>, SqlError> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text;

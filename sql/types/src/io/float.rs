@@ -1,11 +1,11 @@
-//! Floating point as text: shortest digits that read back exactly, in PostgreSQL's notation.
+//! Floating-point input and output. By default, output is the shortest text that round-trips, in PostgreSQL's notation.
 
 use std::fmt::Write;
 
 use super::{invalid_syntax, trimmed};
 use crate::error::{SqlError, SqlState};
 
-/// Reads a `float8`. 22P02, or 22003 when it is too large or rounds to zero.
+/// Parses a `float8`. Fails with 22P02 for invalid syntax and 22003 on overflow or underflow.
 pub fn float8(text: &str) -> Result<f64, SqlError> {
     let word = checked(text, "double precision")?;
     let value: f64 = word.parse().map_err(|_| invalid_syntax("double precision", text))?;
@@ -21,7 +21,7 @@ pub fn float4(text: &str) -> Result<f32, SqlError> {
     Ok(value)
 }
 
-/// The number without blanks, if it can be one: Rust reads the same decimal syntax as C.
+/// Trims white space and rejects empty input. Rust accepts the same decimal syntax as C.
 fn checked<'a>(text: &'a str, type_name: &str) -> Result<&'a str, SqlError> {
     match trimmed(text) {
         "" => Err(invalid_syntax(type_name, text)),
@@ -42,7 +42,8 @@ fn in_range(infinite: bool, zero: bool, word: &str, type_name: &str) -> Result<(
     }
 }
 
-/// Appends a `float8`. `extra_digits` above 0: shortest exact; else 15 + `extra_digits` significant digits.
+/// Appends a `float8`. If `extra_digits` is positive, uses the shortest text that round-trips, and otherwise 15 +
+/// `extra_digits` significant digits.
 pub fn print8(value: f64, extra_digits: i32, out: &mut Vec<u8>) {
     if special(value, out) {
         return;
@@ -105,7 +106,7 @@ fn special(value: f64, out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// C's `%.*g`.
+/// Formats like C's `%.*g`.
 fn general(value: f64, digits: usize, out: &mut Vec<u8>) {
     let mut text = Scientific::new();
     write!(text, "{value:.*e}", digits - 1).expect("the buffer holds every double");
@@ -113,7 +114,7 @@ fn general(value: f64, digits: usize, out: &mut Vec<u8>) {
     text.print(digits as i32, out);
 }
 
-/// Mantissa and power of two of a float's fields: value = mantissa * 2^exponent.
+/// Decodes a float's fields into a mantissa and an exponent, such that value = mantissa * 2^exponent.
 const fn parts(fraction: u64, biased: i32, implicit: u64, bias: i32) -> (u64, i32) {
     match biased {
         0 => (fraction, 1 - bias),
@@ -121,8 +122,8 @@ const fn parts(fraction: u64, biased: i32, implicit: u64, bias: i32) -> (u64, i3
     }
 }
 
-/// Takes more digits, until the text reads back as the value without being a midpoint. PostgreSQL's algorithm does not
-/// rely on round-half-even of the reader: 1e23, halfway between two doubles, prints as 9.999999999999999e+22.
+/// Adds digits until the text round-trips and is not exactly halfway between two floats. PostgreSQL does not rely on
+/// the reader rounding ties to even, so it prints 1e23 as 9.999999999999999e+22.
 #[cold]
 fn lengthen(
     text: &mut Scientific,
@@ -141,7 +142,7 @@ fn lengthen(
     }
 }
 
-/// `-d.dddde-xxx` on the stack.
+/// A stack buffer for text of the form `-d.dddde-xxx`.
 struct Scientific {
     bytes: [u8; 48],
     length: usize,
@@ -161,7 +162,7 @@ impl Scientific {
         Self { bytes: [0; 48], length: 0 }
     }
 
-    /// Sign, digits without point, decimal exponent.
+    /// Returns the sign, the first digit, the remaining digits and the decimal exponent.
     fn parts(&self) -> (bool, &[u8], &[u8], i32) {
         let text = &self.bytes[..self.length];
         let (negative, text) = match text {
@@ -178,9 +179,9 @@ impl Scientific {
         std::str::from_utf8(&self.bytes[..self.length]).unwrap_or("")
     }
 
-    /// Does the decimal number lie exactly halfway between mantissa * 2^exponent and a neighbour?
+    /// Returns whether the decimal number is exactly halfway between mantissa * 2^exponent and an adjacent float.
     fn is_midpoint(&self, mantissa: u64, exponent: i32) -> bool {
-        // Digits d and power of ten e with d * 10^e = odd * 2^k: 5^|e| divides one side, so |e| is small.
+        // A midpoint satisfies d * 10^e = odd * 2^k. Then 5^|e| divides one side, which bounds |e|.
         const POWER_MAX: u32 = 27;
         let (_, first, rest, exponent10) = self.parts();
         let power = exponent10 - rest.len() as i32;
@@ -190,7 +191,7 @@ impl Scientific {
         let digits = first.iter().chain(rest).fold(0u128, |digits, digit| digits * 10 + u128::from(digit - b'0'));
         let fives = 5u128.pow(power.unsigned_abs());
         let mantissa = u128::from(mantissa);
-        // Below a power of two the neighbour is only half as far.
+        // Just below a power of two, floats are spaced half as far apart.
         let below = if mantissa.is_power_of_two() { (4 * mantissa - 1, 2) } else { (2 * mantissa - 1, 1) };
         let halves = [(2 * mantissa + 1, 1), below];
         halves.into_iter().any(|(odd, shift)| {
@@ -227,7 +228,7 @@ impl Scientific {
         self.length -= e - end;
     }
 
-    /// Appends it with an exponent only below 1e-4 and from 10^`digits` up.
+    /// Appends the number, using an exponent only if it is below 1e-4 or at least 10^`digits`.
     fn print(&self, digits: i32, out: &mut Vec<u8>) {
         let (negative, first, rest, exponent) = self.parts();
         if negative {

@@ -1,6 +1,6 @@
-//! The functions behind `typinput`, `typoutput`, `typreceive` and `typsend`, as `pg_proc` shows them. Drivers find out by their
-//! names and numbers how a type travels (`typinput = 'array_in'::regproc`); nobody calls them: [`super::input`] and its
-//! siblings do the work.
+//! The `pg_proc` rows of type I/O functions (`typinput`, `typoutput`, `typreceive`, `typsend`). Drivers use their names
+//! and OIDs to classify types, as in `typinput = 'array_in'::regproc`. These rows are only metadata: [`super::input`]
+//! and the related functions do the conversions.
 
 /// One I/O function.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,17 +15,17 @@ pub struct IoFunction {
     pub result: u32,
 }
 
-/// All of them, by OID.
+/// Returns all I/O functions.
 pub fn all() -> impl Iterator<Item = IoFunction> {
     FUNCTIONS.iter().map(|&(oid, name, args, result)| IoFunction { oid, name, args, result })
 }
 
-/// The one of this name.
+/// Looks up an I/O function by name.
 pub fn by_name(name: &str) -> Option<IoFunction> {
     all().find(|function| function.name == name)
 }
 
-/// The one with this OID.
+/// Looks up an I/O function by OID.
 pub fn by_oid(oid: u32) -> Option<IoFunction> {
     all().find(|function| function.oid == oid)
 }

@@ -5,10 +5,10 @@ use crate::datum::Datum;
 use crate::error::SqlError;
 use crate::ty::TypeId;
 
-/// So many digits always fit into 64 bits.
+/// A number with at most this many digits always fits in an `i64`.
 const FEW_DIGITS: usize = 18;
 
-/// A few digits and nothing else: what most integers are.
+/// Fast path for text that consists of 1 to 18 digits.
 fn few_digits(text: &[u8]) -> Option<i64> {
     if text.is_empty() || text.len() > FEW_DIGITS {
         return None;
@@ -19,7 +19,8 @@ fn few_digits(text: &[u8]) -> Option<i64> {
     })
 }
 
-/// The integer that a few digits mean, with a minus or without, in every session and encoding. `None`: the text has to be looked at more closely.
+/// Parses an optional minus sign and up to 18 digits, which mean the same in every session and encoding. Returns `None`
+/// if the caller must use the general input function.
 pub fn plain(ty: TypeId, text: &[u8]) -> Option<Datum> {
     let value = match text {
         [b'-', digits @ ..] => -few_digits(digits)?,
@@ -33,7 +34,7 @@ pub fn plain(ty: TypeId, text: &[u8]) -> Option<Datum> {
     }
 }
 
-/// Reads an integer that fits T. 22P02 and 22003 name the type as SQL calls it.
+/// Parses an integer of type `T`. Errors 22P02 and 22003 mention `type_name`.
 pub(super) fn parse<T: TryFrom<i64>>(text: &str, type_name: &str) -> Result<T, SqlError> {
     if let Some(value) = few_digits(text.as_bytes()).and_then(|value| T::try_from(value).ok()) {
         return Ok(value);
@@ -47,7 +48,7 @@ pub(super) fn parse<T: TryFrom<i64>>(text: &str, type_name: &str) -> Result<T, S
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
         return Err(invalid_syntax(type_name, text));
     }
-    // Summed below zero, where there is room for i64::MIN.
+    // Accumulate as a negative number, so that `i64::MIN` fits.
     let sum = digits.iter().try_fold(0i64, |sum, digit| sum.checked_mul(10)?.checked_sub(i64::from(digit - b'0')));
     let value = sum.and_then(|sum| if negative { Some(sum) } else { sum.checked_neg() });
     value.and_then(|value| T::try_from(value).ok()).ok_or_else(|| out_of_range(type_name, text))
@@ -68,7 +69,7 @@ pub fn int8(text: &str) -> Result<i64, SqlError> {
     parse(text, "bigint")
 }
 
-/// Reads an `oid` (or `xid`); as in C's `strtoul`, `-1` is the greatest.
+/// Parses an `oid` or `xid`. Negative values wrap around as in C's `strtoul`, so `-1` is the maximum.
 pub fn oid(text: &str, type_name: &str) -> Result<u32, SqlError> {
     match parse::<i64>(text, type_name)? {
         value @ 0..=0xFFFF_FFFF => Ok(value as u32),
@@ -77,7 +78,7 @@ pub fn oid(text: &str, type_name: &str) -> Result<u32, SqlError> {
     }
 }
 
-/// Appends an integer's decimal digits. Allocates nothing besides.
+/// Appends an integer's decimal digits without a temporary allocation.
 pub fn print(value: i64, out: &mut Vec<u8>) {
     const DIGITS_MAX: usize = 20;
     let mut buffer = [0u8; DIGITS_MAX];

@@ -1,7 +1,8 @@
-//! `json` is checked and kept as typed; `jsonb` is brought to one canonical text.
+//! Input, ordering and hashing of `json` and `jsonb`. `json` is validated and stored as entered. `jsonb` is stored as
+//! canonical text.
 //!
-//! Canonical: keys sorted by length, then bytes; the last of equal keys kept; `": "` and `", "` between; numbers as
-//! numeric prints them (`1e2` is `100`, `1.50` stays).
+//! In canonical text, keys are sorted by length and then bytewise, the last duplicate key wins, the separators are `":
+//! "` and `", "`, and numbers are printed like `numeric` (`1e2` becomes `100`, and `1.50` is unchanged).
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -14,7 +15,7 @@ use cairn_base::key::{KeyOrder, KeyWriter};
 
 pub(crate) use super::json_error::check_escapes;
 
-/// 22P02 unless the text is JSON. What nests more than 127 deep is refused with 54001.
+/// Validates JSON text. Fails with 22P02 for invalid syntax, and with 54001 for nesting deeper than 127 levels.
 pub fn check(text: &str) -> Result<(), SqlError> {
     serde_json::from_str::<serde::de::IgnoredAny>(text).map(|_| ()).map_err(|error| invalid(&error, text))
 }
@@ -29,7 +30,7 @@ fn invalid(error: &serde_json::Error, text: &str) -> SqlError {
         .context(|| context)
 }
 
-/// The canonical text of a `jsonb`. 22P02 for what is not JSON, 22P05 for `\u0000`.
+/// Returns the canonical `jsonb` text. Fails with 22P02 for invalid syntax and 22P05 for `\u0000`.
 pub fn canonical(text: &str) -> Result<String, SqlError> {
     let value: Value = serde_json::from_str(text).map_err(|error| {
         let said = check(text).and_then(|()| check_escapes(text));
@@ -77,7 +78,7 @@ pub fn print(value: &Value, out: &mut Vec<u8>) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Shorter keys first, then by bytes.
+/// Compares object keys by length and then bytewise.
 pub fn compare_keys(a: &str, b: &str) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| a.as_bytes().cmp(b.as_bytes()))
 }
@@ -112,7 +113,7 @@ pub fn print_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// Appends a JSON number without exponent. Not through [`Numeric`], so that long numbers keep all their digits.
+/// Appends a JSON number without an exponent. This bypasses [`Numeric`], so that long numbers keep all their digits.
 fn print_number(text: &str, out: &mut Vec<u8>) -> Result<(), SqlError> {
     const ZEROS_MAX: i64 = 131_072;
     let (negative, text) = match text.strip_prefix('-') {
@@ -150,8 +151,8 @@ fn print_number(text: &str, out: &mut Vec<u8>) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// The btree order of two canonical `jsonb` texts: null < strings < numbers < booleans < arrays < objects; containers by
-/// size first. Text that is not JSON (there is none in a `jsonb`) compares by its bytes.
+/// Compares two canonical `jsonb` texts in btree order: null < strings < numbers < booleans < arrays < objects.
+/// Containers compare by size first. Invalid JSON, which a `jsonb` never contains, compares bytewise.
 pub fn compare(a: &str, b: &str) -> Ordering {
     match (serde_json::from_str(a), serde_json::from_str(b)) {
         (Ok(a), Ok(b)) => compare_values(&a, &b, true),
@@ -161,7 +162,8 @@ pub fn compare(a: &str, b: &str) -> Ordering {
 
 fn rank(value: &Value, top: bool) -> u8 {
     match value {
-        // A quirk that PostgreSQL keeps for its indexes: the empty array at the top is below everything.
+        // PostgreSQL sorts a top-level empty array below everything else, and retains this quirk for index
+        // compatibility.
         Value::Array(elements) if top && elements.is_empty() => 0,
         Value::Null => 1,
         Value::String(_) => 2,
@@ -203,7 +205,7 @@ fn sorted(members: &serde_json::Map<String, Value>) -> Vec<(&String, &Value)> {
 fn compare_numbers(a: &str, b: &str) -> Ordering {
     match (Numeric::parse(a), Numeric::parse(b)) {
         (Ok(a), Ok(b)) => a.cmp(&b),
-        // Beyond numeric's limits a double tells most of them apart, the text the rest.
+        // For numbers beyond the limits of `numeric`, compare as floats and break ties by text.
         _ => {
             let double = |text: &str| text.parse::<f64>().unwrap_or(f64::NAN);
             double(a).total_cmp(&double(b)).then_with(|| a.cmp(b))
@@ -211,7 +213,7 @@ fn compare_numbers(a: &str, b: &str) -> Ordering {
     }
 }
 
-/// Appends bytes that compare as [`compare`] orders canonical `jsonb` texts. Keys on disk hold them.
+/// Appends a key whose byte order matches [`compare`]. Stored index keys use this format.
 pub fn sort_key(text: &str, out: &mut Vec<u8>) -> Result<(), SqlError> {
     let value: Value = serde_json::from_str(text).map_err(|error| invalid(&error, text))?;
     append_key(&value, true, out)
@@ -257,7 +259,7 @@ fn append_key(value: &Value, top: bool, out: &mut Vec<u8>) -> Result<(), SqlErro
     Ok(())
 }
 
-/// Feeds a canonical `jsonb` text to a hasher; what [`compare`] finds equal hashes alike.
+/// Hashes canonical `jsonb` text. Values that are equal under [`compare`] have equal hashes.
 pub fn hash<H: Hasher>(text: &str, state: &mut H) {
     match serde_json::from_str(text) {
         Ok(value) => hash_value(&value, state),

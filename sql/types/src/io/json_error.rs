@@ -1,8 +1,9 @@
-//! What is wrong with a text that is not JSON, in PostgreSQL's words. Runs only after the fast parser has refused a text.
+//! Produces PostgreSQL's error details for invalid JSON. This parser runs only after `serde_json` has rejected the
+//! text.
 
 use crate::error::{SqlError, SqlState};
 
-/// One token, or why there is none.
+/// A token, or the DETAIL of a lexical error.
 type Lexed<'a> = Result<Token<'a>, String>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,26 +26,26 @@ impl<'a> Token<'a> {
     }
 }
 
-/// The container that is open.
+/// The kind of an unclosed container.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Open {
     Array,
     Object,
 }
 
-/// DETAIL and CONTEXT of `invalid input syntax for type json`.
+/// Returns the DETAIL and CONTEXT for `invalid input syntax for type json`.
 pub(super) fn describe(text: &str) -> (String, String) {
     let mut reader = Reader { text, at: 0 };
     let detail = match reader.document() {
         Err(detail) => detail,
-        // The fast parser is stricter somewhere: say so rather than nothing.
+        // `serde_json` rejected text that this parser accepts, so use a generic detail.
         Ok(()) => "The JSON text is not valid.".to_owned(),
     };
     (detail, context(text, reader.at.min(text.len())))
 }
 
-/// `\ud800` alone, or `\u0000`: a `json` keeps them as they are written, and nothing else can be made of them. Fine as a whole
-/// is what has none of them.
+/// Rejects unpaired surrogates such as `\ud800`, and `\u0000`. A `json` value may contain them, but they cannot be
+/// converted to text or `jsonb`.
 pub(crate) fn check_escapes(text: &str) -> Result<(), SqlError> {
     if !text.contains("\\u") {
         return Ok(());
@@ -85,7 +86,7 @@ pub(crate) fn check_escapes(text: &str) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// The line up to the wrong token, and no more than 50 bytes of it.
+/// Builds the CONTEXT line from about 50 bytes of the input line, ending at the invalid token.
 fn context(text: &str, end: usize) -> String {
     let line = text[..end].rfind('\n').map_or(0, |at| at + 1);
     let number = text[..line].matches('\n').count() + 1;
@@ -105,7 +106,7 @@ impl<'a> Reader<'a> {
     fn document(&mut self) -> Result<(), String> {
         let mut open: Vec<Open> = Vec::new();
         loop {
-            // A value begins here.
+            // Parse the start of a value.
             match self.next()? {
                 Token::Mark(b'[') => {
                     let before = self.at;
@@ -127,14 +128,14 @@ impl<'a> Reader<'a> {
                 Token::String(_) | Token::Scalar(_) => {}
                 found => return Err(self.expected("JSON value", found)),
             }
-            // It has ended; so may what is around it.
+            // The value is complete, and its enclosing containers may end too.
             if !self.after_value(&mut open)? {
                 return Ok(());
             }
         }
     }
 
-    /// Closes containers behind a value; `true`: another value must follow.
+    /// Consumes closing brackets after a value. Returns whether another value must follow.
     fn after_value(&mut self, open: &mut Vec<Open>) -> Result<bool, String> {
         loop {
             let found = self.next()?;
@@ -205,7 +206,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// One backslash sequence.
+    /// Scans one backslash escape.
     fn escape(&mut self) -> Result<(), String> {
         let rest = &self.text[self.at + 1..];
         match rest.chars().next() {
@@ -230,7 +231,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number or a word.
+    /// Scans a number or a keyword.
     fn word(&mut self) -> Lexed<'a> {
         let rest = &self.text[self.at..];
         let in_word = |c: char| c.is_ascii_alphanumeric() || c == '_' || !c.is_ascii();
@@ -249,7 +250,7 @@ fn invalid(token: &str) -> String {
     format!("Token \"{token}\" is invalid.")
 }
 
-/// `-12.5e+3`, without a leading zero.
+/// Returns whether the text is a JSON number, such as `-12.5e+3`. Leading zeros are invalid.
 fn is_number(text: &str) -> bool {
     let text = text.strip_prefix('-').unwrap_or(text);
     let (mantissa, exponent) = text.split_once(['e', 'E']).map_or((text, None), |(m, e)| (m, Some(e)));

@@ -9,7 +9,8 @@ use crate::kernel::EvalContext;
 use crate::ty::TypeId;
 use crate::user::{Attribute, lookup, types_of};
 
-/// Appends a record. The fields of a composite type are shown as the catalog says, those of a `record` as the value does.
+/// Appends a record. Field types come from the catalog for a composite type, and from the value for an anonymous
+/// record.
 pub(super) fn output(context: &EvalContext<'_>, ty: TypeId, record: &Record, out: &mut Vec<u8>) {
     let known = if ty.is_user_defined() { context.host.user_type(ty) } else { None };
     let attributes = known.as_ref().and_then(|known| known.attributes()).unwrap_or_default();
@@ -30,7 +31,7 @@ pub(super) fn output(context: &EvalContext<'_>, ty: TypeId, record: &Record, out
     out.push(b')');
 }
 
-/// Appends a field's text, in quotes where record input would read it otherwise.
+/// Appends a field's text, quoted if record input would otherwise misread it.
 fn quoted(text: &[u8], out: &mut Vec<u8>) {
     let special = |byte: &u8| matches!(byte, b'"' | b'\\' | b'(' | b')' | b',') || is_space(*byte);
     if !text.is_empty() && !text.iter().any(special) {
@@ -46,7 +47,7 @@ fn quoted(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// `record_in`: the text of a composite type's value.
+/// Parses a value of a composite type, like `record_in`.
 pub(super) fn input(context: &EvalContext<'_>, ty: TypeId, text: &str) -> Result<Datum, SqlError> {
     let known = lookup(context, ty)?;
     let attributes = known.attributes().unwrap_or_default();
@@ -74,7 +75,7 @@ pub(super) fn input(context: &EvalContext<'_>, ty: TypeId, text: &str) -> Result
     Ok(Datum::record(types_of(attributes), fields))
 }
 
-/// A value for an attribute from its text; `None` is NULL.
+/// Converts text to an attribute's type and checks its domain. `None` is NULL.
 pub(crate) fn attribute_input(
     context: &EvalContext<'_>,
     attribute: &Attribute,
@@ -87,7 +88,7 @@ pub(crate) fn attribute_input(
     check_attribute_domain(context, attribute, value)
 }
 
-/// The value, if the attribute's domain allows it.
+/// Checks a value against the attribute's domain, if it has one.
 pub(crate) fn check_attribute_domain(
     context: &EvalContext<'_>,
     attribute: &Attribute,
@@ -99,8 +100,8 @@ pub(crate) fn check_attribute_domain(
     }
 }
 
-/// The text of one field up to its comma or parenthesis, and what follows; `None` where the text ends inside. An empty field
-/// without quotes is NULL.
+/// Parses one field up to the next comma or closing parenthesis, and returns it with the remaining text. An empty
+/// unquoted field is NULL. Returns `None` if the text ends first.
 fn field(text: &str) -> Option<(Option<String>, &str)> {
     if text.starts_with([',', ')']) {
         return Some((None, text));
@@ -111,7 +112,7 @@ fn field(text: &str) -> Option<(Option<String>, &str)> {
     while let Some((at, c)) = chars.next() {
         match c {
             '\\' => field.push(chars.next()?.1),
-            // A doubled quote inside quotes is one.
+            // Inside quotes, a doubled quote is a literal quote.
             '"' if in_quotes && chars.next_if(|(_, next)| *next == '"').is_some() => field.push('"'),
             '"' => in_quotes = !in_quotes,
             ',' | ')' if !in_quotes => return Some((Some(field), &text[at..])),

@@ -4,7 +4,7 @@ use crate::error::{SqlError, SqlState};
 
 use super::{insufficient, invalid_syntax};
 
-/// The numbers of a snapshot: two bounds, and what was under way between them.
+/// Parses a snapshot into xmin, xmax and the in-progress transaction IDs. Returns `None` if it is invalid.
 pub(crate) fn numbers(text: &str) -> Option<Vec<u64>> {
     let mut parts = text.splitn(3, ':');
     let (low, high) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
@@ -36,7 +36,7 @@ pub(super) fn parse(text: &str) -> Result<String, SqlError> {
     numbers(text).map(|numbers| show(&numbers)).ok_or_else(|| invalid_syntax("pg_snapshot", text))
 }
 
-/// Count of those under way i32 | the numbers, i64 each
+/// Appends the binary form: the number of in-progress transactions as `i32`, then xmin, xmax and their IDs as `i64`.
 pub(super) fn send(text: &str, out: &mut Vec<u8>) {
     let numbers = numbers(text).unwrap_or_else(|| vec![1, 1]);
     out.extend_from_slice(&(numbers.len() as i32 - 2).to_be_bytes());

@@ -13,8 +13,8 @@ use crate::ty::{Type, TypeId};
 use crate::user::{self, UserKind};
 use crate::{packed, range};
 
-/// Reads a value's text. Of the modifier only an interval's fields count here (`INTERVAL '1' HOUR`); lengths are enforced
-/// by `casts::coerce_length`. 22P02, 22003, 22007, 22008 and others as PostgreSQL's input functions answer.
+/// Parses a value from text, with the same errors as PostgreSQL's input functions. The modifier is used only for an
+/// interval's fields (`INTERVAL '1' HOUR`); `casts::coerce_length` enforces lengths.
 pub fn input(context: &EvalContext<'_>, ty: impl Into<Type>, text: &str) -> Result<Datum, SqlError> {
     let ty: Type = ty.into();
     let settings = context.settings;
@@ -90,7 +90,7 @@ fn container(context: &EvalContext<'_>, ty: Type, text: &str) -> Result<Datum, S
     Ok(Datum::Array(Arc::new(array)))
 }
 
-/// 22021 for a zero byte, which no PostgreSQL string holds.
+/// Fails with 22021 for a zero byte, which PostgreSQL strings cannot contain.
 fn checked(text: &str) -> Result<&str, SqlError> {
     match text.contains('\0') {
         true => {
@@ -101,7 +101,7 @@ fn checked(text: &str) -> Result<&str, SqlError> {
     }
 }
 
-/// A `reg*` value: `-` for none, a number, or a name that the catalog knows.
+/// Parses a `reg*` value: `-` for OID 0, a number, or a name to look up in the catalog.
 fn oid_alias(context: &EvalContext<'_>, ty: TypeId, text: &str) -> Result<u32, SqlError> {
     if text == "-" {
         return Ok(0);
@@ -112,8 +112,8 @@ fn oid_alias(context: &EvalContext<'_>, ty: TypeId, text: &str) -> Result<u32, S
     context.host.reg_in(ty, text)
 }
 
-/// Appends a value's text; nothing for NULL. A value of another type than `ty` (a bug) is shown by its own kind. Fixed-width
-/// values allocate nothing besides `out`.
+/// Appends a value's text, or nothing for NULL. If the datum does not match `ty` (a bug), it is printed according to
+/// its variant. Fixed-width values need no temporary allocation.
 pub fn output(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Vec<u8>) {
     let settings = context.settings;
     match datum {
@@ -152,7 +152,7 @@ pub fn output(context: &EvalContext<'_>, ty: TypeId, datum: &Datum, out: &mut Ve
     }
 }
 
-/// [`output`] as a string.
+/// Returns the result of [`output`] as a string.
 pub fn output_string(context: &EvalContext<'_>, ty: TypeId, datum: &Datum) -> String {
     let mut out = Vec::new();
     output(context, ty, datum, &mut out);
@@ -170,7 +170,7 @@ fn oid(context: &EvalContext<'_>, ty: TypeId, value: u32, out: &mut Vec<u8>) {
     }
 }
 
-/// The type of a record's field, as far as its value tells.
+/// Returns the most specific type that can be inferred from the datum alone.
 pub(crate) fn type_of(datum: &Datum) -> TypeId {
     match datum {
         Datum::Null | Datum::Text(_) => TypeId::TEXT,

@@ -1,15 +1,15 @@
-//! Bytes to text.
+//! UTF-8 validation.
 
 use crate::error::{SqlError, SqlState};
 
-/// 22021 for bytes that are not UTF-8 or hold a zero, which no PostgreSQL string does.
+/// Validates UTF-8. Fails with 22021 for invalid sequences and for zero bytes, which PostgreSQL strings cannot contain.
 pub fn utf8(bytes: &[u8]) -> Result<&str, SqlError> {
     match std::str::from_utf8(bytes) {
         Ok(text) if !bytes.contains(&0) => Ok(text),
         Ok(_) => Err(invalid(&[0])),
         Err(error) => {
             let start = error.valid_up_to();
-            // As many bytes as the first one announces.
+            // Report as many bytes as the lead byte calls for.
             let announced = match bytes[start] {
                 0xC0..0xE0 => 2,
                 0xE0..0xF0 => 3,

@@ -3,7 +3,7 @@
 use super::invalid_syntax;
 use crate::error::SqlError;
 
-/// 32 hex digits, with hyphens after any group of four and braces around.
+/// Parses 32 hex digits, with an optional hyphen after any group of four and optional enclosing braces.
 pub fn parse(text: &str) -> Result<[u8; 16], SqlError> {
     decode(text).ok_or_else(|| invalid_syntax("uuid", text))
 }

@@ -1,16 +1,17 @@
-//! `xml`: text that is well-formed, as a document or as a piece of one. Nothing here knows what is in it.
+//! `xml` input: checks that text is a well-formed document or content fragment, without building a tree.
 
 use std::borrow::Cow;
 
 use crate::error::{SqlError, SqlState};
 
-/// Elements within elements.
+/// Maximum nesting depth of elements.
 const DEPTH_MAX: usize = 256;
 
-/// What is wrong, or `None`.
+/// A result whose error is the DETAIL text.
 type Checked<T> = Result<T, String>;
 
-/// The text as it is kept: without a declaration that says nothing. 2200N for what is not well-formed.
+/// Validates XML and returns the text to store, omitting a declaration that has only default values. Fails with 2200N
+/// if it is not well-formed.
 pub(crate) fn checked(text: &str) -> Result<Cow<'_, str>, SqlError> {
     let refuse = |detail: String| SqlError::new(SqlState::of(b"2200N"), "invalid XML content").detail(detail);
     let (kept, body) = declaration(text).map_err(refuse)?;
@@ -25,7 +26,7 @@ pub(crate) fn checked(text: &str) -> Result<Cow<'_, str>, SqlError> {
     })
 }
 
-/// Is this one element, with nothing but comments and blanks around it?
+/// Returns whether the text is a document: one root element, with no character data outside it.
 pub(crate) fn is_document(text: &str) -> bool {
     let Ok((_, body)) = declaration(text) else { return false };
     let mut rest = body.trim_start();
@@ -50,7 +51,7 @@ pub(crate) fn is_document(text: &str) -> bool {
     elements == 1
 }
 
-/// The declaration to keep (one that names another version, or `standalone`), and what follows it.
+/// Splits off the XML declaration. It is returned only if it has `standalone` or a version other than 1.0.
 fn declaration(text: &str) -> Checked<(Option<String>, &str)> {
     let Some(rest) = text.strip_prefix("<?xml").filter(|rest| rest.starts_with(|c: char| c.is_ascii_whitespace()))
     else {
@@ -76,13 +77,13 @@ fn declaration(text: &str) -> Checked<(Option<String>, &str)> {
 
 struct Reader<'a> {
     rest: &'a str,
-    /// Elements begun and not ended.
+    /// The names of the unclosed elements.
     open: Vec<&'a str>,
-    /// May there be a document type?
+    /// Whether a DOCTYPE is allowed.
     typed: bool,
 }
 
-/// Text that begins with a document type, but for comments and instructions, is a document.
+/// Returns whether a DOCTYPE follows the leading comments and processing instructions. Such text must be a document.
 fn has_document_type(text: &str) -> bool {
     let mut reader = Reader { rest: text.trim_start(), open: Vec::new(), typed: false };
     while let Some(Ok(_)) = reader.enclosed("<!--", "-->").or_else(|| reader.enclosed("<?", "?>")) {
@@ -106,7 +107,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Up to the end of a part that begins with `start`, if it does.
+    /// If the text begins with `start`, consumes it through `end` and returns the part in between.
     fn enclosed(&mut self, start: &str, end: &str) -> Option<Checked<&'a str>> {
         let inside = self.rest.strip_prefix(start)?;
         Some(match inside.split_once(end) {
@@ -157,7 +158,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Skipped up to its end; a subset in brackets may hold other declarations.
+    /// Skips a DOCTYPE, including any declarations in its internal subset.
     fn document_type(&mut self) -> Checked<()> {
         let (mut depth, mut quote) = (0usize, None);
         for (at, c) in self.rest.char_indices() {
@@ -238,7 +239,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// `&amp;`, `&#65;`, `&#x41;`
+/// Validates entity and character references such as `&amp;`, `&#65;` and `&#x41;`.
 fn references(text: &str) -> Checked<()> {
     for after in text.split('&').skip(1) {
         let (name, _) = after.split_once(';').ok_or("EntityRef: expecting ';'")?;

@@ -1,5 +1,6 @@
-//! Arrays in keys: each element behind a byte 1 and a byte that says whether it is NULL (which is greater than any value), then 0; the number
-//! of dimensions, and of each its length and lower bound. That is the order of [`crate::compare::compare`].
+//! Index keys for arrays. Each element is encoded as byte 1, a NULL flag (NULL sorts last) and its value. Byte 0 ends
+//! the elements and is followed by the number of dimensions and each dimension's length and lower bound. The byte order
+//! matches [`crate::compare::compare`].
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 
@@ -8,7 +9,7 @@ use crate::datum::{Array, Datum};
 use crate::error::SqlError;
 use crate::ty::TypeId;
 
-/// Most dimensions of an array.
+/// Maximum number of array dimensions.
 const DIMENSIONS_MAX: i32 = 6;
 
 pub(super) fn encode(array: &Array, order: KeyOrder, out: &mut KeyWriter<'_>) -> Result<(), SqlError> {

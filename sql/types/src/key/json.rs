@@ -1,5 +1,5 @@
-//! `jsonb` in keys: the bytes that order it ([`crate::io::json::sort_key`]) as one string, and the canonical text out of them.
-//! Numbers come back without the zeros at their ends.
+//! Index keys for `jsonb`. The key is [`crate::io::json::sort_key`] encoded as one byte string. Decoding yields
+//! canonical text, except that numbers lose trailing fractional zeros.
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 
@@ -10,7 +10,7 @@ use crate::io::json::{print_string, sort_key};
 use crate::numeric::Numeric;
 use crate::ty::TypeId;
 
-/// Levels of nesting; no `jsonb` has more.
+/// Maximum nesting depth, which no `jsonb` value exceeds.
 const DEPTH_MAX: usize = 200;
 
 pub(super) fn encode(text: &str, order: KeyOrder, out: &mut KeyWriter<'_>) -> Result<(), SqlError> {
@@ -46,7 +46,7 @@ fn value(from: &mut KeyReader<'_>, depth: usize, out: &mut Vec<u8>) -> Result<()
             _ => return Err(invalid_key()),
         },
         4 => out.extend_from_slice(if take(from, 1)?[0] == 0 { b"false" } else { b"true" }),
-        // The empty array has a place of its own at the top.
+        // Rank 0 is the top-level empty array.
         kind @ (0 | 5) => {
             out.push(b'[');
             for number in 0..length(from)? {

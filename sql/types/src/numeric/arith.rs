@@ -7,12 +7,12 @@ use super::wide::{Wide, digits, pow10};
 use super::{Numeric, division_by_zero};
 use crate::error::SqlError;
 
-/// Digits that a quotient has at least.
+/// Minimum number of significant digits in a quotient.
 pub(super) const SIGNIFICANT_DIGITS_MIN: i32 = 16;
-/// Fraction digits that a computed result has at most.
+/// Maximum scale of a computed result.
 pub(super) const RESULT_SCALE_MAX: i32 = 1000;
 
-/// How to give up digits.
+/// A rounding mode.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Rounding {
     HalfAwayFromZero,
@@ -22,7 +22,7 @@ pub(super) enum Rounding {
 }
 
 impl Numeric {
-    /// `a + b`, at the larger scale. 22003 where the sum is too long.
+    /// Computes `a + b` at the larger scale. Fails with 22003 on overflow.
     pub fn checked_add(self, other: Self) -> Result<Self, SqlError> {
         use Numeric::{Finite, Infinity, NaN, NegInfinity};
         match (&self, &other) {
@@ -36,12 +36,12 @@ impl Numeric {
         }
     }
 
-    /// `a - b`, at the larger scale. 22003 where the difference is too long.
+    /// Computes `a - b` at the larger scale. Fails with 22003 on overflow.
     pub fn checked_sub(self, other: Self) -> Result<Self, SqlError> {
         self.checked_add(other.negate())
     }
 
-    /// `a * b`, exact, at the sum of the scales. 22003 where the product is too long.
+    /// Computes `a * b` exactly, at the sum of the scales. Fails with 22003 on overflow.
     pub fn checked_mul(self, other: Self) -> Result<Self, SqlError> {
         use Numeric::{Finite, NaN};
         if let (Finite { coefficient: a, scale: sa }, Finite { coefficient: b, scale: sb }) = (&self, &other) {
@@ -61,7 +61,8 @@ impl Numeric {
         }
     }
 
-    /// `a / b`, rounded to at least 16 significant digits (PostgreSQL's `select_div_scale`). 22012 for a zero divisor.
+    /// Computes `a / b` to at least 16 significant digits (PostgreSQL's `select_div_scale`). Fails with 22012 for a
+    /// zero divisor.
     pub fn checked_div(self, other: Self) -> Result<Self, SqlError> {
         if self.is_nan() || other.is_nan() {
             return Ok(Self::NaN);
@@ -77,7 +78,7 @@ impl Numeric {
         }
     }
 
-    /// `a / b` of finite numbers at `scale`, rounded half away from zero.
+    /// Divides finite numbers at `scale`, rounding half away from zero.
     pub(super) fn div_to_scale(&self, other: &Self, scale: u16) -> Result<Self, SqlError> {
         if let (Self::Finite { coefficient: a, scale: sa }, Self::Finite { coefficient: b, scale: sb }) = (self, other)
         {
@@ -90,7 +91,7 @@ impl Numeric {
         self.big_div(other, scale, false)
     }
 
-    /// `div(a, b)`: the quotient cut to a whole number. 22012 for a zero divisor.
+    /// Implements `div(a, b)`: the quotient truncated to an integer. Fails with 22012 for a zero divisor.
     pub fn div_trunc(self, other: Self) -> Result<Self, SqlError> {
         match (self.scale(), other.scale()) {
             (Some(_), Some(_)) if !other.is_zero() => self.big_div(&other, 0, true),
@@ -98,7 +99,7 @@ impl Numeric {
         }
     }
 
-    /// `a % b`, with the sign of `a`, at the larger scale. 22012 for a zero divisor.
+    /// Computes `a % b` with the sign of `a`, at the larger scale. Fails with 22012 for a zero divisor.
     pub fn checked_rem(self, other: Self) -> Result<Self, SqlError> {
         use Numeric::{Finite, NaN};
         if self.is_nan() || other.is_nan() {
@@ -137,12 +138,13 @@ impl Numeric {
         if self.is_negative() { self.negate() } else { self }
     }
 
-    /// `round(a, scale)`: half away from zero; pads with zeros when the scale grows. A negative scale rounds before the point.
+    /// Rounds half away from zero, or pads with zeros if the scale increases. A negative scale rounds to the left of
+    /// the point.
     pub fn round(self, scale: i32) -> Result<Self, SqlError> {
         self.rescale(scale, Rounding::HalfAwayFromZero)
     }
 
-    /// `trunc(a, scale)`: toward zero.
+    /// Truncates toward zero at `scale`.
     pub fn trunc(self, scale: i32) -> Result<Self, SqlError> {
         self.rescale(scale, Rounding::TowardZero)
     }
@@ -158,7 +160,7 @@ impl Numeric {
     }
 
     fn rescale(self, scale: i32, rounding: Rounding) -> Result<Self, SqlError> {
-        // Beyond its limits the result is 0, or the number itself.
+        // Scales outside this range give zero or the unchanged value.
         let scale = scale.clamp(-131_073, Self::SCALE_MAX.into());
         let Self::Finite { coefficient, scale: old } = self else { return self.big_rescale(scale, rounding) };
         let drop = i32::from(old) - scale;
@@ -174,7 +176,7 @@ impl Numeric {
         }
     }
 
-    /// The same value with more fraction digits.
+    /// Returns the same value at a larger scale.
     pub(super) fn padded(self, scale: u16) -> Result<Self, SqlError> {
         let Self::Finite { coefficient, scale: old } = self else {
             return self.big_rescale(scale.max(self.scale().unwrap_or(0)).into(), Rounding::TowardZero);
@@ -186,7 +188,7 @@ impl Numeric {
         }
     }
 
-    /// `trim_scale(a)`: without trailing zeros after the point.
+    /// Removes trailing zeros after the point.
     #[must_use]
     pub fn trim_scale(self) -> Self {
         let (mut coefficient, mut scale) = match self {
@@ -204,12 +206,13 @@ impl Numeric {
         Self::Finite { coefficient, scale }
     }
 
-    /// `min_scale(a)`; `None` for NaN and the infinities.
+    /// Returns the smallest scale that represents the value exactly, or `None` for NaN and infinities.
     pub fn min_scale(self) -> Option<u16> {
         self.trim_scale().scale()
     }
 
-    /// Decimal exponent of the leading digit: 0 for 1 to 9, -1 for 0.1; `None` for zero and what is not finite.
+    /// Returns the decimal exponent of the leading digit, such as 0 for 1 to 9 and -1 for 0.1. Returns `None` for zero,
+    /// NaN and infinities.
     pub(super) fn exponent(&self) -> Option<i32> {
         let (digits, scale) = match self {
             Self::Finite { coefficient: 0, .. } => return None,
@@ -220,7 +223,8 @@ impl Numeric {
         Some(digits - 1 - i32::from(*scale))
     }
 
-    /// Weight (power of 10000) and value of the leading base-10000 digit, as PostgreSQL stores the number; (0, 0) for 0.
+    /// Returns the weight (power of 10000) and value of the leading base-10000 digit in PostgreSQL's representation, or
+    /// (0, 0) for zero.
     pub(super) fn leading_digit(&self) -> (i32, u32) {
         let Some(exponent) = self.exponent() else { return (0, 0) };
         let wanted = exponent.rem_euclid(4) as u32 + 1;
@@ -243,7 +247,7 @@ impl Numeric {
     }
 }
 
-/// Sum at the larger scale; `None` beyond 38 digits.
+/// Adds at the larger scale. Returns `None` if the sum exceeds 38 digits.
 fn add_finite(a: i128, sa: u16, b: i128, sb: u16) -> Option<Numeric> {
     let scale = sa.max(sb);
     let (a_magnitude, b_magnitude) = (widened(a, scale - sa)?, widened(b, scale - sb)?);
@@ -256,7 +260,7 @@ fn add_finite(a: i128, sa: u16, b: i128, sb: u16) -> Option<Numeric> {
     Numeric::from_parts(negative, magnitude, scale).ok()
 }
 
-/// |coefficient| with `by` more zeros.
+/// Returns |coefficient| * 10^`by`, or `None` on overflow.
 fn widened(coefficient: i128, by: u16) -> Option<u128> {
     match (coefficient.unsigned_abs(), by) {
         (0, _) => Some(0),
@@ -274,12 +278,12 @@ pub(super) fn division_scale(a: &Numeric, b: &Numeric) -> u16 {
     result_scale(SIGNIFICANT_DIGITS_MIN - quotient_weight * 4, scales)
 }
 
-/// A computed scale, at least that of the inputs, within PostgreSQL's bounds.
+/// Returns the wanted scale, raised to the inputs' scale and clamped to PostgreSQL's limits.
 pub(super) fn result_scale(wanted: i32, of_inputs: i32) -> u16 {
     wanted.max(of_inputs).clamp(0, RESULT_SCALE_MAX) as u16
 }
 
-/// round(a * 10^shift / b), half up; `None` beyond 128 bits.
+/// Returns a * 10^shift / b, rounded half up, or `None` if it exceeds 128 bits.
 fn divide_shifted(a: u128, b: u128, shift: i32) -> Option<u128> {
     if a == 0 {
         return Some(0);
@@ -290,7 +294,7 @@ fn divide_shifted(a: u128, b: u128, shift: i32) -> Option<u128> {
             (quotient, remainder, b)
         }
         39..=76 => {
-            // In two steps: the first must leave room, or the quotient exceeds 38 digits anyway.
+            // Scale in two steps. If the first overflows, the quotient exceeds 38 digits anyway.
             let first = Wide::product(a, pow10(38)).div_rem(b)?;
             let factor = pow10(shift as u32 - 38);
             let high = first.0.checked_mul(factor)?;
@@ -307,7 +311,7 @@ fn divide_shifted(a: u128, b: u128, shift: i32) -> Option<u128> {
     quotient.checked_add(u128::from(remainder >= divisor - remainder))
 }
 
-/// |a| mod |b| at the larger scale. The caller has checked that `b` is not 0.
+/// Returns |a| mod |b| at the larger scale. `b` must not be 0.
 fn remainder(a: u128, sa: u16, b: u128, sb: u16) -> u128 {
     if sa >= sb {
         match widened(b as i128, sa - sb) {

@@ -1,5 +1,5 @@
-//! Numbers of more than 38 digits. Everything here is exact and a little slow: the other files come here only where an `i128` is
-//! too small.
+//! Arithmetic on numbers with more than 38 digits. It is exact but slower, so the other modules use it only when an
+//! `i128` is too small.
 
 use std::cmp::Ordering;
 
@@ -10,7 +10,7 @@ use super::arith::Rounding;
 use super::{Numeric, overflow};
 use crate::error::SqlError;
 
-/// Digits before the point that a numeric has at most, in PostgreSQL too.
+/// Maximum number of digits before the point, as in PostgreSQL.
 const WHOLE_DIGITS_MAX: u64 = 131_072;
 
 /// `coefficient / 10^scale`, where the coefficient has more than 38 digits.
@@ -25,7 +25,7 @@ pub(super) fn big_pow10(n: u32) -> BigInt {
     BigInt::from(10).pow(n)
 }
 
-/// Decimal digits; 0 for 0.
+/// Returns the number of decimal digits, which is 0 for zero.
 pub(super) fn big_digits(magnitude: &BigUint) -> u64 {
     if magnitude.bits() == 0 {
         return 0;
@@ -35,7 +35,7 @@ pub(super) fn big_digits(magnitude: &BigUint) -> u64 {
     least + 1 + u64::from(*magnitude >= BigUint::from(10u32).pow(least as u32 + 1))
 }
 
-/// The quotient, and whether the rest is at least half of the divisor and not 0.
+/// Returns the truncated quotient, whether the remainder is at least half the divisor, and whether it is nonzero.
 fn divide(a: &BigInt, b: &BigInt) -> (BigInt, bool, bool) {
     let (quotient, rest) = (a / b, a % b);
     let half = rest.magnitude() * 2u32 >= *b.magnitude();
@@ -54,8 +54,8 @@ pub(super) fn divide_rounded(a: &BigInt, b: &BigInt) -> BigInt {
 }
 
 impl Numeric {
-    /// `coefficient / 10^scale` of any length; fraction digits beyond PostgreSQL's 16383 are rounded away. 22003 beyond 131072 digits
-    /// before the point.
+    /// Creates `coefficient / 10^scale`, rounding to at most 16383 fractional digits. Fails with 22003 for more than
+    /// 131072 digits before the point.
     pub(super) fn from_big(coefficient: BigInt, scale: u32) -> Result<Self, SqlError> {
         let excess = scale.saturating_sub(u32::from(Self::SCALE_MAX));
         let (coefficient, scale) = match excess {
@@ -73,7 +73,7 @@ impl Numeric {
         Ok(Self::Big(BigDecimal { coefficient, scale }.into()))
     }
 
-    /// Coefficient and scale of a number, whatever its length; `None` for NaN and the infinities.
+    /// Returns the coefficient and scale, or `None` for NaN and infinities.
     pub fn to_big(&self) -> Option<(BigInt, u16)> {
         match self {
             Self::Finite { coefficient, scale } => Some((BigInt::from(*coefficient), *scale)),
@@ -82,14 +82,14 @@ impl Numeric {
         }
     }
 
-    /// As index keys write long numbers; `None` for zero, NaN and the infinities.
+    /// Converts to the long form used in index keys. Returns `None` for zero, NaN and infinities.
     pub(crate) fn to_long(&self) -> Option<LongDecimal> {
         let ((coefficient, _), exponent) = (self.to_big()?, self.exponent()?);
         let digits = coefficient.magnitude().to_radix_be(10);
         Some(LongDecimal { negative: self.is_negative(), exponent: exponent + 1, digits })
     }
 
-    /// The number of a key, at the least scale; `None` for what no numeric holds.
+    /// Converts from an index key's long form, at the minimum scale. Returns `None` if it is out of range.
     pub(crate) fn from_long(long: &LongDecimal) -> Option<Self> {
         let sign = if long.negative { Sign::Minus } else { Sign::Plus };
         let coefficient = BigInt::from_radix_be(sign, &long.digits, 10)?;
@@ -101,7 +101,7 @@ impl Numeric {
         }
     }
 
-    /// Both coefficients at the larger scale.
+    /// Returns both coefficients at the larger scale, and that scale.
     fn aligned(&self, other: &Self) -> Option<(BigInt, BigInt, u16)> {
         let ((a, sa), (b, sb)) = (self.to_big()?, other.to_big()?);
         let scale = sa.max(sb);
@@ -119,20 +119,21 @@ impl Numeric {
         Self::from_big(a * b, u32::from(sa) + u32::from(sb))
     }
 
-    /// The quotient at `scale`, rounded half away from zero or cut. The caller has checked that `other` is not 0.
+    /// Divides at `scale`, truncating if `cut` is set and otherwise rounding half away from zero. `other` must not be
+    /// 0.
     pub(super) fn big_div(&self, other: &Self, scale: u16, cut: bool) -> Result<Self, SqlError> {
         let Some((a, b, _)) = self.aligned(other) else { return Ok(Self::NaN) };
         let a = a * big_pow10(scale.into());
         Self::from_big(if cut { a / b } else { divide_rounded(&a, &b) }, scale.into())
     }
 
-    /// The rest of a division, with the sign of `self`. The caller has checked that `other` is not 0.
+    /// Returns the remainder, with the sign of `self`. `other` must not be 0.
     pub(super) fn big_rem(&self, other: &Self) -> Result<Self, SqlError> {
         let Some((a, b, scale)) = self.aligned(other) else { return Ok(Self::NaN) };
         Self::from_big(a % b, scale.into())
     }
 
-    /// The value with `scale` fraction digits; below 0 digits before the point become zeros.
+    /// Rounds to `scale` fractional digits. A negative scale zeroes digits before the point.
     pub(super) fn big_rescale(&self, scale: i32, rounding: Rounding) -> Result<Self, SqlError> {
         let Some((coefficient, old)) = self.to_big() else { return Ok(self.clone()) };
         let drop = i32::from(old) - scale;
@@ -165,12 +166,12 @@ impl Numeric {
 }
 
 impl BigDecimal {
-    /// Without trailing zeros after the point.
+    /// Removes trailing zeros after the point.
     pub(super) fn trimmed(&self) -> Numeric {
         let (mut coefficient, mut scale) = (self.coefficient.clone(), self.scale);
         let mut step = 1u16 << 13;
         while step > 0 {
-            // Most numbers end in no zero: then every step costs a look at the low bits only.
+            // A multiple of 10^step is also a multiple of 2^step, so this cheap test avoids most divisions.
             let even = coefficient.trailing_zeros().is_some_and(|zeros| zeros >= u64::from(step));
             if scale >= step && even {
                 let unit = big_pow10(step.into());

@@ -62,7 +62,7 @@ impl Numeric {
         put(out, &groups[at..end]);
     }
 
-    /// Reads the wire format; 08P01 where bytes are missing, 22P03 for anything malformed.
+    /// Decodes the wire format. Fails with 08P01 if it is truncated and 22P03 if it is malformed.
     pub fn receive(bytes: &[u8]) -> Result<Self, SqlError> {
         let mut fields = bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
         let mut next = || fields.next().ok_or_else(insufficient);
@@ -86,7 +86,7 @@ impl Numeric {
     }
 }
 
-/// The digits up to the display scale: what lies beyond is cut, as PostgreSQL's `trunc_var` does.
+/// Builds a number from base-10000 digits, truncating to the display scale like PostgreSQL's `trunc_var`.
 fn assemble(negative: bool, groups: impl Iterator<Item = u16>, weight: i32, dscale: u16) -> Result<Numeric, SqlError> {
     let mut digits = String::new();
     for group in groups {
@@ -106,7 +106,7 @@ fn assemble(negative: bool, groups: impl Iterator<Item = u16>, weight: i32, dsca
     text::from_digits(negative, digits.as_bytes(), dscale)
 }
 
-/// As [`Numeric::send`], by way of the decimal digits.
+/// Implements [`Numeric::send`] for a big number, through its decimal digits.
 fn send_big(number: &BigDecimal, out: &mut Vec<u8>) {
     let mut digits = number.coefficient.magnitude().to_str_radix(10);
     let fraction_groups = usize::from(number.scale).div_ceil(4);

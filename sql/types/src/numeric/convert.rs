@@ -1,4 +1,4 @@
-//! To and from integers and floats. Rounding to integers is half away from zero.
+//! Conversions to and from integers and floats. Conversion to an integer rounds half away from zero.
 
 use super::wide::pow10;
 use super::{Numeric, overflow};
@@ -25,19 +25,19 @@ impl From<i16> for Numeric {
 impl TryFrom<i128> for Numeric {
     type Error = SqlError;
 
-    /// Always fits; the error is that of [`Numeric::new`].
+    /// Never fails in practice, because every `i128` fits in a `numeric`.
     fn try_from(n: i128) -> Result<Self, SqlError> {
         Self::new(n, 0)
     }
 }
 
 impl Numeric {
-    /// As PostgreSQL's cast from double precision: 15 significant digits.
+    /// Converts with 15 significant digits, like PostgreSQL's cast from `double precision`.
     pub fn from_f64(value: f64) -> Result<Self, SqlError> {
         Self::from_float(value, 15)
     }
 
-    /// As PostgreSQL's cast from real: 6 significant digits.
+    /// Converts with 6 significant digits, like PostgreSQL's cast from `real`.
     pub fn from_f32(value: f32) -> Result<Self, SqlError> {
         Self::from_float(f64::from(value), 6)
     }
@@ -59,7 +59,7 @@ impl Numeric {
         Self::parse(&format!("{mantissa}e{exponent}"))
     }
 
-    /// Rounded to a whole number; `None` for NaN, the infinities and beyond 128 bits.
+    /// Rounds to an integer. Returns `None` for NaN, infinities and values with more than 38 digits.
     fn to_i128(&self) -> Option<i128> {
         match self.clone().round(0).ok()? {
             Self::Finite { coefficient, .. } => Some(coefficient),
@@ -67,17 +67,17 @@ impl Numeric {
         }
     }
 
-    /// Rounded; 22003 `bigint out of range`, 0A000 for NaN and infinities.
+    /// Rounds to a `bigint`. Fails with 22003 if out of range, and with 0A000 for NaN and infinities.
     pub fn to_i64(self) -> Result<i64, SqlError> {
         self.to_integer("bigint")
     }
 
-    /// Rounded; 22003 `integer out of range`.
+    /// Rounds to an `integer`. Fails with 22003 if out of range.
     pub fn to_i32(self) -> Result<i32, SqlError> {
         self.to_integer("integer")
     }
 
-    /// Rounded; 22003 `smallint out of range`.
+    /// Rounds to a `smallint`. Fails with 22003 if out of range.
     pub fn to_i16(self) -> Result<i16, SqlError> {
         self.to_integer("smallint")
     }
@@ -96,7 +96,7 @@ impl Numeric {
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot convert {what} to {name}")))
     }
 
-    /// The exact whole value, when this is a whole number that fits.
+    /// Returns the value if it is an integer that fits in an `i64`.
     pub(super) fn into_whole_i64(self) -> Option<i64> {
         match self.trim_scale() {
             Self::Finite { coefficient, scale: 0 } => i64::try_from(coefficient).ok(),
@@ -104,7 +104,7 @@ impl Numeric {
         }
     }
 
-    /// The nearest double; an infinity for what is too large, 0 for what is too small.
+    /// Returns the nearest `f64`. Overflow gives an infinity and underflow gives zero.
     pub fn to_f64(&self) -> f64 {
         match self {
             Self::NaN => f64::NAN,
@@ -115,7 +115,7 @@ impl Numeric {
         }
     }
 
-    /// The nearest double, as a cast has it: 22003 when it is out of range.
+    /// Casts to `double precision`. Fails with 22003 on overflow or underflow.
     pub fn to_double(&self) -> Result<f64, SqlError> {
         let value = self.to_f64();
         match value.is_infinite() && !self.is_infinite() || value == 0.0 && !self.is_zero() {
@@ -127,7 +127,7 @@ impl Numeric {
         }
     }
 
-    /// The nearest real; 22003 when it is out of range.
+    /// Casts to `real`. Fails with 22003 on overflow or underflow.
     pub fn to_f32(&self) -> Result<f32, SqlError> {
         let value = match self {
             Self::Finite { .. } | Self::Big(_) => self.to_string().parse::<f32>().map_err(|_| overflow())?,
@@ -143,7 +143,8 @@ impl Numeric {
     }
 }
 
-/// coefficient / 10^scale, correctly rounded: directly when both are exact doubles, else through decimal text.
+/// Returns coefficient / 10^scale, correctly rounded. Divides directly if both operands are exact as `f64`, and
+/// otherwise parses decimal text.
 fn nearest(coefficient: i128, scale: u16) -> f64 {
     const EXACT: u128 = 1 << 53;
     match coefficient.unsigned_abs() {

@@ -1,5 +1,5 @@
-//! Square root, logarithms, exponential and power. Result scales are PostgreSQL's; digits are computed with guard digits
-//! in big integers, so the last digit shown is right.
+//! Square root, logarithms, exponential and power for `numeric`. Result scales follow PostgreSQL. Intermediate values
+//! are big integers with guard digits, so that the last displayed digit is correct.
 
 use num_bigint::{BigInt, Sign};
 
@@ -8,7 +8,7 @@ use super::big::{big_digits, big_pow10, divide_rounded};
 use super::{Numeric, division_by_zero, overflow};
 use crate::error::{SqlError, SqlState};
 
-/// Digits computed beyond those shown.
+/// The number of guard digits.
 const GUARD: u32 = 12;
 
 /// log10(e)
@@ -16,7 +16,7 @@ const LOG10_E: f64 = std::f64::consts::LOG10_E;
 /// ln(10)
 const LN_10: f64 = std::f64::consts::LN_10;
 
-/// A big integer read as `value / 10^places`.
+/// A fixed-point number: `value / 10^places`.
 #[derive(Clone)]
 struct Fixed {
     value: BigInt,
@@ -24,7 +24,7 @@ struct Fixed {
 }
 
 impl Fixed {
-    /// A finite number at `places` digits (digits beyond are cut).
+    /// Converts a finite number to `places` fractional digits, truncating any others.
     fn of(coefficient: impl Into<BigInt>, scale: u16, places: u32) -> Self {
         let value = coefficient.into();
         let scale = u32::from(scale);
@@ -51,7 +51,7 @@ impl Fixed {
         Self { value: (&self.value * big_pow10(self.places)).sqrt(), places: self.places }
     }
 
-    /// Rounded to `scale`.
+    /// Rounds to a `numeric` with the given scale.
     fn finish(&self, scale: u16) -> Result<Numeric, SqlError> {
         let scale = u32::from(scale);
         let rounded = match self.places >= scale {
@@ -62,13 +62,13 @@ impl Fixed {
     }
 }
 
-/// The square root of coefficient / 10^scale, rounded once.
+/// Returns the square root of coefficient / 10^scale, rounded once to the scale `wanted`.
 fn root(coefficient: BigInt, scale: u16, wanted: u16) -> Result<Numeric, SqlError> {
     let places = u32::from(wanted.max(scale)) + 1;
     Fixed::of(coefficient, scale, places).sqrt().finish(wanted)
 }
 
-/// ln(x) for x > 0, by x = m^8 with m near 1 and ln m = 2 artanh((m - 1) / (m + 1)).
+/// Computes ln(x) for x > 0, using x = m^8 with m near 1 and ln m = 2 artanh((m - 1) / (m + 1)).
 fn ln_fixed(x: &Fixed) -> Fixed {
     let places = x.places;
     let one = Fixed::one(places);
@@ -88,13 +88,13 @@ fn ln_fixed(x: &Fixed) -> Fixed {
     Fixed { value: sum * 16, places }
 }
 
-/// ln(coefficient / 10^scale) at `places` digits.
+/// Computes the natural logarithm to `places` fractional digits.
 fn ln_number(number: &Numeric, places: u32) -> Fixed {
     let (Some((coefficient, scale)), Some(exponent)) = (number.to_big(), number.exponent()) else {
         return Fixed { value: BigInt::from(0), places };
     };
     let inner = places + GUARD;
-    // number = mantissa * 10^exponent with 1 <= mantissa < 10; near 1 from below, 0.9.. stays whole.
+    // Write the number as mantissa * 10^exponent with 1 <= mantissa < 10. Values from 0.9 to 1 are left unscaled.
     let near_one = exponent == -1 && number.leading_fraction() >= 9;
     let exponent = if near_one { 0 } else { exponent };
     let scale = i32::from(scale) + exponent;
@@ -111,7 +111,8 @@ fn ln_number(number: &Numeric, places: u32) -> Fixed {
     Fixed { value: sum / big_pow10(GUARD), places }
 }
 
-/// e^x, by halving x until the Taylor series is short, then squaring back. The result has about `whole` digits before its point.
+/// Computes e^x by halving x until the Taylor series converges quickly, then squaring the result. `whole` estimates the
+/// result's digits before the point.
 fn exp_fixed(x: &Fixed, places: u32, whole: u32) -> Fixed {
     const HALVINGS: u32 = 16;
     // Each squaring doubles the relative error.
@@ -138,7 +139,7 @@ fn exp_fixed(x: &Fixed, places: u32, whole: u32) -> Fixed {
 }
 
 impl Numeric {
-    /// The number with its point behind the first digit, as a double.
+    /// Returns the mantissa of the number's scientific notation, as an `f64`.
     fn mantissa(&self) -> f64 {
         let (Some((coefficient, _)), Some(_)) = (self.to_big(), self.exponent()) else { return 1.0 };
         let spare = big_digits(coefficient.magnitude()).saturating_sub(17) as u32;
@@ -146,7 +147,7 @@ impl Numeric {
         leading as f64 / 10f64.powi(leading.ilog10() as i32)
     }
 
-    /// First digit of the number.
+    /// Returns the first significant digit.
     fn leading_fraction(&self) -> u32 {
         let (_, mut digit) = self.leading_digit();
         while digit >= 10 {
@@ -155,7 +156,7 @@ impl Numeric {
         digit
     }
 
-    /// `sqrt(a)`; 2201F for a negative number.
+    /// Implements `sqrt(a)`. Fails with 2201F for a negative number.
     pub fn sqrt(self) -> Result<Self, SqlError> {
         if self.is_negative() {
             return Err(root_of_negative());
@@ -167,7 +168,7 @@ impl Numeric {
         root(coefficient, scale, wanted)
     }
 
-    /// The square root with as many digits behind the point as the number itself has, as standard deviations are shown.
+    /// Returns the square root at the input's scale, as standard deviations require.
     pub(crate) fn sqrt_of_same_scale(self) -> Result<Self, SqlError> {
         match self.to_big() {
             Some((coefficient, scale)) if !self.is_negative() => root(coefficient, scale, scale),
@@ -185,7 +186,7 @@ impl Numeric {
         exp_to_scale(&Fixed::of(coefficient, scale, u32::from(scale)), weight, wanted)
     }
 
-    /// Decimal exponent of ln(a), roughly: PostgreSQL's `estimate_ln_dweight`.
+    /// Estimates the decimal exponent of ln(a), like PostgreSQL's `estimate_ln_dweight`.
     fn ln_weight(&self) -> i32 {
         let tenth = |n: i128| Self::Finite { coefficient: n, scale: 1 };
         if *self >= tenth(9) && *self <= tenth(11) {
@@ -193,12 +194,12 @@ impl Numeric {
             return distance.exponent().unwrap_or(0);
         }
         let Some(exponent) = self.exponent() else { return 0 };
-        // Leading digits and power of ten, instead of the value itself, which may not fit a double.
+        // Use the mantissa and exponent, because the value itself may not fit in an `f64`.
         let ln = self.mantissa().ln() + f64::from(exponent) * LN_10;
         ln.abs().log10() as i32
     }
 
-    /// `ln(a)`; 2201E for zero and negative numbers.
+    /// Implements `ln(a)`. Fails with 2201E unless the argument is positive.
     pub fn ln(self) -> Result<Self, SqlError> {
         self.check_logarithm()?;
         let Some(scale) = self.scale() else { return Ok(self) };
@@ -211,7 +212,7 @@ impl Numeric {
         Self::integer(10).log(self)
     }
 
-    /// `log(base, a)`; 2201E for zero and negative numbers, 22012 for base 1.
+    /// Implements `log(base, a)`. Fails with 2201E unless both arguments are positive, and with 22012 for base 1.
     pub fn log(self, number: Self) -> Result<Self, SqlError> {
         if self.is_nan() || number.is_nan() {
             return Ok(Self::NaN);
@@ -245,7 +246,8 @@ impl Numeric {
         }
     }
 
-    /// `power(a, b)`; 2201F for 0 to a negative power and for a negative number to a power that is not whole.
+    /// Implements `power(a, b)`. Fails with 2201F for zero to a negative power, or a negative number to a non-integer
+    /// power.
     pub fn power(self, exponent: Self) -> Result<Self, SqlError> {
         if self.scale().is_none() || exponent.scale().is_none() {
             return power_of_special(self, exponent);
@@ -268,7 +270,7 @@ fn root_of_negative() -> SqlError {
     SqlError::new(SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION, message)
 }
 
-/// e^x, which has about `weight` digits before its point.
+/// Computes e^x at the scale `wanted`. `weight` estimates the result's digits before the point.
 fn exp_to_scale(x: &Fixed, weight: f64, wanted: u16) -> Result<Numeric, SqlError> {
     /// PostgreSQL's bound of x: e^6000 has 2606 digits.
     const WEIGHT_MAX: f64 = 6000.0 * LOG10_E;
@@ -281,7 +283,7 @@ fn exp_to_scale(x: &Fixed, weight: f64, wanted: u16) -> Result<Numeric, SqlError
     exp_fixed(x, u32::from(wanted), weight.max(0.0) as u32 + 2).finish(wanted)
 }
 
-/// a^b for a > 0 and any b: e^(b ln a).
+/// Computes a^b as e^(b ln a), for a > 0.
 fn power_real(base: Numeric, exponent: Numeric) -> Result<Numeric, SqlError> {
     let (Some(base_scale), Some((coefficient, scale))) = (base.scale(), exponent.to_big()) else {
         return Ok(Numeric::NaN);
@@ -290,7 +292,8 @@ fn power_real(base: Numeric, exponent: Numeric) -> Result<Numeric, SqlError> {
     let weight = (ln_estimate * exponent.to_f64() * LOG10_E).clamp(-5000.0, 5000.0);
     let scales = i32::from(base_scale.max(scale));
     let wanted = result_scale(SIGNIFICANT_DIGITS_MIN - weight as i32, scales);
-    // The product keeps as many digits after its point as the result has in all, so ln needs those of the exponent on top.
+    // The product needs as many fractional digits as the result has in total, so ln needs additional digits for the
+    // exponent's magnitude.
     let whole = weight.max(0.0) as u32;
     let places = u32::from(wanted) + whole + 40 + GUARD + exponent.exponent().unwrap_or(0).max(0) as u32;
     let ln = ln_number(&base, places);
@@ -298,9 +301,9 @@ fn power_real(base: Numeric, exponent: Numeric) -> Result<Numeric, SqlError> {
     exp_to_scale(&product, weight, wanted)
 }
 
-/// a^n by squaring, with as many digits as the result shows and some more.
+/// Computes a^n by repeated squaring, keeping the result's digits plus guard digits.
 fn power_whole(base: Numeric, exponent: i32) -> Result<Numeric, SqlError> {
-    /// log10 of what no numeric holds.
+    /// The base-10 logarithm of the smallest magnitude that overflows a `numeric`.
     const WEIGHT_END: f64 = 131_072.0;
     let Some((coefficient, scale)) = base.to_big() else { return Ok(Numeric::NaN) };
     let wanted = result_scale(SIGNIFICANT_DIGITS_MIN, i32::from(scale));
@@ -374,7 +377,7 @@ fn check_power(base: &Numeric, exponent: &Numeric) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// At least one is NaN or infinite: the rules of POSIX pow(3).
+/// Computes a power in which an operand is NaN or infinite, by the rules of POSIX pow(3).
 fn power_of_special(base: Numeric, exponent: Numeric) -> Result<Numeric, SqlError> {
     use Numeric::{Infinity, NaN, NegInfinity};
     if exponent.is_zero() || base == Numeric::ONE {

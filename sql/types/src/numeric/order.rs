@@ -1,4 +1,5 @@
-//! Order, equality and hash: by value, whatever the scale. NaN equals itself and is greater than everything.
+//! Ordering, equality and hashing of `numeric` by value, ignoring scale. NaN equals itself and is greater than every
+//! other value.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -65,7 +66,8 @@ impl Hash for Numeric {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self.clone().trim_scale() {
             Self::Finite { coefficient, scale } => {
-                // A whole number may still carry zeros in front of its (absent) point: 10 has scale 0, so has 1e1.
+                // Trimming removes only fractional zeros, but that is enough: 10 and 1e1 both have coefficient 10 and
+                // scale 0.
                 coefficient.hash(state);
                 scale.hash(state);
             }

@@ -1,4 +1,5 @@
-//! Sums of values and of their squares beyond what a numeric holds: the spread of very long numbers may be a short one.
+//! Unbounded sums of values and their squares. The variance of very long numbers may fit in a `numeric` even if these
+//! sums do not.
 
 use num_bigint::{BigInt, Sign};
 
@@ -7,7 +8,7 @@ use super::big::{big_pow10, divide_rounded};
 use super::{Numeric, digits_before_point};
 use crate::error::SqlError;
 
-/// Digits before and after the point up to which squares, and their sum over 2^63 rows, fit into a numeric.
+/// Up to this many digits on each side of the point, the sum of 2^63 squares fits in a `numeric`.
 const PLAIN_DIGITS: u16 = 8_000;
 
 /// `sum / 10^scale` and `squares / 10^(2 * scale)`
@@ -19,7 +20,7 @@ pub(crate) struct PowerSums {
 }
 
 impl Numeric {
-    /// Is this number too long for the square of it to be exact?
+    /// Returns whether the number is too long for its square to be summed exactly as a `numeric`.
     pub(crate) fn has_long_square(&self) -> bool {
         let Self::Big(number) = self else { return self.scale().is_some_and(|scale| scale > PLAIN_DIGITS) };
         number.scale > PLAIN_DIGITS || digits_before_point(self) > i32::from(PLAIN_DIGITS)
@@ -27,23 +28,23 @@ impl Numeric {
 }
 
 impl PowerSums {
-    /// From sums that were exact so far.
+    /// Continues from sums that have been exact so far.
     pub(crate) fn new(sum: &Numeric, squares: &Numeric) -> Self {
         let (sum, scale) = sum.to_big().unwrap_or_default();
         let (squares, squares_scale) = squares.to_big().unwrap_or_default();
-        // A sum has the largest scale of its values, their squares' sum twice that.
+        // The sum has the largest input scale, and the sum of squares has twice that scale.
         debug_assert!(squares_scale <= 2 * scale, "squares of the same values");
         Self { sum, squares: squares * big_pow10(u32::from(2 * scale - squares_scale)), scale }
     }
 
-    /// Takes in a finite value.
+    /// Adds a finite value.
     pub(crate) fn add(&mut self, value: &Numeric) {
         let Some((value, scale)) = value.to_big() else { return };
         let squares = &value * &value;
         self.merge(Self { sum: value, squares, scale });
     }
 
-    /// Takes in the sums of other values.
+    /// Merges the sums of other values.
     pub(crate) fn merge(&mut self, mut other: Self) {
         let scale = self.scale.max(other.scale);
         self.widen(scale);
@@ -61,7 +62,7 @@ impl PowerSums {
         }
     }
 
-    /// The sum of squared differences from the mean of `count` values, divided by `divisor`.
+    /// Returns the sum of squared deviations from the mean of `count` values, divided by `divisor`.
     pub(crate) fn spread(&self, count: i64, divisor: i64) -> Result<Numeric, SqlError> {
         let difference = BigInt::from(count) * &self.squares - &self.sum * &self.sum;
         if difference.sign() != Sign::Plus {

@@ -9,8 +9,8 @@ use super::{Numeric, overflow};
 use crate::error::{SqlError, SqlState};
 
 impl Numeric {
-    /// Reads `[+-]digits[.digits][e[+-]digits]`, `NaN`, `[+-]Infinity` or `[+-]inf`, with blanks around it.
-    /// 22P02 for anything else, 22003 for numbers that are too long.
+    /// Parses `[+-]digits[.digits][e[+-]digits]`, `NaN`, `[+-]Infinity` or `[+-]inf`, with optional surrounding white
+    /// space. Fails with 22P02 for invalid syntax and 22003 on overflow.
     pub fn parse(text: &str) -> Result<Self, SqlError> {
         let trimmed = text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b');
         match special(trimmed) {
@@ -37,7 +37,7 @@ fn special(text: &str) -> Option<Numeric> {
     (!signed && word.eq_ignore_ascii_case("nan")).then_some(Numeric::NaN)
 }
 
-/// `None`: not a number; `Some(Err)`: a number that does not fit.
+/// Returns `None` for invalid syntax and `Some(Err(_))` on overflow.
 fn parse_decimal(text: &str) -> Option<Result<Numeric, SqlError>> {
     let (negative, rest) = match text.as_bytes() {
         [b'-', rest @ ..] => (true, rest),
@@ -59,7 +59,7 @@ fn parse_decimal(text: &str) -> Option<Result<Numeric, SqlError>> {
     Some(assemble(negative, whole, fraction, exponent))
 }
 
-/// The exponent, saturated far beyond what any number can use.
+/// Parses an exponent, saturating at a value far beyond the valid range.
 fn parse_exponent(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -96,10 +96,10 @@ fn assemble(negative: bool, whole: &[u8], fraction: &[u8], exponent: i64) -> Res
     from_digits(negative, &all, scale)
 }
 
-/// No number has more digits in all.
+/// Maximum total number of digits.
 const DIGITS_MAX: i64 = 131_072 + Numeric::SCALE_MAX as i64;
 
-/// The number of these ASCII digits, the last `scale` of them behind the point.
+/// Builds a number from ASCII digits, of which the last `scale` are fractional.
 pub(super) fn from_digits(negative: bool, digits: &[u8], scale: u16) -> Result<Numeric, SqlError> {
     if digits.len() <= Numeric::DIGITS_MAX as usize {
         let magnitude = digits.iter().fold(0u128, |sum, digit| sum * 10 + u128::from(digit - b'0'));
@@ -119,7 +119,7 @@ impl fmt::Display for Numeric {
 }
 
 impl Numeric {
-    /// Appends the text; allocates nothing besides.
+    /// Appends the decimal text. Numbers of up to 38 digits need no temporary allocation.
     pub fn print(&self, out: &mut Vec<u8>) {
         match self {
             Self::Finite { coefficient, scale } => print_finite(*coefficient, *scale as usize, out),
@@ -149,7 +149,8 @@ fn print_finite(coefficient: i128, scale: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// The decimal digits of a magnitude; empty for 0. Works on 64-bit pieces, because 128-bit division is slow.
+/// Returns the decimal digits of a magnitude, or none for zero. Works in 64-bit chunks, because 128-bit division is
+/// slow.
 fn decimal_digits(mut magnitude: u128, buffer: &mut [u8; 39]) -> &[u8] {
     const PIECE: u128 = 10_u128.pow(19);
     let mut at = buffer.len();

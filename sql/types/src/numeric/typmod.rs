@@ -7,14 +7,14 @@ use crate::error::{SqlError, SqlState};
 /// The limits in a `numeric(precision, scale)`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NumericLimit {
-    /// Digits in all.
+    /// Total number of significant digits.
     pub precision: i32,
-    /// Digits after the point; negative: rounded before the point.
+    /// Digits after the point. A negative scale rounds to the left of the point.
     pub scale: i32,
 }
 
 impl NumericLimit {
-    /// From a type modifier; `None` for -1 (no limit).
+    /// Decodes a type modifier. Returns `None` for -1, which means unconstrained.
     pub const fn of(modifier: i32) -> Option<Self> {
         if modifier < 4 {
             return None;
@@ -25,7 +25,7 @@ impl NumericLimit {
     }
 }
 
-/// The modifier of `numeric(precision)` or `numeric(precision, scale)`; 22023 outside PostgreSQL's bounds.
+/// Encodes the type modifier of `numeric(precision, scale)`. Fails with 22023 outside PostgreSQL's limits.
 pub fn numeric_modifier(precision: i32, scale: i32) -> Result<i32, SqlError> {
     let bad = |message: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     if !(1..=1000).contains(&precision) {
@@ -38,13 +38,14 @@ pub fn numeric_modifier(precision: i32, scale: i32) -> Result<i32, SqlError> {
 }
 
 impl Numeric {
-    /// Rounded to the modifier's scale; 22003 `numeric field overflow` when too many digits stand before the point.
+    /// Rounds to the modifier's scale. Fails with 22003 `numeric field overflow` if there are too many digits before
+    /// the point.
     pub fn coerce(self, modifier: i32) -> Result<Self, SqlError> {
         let Some(limit) = NumericLimit::of(modifier) else { return Ok(self) };
         match self {
             Self::NaN => Ok(self),
             Self::Infinity | Self::NegInfinity => Err(field_overflow(limit, true)),
-            // Already there: the usual case, two compares.
+            // Fast path: the value already has the right scale and fits.
             Self::Finite { coefficient, scale }
                 if i32::from(scale) == limit.scale
                     && limit.precision <= 38

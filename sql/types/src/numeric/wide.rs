@@ -10,7 +10,7 @@ pub(crate) struct Wide {
 const MASK: u128 = u64::MAX as u128;
 
 impl Wide {
-    /// The exact product.
+    /// Returns the exact product.
     pub(crate) const fn product(a: u128, b: u128) -> Self {
         let (a1, a0) = (a >> 64, a & MASK);
         let (b1, b0) = (b >> 64, b & MASK);
@@ -20,7 +20,7 @@ impl Wide {
         Self { high: a1 * b1 + (middle >> 64) + (carry >> 64), low: (carry << 64) | (low & MASK) }
     }
 
-    /// Quotient and remainder; `None` when the quotient exceeds 128 bits. `divisor` must not be 0.
+    /// Returns the quotient and remainder, or `None` if the quotient exceeds 128 bits. `divisor` must not be 0.
     ///
     /// Knuth, TAOCP vol. 2, algorithm D, with 64-bit digits: two quotient digits, each estimated from the two leading
     /// digits and corrected at most twice.
@@ -44,7 +44,8 @@ impl Wide {
     }
 }
 
-/// One quotient digit of (rest * 2^64 + next) / divisor, where rest < divisor and divisor has its top bit set.
+/// Computes one quotient digit of (rest * 2^64 + next) / divisor. Requires rest < divisor and a divisor with its top
+/// bit set.
 fn digit(rest: u128, next: u128, divisor: u128) -> (u128, u128) {
     let (d1, d0) = (divisor >> 64, divisor & MASK);
     let mut q = rest / d1;
@@ -76,7 +77,7 @@ const POWERS: [u128; 39] = {
     powers
 };
 
-/// Number of decimal digits; 0 for 0.
+/// Returns the number of decimal digits, which is 0 for zero.
 pub(crate) fn digits(n: u128) -> u32 {
     n.checked_ilog10().map_or(0, |log| log + 1)
 }

@@ -1,5 +1,5 @@
-//! Operators: names and operand types in front of functions. The tables are PostgreSQL's `pg_operator`, restricted to
-//! Cairn's types; what an operator computes is its function's business.
+//! Operators, which map a name and operand types to a function. The table is PostgreSQL's `pg_operator`, restricted to
+//! the types that Cairn supports.
 
 mod table;
 
@@ -11,7 +11,7 @@ use crate::functions;
 use crate::kernel::Operator;
 use crate::ty::TypeId;
 
-/// One row of the table: an operator whose function is still an OID.
+/// A row of the operator table, with its function given by OID.
 struct Row {
     oid: u32,
     left: Option<TypeId>,
@@ -52,22 +52,22 @@ fn registry() -> &'static Registry {
     })
 }
 
-/// Every operator, in no particular order; what `pg_operator` shows.
+/// Returns the rows of `pg_operator`, in no particular order.
 pub fn all() -> impl Iterator<Item = &'static Operator> {
     registry().by_oid.values().copied()
 }
 
-/// The overloads of `name`, prefix and infix.
+/// Returns the overloads of `name`, prefix and infix.
 pub fn by_name(name: &str) -> &'static [&'static Operator] {
     registry().by_name.get(name).map_or(&[], Vec::as_slice)
 }
 
-/// The operator with this `pg_operator.oid`.
+/// Returns the operator with this `pg_operator.oid`.
 pub fn by_oid(oid: u32) -> Option<&'static Operator> {
     registry().by_oid.get(&oid).copied()
 }
 
-/// The overload with exactly these operand types.
+/// Returns the overload with exactly these operand types.
 pub fn exact(name: &str, left: Option<TypeId>, right: TypeId) -> Option<&'static Operator> {
     by_name(name).iter().copied().find(|operator| operator.left == left && operator.right == right)
 }

@@ -1,4 +1,4 @@
-//! `pg_operator`: operand types, name, function, commutator and negator. It is long because each operator has its line.
+//! The contents of `pg_operator`, one operator per line: operand types, name, function, commutator and negator.
 
 use super::Row;
 use crate::ty::TypeId;

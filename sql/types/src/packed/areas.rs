@@ -1,5 +1,5 @@
-//! Shapes that are made of points and numbers: what they hold, where they meet, how far they are from each other. Like
-//! [`plane`](super::plane) in the steps that PostgreSQL takes.
+//! Containment, intersection and distance for geometric shapes. Like [`plane`](super::plane), this module performs the
+//! same floating-point operations as PostgreSQL.
 
 use crate::functions::float::{add, divide, multiply, subtract};
 
@@ -50,7 +50,8 @@ fn box_to_point(corners: [Point; 2], point: Point) -> Checked<Nearest> {
     Ok(found.unwrap_or((f64::NAN, point)))
 }
 
-/// Where they meet it is the segment's point that is nearest to the middle of the box.
+/// Returns the distance and the closest point. If the shapes intersect, that is the segment's point closest to the
+/// box's center.
 fn box_to_segment(corners: [Point; 2], segment: Segment) -> Checked<Nearest> {
     if box_meets_segment(corners, segment)? {
         return Ok((0.0, segment_to_point(segment, middle(corners)?)?.1));
@@ -59,14 +60,14 @@ fn box_to_segment(corners: [Point; 2], segment: Segment) -> Checked<Nearest> {
     Ok(found.unwrap_or((f64::NAN, segment[0])))
 }
 
-/// Never less than nothing.
+/// Subtracts a radius from a distance, clamping the result at zero.
 fn beyond(distance: f64, radius: f64) -> Checked<f64> {
     let left = subtract(distance, radius)?;
     Ok(if left < 0.0 { 0.0 } else { left })
 }
 
 impl Shape {
-    /// The smallest box around it. A line has none.
+    /// Returns the bounding box. A line has none, and its bounds are NaN.
     pub(crate) fn bounds(&self) -> Checked<Bounds> {
         Ok(match self {
             Self::Circle(center, radius) => Bounds {
@@ -78,7 +79,7 @@ impl Shape {
         })
     }
 
-    /// Is the whole of `other` within this shape?
+    /// Returns whether this shape contains all of `other`.
     pub(crate) fn contains(&self, other: &Self) -> Checked<bool> {
         match (self, other) {
             (Self::Box(corners), Self::Point(point)) => Ok(box_holds(*corners, *point)),
@@ -99,7 +100,7 @@ impl Shape {
         }
     }
 
-    /// Do the shapes share a point?
+    /// Returns whether the shapes intersect.
     pub(crate) fn meets(&self, other: &Self) -> Checked<bool> {
         match (self, other) {
             (Self::Line(a), Self::Line(b)) => Ok(super::plane::crossing(*a, *b)?.is_some()),
@@ -124,7 +125,8 @@ impl Shape {
         }
     }
 
-    /// The least distance; between boxes that of their centres. `None`: a path of one point has no segment to measure from.
+    /// Returns the minimum distance or, for two boxes, the distance between their centers. Returns `None` for a path
+    /// with one point, which has no segments.
     pub(crate) fn distance(&self, other: &Self) -> Checked<Option<f64>> {
         let found = match (self, other) {
             (Self::Point(a), Self::Point(b)) => distance(*a, *b)?,
@@ -169,7 +171,8 @@ impl Shape {
         Ok(Some(found))
     }
 
-    /// The point of this shape that is nearest to another one. `None`: nothing says which.
+    /// Returns the point of this shape that is closest to another shape, with its distance, or `None` if that is
+    /// undefined.
     pub(crate) fn nearest(&self, to: &Self) -> Checked<Option<Nearest>> {
         Ok(Some(match (self, to) {
             (Self::Line(line), Self::Point(point)) => line_to_point(*line, *point)?,
@@ -182,7 +185,7 @@ impl Shape {
         }))
     }
 
-    /// The middle: of a polygon the mean of its corners.
+    /// Returns the center. For a polygon, this is the mean of its vertices.
     pub(crate) fn center(&self) -> Checked<Point> {
         match self {
             Self::Point(point) | Self::Circle(point, _) => Ok(*point),
@@ -199,7 +202,7 @@ impl Shape {
         }
     }
 
-    /// `None` for what encloses nothing: an open path.
+    /// Returns the area, or `None` for an open path.
     pub(crate) fn area(&self) -> Checked<Option<f64>> {
         Ok(match self {
             Self::Circle(_, radius) => Some(multiply(multiply(*radius, *radius)?, std::f64::consts::PI)?),
@@ -216,13 +219,13 @@ impl Shape {
         })
     }
 
-    /// Of a segment or a path.
+    /// Returns the length of a segment or path.
     pub(crate) fn length(&self) -> Checked<f64> {
         let closed = matches!(self, Self::Path { closed: true, .. });
         edges(&self.corners(), closed).try_fold(0.0, |sum, [a, b]| add(sum, distance(a, b)?))
     }
 
-    /// Every point changed alike.
+    /// Applies a function to every point of the shape.
     pub(crate) fn map(self, change: impl Fn(Point) -> Checked<Point>) -> Checked<Self> {
         let all = |points: Vec<Point>| points.into_iter().map(&change).collect::<Checked<Vec<_>>>();
         Ok(match self {
@@ -236,7 +239,7 @@ impl Shape {
         })
     }
 
-    /// Turned and stretched: the points as complex numbers, multiplied or divided.
+    /// Scales and rotates the shape by multiplying or dividing its points as complex numbers.
     pub(crate) fn scaled(self, by: Point, divided: bool) -> Checked<Self> {
         let square = if divided { add(multiply(by.x, by.x)?, multiply(by.y, by.y)?)? } else { 1.0 };
         let change = |p: Point| {
@@ -257,13 +260,13 @@ impl Shape {
         })
     }
 
-    /// Are both the same?
+    /// Returns whether the shapes are the same, within `EPSILON`.
     pub(crate) fn is_same(&self, other: &Self) -> Checked<bool> {
         Ok(match (self, other) {
             (Self::Line(a), Self::Line(b)) => super::plane::same_line(*a, *b)?,
             (Self::Circle(a, r), Self::Circle(b, s)) => same(*a, *b) && (near(*r, *s) || r.is_nan() && s.is_nan()),
             (Self::Polygon(a), Self::Polygon(b)) => {
-                // The same corners from anywhere, in either direction.
+                // The vertices must match in cyclic order, from any starting vertex and in either direction.
                 let count = a.len();
                 let matches =
                     |from: usize, step: usize| (0..count).all(|at| same(a[at], b[(from + at * step) % count]));

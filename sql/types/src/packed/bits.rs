@@ -1,9 +1,9 @@
-//! `bit(n)` and `bit varying(n)`: a byte '0' or '1' for each bit. Eight times the space that PostgreSQL takes, and in return text,
-//! order and every kernel are what they are for strings.
+//! `bit(n)` and `bit varying(n)`, stored as one ASCII byte, '0' or '1', per bit. This takes eight times as much space
+//! as in PostgreSQL, but output, ordering and most functions become plain string operations.
 
 use crate::error::{SqlError, SqlState};
 
-/// The digits of `1011`, `b1011` or `x1F`.
+/// Parses `1011`, `b1011` or `x1F`.
 pub(crate) fn parse(text: &str) -> Result<Vec<u8>, SqlError> {
     let refuse = |digit: char, kind: &str| {
         let message = format!("\"{digit}\" is not a valid {kind} digit");
@@ -25,12 +25,12 @@ pub(crate) fn parse(text: &str) -> Result<Vec<u8>, SqlError> {
     }
 }
 
-/// The bits of a number, highest first, cut or extended with its sign to `length`.
+/// Returns a number's bits, most significant first, truncated or sign-extended to `length`.
 pub(crate) fn of_number(value: i64, length: usize) -> Vec<u8> {
     (0..length).rev().map(|bit| b'0' + (value >> bit.min(63) & 1) as u8).collect()
 }
 
-/// The number that the last bits are, as two's complement of their own length only where all are given.
+/// Returns the last 64 bits as an unsigned number.
 pub(crate) fn to_number(bits: &[u8]) -> u64 {
     bits.iter().fold(0, |sum, bit| sum << 1 | u64::from(bit & 1))
 }

@@ -1,4 +1,4 @@
-//! The geometric types: points, and shapes made of points and numbers.
+//! Representation, input and output of the geometric types.
 
 use std::fmt::Write as _;
 
@@ -9,12 +9,12 @@ use crate::ty::TypeId;
 
 use super::plane::{line_at, slope};
 
-/// A point, and everything with two coordinates.
+/// A point in the plane.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct Point {
-    /// Across.
+    /// The horizontal coordinate.
     pub x: f64,
-    /// Up.
+    /// The vertical coordinate.
     pub y: f64,
 }
 
@@ -25,7 +25,7 @@ pub enum Shape {
     Point(Point),
     /// `[(x,y),(x,y)]`
     Lseg([Point; 2]),
-    /// `(x,y),(x,y)`: the upper right corner, the lower left one.
+    /// `(x,y),(x,y)`: the upper right and lower left corners.
     Box([Point; 2]),
     /// `{A,B,C}`: Ax + By + C = 0
     Line([f64; 3]),
@@ -33,9 +33,9 @@ pub enum Shape {
     Circle(Point, f64),
     /// `((x,y),...)`, or `[(x,y),...]` when it is open.
     Path {
-        /// Does the last point join the first?
+        /// Whether the last point connects to the first.
         closed: bool,
-        /// At least one.
+        /// The vertices, of which there is at least one.
         points: Vec<Point>,
     },
     /// `((x,y),...)`
@@ -51,7 +51,7 @@ fn coordinates(points: &[Point]) -> impl Iterator<Item = f64> + '_ {
 }
 
 impl Shape {
-    /// The type of this shape.
+    /// Returns the type of this shape.
     pub fn ty(&self) -> TypeId {
         match self {
             Self::Point(_) => TypeId::POINT,
@@ -64,13 +64,13 @@ impl Shape {
         }
     }
 
-    /// A box by any two opposite corners.
+    /// Creates a box from any two opposite corners.
     pub fn of_corners(a: Point, b: Point) -> Self {
         let low = Point { x: least(a.x, b.x), y: least(a.y, b.y) };
         Self::Box([Point { x: greatest(a.x, b.x), y: greatest(a.y, b.y) }, low])
     }
 
-    /// As a packed datum holds it.
+    /// Encodes the shape as the bytes of a packed datum.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
@@ -87,7 +87,7 @@ impl Shape {
         out
     }
 
-    /// `None` for foreign bytes.
+    /// Decodes a packed datum. Returns `None` for invalid bytes.
     pub fn from_bytes(ty: TypeId, bytes: &[u8]) -> Option<Self> {
         let (closed, bytes) = match ty {
             TypeId::PATH => (*bytes.first()? == 1, &bytes[1..]),
@@ -116,7 +116,7 @@ pub(super) fn is_valid(ty: TypeId, bytes: &[u8]) -> bool {
     Shape::from_bytes(ty, bytes).is_some()
 }
 
-/// What is left of the text.
+/// A cursor over the unparsed text.
 struct Reader<'a>(&'a str);
 
 impl Reader<'_> {
@@ -152,13 +152,13 @@ impl Reader<'_> {
         (!enclosed || self.eat(')')).then_some(Point { x, y })
     }
 
-    /// Points with or without something around them; says whether that were brackets. Where their count is known, commas
-    /// between them may be missing.
+    /// Parses a list of points with optional delimiters, and also returns whether they were square brackets. If `count`
+    /// is known, the commas between points are optional.
     fn points(&mut self, may_be_open: bool, count: Option<usize>) -> Option<(Vec<Point>, bool)> {
         let open = may_be_open && self.eat('[');
         let mut enclosed = open;
         if !open && self.next_is('(') {
-            // The first parenthesis is the shape's own if another one follows, or if it is the only one.
+            // The first parenthesis encloses the whole shape if another one follows directly, or if it is the only one.
             let mut ahead = Reader(&self.0[1..]);
             if ahead.next_is('(') || !self.0[1..].contains('(') {
                 enclosed = self.eat('(');
@@ -176,7 +176,7 @@ impl Reader<'_> {
         (closed && self.is_done()).then_some((points, open))
     }
 
-    /// `A,B,C}` and nothing behind it.
+    /// Parses `A,B,C}`, which must end the text.
     fn line(&mut self) -> Option<[f64; 3]> {
         let a = self.number()?;
         let b = self.eat(',').then(|| self.number())??;
@@ -194,7 +194,7 @@ fn two(points: Vec<Point>) -> Option<[Point; 2]> {
     points.try_into().ok()
 }
 
-/// Reads a shape and packs it.
+/// Parses a shape into its packed bytes.
 pub(super) fn parse(ty: TypeId, text: &str) -> Result<Vec<u8>, SqlError> {
     let refuse = || {
         let numbers = text.split(|c: char| c.is_ascii_whitespace() || "()[]<>{},".contains(c));
@@ -219,7 +219,7 @@ pub(super) fn parse(ty: TypeId, text: &str) -> Result<Vec<u8>, SqlError> {
     shape.map(|shape| shape.to_bytes()).ok_or_else(refuse)
 }
 
-/// `{A,B,C}`, or two points of it.
+/// Parses a line given as `{A,B,C}` or as two points.
 fn parse_line(text: &str) -> Result<[f64; 3], SqlError> {
     let refuse = |what: &str| {
         Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("invalid line specification: {what}")))
@@ -252,7 +252,7 @@ fn parse_circle(reader: &mut Reader<'_>) -> Option<Shape> {
     (closed && reader.is_done()).then_some(Shape::Circle(center, radius))
 }
 
-/// The text; `None` for foreign bytes.
+/// Formats a shape. Returns `None` for invalid bytes.
 pub(super) fn show(ty: TypeId, bytes: &[u8], digits: i32) -> Option<String> {
     let number = |value: f64| {
         let mut out = Vec::new();
@@ -278,7 +278,7 @@ pub(super) fn show(ty: TypeId, bytes: &[u8], digits: i32) -> Option<String> {
     })
 }
 
-/// Paths and polygons say how many points follow.
+/// Appends the binary form of a path or polygon, which includes the number of points.
 pub(super) fn send(ty: TypeId, bytes: &[u8], out: &mut Vec<u8>) {
     let (flag, points) = bytes.split_at(usize::from(ty == TypeId::PATH));
     out.extend_from_slice(flag);
@@ -286,7 +286,7 @@ pub(super) fn send(ty: TypeId, bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(points);
 }
 
-/// `None` for bytes that are no such shape.
+/// Decodes the binary form. Returns `None` if it is invalid for the type.
 pub(super) fn receive(ty: TypeId, bytes: &[u8]) -> Result<Option<Vec<u8>>, SqlError> {
     let packed = match ty {
         TypeId::PATH | TypeId::POLYGON => {
@@ -316,7 +316,7 @@ pub(super) fn receive(ty: TypeId, bytes: &[u8]) -> Result<Option<Vec<u8>>, SqlEr
 /// Coordinates closer than this are equal, as in PostgreSQL.
 pub const EPSILON: f64 = 1.0e-6;
 
-/// Are two points equal? What is not a number equals itself.
+/// Returns whether two points are equal within [`EPSILON`]. NaN equals itself.
 pub fn same(a: Point, b: Point) -> bool {
     if [a.x, a.y, b.x, b.y].iter().any(|number| number.is_nan()) {
         let equal = |a: f64, b: f64| a == b || a.is_nan() && b.is_nan();
@@ -325,12 +325,12 @@ pub fn same(a: Point, b: Point) -> bool {
     near(a.x, b.x) && near(a.y, b.y)
 }
 
-/// Are two coordinates equal?
+/// Returns whether two coordinates are equal within [`EPSILON`].
 pub fn near(a: f64, b: f64) -> bool {
     a == b || (a - b).abs() <= EPSILON
 }
 
-/// a > b. What is not a number is greater than all others.
+/// Returns whether a > b, treating NaN as greater than every other value.
 pub(crate) fn greater(a: f64, b: f64) -> bool {
     !b.is_nan() && (a.is_nan() || a > b)
 }
@@ -343,7 +343,7 @@ pub(crate) fn least(a: f64, b: f64) -> f64 {
     if greater(b, a) { a } else { b }
 }
 
-/// Smallest and greatest coordinates: what is left of, above or beyond something goes by these.
+/// A bounding box, on which the positional operators (left of, above and so on) are defined.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// Lower left corner.
@@ -353,7 +353,7 @@ pub struct Bounds {
 }
 
 impl Shape {
-    /// The corners of shapes that are made of corners.
+    /// Returns the shape's vertices. Lines and circles have none.
     pub fn corners(&self) -> Vec<Point> {
         match self {
             Self::Point(point) => vec![*point],

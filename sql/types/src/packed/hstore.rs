@@ -1,10 +1,11 @@
-//! `hstore`: keys with values, each a text; a value may be NULL.
+//! `hstore`: a set of text keys, each with a text or NULL value.
 //!
 //! ```text
-//!  keys and values one after another, shorter keys first | 0 | pairs, u32 | for each key and value: its end << 1, 1 more for NULL, u32
-//!  nothing at all for the empty one
+//!  keys and values, concatenated, shorter keys first | 0 | number of pairs, u32 | entries, u32 each
 //! ```
-//! No text has a zero byte, so comparing the bytes gives PostgreSQL's order: first the texts run together, then how many pairs there are.
+//! Each key and each value has one entry: its end offset shifted left by one, plus 1 if it is NULL. The empty hstore
+//! has no bytes. Text never contains a zero byte, so bytewise comparison gives PostgreSQL's order: by the concatenated
+//! text, then by the number of pairs.
 
 use std::cmp::Ordering;
 
@@ -14,15 +15,15 @@ use crate::io::{insufficient, is_space, utf8};
 /// A key and its value.
 pub(crate) type Pair<'a> = (&'a str, Option<&'a str>);
 
-/// The longest key or value.
+/// Maximum length of a key or value.
 const LENGTH_MAX: usize = 0x3FFF_FFFF;
 
-/// Keys are ordered by length, then by bytes.
+/// Compares keys by length and then bytewise.
 pub(crate) fn order(a: &str, b: &str) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| a.cmp(b))
 }
 
-/// The value with these pairs; of pairs with the same key the first stays.
+/// Encodes pairs as an hstore. The first duplicate key wins.
 pub(crate) fn to_bytes(mut pairs: Vec<Pair<'_>>) -> Vec<u8> {
     pairs.sort_by(|a, b| order(a.0, b.0));
     pairs.dedup_by(|later, first| later.0 == first.0);
@@ -41,7 +42,7 @@ pub(crate) fn to_bytes(mut pairs: Vec<Pair<'_>>) -> Vec<u8> {
     out
 }
 
-/// The pairs of a value; `None` for bytes that are none.
+/// Decodes an hstore. Returns `None` for invalid bytes.
 pub(crate) fn pairs(bytes: &[u8]) -> Option<Vec<Pair<'_>>> {
     if bytes.is_empty() {
         return Some(Vec::new());
@@ -82,7 +83,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<u8>, SqlError> {
     Ok(to_bytes(pairs.iter().map(|(key, value)| (key.as_str(), value.as_deref())).collect()))
 }
 
-/// 22001
+/// Fails with 22001 if a key or value is too long.
 fn check_length(length: usize, what: &str) -> Result<(), SqlError> {
     match length > LENGTH_MAX {
         true => Err(SqlError::new(SqlState::of(b"22001"), format!("string too long for hstore {what}"))),
@@ -90,7 +91,7 @@ fn check_length(length: usize, what: &str) -> Result<(), SqlError> {
     }
 }
 
-/// PostgreSQL calls errors of syntax internal here.
+/// PostgreSQL 15 reports hstore syntax errors as internal errors.
 fn unexpected_end() -> SqlError {
     SqlError::internal("Unexpected end of string")
 }
@@ -116,7 +117,8 @@ impl Words<'_> {
         SqlError::internal(format!("Syntax error near \"{near}\" at position {}", self.at))
     }
 
-    /// A key or a value, and whether it was quoted. `=` ends a key, a comma a value. `None`: nothing is left.
+    /// Parses a key or value, and also returns whether it was quoted. `=` ends a key and a comma ends a value. Returns
+    /// `None` at the end of the input.
     fn word(&mut self, is_value: bool) -> Result<Option<(String, bool)>, SqlError> {
         self.blanks();
         let mut word = String::new();
@@ -137,7 +139,7 @@ impl Words<'_> {
         }
         let end = if is_value { b',' } else { b'=' };
         while let Some(byte) = self.text.as_bytes().get(self.at) {
-            // The first character belongs to the word whatever it is.
+            // A delimiter in the first position is part of the word.
             if !word.is_empty() && *byte == end || is_space(*byte) {
                 break;
             }
@@ -182,7 +184,7 @@ pub(crate) fn show(bytes: &[u8]) -> Option<String> {
     Some(pairs.collect::<Vec<_>>().join(", "))
 }
 
-/// The wire's form: how many pairs; of each the key and the value behind their lengths, -1 for NULL.
+/// Appends the binary form: the number of pairs, then each key and value with a length prefix, which is -1 for NULL.
 pub(crate) fn send(bytes: &[u8], out: &mut Vec<u8>) {
     let pairs = pairs(bytes).unwrap_or_default();
     out.extend_from_slice(&(pairs.len() as i32).to_be_bytes());
@@ -199,7 +201,7 @@ pub(crate) fn receive(mut rest: &[u8]) -> Result<Option<Vec<u8>>, SqlError> {
         Ok::<_, SqlError>(i32::from_be_bytes(*bytes))
     };
     let count = number(&mut rest)?;
-    // Each pair has two lengths: who promises more pairs than that has sent too little.
+    // Each pair takes at least eight bytes for its two lengths, so a larger count means that the message is truncated.
     if usize::try_from(count).is_ok_and(|count| count > rest.len() / 8) {
         return Err(insufficient());
     }
@@ -217,7 +219,7 @@ pub(crate) fn receive(mut rest: &[u8]) -> Result<Option<Vec<u8>>, SqlError> {
     Ok(rest.is_empty().then(|| to_bytes(pairs)))
 }
 
-/// 22004
+/// Returns error 22004 for a NULL key.
 pub(crate) fn null_key() -> SqlError {
     SqlError::new(SqlState::of(b"22004"), "null value not allowed for hstore key")
 }

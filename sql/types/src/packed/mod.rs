@@ -1,21 +1,22 @@
-//! Types that are one short string of bytes each: network addresses, `timetz`, bit strings, `money`, geometric types, places in the log.
+//! Types that are represented as a byte string: network addresses, `timetz`, bit strings, `money`, geometric types,
+//! `pg_lsn` and others.
 //!
-//! A value is a [`Datum::Packed`]: its type and its bytes. The bytes are chosen so that **comparing them compares the values**, where
-//! PostgreSQL orders the type at all. So order, hash, index keys, rows and Arrow columns need no line for any of these types;
-//! what a new one needs is here: text in and out, the binary form of the wire, and kernels.
+//! A value is a [`Datum::Packed`], which holds its type and its bytes. For every type that PostgreSQL can sort, **the
+//! bytewise order equals the order of the values**. Comparison, hashing, index keys, rows and Arrow columns therefore
+//! need no type-specific code. A new type needs only text and binary I/O in this module, and its kernels.
 //!
 //! ```text
-//!  inet, cidr    family 4|6 | network, 4 or 16 | mask bits | the address itself, if it has bits behind the mask
+//!  inet, cidr    family 4|6 | network, 4 or 16 bytes | mask length | the address, if it has host bits set
 //!  macaddr(8)    the 6 or 8 bytes
-//!  timetz        microseconds since midnight in UTC, i64 | seconds west of Greenwich, i32        (sign bits flipped)
-//!  bit, varbit   a byte for each bit: '0' or '1'
+//!  timetz        microseconds since midnight UTC, i64 | seconds west of Greenwich, i32 (sign bits flipped)
+//!  bit, varbit   one byte per bit: '0' or '1'
 //!  money         cents, i64 (sign bit flipped)
 //!  pg_lsn, xid8  u64
 //!  tid           block u32 | row u16
-//!  hstore        see [`hstore`]
-//!  geometric     the doubles of the wire's binary form; path: 1 closed | 0 open first      (no order)
+//!  hstore        see the `hstore` module
+//!  geometric     the doubles of the binary wire format; a path starts with 1 (closed) or 0 (open); unordered
 //! ```
-//! All integers are big-endian. `docs/formats/row.md` has the same table, because rows hold these bytes.
+//! All integers are big-endian. Rows store these bytes, so `docs/formats/row.md` has the same table.
 
 mod areas;
 pub(crate) mod bits;
@@ -35,7 +36,7 @@ use crate::error::{SqlError, SqlState};
 use crate::kernel::EvalSettings;
 use crate::ty::{Type, TypeId};
 
-/// Is this a type whose values are [`Datum::Packed`]?
+/// Returns whether the type's values are [`Datum::Packed`].
 pub fn is_packed(ty: TypeId) -> bool {
     has_order(ty) || is_geometric(ty)
 }
@@ -47,7 +48,7 @@ fn is_geometric(ty: TypeId) -> bool {
     )
 }
 
-/// Does the order of the bytes mean anything, so that the type can be sorted and indexed?
+/// Returns whether the bytewise order is meaningful, so that the type can be sorted and indexed.
 pub fn has_order(ty: TypeId) -> bool {
     matches!(
         ty,
@@ -66,7 +67,7 @@ pub fn has_order(ty: TypeId) -> bool {
     )
 }
 
-/// Types whose values have the same bytes: a cast between them only renames the type.
+/// Returns whether two types have the same representation, so that a cast between them is a relabeling.
 pub(crate) fn is_alike(a: TypeId, b: TypeId) -> bool {
     let family = |ty| match ty {
         TypeId::CIDR => TypeId::INET,
@@ -76,17 +77,18 @@ pub(crate) fn is_alike(a: TypeId, b: TypeId) -> bool {
     family(a) == family(b)
 }
 
-/// The type to show a value as: that of its column or expression. Fields of records have none but their own.
+/// Returns the type to use for output: the declared type `ty` if it has the same representation, and otherwise the
+/// datum's own type.
 pub(crate) fn shown_as(own: TypeId, ty: TypeId) -> TypeId {
     if is_alike(own, ty) { ty } else { own }
 }
 
-/// A value of one of these types.
+/// Creates a packed datum.
 pub(crate) fn packed(ty: TypeId, bytes: impl Into<Arc<[u8]>>) -> Datum {
     Datum::Packed(ty, bytes.into())
 }
 
-/// Reads a value's text; `None` for a type that is none of these.
+/// Parses a value from text. Returns `None` if the type is not a packed type.
 pub(crate) fn input(ty: Type, text: &str, settings: &EvalSettings) -> Option<Result<Datum, SqlError>> {
     let bytes: Result<Vec<u8>, SqlError> = match ty.id {
         TypeId::INET | TypeId::CIDR => network::parse(text, ty.id == TypeId::CIDR).map(|address| address.to_bytes()),
@@ -146,7 +148,7 @@ pub(crate) fn send(ty: TypeId, bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Reads a value's binary form. 22P03 for bytes that are none.
+/// Decodes a value's binary form. Fails with 22P03 if it is invalid.
 pub(crate) fn receive(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
     let fixed = |length: usize| (bytes.len() == length).then(|| bytes.to_vec());
     let value = match ty {
@@ -167,12 +169,12 @@ pub(crate) fn receive(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
     value.map(|value| packed(ty, value)).ok_or_else(malformed)
 }
 
-/// 22P03
+/// Returns error 22P03 for invalid binary data.
 pub(crate) fn malformed() -> SqlError {
     SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, "incorrect binary data format")
 }
 
-/// Are these bytes, read from a row, a value of the type? What passes can be shown and computed with.
+/// Returns whether stored bytes are a valid value of the type, and so are safe to print and compute with.
 pub(crate) fn is_valid(ty: TypeId, bytes: &[u8]) -> bool {
     match ty {
         TypeId::INET | TypeId::CIDR => network::Address::from_bytes(bytes).is_some(),

@@ -28,7 +28,7 @@ pub(super) fn show(cents: i64) -> String {
     format!("{sign}${grouped}.{cents:02}")
 }
 
-/// Reads an amount: `1234.567`, `$1,234.56`, `(12)`, `-$5`, `5-`. A third digit behind the point rounds.
+/// Parses an amount such as `1234.567`, `$1,234.56`, `(12)`, `-$5` or `5-`, rounding to cents.
 pub(super) fn parse(text: &str) -> Result<i64, SqlError> {
     let refuse = || invalid_syntax("money", text);
     let blank = |c: char| c.is_ascii_whitespace();
@@ -42,7 +42,7 @@ pub(super) fn parse(text: &str) -> Result<i64, SqlError> {
     }
     rest = rest.trim_start_matches(blank);
     rest = rest.strip_prefix('$').unwrap_or(rest).trim_start_matches(blank);
-    // Summed below zero, where there is room for i64::MIN.
+    // Accumulate as a negative number, so that `i64::MIN` fits.
     let (mut cents, mut seen_point, mut decimals) = (0i64, false, 0);
     let too_large = || out_of_range("money", text);
     while let Some(c) = rest.chars().next() {

@@ -9,14 +9,14 @@ use crate::ty::TypeId;
 
 use super::{malformed, packed};
 
-/// An address with its network's mask.
+/// An IP address with a netmask.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Address {
-    /// IPv6?
+    /// Whether this is an IPv6 address.
     pub v6: bool,
     /// The address; an IPv4 one in the low 32 bits.
     pub address: u128,
-    /// Bits of the network, 0 to 32 or 128.
+    /// The netmask length: at most 32 for IPv4 and 128 for IPv6.
     pub bits: u8,
 }
 
@@ -25,28 +25,28 @@ const FAMILY_V4: u8 = 2;
 const FAMILY_V6: u8 = 3;
 
 impl Address {
-    /// 32 or 128
+    /// Returns the address width in bits: 32 or 128.
     pub fn width(self) -> u8 {
         if self.v6 { 128 } else { 32 }
     }
 
-    /// Bits of the whole width.
+    /// Returns a mask with all bits of the address set.
     pub fn all(self) -> u128 {
         if self.v6 { u128::MAX } else { u128::from(u32::MAX) }
     }
 
-    /// Ones behind the network's part.
+    /// Returns a mask with the host bits set.
     pub fn host_mask(self) -> u128 {
         let host = u32::from(self.width() - self.bits);
         if host == 128 { u128::MAX } else { (1 << host) - 1 }
     }
 
-    /// The network's own address.
+    /// Returns the address with its host bits cleared.
     pub fn network(self) -> Self {
         Self { address: self.address & !self.host_mask(), ..self }
     }
 
-    /// Is `other` in this network, or equal to it?
+    /// Returns whether this network contains or equals `other`.
     pub fn covers(self, other: Self) -> bool {
         self.v6 == other.v6
             && self.bits <= other.bits
@@ -61,7 +61,7 @@ impl Address {
         out.extend_from_slice(&address.to_be_bytes()[16 - self.octets()..]);
     }
 
-    /// Bytes in the order of addresses: network, mask, address.
+    /// Encodes the family, network, netmask length and address, so that bytewise order matches the order of `inet`.
     pub fn to_bytes(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(2 + 2 * self.octets());
         out.push(if self.v6 { 6 } else { 4 });
@@ -74,7 +74,7 @@ impl Address {
         out
     }
 
-    /// `None` for foreign bytes.
+    /// Decodes a packed datum. Returns `None` for invalid bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (family, rest) = bytes.split_first()?;
         let v6 = match family {
@@ -94,12 +94,12 @@ impl Address {
         (usize::from(*bits) <= octets * 8).then_some(Self { v6, address, bits: *bits })
     }
 
-    /// The address without its mask.
+    /// Formats the address without its netmask.
     pub fn host(self) -> String {
         match self.v6 {
             false => std::net::Ipv4Addr::from(self.address as u32).to_string(),
             true => {
-                // As the C library has it: `::1.2.3.4`, too, is shown with an IPv4 tail.
+                // Like the C library, print IPv4-compatible addresses such as `::1.2.3.4` in dotted form.
                 let tail = self.address as u32;
                 match self.address >> 32 == 0 && tail > 0xffff {
                     true => format!("::{}", std::net::Ipv4Addr::from(tail)),
@@ -109,7 +109,7 @@ impl Address {
         }
     }
 
-    /// An inet leaves the mask out where it covers everything.
+    /// Formats the value. `inet` omits a netmask that covers the whole address.
     pub fn show(self, is_cidr: bool) -> String {
         match !is_cidr && self.bits == self.width() {
             true => self.host(),
@@ -117,7 +117,7 @@ impl Address {
         }
     }
 
-    /// `abbrev(cidr)`: only the parts that the mask covers.
+    /// Implements `abbrev(cidr)`, which prints only the parts that the netmask covers.
     pub fn abbreviated(self) -> String {
         let part = if self.v6 { 16 } else { 8 };
         let count = usize::from(self.bits.div_ceil(part)).max(1);
@@ -199,7 +199,7 @@ pub fn parse(text: &str, is_cidr: bool) -> Result<Address, SqlError> {
     Ok(address)
 }
 
-/// One to four octets; a cidr without a mask has that of its old class.
+/// Parses one to four octets. A `cidr` without a netmask gets that of its classful network.
 fn parse_v4(host: &str, mask: Option<u8>, is_cidr: bool) -> Option<Address> {
     let mut octets = Vec::with_capacity(4);
     for part in host.split('.') {
@@ -269,7 +269,7 @@ pub fn parse_mac(text: &str) -> Result<[u8; 6], SqlError> {
     Ok(bytes)
 }
 
-/// Eight pairs of hex digits, or six that are widened; the same separator, if any, between pairs.
+/// Parses eight pairs of hex digits, or six that are then widened. Separators are optional but must all be the same.
 pub fn parse_mac8(text: &str) -> Result<[u8; 8], SqlError> {
     let refuse = || invalid_syntax("macaddr8", text);
     let mut rest = text.trim_matches(|c: char| c.is_ascii_whitespace());
@@ -295,7 +295,7 @@ pub fn parse_mac8(text: &str) -> Result<[u8; 8], SqlError> {
     bytes.try_into().map_err(|_| refuse())
 }
 
-/// A 6-byte address as an 8-byte one: `ff:fe` comes between its halves.
+/// Converts a 6-byte MAC address to 8 bytes by inserting `ff:fe` in the middle.
 pub(crate) fn widen(mac: &[u8]) -> Vec<u8> {
     let (company, device) = mac.split_at(3);
     [company, &[0xff, 0xfe], device].concat()

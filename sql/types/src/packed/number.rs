@@ -1,9 +1,9 @@
-//! `pg_lsn`, `xid8` and `tid`: numbers that say where something is.
+//! Input and output of `pg_lsn`, `xid8` and `tid`.
 
 use crate::error::SqlError;
 use crate::io::{invalid_syntax, out_of_range};
 
-/// 8 bytes as a number.
+/// Decodes 8 big-endian bytes.
 pub(crate) fn from_bytes(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_be_bytes)
 }

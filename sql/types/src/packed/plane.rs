@@ -1,5 +1,5 @@
-//! Points, segments and lines. Each answer is computed in the steps that PostgreSQL takes: they decide what rounding, infinity and NaN
-//! make of it, and where a calculation leaves the range of numbers.
+//! Geometry of points, segments and lines. Each function performs the same floating-point operations as PostgreSQL, so
+//! that rounding, infinities, NaN and overflow errors match.
 
 use super::geometry::{EPSILON, Point, greater, near, same};
 use crate::error::SqlError;
@@ -7,11 +7,11 @@ use crate::functions::float::{add, divide, multiply, overflow, subtract, underfl
 
 pub(crate) type Segment = [Point; 2];
 pub(crate) type Line = [f64; 3];
-/// A distance, and the point that is so near.
+/// A distance, and the closest point at that distance.
 pub(crate) type Nearest = (f64, Point);
 pub(crate) type Checked<T> = Result<T, SqlError>;
 
-/// a < b, by more than what counts as nothing.
+/// Returns whether a < b by more than `EPSILON`.
 pub(crate) fn below(a: f64, b: f64) -> bool {
     a + EPSILON < b
 }
@@ -32,7 +32,7 @@ pub(crate) fn is_zero(a: f64) -> bool {
     a.abs() <= EPSILON
 }
 
-/// Of two answers the nearer one; the first if they are equally near.
+/// Returns the closer of two candidates, or the first if they are equally close.
 pub(crate) fn nearer(a: Nearest, b: Nearest) -> Nearest {
     if greater(a.0, b.0) { b } else { a }
 }
@@ -60,7 +60,7 @@ pub(crate) fn distance(a: Point, b: Point) -> Checked<f64> {
     hypotenuse(subtract(a.x, b.x)?, subtract(a.y, b.y)?)
 }
 
-/// Infinite for points above each other.
+/// Returns the slope between two points, which is infinite if they are vertically aligned.
 pub(crate) fn slope(a: Point, b: Point) -> Checked<f64> {
     match () {
         () if near(a.x, b.x) => Ok(f64::INFINITY),
@@ -69,7 +69,7 @@ pub(crate) fn slope(a: Point, b: Point) -> Checked<f64> {
     }
 }
 
-/// Of what stands upright on the segment between the points.
+/// Returns the slope of a line perpendicular to the segment between two points.
 pub(crate) fn upright(a: Point, b: Point) -> Checked<f64> {
     match () {
         () if near(a.x, b.x) => Ok(0.0),
@@ -86,7 +86,7 @@ pub(crate) fn slope_of_line([a, b, _]: Line) -> Checked<f64> {
     }
 }
 
-/// The line through a point.
+/// Returns the line through a point with the given slope.
 pub(crate) fn line_at(point: Point, slope: f64) -> Checked<Line> {
     Ok(match slope {
         f64::INFINITY | f64::NEG_INFINITY => [-1.0, 0.0, point.x],
@@ -99,9 +99,9 @@ fn without_sign_of_zero(number: f64) -> f64 {
     if number == 0.0 { 0.0 } else { number }
 }
 
-/// Where two lines cross; `None` for parallel ones.
+/// Returns the intersection of two lines, or `None` if they are parallel.
 pub(crate) fn crossing(one: Line, other: Line) -> Checked<Option<Point>> {
-    // What is divided by may not be zero.
+    // Order the lines so that the divisor is not zero.
     let (first, second) = match (is_zero(one[1]), is_zero(other[1])) {
         (false, _) => (one, other),
         (true, false) => (other, one),
@@ -141,7 +141,7 @@ pub(crate) fn segments_meet(one: Segment, other: Segment) -> Checked<Option<Poin
     }
 }
 
-/// On the line.
+/// Returns the point on the line that is closest to `point`.
 pub(crate) fn line_to_point(line: Line, point: Point) -> Checked<Nearest> {
     let [a, b, _] = line;
     let upright = match () {
@@ -155,7 +155,7 @@ pub(crate) fn line_to_point(line: Line, point: Point) -> Checked<Nearest> {
     }
 }
 
-/// On the segment.
+/// Returns the point on the segment that is closest to `line`.
 pub(crate) fn segment_to_line(segment: Segment, line: Line) -> Checked<Nearest> {
     if let Some(point) = segment_meets_line(segment, line)? {
         return Ok((0.0, point));
@@ -165,14 +165,14 @@ pub(crate) fn segment_to_line(segment: Segment, line: Line) -> Checked<Nearest> 
     Ok(if first < second { (first, a) } else { (second, b) })
 }
 
-/// On the segment.
+/// Returns the point on the segment that is closest to `point`.
 pub(crate) fn segment_to_point(segment: Segment, point: Point) -> Checked<Nearest> {
     let line = line_at(point, upright(segment[0], segment[1])?)?;
     let nearest = segment_to_line(segment, line)?.1;
     Ok((distance(nearest, point)?, nearest))
 }
 
-/// On the first segment.
+/// Returns the point on `on` that is closest to `to`.
 pub(crate) fn segment_to_segment(on: Segment, to: Segment) -> Checked<Nearest> {
     if let Some(point) = segments_meet(on, to)? {
         return Ok((0.0, point));

@@ -1,4 +1,4 @@
-//! Polygons: what lies in them, and the points, edges and bounds that other shapes have, too.
+//! Polygon containment, and helpers for the vertices, edges and bounding boxes of shapes.
 
 use crate::functions::float::{add, divide, multiply, subtract};
 
@@ -16,7 +16,7 @@ pub(super) fn bounds_meet(a: Bounds, b: Bounds) -> bool {
     at_most(a.low.x, b.high.x) && at_most(b.low.x, a.high.x) && at_most(a.low.y, b.high.y) && at_most(b.low.y, a.high.y)
 }
 
-/// The smallest box around some points.
+/// Returns the bounding box of the points.
 pub(super) fn around(points: &[Point]) -> Bounds {
     let fold = |pick: fn(&Point) -> f64, better: fn(f64, f64) -> f64| {
         points.iter().map(pick).reduce(better).unwrap_or(f64::NAN)
@@ -27,7 +27,7 @@ pub(super) fn around(points: &[Point]) -> Bounds {
     }
 }
 
-/// From point to point. Where the last one joins the first, that comes first.
+/// Returns the segments between consecutive points. For a closed shape, the closing segment comes first.
 pub(super) fn edges(points: &[Point], closed: bool) -> impl Iterator<Item = Segment> + '_ {
     let joint = points.first().zip(points.last()).filter(|_| closed).map(|(first, last)| [*last, *first]);
     joint.into_iter().chain(points.windows(2).map(|pair| [pair[0], pair[1]]))
@@ -46,12 +46,12 @@ pub(super) fn middle([a, b]: [Point; 2]) -> Checked<Point> {
     Ok(Point { x: divide(add(a.x, b.x)?, 2.0)?, y: divide(add(a.y, b.y)?, 2.0)? })
 }
 
-/// What the way between two points does to the half line that goes right from here.
+/// How an edge crosses the ray that extends to the right from the test point.
 #[derive(Clone, Copy, PartialEq)]
 enum Way {
-    /// Crosses it upwards (2) or downwards (-2), or goes half of that.
+    /// 2 for an upward crossing, -2 for a downward one, 1 or -1 if the edge starts or ends on the ray, and otherwise 0.
     Turns(i32),
-    /// It leads through here.
+    /// The edge passes through the test point.
     Through,
 }
 
@@ -89,7 +89,7 @@ fn way(to: Point, from: Point) -> Checked<Way> {
     })
 }
 
-/// Is a point within a polygon, or on its edge?
+/// Returns whether a point is inside a polygon or on its boundary.
 pub(super) fn encloses(points: &[Point], point: Point) -> Checked<bool> {
     let Some(first) = points.first() else { return Ok(false) };
     let seen = |other: Point| -> Checked<Point> {
@@ -108,7 +108,7 @@ pub(super) fn encloses(points: &[Point], point: Point) -> Checked<bool> {
     Ok(turns != 0)
 }
 
-/// Is a segment within a polygon, as far as its edges from number `from` on say?
+/// Returns whether a segment is inside a polygon, considering only the edges from index `from` on.
 fn holds_segment(points: &[Point], segment: Segment, from: usize) -> Checked<bool> {
     let [a, b] = segment;
     let mut crossed = false;
@@ -134,7 +134,7 @@ fn holds_segment(points: &[Point], segment: Segment, from: usize) -> Checked<boo
     if crossed { Ok(true) } else { encloses(points, middle(segment)?) }
 }
 
-/// The same for a segment that begins on an edge and leaves it: what lies along the edge does not count.
+/// Like [`holds_segment`], for a segment that starts on `edge`. The part that lies along that edge is ignored.
 fn holds_touching(points: &[Point], segment: Segment, edge: Segment, from: usize) -> Checked<bool> {
     let [a, b] = segment;
     let ends = match () {

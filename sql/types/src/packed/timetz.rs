@@ -4,16 +4,16 @@ use crate::datetime::{DAY, Offset, SECOND, input, output};
 use crate::error::{SqlError, SqlState};
 use crate::kernel::EvalSettings;
 
-/// A time of day somewhere.
+/// A time of day with a UTC offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TimeTz {
-    /// Since midnight, local.
+    /// Microseconds since local midnight.
     pub(crate) micros: i64,
-    /// Seconds west of Greenwich, as PostgreSQL keeps them.
+    /// Seconds west of Greenwich, as in PostgreSQL.
     pub(crate) west: i32,
 }
 
-/// Flipped, a sign bit makes integers compare as bytes.
+/// Flipping the sign bit makes big-endian signed integers sort bytewise.
 const SIGN_64: i64 = i64::MIN;
 const SIGN_32: i32 = i32::MIN;
 
@@ -22,17 +22,17 @@ impl TimeTz {
         Self { micros, west: -offset }
     }
 
-    /// Seconds east of Greenwich.
+    /// Returns the offset in seconds east of Greenwich.
     pub(crate) fn offset(self) -> Offset {
         -self.west
     }
 
-    /// Since midnight in Greenwich; may lie outside of the day.
+    /// Returns microseconds since midnight UTC. The result may be negative or exceed one day.
     pub(crate) fn utc(self) -> i64 {
         self.micros + i64::from(self.west) * SECOND
     }
 
-    /// The same moment at another offset.
+    /// Converts to the same time of day in UTC at another offset.
     pub(crate) fn at_offset(self, offset: Offset) -> Self {
         Self::new((self.utc() + i64::from(offset) * SECOND).rem_euclid(DAY), offset)
     }
@@ -69,7 +69,7 @@ pub(super) fn parse(text: &str, settings: &EvalSettings) -> Result<TimeTz, SqlEr
     Ok(TimeTz::new(micros, offset))
 }
 
-/// `None` for the wrong number of bytes.
+/// Decodes the binary form. Returns `None` if its length is wrong.
 pub(super) fn receive(bytes: &[u8]) -> Result<Option<TimeTz>, SqlError> {
     let Some((micros, west)) = bytes.split_first_chunk() else { return Ok(None) };
     let Ok(west) = west.try_into() else { return Ok(None) };

@@ -1,9 +1,10 @@
-//! The wire's form of ranges.
+//! The binary wire format of ranges and multiranges.
 //!
 //! ```text
-//!  range        flags | lower bound: size i32, bytes | upper bound: the same        a bound that is not there has no size either
+//!  range        flags | lower bound: size i32, bytes | upper bound: size i32, bytes
 //!  multirange   count i32 | per range: size i32, bytes
 //! ```
+//! An infinite bound is omitted together with its size.
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
@@ -55,7 +56,7 @@ fn put(subtype: TypeId, span: &Span, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads the binary form; `None` for a type that is neither.
+/// Decodes the binary form. Returns `None` if the type is not a range or multirange.
 pub(crate) fn receive(ty: TypeId, bytes: &[u8]) -> Option<Result<Ranges, SqlError>> {
     let subtype = ty.subtype()?;
     Some(match ty.is_range() {

@@ -1,9 +1,10 @@
 //! Ranges and multiranges: `[1,5)`, `{[1,5),[7,9)}`.
 //!
-//! Both are lists of spans between two bounds. A range has exactly one, which may be empty; a multirange has any number, none of them
-//! empty, in their order, with something between each and the next. So nearly every operator is defined once, over lists.
+//! Both are represented as lists of spans. A range has exactly one span, which may be empty. A multirange has any
+//! number of non-empty spans, which are sorted and neither overlap nor touch. Most operators are therefore defined
+//! once, over lists.
 //!
-//! Ranges of whole numbers and dates are brought to one form, `[1,5)`, so that equal ranges have equal bounds.
+//! Integer and date ranges are canonicalized to the form `[1,5)`, so that equal ranges have equal bounds.
 
 mod binary;
 pub(crate) mod sets;
@@ -22,33 +23,33 @@ pub(crate) use text::{input, output};
 /// A value of a range or multirange type.
 #[derive(Clone, Debug)]
 pub struct Ranges {
-    /// Which type.
+    /// The range or multirange type.
     pub ty: TypeId,
-    /// One for a range; for a multirange those that are not empty, by order.
+    /// One span for a range, or the sorted non-empty spans of a multirange.
     pub spans: Vec<Span>,
 }
 
-/// What lies between two bounds.
+/// The values between two bounds.
 #[derive(Clone, Debug)]
 pub struct Span {
-    /// Nothing lies between them; then the bounds say nothing.
+    /// Whether the span is empty. If so, the bounds are meaningless.
     pub empty: bool,
-    /// Where it begins.
+    /// The lower bound.
     pub lower: Bound,
-    /// Where it ends.
+    /// The upper bound.
     pub upper: Bound,
 }
 
-/// An end of a range.
+/// A bound of a range.
 #[derive(Clone, Debug)]
 pub struct Bound {
-    /// `None`: there is no end.
+    /// The bound's value, or `None` if it is infinite.
     pub value: Option<Datum>,
-    /// Does the value itself belong to the range?
+    /// Whether the range includes the value itself.
     pub inclusive: bool,
 }
 
-/// (range, its elements' type, its multirange)
+/// (range type, subtype, multirange type)
 const TYPES: &[(TypeId, TypeId, TypeId)] = &[
     (TypeId::INT4RANGE, TypeId::INT4, TypeId::INT4MULTIRANGE),
     (TypeId::INT8RANGE, TypeId::INT8, TypeId::INT8MULTIRANGE),
@@ -58,39 +59,39 @@ const TYPES: &[(TypeId, TypeId, TypeId)] = &[
     (TypeId::TSTZRANGE, TypeId::TIMESTAMPTZ, TypeId::TSTZMULTIRANGE),
 ];
 
-/// Every built-in range type with its subtype and multirange type, as `pg_range` lists them.
+/// Returns every built-in range type with its subtype and multirange type, as `pg_range` lists them.
 pub fn types() -> impl Iterator<Item = (TypeId, TypeId, TypeId)> {
     TYPES.iter().copied()
 }
 
 impl TypeId {
-    /// Is this a range type?
+    /// Returns whether this is a range type.
     pub fn is_range(self) -> bool {
         TYPES.iter().any(|row| row.0 == self)
     }
 
-    /// Is this a multirange type?
+    /// Returns whether this is a multirange type.
     pub fn is_multirange(self) -> bool {
         TYPES.iter().any(|row| row.2 == self)
     }
 
-    /// What a range or multirange is made of.
+    /// Returns the element type of a range or multirange.
     pub fn subtype(self) -> Option<TypeId> {
         TYPES.iter().find(|row| row.0 == self || row.2 == self).map(|row| row.1)
     }
 
-    /// The multirange type of a range type.
+    /// Returns the multirange type of a range type.
     pub fn multirange(self) -> Option<TypeId> {
         TYPES.iter().find(|row| row.0 == self).map(|row| row.2)
     }
 
-    /// The range type of a multirange type.
+    /// Returns the range type of a multirange type.
     pub fn range(self) -> Option<TypeId> {
         TYPES.iter().find(|row| row.2 == self).map(|row| row.0)
     }
 }
 
-/// Which end a bound is: that decides how open and closed ends of the same value compare.
+/// Whether a bound is lower or upper, which determines how inclusive and exclusive bounds with equal values compare.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum End {
     Lower,
@@ -98,10 +99,10 @@ pub(crate) enum End {
 }
 
 impl Bound {
-    /// No end.
+    /// An infinite bound.
     pub(crate) const OPEN: Self = Self { value: None, inclusive: false };
 
-    /// Where this end lies, as a place between values: 0 before its value, 1 behind it.
+    /// Returns 0 if the bound lies just before its value, and 1 if it lies just after it.
     fn side(&self, end: End) -> i8 {
         match end {
             End::Lower => i8::from(!self.inclusive),
@@ -109,7 +110,7 @@ impl Bound {
         }
     }
 
-    /// The order of two ends, whichever they are.
+    /// Compares two bounds, each of which may be a lower or an upper bound.
     pub(crate) fn order(&self, end: End, other: &Self, other_end: End, subtype: TypeId) -> Ordering {
         let infinite = |bound: &Self, end| match (&bound.value, end) {
             (Some(_), _) => 0i8,
@@ -124,10 +125,10 @@ impl Bound {
 }
 
 impl Span {
-    /// Nothing.
+    /// The empty span.
     pub(crate) const EMPTY: Self = Self { empty: true, lower: Bound::OPEN, upper: Bound::OPEN };
 
-    /// What lies between two bounds, in the form that equal ranges share. 22000 when they come in the wrong order.
+    /// Creates a span in canonical form. Fails with 22000 if the lower bound is greater than the upper bound.
     pub(crate) fn new(subtype: TypeId, lower: Bound, upper: Bound) -> Result<Self, SqlError> {
         let order = |lower: &Bound, upper: &Bound| match (&lower.value, &upper.value) {
             (Some(a), Some(b)) => compare(subtype, a, b),
@@ -150,7 +151,7 @@ impl Span {
         })
     }
 
-    /// The same for bounds that are known to fit.
+    /// Creates a span from canonical bounds. The span is empty if they enclose no values.
     pub(crate) fn between(subtype: TypeId, lower: &Bound, upper: &Bound) -> Self {
         match lower.order(End::Lower, upper, End::Upper, subtype) {
             Ordering::Less => Self { empty: false, lower: lower.clone(), upper: upper.clone() },
@@ -168,8 +169,8 @@ impl Span {
     }
 }
 
-/// A bound of whole numbers with its `inclusive` turned: a lower one that is exclusive, an upper one that is inclusive moves on to the
-/// next number. Others stay.
+/// Canonicalizes a bound of a discrete type. If its inclusivity equals `inclusive`, advances it to the next value and
+/// flips the inclusivity. Other bounds are unchanged.
 fn from_next(bound: Bound, inclusive: bool) -> Result<Bound, SqlError> {
     if bound.inclusive != inclusive {
         return Ok(bound);
@@ -190,17 +191,17 @@ fn from_next(bound: Bound, inclusive: bool) -> Result<Bound, SqlError> {
 }
 
 impl Ranges {
-    /// A range.
+    /// Creates a range from one span.
     pub(crate) fn one(ty: TypeId, span: Span) -> Self {
         Self { ty, spans: vec![span] }
     }
 
-    /// Type of the elements.
+    /// Returns the element type.
     pub(crate) fn subtype(&self) -> TypeId {
         self.ty.subtype().unwrap_or(TypeId::UNKNOWN)
     }
 
-    /// The order of two values of one type: span by span, then by their number.
+    /// Compares two values of the same type span by span, and then by the number of spans.
     pub fn order(&self, other: &Self) -> Ordering {
         let subtype = self.subtype();
         let spans = self.spans.iter().zip(&other.spans).map(|(a, b)| a.order(b, subtype));

@@ -1,4 +1,4 @@
-//! Lists of spans as sets of values: what the operators of ranges and multiranges ask and make.
+//! Set operations on lists of spans, which implement the range and multirange operators.
 
 use std::cmp::Ordering;
 
@@ -8,7 +8,7 @@ use crate::ty::TypeId;
 
 use super::{Bound, End, Ranges, Span};
 
-/// Does one span end exactly where the other begins, with nothing between them and nothing in both?
+/// Returns whether two bounds are adjacent, with neither a gap nor an overlap between them.
 fn meets(upper: &Bound, lower: &Bound, subtype: TypeId) -> bool {
     match (&upper.value, &lower.value) {
         (Some(a), Some(b)) => compare(subtype, a, b).is_eq() && upper.inclusive != lower.inclusive,
@@ -16,7 +16,7 @@ fn meets(upper: &Bound, lower: &Bound, subtype: TypeId) -> bool {
     }
 }
 
-/// The spans as a multirange has them: by order, none empty, those that touch or overlap joined.
+/// Normalizes spans for a multirange: removes empty ones, sorts them, and merges those that overlap or are adjacent.
 pub(crate) fn normal(mut spans: Vec<Span>, subtype: TypeId) -> Vec<Span> {
     spans.retain(|span| !span.empty);
     spans.sort_by(|a, b| a.order(b, subtype));
@@ -34,13 +34,13 @@ pub(crate) fn normal(mut spans: Vec<Span>, subtype: TypeId) -> Vec<Span> {
     joined
 }
 
-/// Does the later span begin before the earlier one has ended, or right there?
+/// Returns whether the later span overlaps or is adjacent to the earlier one.
 fn touches(early: &Span, late: &Span, subtype: TypeId) -> bool {
     meets(&early.upper, &late.lower, subtype) || late.lower.order(End::Lower, &early.upper, End::Upper, subtype).is_lt()
 }
 
 impl Ranges {
-    /// The spans that hold something.
+    /// Returns the non-empty spans.
     fn filled(&self) -> impl DoubleEndedIterator<Item = &Span> {
         self.spans.iter().filter(|span| !span.empty)
     }
@@ -49,12 +49,12 @@ impl Ranges {
         self.filled().next().is_none()
     }
 
-    /// Where the first span begins; `None` for nothing.
+    /// Returns the lowest bound, or `None` if the value is empty.
     pub(crate) fn lower(&self) -> Option<&Bound> {
         self.filled().next().map(|span| &span.lower)
     }
 
-    /// Where the last span ends; `None` for nothing.
+    /// Returns the highest bound, or `None` if the value is empty.
     pub(crate) fn upper(&self) -> Option<&Bound> {
         self.filled().next_back().map(|span| &span.upper)
     }
@@ -94,7 +94,7 @@ impl Ranges {
         }
     }
 
-    /// `a &< b`: does `a` not reach beyond the end of `b`?
+    /// Implements `a &< b`: `a` does not extend to the right of `b`.
     pub(crate) fn ends_within(&self, other: &Self) -> bool {
         match (self.upper(), other.upper()) {
             (Some(a), Some(b)) => a.order(End::Upper, b, End::Upper, self.subtype()).is_le(),
@@ -102,7 +102,7 @@ impl Ranges {
         }
     }
 
-    /// `a &> b`: does `a` not begin before `b`?
+    /// Implements `a &> b`: `a` does not extend to the left of `b`.
     pub(crate) fn begins_within(&self, other: &Self) -> bool {
         match (self.lower(), other.lower()) {
             (Some(a), Some(b)) => a.order(End::Lower, b, End::Lower, self.subtype()).is_ge(),
@@ -124,7 +124,7 @@ impl Ranges {
         normal(self.filled().chain(other.filled()).cloned().collect(), self.subtype())
     }
 
-    /// `a * b`. Both lists are in order, so each is walked once.
+    /// Computes the intersection `a * b` in one pass over the two sorted lists.
     pub(crate) fn common(&self, other: &Self) -> Vec<Span> {
         let subtype = self.subtype();
         let (mut a, mut b) = (self.filled().peekable(), other.filled().peekable());
@@ -149,12 +149,12 @@ impl Ranges {
         found
     }
 
-    /// `a - b`: what the gaps of `b` leave of `a`.
+    /// Computes the difference `a - b` by intersecting `a` with the complement of `b`.
     pub(crate) fn minus(&self, other: &Self) -> Vec<Span> {
         let mut gaps = Vec::new();
         let mut lower = Bound::OPEN;
         for span in other.filled() {
-            // A gap ends where the span begins, on the other side of the same place.
+            // A gap ends at the span's lower bound, with the opposite inclusivity.
             if let Some(value) = &span.lower.value {
                 let upper = Bound { value: Some(value.clone()), inclusive: !span.lower.inclusive };
                 gaps.push(Span::between(self.subtype(), &lower, &upper));
@@ -168,7 +168,7 @@ impl Ranges {
         self.common(&Self { ty: self.ty, spans: gaps })
     }
 
-    /// From where the first begins to where the last ends.
+    /// Returns the smallest span that contains all spans.
     pub(crate) fn hull(&self) -> Span {
         match (self.lower(), self.upper()) {
             (Some(lower), Some(upper)) => Span { empty: false, lower: lower.clone(), upper: upper.clone() },

@@ -1,4 +1,4 @@
-//! `[1,5)`, `empty`, `{[1,5),["a b",)}`
+//! The text format of ranges and multiranges: `[1,5)`, `empty`, `{[1,5),["a b",)}`.
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
@@ -9,10 +9,10 @@ use crate::ty::{Type, TypeId};
 use super::sets::normal;
 use super::{Bound, Ranges, Span};
 
-/// What is wrong with a literal.
+/// The reason why a literal is invalid.
 enum Failure {
     Malformed(&'static str),
-    /// A bound that its type refuses, bounds in the wrong order.
+    /// A bound is invalid for the subtype, or the bounds are in the wrong order.
     Other(SqlError),
 }
 
@@ -24,7 +24,7 @@ impl From<SqlError> for Failure {
 
 use Failure::Malformed;
 
-/// Reads a range or multirange; `None` for a type that is neither.
+/// Parses a range or multirange. Returns `None` for any other type.
 pub(crate) fn input(context: &EvalContext<'_>, ty: TypeId, text: &str) -> Option<Result<Ranges, SqlError>> {
     let subtype = ty.subtype()?;
     let mut reader = Reader { rest: text, context, subtype };
@@ -101,7 +101,7 @@ impl Reader<'_, '_> {
         Ok(Span::new(self.subtype, lower, upper)?)
     }
 
-    /// A bound's text up to `,`, `)` or `]`, with quotes and backslashes undone; `None` for none.
+    /// Parses a bound up to `,`, `)` or `]`, removing quotes and escapes. Returns `None` for an omitted bound.
     fn bound(&mut self) -> Result<Option<String>, Failure> {
         if self.rest.starts_with([',', ')', ']']) {
             return Ok(None);
@@ -119,7 +119,7 @@ impl Reader<'_, '_> {
                     self.rest = &self.rest[next.len_utf8()..];
                     text.push(next);
                 }
-                // Doubled within quotes it is a quote.
+                // Inside quotes, a doubled quote is a literal quote.
                 '"' if quoted && self.eat('"') => text.push('"'),
                 '"' => quoted = !quoted,
                 c => text.push(c),

@@ -1,4 +1,4 @@
-//! The best of several overloads: PostgreSQL's `func_match_argtypes` and `func_select_candidate`.
+//! Overload selection, following PostgreSQL's `func_match_argtypes` and `func_select_candidate`.
 
 use crate::kernel::CastContext;
 use crate::ty::TypeId;
@@ -6,22 +6,22 @@ use crate::ty::TypeId;
 use super::coerce::can_coerce;
 use super::{category, preferred};
 
-/// An overload under consideration: the types it declares for the arguments at hand, and what it is.
+/// A candidate overload, with its declared types for the call's arguments.
 #[derive(Clone, Debug)]
 pub(super) struct Candidate<T> {
     pub(super) args: Vec<TypeId>,
     pub(super) target: T,
 }
 
-/// Why there is no answer.
+/// The reason why overload selection failed.
 pub(super) enum NoChoice {
-    /// No overload takes these arguments.
+    /// No overload accepts the arguments.
     None,
-    /// Several do, and none is best.
+    /// Several overloads accept the arguments, and none is best.
     Ambiguous,
 }
 
-/// The overload that takes arguments of these types best.
+/// Selects the best overload for these argument types.
 pub(super) fn choose<T: Clone>(actual: &[TypeId], all: &[Candidate<T>]) -> Result<Candidate<T>, NoChoice> {
     let fitting: Vec<&Candidate<T>> =
         all.iter().filter(|candidate| can_coerce(actual, &candidate.args, CastContext::Implicit)).collect();
@@ -32,7 +32,7 @@ pub(super) fn choose<T: Clone>(actual: &[TypeId], all: &[Candidate<T>]) -> Resul
     }
 }
 
-/// Narrows step by step, and stops as soon as one is left.
+/// Applies PostgreSQL's tie-breaking rules in order until one candidate remains.
 fn best<'a, T>(actual: &[TypeId], candidates: Vec<&'a Candidate<T>>) -> Option<&'a Candidate<T>> {
     let exact = |candidate: &Candidate<T>| count(actual, candidate, |actual, declared| actual == declared);
     let candidates = keep_best(candidates, exact);
@@ -58,7 +58,7 @@ fn best<'a, T>(actual: &[TypeId], candidates: Vec<&'a Candidate<T>>) -> Option<&
     assume_same_type(actual, &candidates)
 }
 
-/// How many known arguments pass `test`.
+/// Counts the arguments of known type that pass `test`.
 fn count<T>(actual: &[TypeId], candidate: &Candidate<T>, test: impl Fn(TypeId, TypeId) -> bool) -> usize {
     let pairs = actual.iter().zip(&candidate.args);
     pairs.filter(|(actual, declared)| **actual != TypeId::UNKNOWN && test(**actual, **declared)).count()
@@ -69,8 +69,8 @@ fn keep_best<T>(candidates: Vec<&Candidate<T>>, score: impl Fn(&Candidate<T>) ->
     candidates.into_iter().filter(|candidate| Some(score(candidate)) == best).collect()
 }
 
-/// Unknown arguments take the one category that all candidates accept there, or string if any accepts it; then only
-/// candidates with that category stay, and with its preferred type if any has it.
+/// Assigns a category to each unknown argument: the string category if any candidate accepts it, or else the one that
+/// all candidates share. Keeps only the candidates with that category, and with its preferred type if any has it.
 fn resolve_unknowns<'a, T>(actual: &[TypeId], candidates: Vec<&'a Candidate<T>>) -> Vec<&'a Candidate<T>> {
     let unknown: Vec<usize> = (0..actual.len()).filter(|at| actual[*at] == TypeId::UNKNOWN).collect();
     let slots: Option<Vec<(usize, char, bool)>> =
@@ -86,7 +86,7 @@ fn resolve_unknowns<'a, T>(actual: &[TypeId], candidates: Vec<&'a Candidate<T>>)
     if kept.is_empty() { candidates } else { kept }
 }
 
-/// Category for the unknown argument at this position, and whether a candidate has its preferred type.
+/// Returns the category for the unknown argument at `at`, and whether a candidate has that category's preferred type.
 fn slot<T>(at: usize, candidates: &[&Candidate<T>]) -> Option<(char, bool)> {
     let mut kinds = candidates.iter().map(|candidate| category(candidate.args[at]));
     let first = kinds.next()?;
@@ -100,7 +100,8 @@ fn slot<T>(at: usize, candidates: &[&Candidate<T>]) -> Option<(char, bool)> {
     Some((kind, prefers))
 }
 
-/// Last resort: unknown arguments have the type that all known ones share, if that leaves one candidate.
+/// As a last resort, assumes that the unknown arguments have the type that all known ones share. Succeeds if exactly
+/// one candidate then matches.
 fn assume_same_type<'a, T>(actual: &[TypeId], candidates: &[&'a Candidate<T>]) -> Option<&'a Candidate<T>> {
     let mut known = actual.iter().filter(|ty| **ty != TypeId::UNKNOWN);
     let first = *known.next()?;

@@ -1,4 +1,4 @@
-//! May a value of one type stand where another is wanted, and what has to be done?
+//! Type coercion: decides whether a value can be converted to another type, and how.
 
 use crate::casts;
 use crate::error::{SqlError, SqlState};
@@ -7,22 +7,22 @@ use crate::ty::{Type, TypeId};
 
 use super::{category, is_array, polymorphic};
 
-/// How a value gets to another type. A modifier of the target is enforced afterwards: see [`length_needed`].
+/// A conversion method. The target's type modifier is enforced afterwards; see [`length_needed`].
 #[derive(Clone, Debug)]
 pub enum Coercion {
-    /// It has that type.
+    /// The value already has the target type.
     Same,
-    /// Another name for the same representation.
+    /// The types are binary-coercible.
     Relabel,
-    /// By a kernel.
+    /// A cast function converts the value.
     Function(&'static Function),
-    /// Output of the one type, input of the other; a literal of unknown type takes this way, too.
+    /// An I/O conversion through text. Literals of unknown type are also converted this way.
     ViaText,
-    /// Element by element.
+    /// An array whose elements are converted individually.
     Array(Box<Coercion>),
 }
 
-/// May `from` be used as `to` without computing anything, when overloads are matched? (`IsBinaryCoercible`)
+/// Returns whether `from` can be used as `to` without conversion, like PostgreSQL's `IsBinaryCoercible`.
 pub fn binary_coercible(from: TypeId, to: TypeId) -> bool {
     if from == to {
         return true;
@@ -40,7 +40,7 @@ pub fn binary_coercible(from: TypeId, to: TypeId) -> bool {
     }
 }
 
-/// The way from one type to another, if `context` allows it. (`find_coercion_pathway`)
+/// Returns the conversion between two types if `context` allows one, like PostgreSQL's `find_coercion_pathway`.
 pub fn coercion(from: TypeId, to: TypeId, context: CastContext) -> Option<Coercion> {
     if from == to {
         return Some(Coercion::Same);
@@ -48,7 +48,8 @@ pub fn coercion(from: TypeId, to: TypeId, context: CastContext) -> Option<Coerci
     if from == TypeId::UNKNOWN {
         return Some(Coercion::ViaText);
     }
-    // Every row is a record; a record becomes a row of some type only where its fields are in sight.
+    // Any composite type can be relabeled as `record`. The reverse needs the field expressions, so the binder handles
+    // it.
     if to == TypeId::RECORD && from.is_record() {
         return Some(Coercion::Relabel);
     }
@@ -74,7 +75,8 @@ pub fn coercion(from: TypeId, to: TypeId, context: CastContext) -> Option<Coerci
     (to_string || from_string).then_some(Coercion::ViaText)
 }
 
-/// May arguments of these types be passed where those are declared? (`can_coerce_type`)
+/// Returns whether arguments of types `from` can be passed to parameters of types `to`, like PostgreSQL's
+/// `can_coerce_type`.
 pub fn can_coerce(from: &[TypeId], to: &[TypeId], context: CastContext) -> bool {
     let fits = |(from, to): (&TypeId, &TypeId)| {
         *to == TypeId::ANY || polymorphic::is_polymorphic(*to) || coercion(*from, *to, context).is_some()
@@ -82,12 +84,12 @@ pub fn can_coerce(from: &[TypeId], to: &[TypeId], context: CastContext) -> bool 
     from.iter().zip(to).all(fits) && polymorphic::consistent(from, to)
 }
 
-/// Must a value of type `from` pass [`casts::coerce_length`] to become `to`?
+/// Returns whether converting from `from` to `to` needs [`casts::coerce_length`].
 pub fn length_needed(from: Type, to: Type) -> bool {
     to.modifier >= 0 && from != to
 }
 
-/// 42846: `cannot cast type boolean to date`.
+/// Returns error 42846, such as `cannot cast type boolean to date`.
 pub fn cannot_cast(from: TypeId, to: TypeId) -> SqlError {
     let message = format!("cannot cast type {} to {}", from.sql_name(), to.sql_name());
     SqlError::new(SqlState::CANNOT_COERCE, message)

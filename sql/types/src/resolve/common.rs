@@ -1,4 +1,4 @@
-//! One type for several expressions: UNION, CASE, COALESCE, VALUES, ARRAY, IN, GREATEST.
+//! Common type selection for UNION, CASE, COALESCE, VALUES, ARRAY, IN and GREATEST.
 
 use crate::error::{SqlError, SqlState};
 use crate::kernel::CastContext;
@@ -7,10 +7,12 @@ use crate::ty::TypeId;
 use super::coerce::can_coerce;
 use super::{category, preferred};
 
-/// The common type of expressions, literals alone giving text. `context` is the construct's name in the message.
+/// Returns the common type of several expressions, which is `text` if all are unknown. `context` names the construct in
+/// error messages.
 ///
-/// Errors: 42804 `CASE types integer and text cannot be matched`, with the index of the expression that does not match.
-/// The caller still coerces each expression implicitly, and says 42846 `CASE could not convert type .. to ..` where that fails.
+/// Fails with 42804 (`CASE types integer and text cannot be matched`) and the index of the mismatched expression. The
+/// caller must still coerce each expression implicitly, and report 42846 (`CASE could not convert type .. to ..`) if
+/// that fails.
 pub fn common_type(context: &str, types: &[TypeId]) -> Result<TypeId, (usize, SqlError)> {
     select(types).map_err(|(at, one, other)| {
         let message = format!("{context} types {} and {} cannot be matched", one.sql_name(), other.sql_name());
@@ -18,12 +20,12 @@ pub fn common_type(context: &str, types: &[TypeId]) -> Result<TypeId, (usize, Sq
     })
 }
 
-/// The common type without an error message.
+/// Returns the common type, or `None` if there is none.
 pub(super) fn common_or_none(types: &[TypeId]) -> Option<TypeId> {
     select(types).ok()
 }
 
-/// PostgreSQL's `select_common_type`; the error names position and both types.
+/// Implements PostgreSQL's `select_common_type`. The error holds the position and the two conflicting types.
 fn select(types: &[TypeId]) -> Result<TypeId, (usize, TypeId, TypeId)> {
     let Some((&first, rest)) = types.split_first() else { return Ok(TypeId::TEXT) };
     if first != TypeId::UNKNOWN && rest.iter().all(|ty| *ty == first) {

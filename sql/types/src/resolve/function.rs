@@ -1,4 +1,4 @@
-//! Which function or aggregate a call means.
+//! Overload resolution for function and aggregate calls.
 
 use crate::error::{SqlError, SqlState};
 use crate::kernel::{Aggregate, CastContext, CastMethod, Function};
@@ -10,7 +10,7 @@ use super::coerce::{Coercion, coercion};
 use super::names::type_names;
 use super::polymorphic::substitute;
 
-/// A name may stand for functions and aggregates at once (`max` never does, but `rank` is both).
+/// A function or an aggregate. Both share one namespace.
 #[derive(Clone, Copy, Debug)]
 pub enum Callable {
     /// A scalar, set-returning or window function.
@@ -19,12 +19,12 @@ pub enum Callable {
     Aggregate(&'static Aggregate),
 }
 
-/// A call of a variadic function whose trailing arguments must be put into one array.
+/// Describes the trailing arguments of a variadic call, which the caller must collect into one array.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Gather {
     /// Position of the first argument that goes into the array.
     pub from: usize,
-    /// Type of the elements: what those arguments are coerced to.
+    /// The array's element type, to which those arguments are coerced.
     pub element: TypeId,
 }
 
@@ -33,16 +33,16 @@ pub struct Gather {
 pub struct ResolvedCall {
     /// The function or aggregate.
     pub callable: Callable,
-    /// What each argument must be coerced to. `"any"` arguments keep their type, UNKNOWN included.
+    /// The type to which each argument must be coerced. Arguments declared `"any"` keep their type, even UNKNOWN.
     pub args: Vec<TypeId>,
     /// Type of the result (of one row for set-returning functions).
     pub result: TypeId,
-    /// The trailing arguments, coerced, go into one array (`json_extract_path(j, 'a', 'b')`). Functions whose variadic
-    /// argument is `"any"` (`concat`) take them one by one instead.
+    /// Set if the trailing arguments must be collected into one array, as in `json_extract_path(j, 'a', 'b')`.
+    /// Functions declared `VARIADIC "any"`, such as `concat`, take them individually instead.
     pub gather: Option<Gather>,
 }
 
-/// What a call means.
+/// The result of resolving a call.
 #[derive(Debug)]
 pub enum FunctionMatch {
     /// A call.
@@ -51,8 +51,8 @@ pub enum FunctionMatch {
     Cast(TypeId),
 }
 
-/// Chooses the overload of `name` for arguments of these types. `variadic`: the last argument is marked VARIADIC, an array
-/// that holds the repeated ones.
+/// Selects the overload of `name` for these argument types. `variadic` is set if the call marks its last argument
+/// VARIADIC to pass an array.
 ///
 /// Errors: 42883 `function lower(integer) does not exist`, 42725 `function f(unknown) is not unique`.
 pub fn function(name: &str, actual: &[TypeId], variadic: bool) -> Result<FunctionMatch, SqlError> {
@@ -96,8 +96,8 @@ fn result_of(callable: Callable) -> TypeId {
     }
 }
 
-/// The overloads that take `count` arguments, variadic ones expanded. An overload that takes the arguments as they are
-/// hides a variadic one that would be expanded to the same types.
+/// Returns the overloads that accept `count` arguments, with variadic parameters expanded. A non-variadic overload
+/// hides a variadic one that expands to the same types.
 fn candidates(name: &str, count: usize, variadic: bool) -> Vec<Candidate<Overload>> {
     let functions = functions::by_name(name).iter().filter_map(|function| expand(function, count, variadic));
     let aggregates = aggregates::by_name(name).iter().filter(|aggregate| aggregate.args.len() == count && !variadic);
@@ -116,7 +116,7 @@ fn candidates(name: &str, count: usize, variadic: bool) -> Vec<Candidate<Overloa
     kept
 }
 
-/// The types that a function declares for `count` arguments, if it takes that many.
+/// Returns the function's parameter types for a call with `count` arguments, if it accepts that many.
 fn expand(function: &'static Function, count: usize, variadic: bool) -> Option<Candidate<Overload>> {
     let declared = function.args;
     let plain = |args: &[TypeId], gather| {
@@ -143,7 +143,7 @@ fn expand(function: &'static Function, count: usize, variadic: bool) -> Option<C
     if takes { plain(&declared[..count], None) } else { None }
 }
 
-/// `text(42)`: a type's name called with one argument is a cast, where no function fits exactly.
+/// Treats a one-argument call to a type name, such as `text(42)`, as a cast. Used when no function matches exactly.
 fn function_style_cast(name: &str, actual: &[TypeId]) -> Option<TypeId> {
     let [from] = actual else { return None };
     let target = crate::ty::NAMED.iter().find(|(_, _, type_name)| *type_name == name).map(|(id, _, _)| *id)?;
@@ -158,7 +158,7 @@ fn function_style_cast(name: &str, actual: &[TypeId]) -> Option<TypeId> {
     }
 }
 
-/// `lower(integer)`, for messages.
+/// Formats a call for error messages, such as `lower(integer)`.
 pub fn call_signature(name: &str, actual: &[TypeId]) -> String {
     format!("{name}({})", type_names(actual))
 }

@@ -1,5 +1,5 @@
-//! Type resolution: which overload a call means, what its arguments must be coerced to, and what type comes out. These are
-//! the rules of PostgreSQL's manual, chapter 10, as pure functions over type ids; the binder applies the answers to
+//! Type resolution: selects the overload for a call, the coercions of its arguments and its result type. These are the
+//! "Type Conversion" rules of PostgreSQL's manual, as pure functions over type OIDs. The binder applies the results to
 //! expressions.
 //!
 //! ```text
@@ -11,7 +11,8 @@
 //!
 //! A literal without a type is [`TypeId::UNKNOWN`]; so is a parameter whose type is not known yet.
 //!
-//! Domains do not appear here: no value has the type of one ([`crate::user`]). Not here: named arguments.
+//! Domains never appear in this module, because values always have the base type ([`crate::user`]). The binder handles
+//! named arguments.
 
 mod candidates;
 mod coerce;

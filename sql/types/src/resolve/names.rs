@@ -1,4 +1,4 @@
-//! Types as error messages show them.
+//! Type name lists for error messages.
 
 use crate::ty::TypeId;
 

@@ -1,4 +1,4 @@
-//! Which operator `a + b` means.
+//! Overload resolution for operators.
 
 use crate::error::{SqlError, SqlState};
 use crate::kernel::Operator;
@@ -13,9 +13,9 @@ use super::polymorphic::substitute;
 pub struct ResolvedOperator {
     /// The operator.
     pub operator: &'static Operator,
-    /// What the left operand must be coerced to; `None` for a prefix operator.
+    /// The type to which the left operand must be coerced, or `None` for a prefix operator.
     pub left: Option<TypeId>,
-    /// What the right operand must be coerced to.
+    /// The type to which the right operand must be coerced.
     pub right: TypeId,
     /// Type of the result.
     pub result: TypeId,
@@ -28,7 +28,7 @@ pub fn operator(name: &str, left: Option<TypeId>, right: TypeId) -> Result<Resol
     operator_among(name, left, right, &|_| true)
 }
 
-/// The same where only some extensions are there.
+/// Like [`operator`], but considers an extension's operators only if `has_extension` accepts its name.
 pub fn operator_among(
     name: &str,
     left: Option<TypeId>,
@@ -54,7 +54,7 @@ fn declared(operator: &Operator) -> Vec<TypeId> {
     operator.left.into_iter().chain([operator.right]).collect()
 }
 
-/// The overload with exactly these types; a literal counts as having the other operand's type.
+/// Returns the overload with exactly these types. An unknown operand is assumed to have the other operand's type.
 fn exact(name: &str, left: Option<TypeId>, right: TypeId) -> Option<&'static Operator> {
     let (left, right) = match left {
         Some(TypeId::UNKNOWN) => (Some(right), right),

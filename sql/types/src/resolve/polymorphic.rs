@@ -1,7 +1,7 @@
-//! `anyelement`, `anyarray` and friends: do the arguments agree, and what do they stand for?
+//! Resolution of polymorphic types: checks that the arguments are consistent and determines the actual types.
 //!
-//! The simple family (`anyelement`, `anyarray`, `anynonarray`, `anyenum`) wants one exact element type; the compatible family
-//! (`anycompatible`, `anycompatiblearray`) coerces its arguments to a common one.
+//! The simple family (`anyelement`, `anyarray`, `anynonarray`, `anyenum`) requires one exact element type. The common
+//! family (`anycompatible`, `anycompatiblearray`) coerces its arguments to a common type.
 
 use crate::error::{SqlError, SqlState};
 use crate::kernel::CastContext;
@@ -11,7 +11,8 @@ use super::coerce::can_coerce;
 use super::common::common_or_none;
 use super::is_array;
 
-/// Is this one of the placeholders that stand for another type? (`"any"` is not: it accepts, but does not stand for.)
+/// Returns whether the type is polymorphic. `"any"` is not, because it does not relate arguments and results to each
+/// other.
 pub fn is_polymorphic(ty: TypeId) -> bool {
     matches!(
         ty,
@@ -26,16 +27,16 @@ pub fn is_polymorphic(ty: TypeId) -> bool {
     )
 }
 
-/// What the placeholders of one call stand for.
+/// The actual types of the polymorphic parameters in one call.
 #[derive(Default)]
 struct Actual {
     /// `anyelement`, `anynonarray`, `anyenum`
     element: Option<TypeId>,
     /// `anyarray`
     array: Option<TypeId>,
-    /// `anyrange`, also as that of `anymultirange`.
+    /// `anyrange`, or the range type of `anymultirange`.
     range: Option<TypeId>,
-    /// Element type behind `anycompatible` and `anycompatiblearray`.
+    /// The element type of `anycompatible` and `anycompatiblearray`.
     compatible: Option<TypeId>,
 }
 
@@ -69,7 +70,7 @@ fn not_a_range(declared: TypeId, actual: TypeId) -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, message)
 }
 
-/// Reads the actual types off the arguments; unknown ones say nothing.
+/// Infers the actual types from the arguments, ignoring those of unknown type.
 fn infer(actual: &[TypeId], declared: &[TypeId]) -> Result<Actual, SqlError> {
     let mut found = Actual::default();
     let mut compatible = Vec::new();
@@ -140,12 +141,13 @@ fn compatible_type(types: &[TypeId]) -> Result<TypeId, SqlError> {
         })
 }
 
-/// Do the arguments agree? (`check_generic_type_consistency`)
+/// Returns whether the polymorphic arguments are consistent, like PostgreSQL's `check_generic_type_consistency`.
 pub fn consistent(actual: &[TypeId], declared: &[TypeId]) -> bool {
     !declared.iter().any(|ty| is_polymorphic(*ty)) || infer(actual, declared).is_ok()
 }
 
-/// The declared types with placeholders replaced, and the result type. (`enforce_generic_type_consistency`)
+/// Returns the parameter and result types with polymorphic types resolved, like PostgreSQL's
+/// `enforce_generic_type_consistency`.
 pub fn substitute(actual: &[TypeId], declared: &[TypeId], result: TypeId) -> Result<(Vec<TypeId>, TypeId), SqlError> {
     if !is_polymorphic(result) && !declared.iter().any(|ty| is_polymorphic(*ty)) {
         let declared = actual.iter().zip(declared).map(|(actual, declared)| pass_any(*actual, *declared));
@@ -183,7 +185,7 @@ impl Actual {
             },
             TypeId::ANYRANGE => self.range(),
             TypeId::ANYMULTIRANGE => self.range()?.multirange().ok_or_else(undetermined),
-            // Literals alone are text.
+            // If all arguments are unknown, the type is `text`.
             TypeId::ANYCOMPATIBLE => Ok(self.compatible.unwrap_or(TypeId::TEXT)),
             _ => array_of(self.compatible.unwrap_or(TypeId::TEXT)),
         }

@@ -1,5 +1,5 @@
-//! Resolution rules that expressions alone do not show. Overloads of operators and functions are compared with PostgreSQL
-//! in `tests/expressions`.
+//! Tests of resolution rules that expression results do not reveal. `tests/expressions` compares operator and function
+//! overloads with PostgreSQL.
 
 use super::*;
 use crate::Type;

@@ -1,4 +1,4 @@
-//! One column's bytes: fixed-width values little-endian, variable ones in their shortest form.
+//! The encoding of one column. Fixed-width values are little-endian, and variable-width values use their shortest form.
 
 use std::sync::Arc;
 
@@ -27,11 +27,11 @@ pub(super) enum Field {
     Text,
     Bytea,
     Array,
-    /// As [`crate::packed`] has it.
+    /// The representation described in [`crate::packed`].
     Packed(TypeId),
-    /// The wire's binary form.
+    /// The binary wire format.
     Ranges(TypeId),
-    /// The rank of a label; the type is the column's.
+    /// An enum label's rank. The enum type comes from the column.
     Enum(TypeId),
     /// A composite type.
     Record,
@@ -83,7 +83,7 @@ impl Field {
         }
     }
 
-    /// Bytes of a fixed-width field; `None` for variable ones.
+    /// Returns the width of a fixed-width field in bytes, or `None` for a variable-width one.
     pub(super) const fn width(self) -> Option<usize> {
         match self {
             Self::Bool => Some(1),
@@ -96,7 +96,7 @@ impl Field {
         }
     }
 
-    /// Writes a fixed-width value into its place; `false` when the value is of another type.
+    /// Writes a fixed-width value into its slot. Returns `false` if the value has the wrong type.
     pub(super) fn put_fixed(self, datum: &Datum, place: &mut [u8]) -> bool {
         match (self, datum) {
             (Self::Bool, Datum::Bool(value)) => place[0] = u8::from(*value),
@@ -123,7 +123,7 @@ impl Field {
         true
     }
 
-    /// Appends a variable value; `false` when the value is of another type.
+    /// Appends a variable-width value. Returns `false` if the value has the wrong type.
     pub(super) fn put_variable(self, datum: &Datum, out: &mut Vec<u8>) -> bool {
         self.put_nested(datum, 0, out)
     }
@@ -144,7 +144,7 @@ impl Field {
         true
     }
 
-    /// Reads the value back; `None` for malformed bytes.
+    /// Decodes a value. Returns `None` for malformed bytes.
     pub(super) fn get(self, bytes: &[u8]) -> Option<Datum> {
         self.get_nested(bytes, 0)
     }
@@ -190,7 +190,8 @@ const NUMERIC_NAN: u8 = 0xC0;
 const NUMERIC_INFINITY: u8 = 0xC1;
 const NUMERIC_NEG_INFINITY: u8 = 0xC2;
 
-/// Scale in one byte (0..=127) or two (10xxxxxx xxxxxxxx), then the coefficient in as few little-endian bytes as hold it.
+/// Appends the scale in one byte (0..=127) or two (10xxxxxx xxxxxxxx), then the coefficient in the fewest little-endian
+/// bytes that hold it.
 pub fn put_numeric(number: &Numeric, out: &mut Vec<u8>) {
     match number {
         Numeric::NaN => out.push(NUMERIC_NAN),
@@ -220,7 +221,7 @@ fn put_scale(scale: u16, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads what [`put_numeric`] wrote; `None` for malformed bytes.
+/// Decodes the output of [`put_numeric`]. Returns `None` for malformed bytes.
 pub fn get_numeric(bytes: &[u8]) -> Option<Numeric> {
     let (scale, digits) = match bytes {
         [scale @ 0..0x80, digits @ ..] => (u16::from(*scale), digits),
@@ -239,10 +240,11 @@ pub fn get_numeric(bytes: &[u8]) -> Option<Numeric> {
     Numeric::new(i128::from_le_bytes(coefficient), scale).ok()
 }
 
-/// Arrays and records nest as deep as types of the catalog do; foreign bytes must not drive the recursion deeper.
+/// Maximum nesting of arrays and records, so that corrupt bytes cannot overflow the stack.
 const NESTING_MAX: u32 = 64;
 
-/// Element type, dimension count, (length, lower bound) pairs, then per element its length + 1 (0: NULL) and its bytes.
+/// Appends the element type, the number of dimensions, the (length, lower bound) pairs, and then each element's length
+/// + 1 (0 for NULL) and bytes.
 fn put_array(array: &Array, depth: u32, out: &mut Vec<u8>) -> bool {
     let field = Field::of(array.element);
     let (Ok(dimensions), true) = (u8::try_from(array.dimensions.len()), field != Field::None) else { return false };
@@ -255,8 +257,9 @@ fn put_array(array: &Array, depth: u32, out: &mut Vec<u8>) -> bool {
     depth < NESTING_MAX && array.elements.iter().all(|element| put_element(field, element, depth + 1, out))
 }
 
-/// Number of fields, then per field its type, its length + 1 (0: NULL) and its bytes. A record tells by itself what it holds, so that reading
-/// a column needs no catalog. (Older versions wrote some type with the same bytes.)
+/// Appends the number of fields, and then each field's type, length + 1 (0 for NULL) and bytes. Records are
+/// self-describing, so decoding needs no catalog. Older versions may have stored another type with the same
+/// representation.
 fn put_record<'f>(fields: impl ExactSizeIterator<Item = (TypeId, &'f Datum)>, depth: u32, out: &mut Vec<u8>) -> bool {
     let Ok(count) = u16::try_from(fields.len()) else { return false };
     out.extend_from_slice(&count.to_le_bytes());
@@ -267,7 +270,8 @@ fn put_record<'f>(fields: impl ExactSizeIterator<Item = (TypeId, &'f Datum)>, de
     })
 }
 
-/// Values with their types as bytes: the same for the same values only. `None` where one cannot be stored.
+/// Encodes values with their types, so that only identical values have equal bytes. Returns `None` if a value cannot be
+/// stored.
 pub(crate) fn record_bytes(values: &[Datum]) -> Option<Vec<u8>> {
     let mut out = Vec::new();
     put_record(values.iter().map(|value| (crate::io::type_of(value), value)), 0, &mut out).then_some(out)
@@ -296,7 +300,7 @@ fn put_element(field: Field, element: &Datum, depth: u32, out: &mut Vec<u8>) -> 
     fits
 }
 
-/// Takes bytes from the front.
+/// Consumes `count` bytes.
 fn take<'a>(rest: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
     let (taken, left) = rest.split_at_checked(count)?;
     *rest = left;

@@ -1,20 +1,20 @@
-//! Where each column of a table's rows lies; encoding and reading by it.
+//! Row layouts: the position of each column in a table's rows, and encoding and decoding by it.
 
 use super::RowError;
 use super::field::Field;
 use crate::datum::Datum;
 use crate::ty::Type;
 
-/// Bytes of the head.
+/// Size of the row header in bytes.
 pub(super) const HEAD: usize = 2;
-/// Head bit: a null bitmap follows.
+/// Header bit: a null bitmap follows.
 pub(super) const HAS_NULLS: u16 = 0x8000;
-/// Head bit: ends of variable columns take 4 bytes instead of 2.
+/// Header bit: the end offsets of variable-width columns take 4 bytes instead of 2.
 pub(super) const WIDE: u16 = 0x4000;
-/// Head bits that count columns.
+/// The header bits that hold the number of columns.
 pub(super) const COUNT_MASK: u16 = 0x3FFF;
 
-/// One column's place.
+/// The storage format and position of one column.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ColumnSlot {
     pub(super) field: Field,
@@ -28,13 +28,13 @@ pub(super) struct ColumnSlot {
 #[derive(Clone, Debug)]
 pub struct RowLayout {
     pub(super) slots: Vec<ColumnSlot>,
-    /// (bytes of fixed columns, number of variable columns) among the first n columns, for n = 0..=all.
+    /// Entry n is the fixed-width byte count and the number of variable-width columns among the first n columns.
     pub(super) prefix: Vec<(u32, u32)>,
-    /// Values of columns that a row was written without.
+    /// The value of each column in rows written before it was added.
     missing: Vec<Datum>,
 }
 
-/// A row whose head has been read. Whoever wants many columns of it, or one column of many rows, reads the head once.
+/// A row with a parsed header, so that several columns can be read without parsing it again.
 #[derive(Clone, Copy, Debug)]
 pub struct Parts<'a> {
     row: &'a [u8],
@@ -48,11 +48,11 @@ pub struct Parts<'a> {
 }
 
 impl RowLayout {
-    /// The layout of a table with these columns, dropped ones included. Missing values are NULL; see
+    /// Creates the layout for these column types, including dropped columns. Missing values are initially NULL; see
     /// [`Self::set_missing`].
     ///
     /// # Panics
-    /// With more than 16383 columns: the catalog allows 1600.
+    /// Panics if there are more than 16383 columns. The catalog allows at most 1600.
     pub fn new(types: &[Type]) -> Self {
         assert!(types.len() <= usize::from(COUNT_MASK));
         let mut slots = Vec::with_capacity(types.len());
@@ -75,22 +75,22 @@ impl RowLayout {
         Self { slots, prefix, missing: vec![Datum::Null; types.len()] }
     }
 
-    /// What rows written before this column was added read as: its default at the time of ADD COLUMN.
+    /// Sets the column's value in rows written before it was added, which is its default at the time of ADD COLUMN.
     pub fn set_missing(&mut self, column: usize, value: Datum) {
         self.missing[column] = value;
     }
 
-    /// Number of columns, dropped ones included.
+    /// Returns the number of columns, including dropped ones.
     pub fn len(&self) -> usize {
         self.slots.len()
     }
 
-    /// A table without columns.
+    /// Returns whether the table has no columns.
     pub fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    /// Appends the bytes of a row. `row` has one value per column. On an error `out` is as it was.
+    /// Appends an encoded row. `row` must have one value per column. On an error, `out` is unchanged.
     pub fn encode(&self, row: &[Datum], out: &mut Vec<u8>) -> Result<(), RowError> {
         if row.len() != self.len() {
             return Err(RowError::WrongType { column: row.len().min(self.len()) });
@@ -110,7 +110,7 @@ impl RowLayout {
     fn encode_with(&self, row: &[Datum], wide: bool, out: &mut Vec<u8>) -> Result<(), RowError> {
         let start = out.len();
         let has_nulls = row.iter().any(Datum::is_null);
-        // Once for all: large values would be copied each time that the row grows.
+        // Reserve once, so that large values are not copied each time the buffer grows.
         out.reserve(row.iter().map(long_bytes).sum());
         let areas = self.begin(has_nulls, wide, out);
         for (column, (place, datum)) in self.slots.iter().zip(row).enumerate() {
@@ -131,7 +131,7 @@ impl RowLayout {
         Ok(())
     }
 
-    /// Appends head, zeroed bitmap, zeroed fixed area and zeroed ends.
+    /// Appends the header, followed by a zeroed null bitmap, fixed-width area and end offsets.
     pub(super) fn begin(&self, has_nulls: bool, wide: bool, out: &mut Vec<u8>) -> Areas {
         let start = out.len();
         let (fixed_bytes, variables) = self.prefix[self.len()];
@@ -145,12 +145,12 @@ impl RowLayout {
         Areas { fixed, ends, data, wide }
     }
 
-    /// Columns that this row was written with.
+    /// Returns the number of columns that the row was written with.
     pub fn column_count(&self, row: &[u8]) -> Result<usize, RowError> {
         Ok(self.parts(row)?.columns)
     }
 
-    /// Reads the head.
+    /// Parses the row header.
     #[inline]
     pub fn parts<'a>(&self, row: &'a [u8]) -> Result<Parts<'a>, RowError> {
         let truncated = || RowError::Truncated { column: 0, length: row.len() };
@@ -172,7 +172,7 @@ impl RowLayout {
         }
     }
 
-    /// What the row holds of one column.
+    /// Returns the stored representation of one column.
     #[inline]
     pub fn stored<'a>(&self, parts: &Parts<'a>, column: usize) -> Result<Stored<'a>, RowError> {
         if column >= parts.columns {
@@ -218,7 +218,7 @@ impl RowLayout {
         Ok(())
     }
 
-    /// Reads one column of a row whose head has been read.
+    /// Reads one column of a row whose header is already parsed.
     pub fn value(&self, parts: &Parts<'_>, column: usize) -> Result<Datum, RowError> {
         match self.stored(parts, column)? {
             Stored::Null => Ok(Datum::Null),
@@ -227,12 +227,12 @@ impl RowLayout {
         }
     }
 
-    /// The missing value of a column.
+    /// Returns the missing value of a column.
     pub fn missing(&self, column: usize) -> &Datum {
         &self.missing[column]
     }
 
-    /// Is this column NULL in this row?
+    /// Returns whether the column is NULL in this row.
     pub fn is_null(&self, row: &[u8], column: usize) -> Result<bool, RowError> {
         Ok(match self.stored(&self.parts(row)?, column)? {
             Stored::Null => true,
@@ -241,7 +241,7 @@ impl RowLayout {
         })
     }
 
-    /// An `int2` column, without building a datum; `None` for NULL.
+    /// Reads an `int2` column without building a datum. Returns `None` for NULL.
     pub fn int2(&self, row: &[u8], column: usize) -> Result<Option<i16>, RowError> {
         self.number(row, column, Field::Int2, i16::from_le_bytes, |datum| match datum {
             Datum::Int2(value) => Some(*value),
@@ -249,7 +249,7 @@ impl RowLayout {
         })
     }
 
-    /// An `int4` column, without building a datum; `None` for NULL.
+    /// Reads an `int4` column without building a datum. Returns `None` for NULL.
     pub fn int4(&self, row: &[u8], column: usize) -> Result<Option<i32>, RowError> {
         self.number(row, column, Field::Int4, i32::from_le_bytes, |datum| match datum {
             Datum::Int4(value) => Some(*value),
@@ -257,7 +257,7 @@ impl RowLayout {
         })
     }
 
-    /// An `int8` column, without building a datum; `None` for NULL.
+    /// Reads an `int8` column without building a datum. Returns `None` for NULL.
     pub fn int8(&self, row: &[u8], column: usize) -> Result<Option<i64>, RowError> {
         self.number(row, column, Field::Int8, i64::from_le_bytes, |datum| match datum {
             Datum::Int8(value) => Some(*value),
@@ -265,7 +265,7 @@ impl RowLayout {
         })
     }
 
-    /// A column of a string type, borrowed from the row; `None` for NULL.
+    /// Borrows a string column from the row. Returns `None` for NULL.
     pub fn text<'a>(&'a self, row: &'a [u8], column: usize) -> Result<Option<&'a str>, RowError> {
         match self.stored(&self.parts(row)?, column)? {
             Stored::Null => Ok(None),
@@ -298,8 +298,8 @@ impl RowLayout {
         }
     }
 
-    /// Do both rows store the same bytes in this column? Then the values are identical; values that are merely equal
-    /// (`1.0` and `1.00`, `0.0` and `-0.0`) answer `false`.
+    /// Returns whether both rows store identical bytes in this column. Values that are equal but not identical (`1.0`
+    /// and `1.00`, `0.0` and `-0.0`) give `false`.
     pub fn same_bytes(&self, a: &[u8], b: &[u8], column: usize) -> Result<bool, RowError> {
         Ok(match (self.stored(&self.parts(a)?, column)?, self.stored(&self.parts(b)?, column)?) {
             (Stored::Bytes(a), Stored::Bytes(b)) => a == b,
@@ -310,18 +310,18 @@ impl RowLayout {
     }
 }
 
-/// What a row holds of a column.
+/// The stored representation of a column.
 #[derive(Clone, Copy, Debug)]
 pub enum Stored<'a> {
     /// NULL.
     Null,
-    /// Nothing: it was written before the column was added. [`RowLayout::missing`] is the value.
+    /// The row was written before the column was added. The value is [`RowLayout::missing`].
     Missing,
-    /// The value as `docs/formats/row.md` has it.
+    /// The encoded value, as specified in `docs/formats/row.md`.
     Bytes(&'a [u8]),
 }
 
-/// Where the areas of a row being written begin, as offsets in the output.
+/// The output offsets of the sections of a row that is being written.
 pub(super) struct Areas {
     pub(super) fixed: usize,
     ends: usize,
@@ -330,7 +330,7 @@ pub(super) struct Areas {
 }
 
 impl Areas {
-    /// Notes that variable column `index` ends at the end of `out`.
+    /// Records that variable-width column `index` ends at the current end of `out`.
     pub(super) fn put_end(&self, index: u32, out: &mut [u8]) -> Result<(), RowError> {
         let end = out.len() - self.data;
         let at = self.ends + index as usize * end_width(self.wide);
@@ -352,7 +352,7 @@ pub(super) const fn end_width(wide: bool) -> usize {
     if wide { 4 } else { 2 }
 }
 
-/// Bytes of a value that may have many.
+/// Returns the length of a string or byte value, or 0 for other types. Used to reserve space.
 pub(super) fn long_bytes(value: &Datum) -> usize {
     match value {
         Datum::Text(text) => text.len(),
@@ -361,7 +361,7 @@ pub(super) fn long_bytes(value: &Datum) -> usize {
     }
 }
 
-/// Why a variable column refused its value.
+/// Returns the error for a value that a variable-width column could not encode.
 pub(super) fn not_stored(field: Field, column: usize) -> RowError {
     match field {
         Field::None => RowError::NotStorable { column },
@@ -389,12 +389,12 @@ impl<'a> Parts<'a> {
         self.row.get(range).ok_or(RowError::Truncated { column, length: self.row.len() })
     }
 
-    /// The row's bytes.
+    /// Returns the row's bytes.
     pub(super) fn row(&self) -> &'a [u8] {
         self.row
     }
 
-    /// Start of the fixed area.
+    /// Returns the offset of the fixed-width area.
     pub(super) fn fixed(&self) -> usize {
         self.fixed
     }

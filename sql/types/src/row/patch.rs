@@ -1,12 +1,12 @@
-//! UPDATE on bytes: the new row from the old one, copying what did not change.
+//! Row patching for UPDATE: builds the new row from the old one without decoding unchanged columns.
 
 use super::RowError;
 use super::layout::{HEAD, RowLayout, Stored, long_bytes, not_stored};
 use crate::datum::Datum;
 
 impl RowLayout {
-    /// Appends the row `old` with the values of some columns replaced. Unchanged columns are copied as bytes. The new row
-    /// has all columns of the layout, whatever the old one had. The last change of a column wins.
+    /// Appends the row `old` with some columns replaced. Unchanged columns are copied as bytes. The new row has all
+    /// columns of the layout, even if the old one had fewer. The last change to a column wins.
     pub fn patch(&self, old: &[u8], changes: &[(usize, Datum)], out: &mut Vec<u8>) -> Result<(), RowError> {
         if let Some((column, _)) = changes.iter().find(|(column, _)| *column >= self.len()) {
             return Err(RowError::ColumnCount { found: column + 1, known: self.len() });
@@ -24,7 +24,8 @@ impl RowLayout {
         patched
     }
 
-    /// When only fixed-width columns change and none becomes or ceases to be NULL: one copy, then the values.
+    /// Fast path that copies the row and overwrites values. It applies if only fixed-width columns change and none
+    /// changes to or from NULL. Returns whether it applied.
     fn patch_in_place(&self, old: &[u8], changes: &[(usize, Datum)], out: &mut Vec<u8>) -> Result<bool, RowError> {
         let parts = self.parts(old)?;
         let fits = |(column, value): &(usize, Datum)| {
@@ -60,7 +61,7 @@ impl RowLayout {
             });
         }
         let has_nulls = sources.iter().any(|source| matches!(source, Source::Null));
-        // Once for all: large values would be copied each time that the row grows.
+        // Reserve once, so that large values are not copied each time the buffer grows.
         out.reserve(sources.iter().map(Source::len).sum());
         let areas = self.begin(has_nulls, wide, out);
         for (column, (place, source)) in self.slots.iter().zip(&sources).enumerate() {
@@ -88,7 +89,7 @@ impl RowLayout {
     }
 }
 
-/// Where a column of the new row comes from.
+/// The source of a column in the new row.
 enum Source<'a> {
     Null,
     Bytes(&'a [u8]),
@@ -96,7 +97,7 @@ enum Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// How long it is, where that may be much.
+    /// Estimates the encoded length, to reserve space.
     fn len(&self) -> usize {
         match self {
             Source::Null => 0,

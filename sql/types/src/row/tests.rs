@@ -69,7 +69,7 @@ fn long_rows_take_wide_ends() {
         let row = encoded(&layout, &[Datum::text(long.as_str()), Datum::Int4(3), Datum::text("tail")]);
         assert_eq!(layout.text(&row, 0), Ok(Some(long.as_str())));
         assert_eq!(layout.text(&row, 2), Ok(Some("tail")));
-        // And back to short ends when the long value goes.
+        // Removing the long value returns the row to 2-byte end offsets.
         let mut patched = Vec::new();
         layout.patch(&row, &[(0, Datum::text("s"))], &mut patched).unwrap();
         assert_eq!(patched, encoded(&layout, &[Datum::text("s"), Datum::Int4(3), Datum::text("tail")]));

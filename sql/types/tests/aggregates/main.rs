@@ -1,7 +1,8 @@
-//! Aggregates over a few rows, against answers of PostgreSQL 15, computed in one state and in two merged ones.
+//! Checks aggregates against results recorded from PostgreSQL 15, using both a single state and two merged states.
 //!
-//! A line of `cases.txt`: name, argument types, rows (separated by `|`, columns by `,`, a comma inside a value is `;`), and
-//! the answer in the notation of `tests/expressions`. Rows of ordered-set aggregates are sorted already.
+//! Each line of `cases.txt` has the name, the argument types, the rows and the expected result in the notation of
+//! `tests/expressions`. Rows are separated by `|` and columns by `,`, and `;` represents a comma inside a value. Rows
+//! for ordered-set aggregates are already sorted.
 
 #[path = "../expressions/host.rs"]
 mod host;
@@ -90,7 +91,7 @@ fn aggregates_answer_as_postgresql() {
             }
         };
         let mut answers = vec![whole(&context, &case)];
-        // Doubles round differently in another order; these are compared as a whole only.
+        // Floating-point rounding depends on the order of operations, so these cases are not split and merged.
         let exact = !types.starts_with("float") && !types.starts_with("interval");
         if case.aggregate.ordered_set.is_none() && exact {
             answers.extend((0..=case.rows.len()).map(|at| in_parts(&context, &case, at)));

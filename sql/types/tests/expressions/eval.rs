@@ -1,4 +1,4 @@
-//! Resolves and computes an expression, as binder and executor do together.
+//! Resolves and evaluates an expression, in place of the binder and executor.
 
 use cairn_sql_types::casts::coerce_length;
 use cairn_sql_types::datum::{Array, Datum};
@@ -28,7 +28,7 @@ impl Value {
     }
 }
 
-/// Type and rows of an expression, as text.
+/// Evaluates an expression and returns its type and rows as text.
 pub(crate) fn evaluate(expression: &Expression) -> Result<(String, Vec<String>), SqlError> {
     let settings = settings();
     let context = EvalContext { settings: &settings, host: &NoHost };
@@ -146,7 +146,7 @@ fn infix(
 ) -> Result<Value, SqlError> {
     let left = left.map(|left| compute(context, left)).transpose()?;
     let right = compute(context, right)?;
-    // No extension is there.
+    // No extensions are installed.
     let resolved = operator_among(name, left.as_ref().map(|left| left.ty.id), right.ty.id, &|_| false)?;
     let mut args = Vec::new();
     if let (Some(left), Some(to)) = (left, resolved.left) {

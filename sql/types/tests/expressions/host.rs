@@ -6,7 +6,7 @@ use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::ty::TypeId;
 use cairn_sql_types::zone::Zone;
 
-/// Answers nothing that needs a catalog.
+/// A host that supports no catalog functions.
 pub(crate) struct NoHost;
 
 impl Host for NoHost {
@@ -31,7 +31,7 @@ impl Host for NoHost {
     }
 }
 
-/// The settings that the answers in the case files were made with.
+/// Returns the settings under which the expected results were recorded.
 pub(crate) fn settings() -> EvalSettings {
     EvalSettings {
         time_zone: Zone::parse("America/New_York").expect("a zone of the IANA database"),

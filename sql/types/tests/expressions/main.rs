@@ -1,10 +1,11 @@
-//! SQL expressions evaluated by the kernels, against answers of PostgreSQL 15.
+//! Checks SQL expressions against results recorded from PostgreSQL 15.
 //!
-//! A line of `cases/*.txt` is an expression and what PostgreSQL answers, after a tab: `=> type | value` (several rows are
-//! separated by ` ¦ `, NULL is `∅`, line feeds are `⏎`) or `!! SQLSTATE message`. Lines that start with `#` are comments. A
-//! line may end in a second tab and `@ reason`: Cairn answers differently on purpose, and the line is what Cairn answers.
+//! Each line of `cases/*.txt` has an expression, a tab and PostgreSQL's result: either `=> type | value` or `!!
+//! SQLSTATE message`. Rows are separated by ` ¦ `, NULL is `∅` and a line feed is `⏎`. Lines that start with `#` are
+//! comments. A second tab followed by `@ reason` marks an intentional difference, and the line then gives Cairn's
+//! result.
 //!
-//! The session is `SET timezone = 'America/New_York'`, everything else as the server starts.
+//! The session uses `SET timezone = 'America/New_York'` and otherwise default settings.
 
 mod eval;
 mod host;
@@ -12,7 +13,7 @@ mod parse;
 
 use std::fmt::Write;
 
-/// What the kernels answer, in the notation of the case files.
+/// Evaluates an expression and formats the result in the notation of the case files.
 fn answer(expression: &str) -> String {
     let parsed = match parse::parse(expression) {
         Ok(parsed) => parsed,

@@ -71,7 +71,8 @@ impl Parser<'_> {
         taken.to_owned()
     }
 
-    /// An operator, if one comes next. As in PostgreSQL, a multi-character one ends in + or - only with special characters.
+    /// Consumes an operator, if one is next. As in PostgreSQL, a multi-character operator can end in + or - only if it
+    /// contains a special character.
     fn operator(&mut self) -> Option<String> {
         let before = self.rest;
         let mut operator = self.take(|c| OPERATOR.contains(c));
@@ -109,7 +110,7 @@ impl Parser<'_> {
             Some(operator) => {
                 let least = if operator == "-" || operator == "+" { 6 } else { 2 };
                 let operand = self.expression(least)?;
-                // As PostgreSQL's grammar does it, so that -2147483648 is an integer.
+                // Fold the sign into the literal as PostgreSQL does, so that -2147483648 is an `integer`.
                 match operand {
                     Expression::Number(digits) if operator == "-" && !digits.starts_with('-') => {
                         Ok(Expression::Number(format!("-{digits}")))

@@ -1,6 +1,6 @@
-//! Assignment to a part of an array: `SET a[2] = 7`, `SET a[2:3] = '{7,8}'`.
+//! Assignment to an array element or slice: `SET a[2] = 7`, `SET a[2:3] = '{7,8}'`.
 //!
-//! The binder calls these kernels; nobody can by name.
+//! The binder generates calls to these kernels. They cannot be called by name.
 
 use std::sync::Arc;
 
@@ -11,10 +11,11 @@ use crate::ty::TypeId;
 
 use super::build::{ELEMENTS_MAX, subscript_error};
 
-/// Dimensions that an array may have.
+/// Maximum number of array dimensions.
 const DIMENSIONS_MAX: usize = 6;
 
-/// `(array, int4[] subscripts, element)`: the array with this element. NULL is an empty array.
+/// `(array, int4[] subscripts, element)`: returns the array with the element assigned. A NULL array is treated as
+/// empty.
 pub static SET_ELEMENT: Function = Function {
     oid: 0,
     name: "array_set_element",
@@ -27,8 +28,8 @@ pub static SET_ELEMENT: Function = Function {
     body: Body::Typed(set_element),
 };
 
-/// `(array, int4[] lower bounds, int4[] upper bounds, int4 given, array of values)`: the array with these elements. Bits 2n and
-/// 2n+1 of `given` say whether dimension n has a lower and an upper bound.
+/// `(array, int4[] lower bounds, int4[] upper bounds, int4 given, array of values)`: returns the array with the slice
+/// assigned. Bits 2n and 2n+1 of `given` are set if dimension n has an explicit lower and upper bound, respectively.
 pub static SET_SLICE: Function = Function {
     name: "array_set_slice",
     args: &[TypeId::ANYARRAY, TypeId::INT4, TypeId::INT4, TypeId::INT4, TypeId::ANYARRAY],
@@ -46,7 +47,7 @@ fn target(types: &[TypeId], array: &Datum) -> Array {
     }
 }
 
-/// `wanted` says which subscripts count; the others may be NULL.
+/// Extracts the subscripts. Those for which `wanted` returns false may be NULL.
 fn subscripts(list: &Datum, wanted: impl Fn(usize) -> bool) -> Result<Vec<i32>, SqlError> {
     let Datum::Array(list) = list else {
         return Err(SqlError::internal("array subscripts must be passed as an array"));
@@ -66,7 +67,7 @@ fn subscripts(list: &Datum, wanted: impl Fn(usize) -> bool) -> Result<Vec<i32>, 
     list.elements.iter().enumerate().map(one).collect()
 }
 
-/// The number of elements in such an array, where it may be made.
+/// Returns the number of elements for these dimensions. Fails with 54000 if they exceed the limits.
 fn count(dimensions: &[(i64, i64)]) -> Result<usize, SqlError> {
     let too_large = || {
         let message = format!("array size exceeds the maximum allowed ({ELEMENTS_MAX})");
@@ -95,7 +96,7 @@ fn wide(dimensions: &[(i32, i32)]) -> Vec<(i64, i64)> {
     dimensions.iter().map(|(length, lower)| (i64::from(*length), i64::from(*lower))).collect()
 }
 
-/// A one-dimensional array that reaches from `first` to `last`, too; new places between are NULL.
+/// Extends a one-dimensional array with NULLs to cover subscripts `first` to `last`, and returns its new dimensions.
 fn reach(context: &EvalContext<'_>, array: &mut Array, first: i64, last: i64) -> Result<Vec<(i64, i64)>, SqlError> {
     let (length, lower) = wide(&array.dimensions)[0];
     let before = (lower - first).max(0);
@@ -145,7 +146,7 @@ fn set_slice(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Res
     let has_lower = |at: usize| given >> (2 * at) & 1 == 1;
     let has_upper = |at: usize| given >> (2 * at + 1) & 1 == 1;
     let (lower, upper) = (subscripts(lower, has_lower)?, subscripts(upper, has_upper)?);
-    // Nothing to assign: nothing changes.
+    // Assigning a NULL slice leaves the array unchanged.
     let Datum::Array(values) = values else { return Ok(array.clone()) };
     let mut array = target(types, array);
     let too_small = || subscript_error("source array too small");
@@ -196,7 +197,7 @@ fn set_slice(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Res
     loop {
         let place = at.iter().zip(&dimensions).fold(0, |place, (at, (length, lower))| place * length + (at - lower));
         array.elements[place as usize] = values.next().ok_or_else(too_small)?.clone();
-        // The next place, the last dimension first.
+        // Advance to the next position, with the last dimension varying fastest.
         let Some(moved) = (0..at.len()).rev().find(|dimension| at[*dimension] < ranges[*dimension].1) else { break };
         at[moved] += 1;
         for dimension in moved + 1..at.len() {

@@ -1,4 +1,4 @@
-//! New arrays from old ones.
+//! Functions that construct and modify arrays.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::functions::declare::{f, functions, typed};
 use crate::kernel::EvalContext;
 use crate::ty::TypeId;
 
-/// Elements that an array may have.
+/// Maximum number of array elements.
 pub(super) const ELEMENTS_MAX: usize = 134_217_727;
 
 fn data_exception(message: &str) -> SqlError {
@@ -21,7 +21,7 @@ pub(super) fn subscript_error(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
-/// The element type of the array argument at `at`.
+/// Returns the element type of the array argument at `at`.
 fn element_type(types: &[TypeId], at: usize) -> TypeId {
     types.get(at).and_then(|ty| ty.element()).unwrap_or(TypeId::UNKNOWN)
 }
@@ -38,7 +38,7 @@ fn one_dimensional(array: &Array) -> Result<(), SqlError> {
     }
 }
 
-/// Puts a value before or after the elements; the lower bound stays.
+/// Inserts a value at index `at` of a one-dimensional array, keeping the lower bound.
 fn extended(mut array: Array, value: Datum, at: usize) -> Result<Array, SqlError> {
     one_dimensional(&array)?;
     let lower = array.dimensions.first().map_or(1, |(_, lower)| *lower);
@@ -61,7 +61,7 @@ fn incompatible(detail: String) -> SqlError {
     subscript_error("cannot concatenate incompatible arrays").detail(detail)
 }
 
-/// Along the first dimension; an array with one dimension less counts as one element.
+/// Concatenates along the first dimension. An array with one dimension fewer is added as a single sub-array.
 fn concatenate(a: &Array, b: &Array) -> Result<Array, SqlError> {
     let (na, nb) = (a.dimensions.len(), b.dimensions.len());
     if na == 0 || nb == 0 {
@@ -99,7 +99,7 @@ fn cat(a: Option<&Array>, b: Option<&Array>) -> Result<Option<Array>, SqlError> 
     }
 }
 
-/// Equal, or both NULL.
+/// Returns whether the values are equal or both NULL.
 fn same(ty: TypeId, a: &Datum, b: &Datum) -> bool {
     a.is_null() == b.is_null() && compare(ty, a, b).is_eq()
 }
@@ -141,7 +141,7 @@ fn trim(array: &Array, count: i32) -> Result<Array, SqlError> {
     }
     let per_row = array.elements.len() / length as usize;
     array.dimensions[0].0 -= count;
-    // As every slice, it counts from 1.
+    // Like any slice, the result has lower bounds of 1.
     array.dimensions.iter_mut().for_each(|(_, lower)| *lower = 1);
     array.elements.truncate(per_row * (length - count) as usize);
     Ok(array)
@@ -189,7 +189,7 @@ fn fill(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<D
     Array { element, dimensions, elements: vec![args[0].clone(); count] }.answer()
 }
 
-/// `ARRAY[values]`; `nested`: the values are arrays, which become one more dimension.
+/// Builds `ARRAY[values]`. If `nested` is set, the values are arrays and the result has one more dimension.
 pub fn build(values: Vec<Datum>, element: TypeId, nested: bool) -> Result<Datum, SqlError> {
     let array = match nested {
         false => Array::from_elements(element, values),
@@ -198,8 +198,8 @@ pub fn build(values: Vec<Datum>, element: TypeId, nested: bool) -> Result<Datum,
     Ok(Datum::Array(Arc::new(array)))
 }
 
-/// One more dimension around arrays of one shape; 2202E when shapes differ. NULL and empty arrays count as empty: they fit only
-/// among their like.
+/// Combines arrays of equal dimensions into an array with one more dimension. Fails with 2202E if the dimensions
+/// differ. NULL arrays count as empty, and empty arrays cannot be mixed with non-empty ones.
 fn nest(parts: &[Datum], element: TypeId) -> Result<Array, SqlError> {
     let differ = || subscript_error("multidimensional arrays must have array expressions with matching dimensions");
     let mut shape: Option<&[(i32, i32)]> = None;

@@ -1,4 +1,4 @@
-//! `@>`, `<@`, `&&` and positions. NULL elements equal nothing in the operators, but are found by `array_position`.
+//! Array containment (`@>`, `<@`, `&&`) and search. The operators never match NULL elements, but `array_position` does.
 
 use crate::compare::compare;
 use crate::datum::{Array, Datum};
@@ -29,7 +29,7 @@ fn searchable(array: &Array) -> Result<(), SqlError> {
     }
 }
 
-/// Subscripts of the elements that equal `value` (NULLs alike).
+/// Returns the subscripts of the elements that are not distinct from `value`.
 fn positions<'a>(array: &'a Array, value: &'a Datum) -> impl Iterator<Item = i32> + 'a {
     let lower = array.dimensions.first().map_or(1, |(_, lower)| *lower);
     let same =

@@ -1,4 +1,4 @@
-//! Shape of arrays, and arrays as rows.
+//! Array dimensions and bounds, and functions that expand arrays into rows.
 
 use crate::compare::compare;
 use crate::datum::{Array, Datum};
@@ -8,7 +8,7 @@ use crate::functions::declare::{f, functions, set};
 use crate::kernel::{Body, EvalContext};
 use crate::ty::TypeId;
 
-/// (length, lower bound) of a dimension, counted from 1.
+/// Returns the length and lower bound of dimension `at`, counted from 1.
 fn dimension(array: &Array, at: i32) -> Option<(i32, i32)> {
     usize::try_from(at).ok().and_then(|at| at.checked_sub(1)).and_then(|at| array.dimensions.get(at)).copied()
 }
@@ -17,7 +17,7 @@ fn upper(array: &Array, at: i32) -> Option<i32> {
     dimension(array, at).map(|(length, lower)| lower + length - 1)
 }
 
-/// `[1:3][1:2]`
+/// Formats the dimensions as `[1:3][1:2]`.
 fn dims(array: &Array) -> Option<String> {
     let bounds = array.dimensions.iter().map(|(length, lower)| format!("[{lower}:{}]", lower + length - 1));
     (!array.dimensions.is_empty()).then(|| bounds.collect())
@@ -34,14 +34,15 @@ fn unnest(_: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlErr
     Ok(array.elements.iter().map(|element| vec![element.clone()]).collect())
 }
 
-/// The elements of a vector with their places from 1, for information_schema and for drivers that look up keys.
+/// Returns each element with its position, starting from 1. `information_schema` and drivers use this to list key
+/// columns.
 fn expand(_: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
     let vector: &Array = Arg::get(args.first())?;
     let places = 1..;
     Ok(vector.elements.iter().zip(places).map(|(element, place)| vec![element.clone(), Datum::Int4(place)]).collect())
 }
 
-/// Which of the sorted thresholds the operand has reached.
+/// Returns the number of sorted thresholds that are less than or equal to the operand.
 fn width_bucket(operand: &Datum, thresholds: &Array) -> Result<i32, SqlError> {
     let refuse = |message: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
     if thresholds.dimensions.len() > 1 {

@@ -1,4 +1,4 @@
-//! Between arrays and delimited strings.
+//! Conversions between arrays and delimited strings.
 
 use crate::datum::{Array, Datum};
 use crate::error::SqlError;
@@ -8,7 +8,7 @@ use crate::kernel::EvalContext;
 
 use super::text_array;
 
-/// The fields of a string: split at the delimiter; without one into characters; not at all by an empty one.
+/// Splits text at the delimiter. A NULL delimiter splits into characters, and an empty one does not split at all.
 fn fields<'a>(text: &'a str, delimiter: Option<&str>) -> Vec<&'a str> {
     match delimiter {
         _ if text.is_empty() => Vec::new(),
@@ -18,7 +18,7 @@ fn fields<'a>(text: &'a str, delimiter: Option<&str>) -> Vec<&'a str> {
     }
 }
 
-/// Fields that equal `null` are NULL.
+/// Splits text, turning fields that equal `null` into NULL.
 fn split<'a>(text: &'a str, delimiter: Option<&str>, null: Option<&str>) -> Vec<Option<&'a str>> {
     fields(text, delimiter).into_iter().map(|field| Some(field).filter(|field| Some(*field) != null)).collect()
 }
@@ -35,7 +35,7 @@ fn to_rows<'a>(
     Ok(text.map_or_else(Vec::new, |text| split(text, delimiter, null)))
 }
 
-/// Elements as text; NULLs are left out, or shown as `null`.
+/// Joins the elements' text. NULL elements are replaced by `null` if it is given, and omitted otherwise.
 fn join(
     context: &EvalContext<'_>,
     array: Option<&Array>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::datum::{Array, Datum};
 use crate::error::SqlError;
 
-/// A subscript as a back end holds it, with its own form of expression.
+/// A subscript, generic over the executor's expression type.
 #[derive(Clone, Copy, Debug)]
 pub enum Subscript<'a, E> {
     /// `[i]`
@@ -14,8 +14,8 @@ pub enum Subscript<'a, E> {
     Slice(Option<&'a E>, Option<&'a E>),
 }
 
-/// `array[...]`: the element, or with a slice among the subscripts a part of the array. NULL for a NULL array or subscript.
-/// `eval` computes a subscript, an int4.
+/// Evaluates `array[...]`. Returns an element, or a sub-array if any subscript is a slice. Returns NULL if the array or
+/// a subscript is NULL. `eval` evaluates a subscript to an `int4`.
 pub fn subscript<'a, E: 'a>(
     array: &Datum,
     subscripts: impl Iterator<Item = Subscript<'a, E>> + Clone,
@@ -59,7 +59,7 @@ struct Bounds {
     high: Option<i32>,
 }
 
-/// The element at these subscripts; NULL outside of the array or with a wrong number of subscripts.
+/// Returns the element at these subscripts, or NULL if they are out of bounds or their number is wrong.
 fn element_at(array: &Array, subscripts: &[i32]) -> Datum {
     if subscripts.len() != array.dimensions.len() {
         return Datum::Null;
@@ -75,7 +75,8 @@ fn element_at(array: &Array, subscripts: &[i32]) -> Datum {
     array.elements.get(at).cloned().unwrap_or(Datum::Null)
 }
 
-/// The part within these bounds, renumbered from 1; dimensions without bounds are taken whole. Empty where nothing is left.
+/// Returns the slice within these bounds, with lower bounds of 1. Dimensions without bounds are included in full. The
+/// result is empty if the bounds select nothing.
 fn slice(array: &Array, bounds: &[Bounds]) -> Array {
     let empty = || Array::from_elements(array.element, Vec::new());
     if bounds.len() > array.dimensions.len() || array.dimensions.is_empty() {

@@ -10,7 +10,7 @@ use crate::functions::declare::{f, functions, typed};
 use crate::kernel::{EvalContext, Function};
 use crate::ty::TypeId;
 
-/// Column by column, element by element; NULLs are equal and last.
+/// Compares column by column or element by element. NULLs are equal to each other and sort last.
 fn order(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Ordering, SqlError> {
     let [a, b] = args else { return Err(SqlError::internal("comparison requires exactly two arguments")) };
     let ty = |at: usize| types.get(at).copied().unwrap_or(TypeId::RECORD);
@@ -23,8 +23,8 @@ macro_rules! ordered {
     };
 }
 
-/// The same comparison of rows whose columns are known to be dissimilar: each pair must be looked at, so that no join and no index may
-/// answer it.
+/// Returns a copy of a record comparison for rows whose column types are known to differ. The copy has no OID, so
+/// planners do not use it for hash joins or index scans, and every pair of rows is actually compared.
 pub fn of_dissimilar(function: &'static Function) -> &'static Function {
     static COMPARISONS: OnceLock<Vec<Function>> = OnceLock::new();
     let of_rows = || FUNCTIONS.iter().filter(|own| own.args == [TypeId::RECORD, TypeId::RECORD]);

@@ -1,4 +1,4 @@
-//! `= <> < <= > >=` of dates, times and intervals. Infinities need no care: they are the extreme values.
+//! `= <> < <= > >=` of dates, times and intervals. Infinities are the extreme integer values and need no special case.
 
 use std::cmp::Ordering;
 
@@ -8,7 +8,7 @@ use crate::functions::declare::{f, functions};
 
 const MICROS_PER_DAY: i128 = 86_400_000_000;
 
-/// A date is its midnight. Dates reach further than timestamps, so the comparison is done in 128 bits.
+/// Compares a date's midnight with a timestamp. Dates have a wider range than timestamps, so this uses 128 bits.
 fn date_order(date: Date, at: Timestamp) -> Ordering {
     let midnight = match date.0 {
         i32::MIN => i128::MIN,

@@ -8,6 +8,6 @@ mod text;
 
 pub use container::of_dissimilar;
 
-/// The functions of this family.
+/// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] =
     &[scalar::FUNCTIONS, float::FUNCTIONS, text::FUNCTIONS, datetime::FUNCTIONS, container::FUNCTIONS];

@@ -1,4 +1,5 @@
-//! `= <> < <= > >=` of strings, byte by byte (collation "C"), and the `~<~` family. Padding of `char(n)` does not count.
+//! `= <> < <= > >=` and the `~<~` family for strings. They compare bytewise (collation "C") and ignore the padding of
+//! `char(n)`.
 
 use crate::compare::unpadded;
 use crate::functions::declare::{f, functions};

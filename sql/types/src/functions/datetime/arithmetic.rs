@@ -24,7 +24,7 @@ fn date_minus(date: Date, by: Interval) -> Result<Timestamp, SqlError> {
     arith::timestamp_minus(arith::date_to_timestamp(date.0)?, by).map(Timestamp)
 }
 
-/// A date and a time of that day.
+/// Combines a date and a time into a timestamp.
 fn join(date: Date, time: Time) -> Result<Timestamp, SqlError> {
     let midnight = arith::date_to_timestamp(date.0)?;
     if crate::datetime::is_infinite(midnight) {

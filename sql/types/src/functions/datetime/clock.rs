@@ -1,4 +1,4 @@
-//! What time it is.
+//! Current date/time functions, and `age`.
 
 use crate::datetime::{Civil, Clock, arith, calendar};
 use crate::datum::Interval;
@@ -11,7 +11,7 @@ fn transaction_start(context: &EvalContext<'_>) -> Timestamptz {
     Timestamptz(context.settings.transaction_start)
 }
 
-/// `Sat Nov 21 13:01:02.123456 2026 EST`
+/// Implements `timeofday()`, for example `Sat Nov 21 13:01:02.123456 2026 EST`.
 fn time_of_day(context: &EvalContext<'_>) -> Result<String, SqlError> {
     const DAYS: [&str; 7] = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
     const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
@@ -28,7 +28,7 @@ fn time_of_day(context: &EvalContext<'_>) -> Result<String, SqlError> {
     ))
 }
 
-/// Midnight of today, local.
+/// Returns local midnight of the day on which the transaction started.
 fn today(context: &EvalContext<'_>) -> Result<i64, SqlError> {
     let zone = &context.settings.time_zone;
     arith::date_to_timestamp(arith::timestamptz_to_date(context.settings.transaction_start, zone))

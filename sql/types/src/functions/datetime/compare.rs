@@ -1,4 +1,4 @@
-//! `= <> < <= > >=` between local and absolute times, in the session's time zone.
+//! Comparisons of `date` and `timestamp` with `timestamptz`, in the session's time zone.
 
 use std::cmp::Ordering;
 
@@ -7,7 +7,7 @@ use crate::functions::args::{Date, Timestamp, Timestamptz};
 use crate::functions::declare::{f, functions};
 use crate::kernel::EvalContext;
 
-/// A local time beyond the range of instants is beyond every instant on its side.
+/// Compares a local time with an instant. If the conversion to UTC overflows, the local time's sign decides the order.
 fn local_order(context: &EvalContext<'_>, local: Timestamp, at: Timestamptz) -> Ordering {
     match context.settings.time_zone.to_utc(local.0) {
         Ok(instant) => instant.cmp(&at.0),
@@ -15,11 +15,11 @@ fn local_order(context: &EvalContext<'_>, local: Timestamp, at: Timestamptz) -> 
     }
 }
 
-/// A date is its midnight.
+/// Compares a date's midnight with an instant.
 fn date_order(context: &EvalContext<'_>, date: Date, at: Timestamptz) -> Ordering {
     match arith::date_to_timestamp(date.0) {
         Ok(midnight) => local_order(context, Timestamp(midnight), at),
-        // Only dates far in the future are no timestamps; infinity is later still.
+        // The date is beyond the range of `timestamp`, so it is later than everything except infinity.
         Err(_) if at.0 == i64::MAX => Ordering::Less,
         Err(_) => Ordering::Greater,
     }

@@ -1,4 +1,4 @@
-//! Casts between dates and times, time zones, construction.
+//! Date/time casts, time zone conversion and constructors.
 
 use crate::casts::{interval_fields, rounded};
 use crate::datetime::{
@@ -11,7 +11,7 @@ use crate::functions::declare::{f, functions};
 use crate::kernel::EvalContext;
 use crate::zone::Zone;
 
-/// `AT TIME ZONE interval`: an offset east of Greenwich without months and days.
+/// Converts the interval of `AT TIME ZONE` to an offset east of Greenwich. The interval must not have months or days.
 fn zone_of(context: &EvalContext<'_>, offset: Interval) -> Result<Zone, SqlError> {
     if offset.months != 0 || offset.days != 0 {
         let shown = crate::io::output_string(context, crate::TypeId::INTERVAL, &crate::Datum::Interval(offset));

@@ -1,5 +1,5 @@
-//! Dates, times and intervals. The arithmetic is [`crate::datetime`]'s; here are its names in SQL, and what needs the session:
-//! its time zone and its clock.
+//! SQL functions for dates, times and intervals. [`crate::datetime`] implements the arithmetic. This module declares
+//! the functions and supplies the session's time zone and clock.
 
 mod arithmetic;
 mod clock;
@@ -9,7 +9,7 @@ pub(crate) mod overlaps;
 mod parts;
 mod series;
 
-/// The functions of this family.
+/// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     arithmetic::FUNCTIONS,
     clock::FUNCTIONS,

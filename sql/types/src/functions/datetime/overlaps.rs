@@ -1,4 +1,5 @@
-//! `(a, b) OVERLAPS (c, d)`. A period is half open; its ends may come in any order, and its second may be a length.
+//! `(a, b) OVERLAPS (c, d)`. Each period is half-open. Its endpoints may be given in either order, or as a start and a
+//! length.
 
 use crate::datetime::arith;
 use crate::datum::Interval;
@@ -7,7 +8,7 @@ use crate::functions::args::{Time, Timestamp, Timestamptz};
 use crate::functions::declare::{f, functions};
 use crate::kernel::EvalContext;
 
-/// Start and end in order; a single known end is the start. `None` when nothing is known.
+/// Orders a period's endpoints. If only one is not NULL, it becomes the start. Returns `None` if both are NULL.
 fn ordered(start: Option<i64>, end: Option<i64>) -> Option<(i64, Option<i64>)> {
     match (start, end) {
         (Some(start), Some(end)) => Some((start.min(end), Some(start.max(end)))),
@@ -15,7 +16,7 @@ fn ordered(start: Option<i64>, end: Option<i64>) -> Option<(i64, Option<i64>)> {
     }
 }
 
-/// Do two periods share a point? `None` (NULL) where an unknown end decides.
+/// Returns whether two periods overlap, or `None` (NULL) if that depends on a NULL endpoint.
 pub(crate) fn overlaps(a: (Option<i64>, Option<i64>), b: (Option<i64>, Option<i64>)) -> Option<bool> {
     let (a, b) = (ordered(a.0, a.1)?, ordered(b.0, b.1)?);
     if a.0 == b.0 {

@@ -7,7 +7,7 @@ use crate::functions::args::{Date, Time, Timestamp, Timestamptz};
 use crate::functions::declare::{f, functions};
 use crate::numeric::Numeric;
 
-/// `date_part` is `extract` as a double.
+/// Converts the result of `extract` to the `float8` that `date_part` returns.
 fn double(field: Result<Option<Numeric>, SqlError>) -> Result<Option<f64>, SqlError> {
     Ok(field?.map(|value| value.to_f64()))
 }

@@ -30,7 +30,7 @@ fn timestamps(start: Timestamp, stop: Timestamp, step: Interval) -> Result<Vec<T
     Ok(series(start.0, stop.0, step, arith::timestamp_plus)?.into_iter().map(Timestamp).collect())
 }
 
-/// Steps of days and months follow the session's time zone.
+/// Generates `timestamptz` values. Steps of days and months use the session's time zone.
 fn instants(context: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
     let (start, stop): (Timestamptz, Timestamptz) = (Arg::get(args.first())?, Arg::get(args.get(1))?);
     let zone = &context.settings.time_zone;

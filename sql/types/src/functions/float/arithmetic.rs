@@ -1,5 +1,5 @@
-//! The four operations. An infinite result of finite operands is an overflow, a zero result of non-zero factors an
-//! underflow; both are errors, as in PostgreSQL.
+//! Floating-point `+ - * /`. As in PostgreSQL, an infinite result from finite operands is an overflow error, and a zero
+//! result from nonzero factors is an underflow error.
 
 use std::ops::{Add, Div, Mul, Sub};
 
@@ -30,19 +30,19 @@ macro_rules! float {
 
 float! { f32 f64 }
 
-/// 22003.
+/// Returns error 22003 for overflow.
 #[cold]
 pub(crate) fn overflow() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow")
 }
 
-/// 22003.
+/// Returns error 22003 for underflow.
 #[cold]
 pub(crate) fn underflow() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: underflow")
 }
 
-/// Refuses an infinity that the operands do not explain.
+/// Fails if the result is infinite, unless `explained` indicates an infinite operand.
 #[inline]
 fn finite<T: Float>(result: T, explained: bool) -> Result<T, SqlError> {
     if result.infinite() && !explained { Err(overflow()) } else { Ok(result) }
@@ -73,7 +73,7 @@ pub(crate) fn divide<T: Float>(a: T, b: T) -> Result<T, SqlError> {
     if result == T::ZERO && a != T::ZERO && !b.infinite() { Err(underflow()) } else { Ok(result) }
 }
 
-/// `double precision` to `real`.
+/// Casts `double precision` to `real`.
 pub(crate) fn narrow(a: f64) -> Result<f32, SqlError> {
     let result = finite(a as f32, a.is_infinite())?;
     if result == 0.0 && a != 0.0 { Err(underflow()) } else { Ok(result) }

@@ -1,5 +1,5 @@
-//! Trigonometry in degrees. As in PostgreSQL, each function is put together from pieces that are scaled so that the notable
-//! angles (30, 45, 60, 90 degrees) give their exact values.
+//! Trigonometric functions in degrees. As in PostgreSQL, each is defined piecewise and scaled so that 30, 45, 60 and 90
+//! degrees give exact results.
 
 use crate::error::SqlError;
 use crate::functions::declare::{f, functions};
@@ -9,7 +9,7 @@ use super::math::{inverse, out_of_range};
 /// Degrees to radians.
 const DEGREE: f64 = std::f64::consts::PI / 180.0;
 
-/// Sine of 0 to 90 degrees, exact at 0, 30 and 90. (PostgreSQL scales both halves so that the notable values come out even.)
+/// Returns the sine of 0 to 90 degrees, exact at 0, 30 and 90.
 fn sine_of_quadrant(degrees: f64) -> f64 {
     match degrees <= 30.0 {
         true => (degrees * DEGREE).sin() / (30.0 * DEGREE).sin() / 2.0,
@@ -25,7 +25,7 @@ fn cosine_of_quadrant(degrees: f64) -> f64 {
     }
 }
 
-/// The angle within 0 to 90 degrees that has the same sine and cosine up to their signs: (angle, sign of sine, sign of cosine).
+/// Reduces an angle to the first quadrant. Returns the reduced angle and the signs of the original sine and cosine.
 fn quadrant(degrees: f64) -> (f64, f64, f64) {
     let turn = degrees % 360.0;
     let (angle, mut sine) = (turn.abs(), if turn < 0.0 { -1.0 } else { 1.0 });
@@ -48,7 +48,7 @@ fn cosine_degrees(a: f64) -> f64 {
     cosine * cosine_of_quadrant(angle)
 }
 
-/// Scaled so that 45 degrees give 1.
+/// Returns the tangent, scaled to be exactly 1 at 45 degrees.
 fn tangent_degrees(a: f64) -> f64 {
     let (angle, sine, cosine) = quadrant(a);
     let ratio = |angle: f64| sine_of_quadrant(angle) / cosine_of_quadrant(angle);
@@ -62,7 +62,7 @@ fn cotangent_degrees(a: f64) -> f64 {
     sine * cosine * (ratio(angle) / ratio(45.0)) + 0.0
 }
 
-/// The arc sine of 0 to 1 in degrees, exact at 0, 0.5 and 1.
+/// Returns the arc sine of 0 to 1 in degrees, exact at 0, 0.5 and 1.
 fn arc_sine_of_quadrant(x: f64) -> f64 {
     match x <= 0.5 {
         true => x.asin() / 0.5_f64.asin() * 30.0,
@@ -70,7 +70,7 @@ fn arc_sine_of_quadrant(x: f64) -> f64 {
     }
 }
 
-/// The arc cosine of 0 to 1 in degrees, exact at 0, 0.5 and 1.
+/// Returns the arc cosine of 0 to 1 in degrees, exact at 0, 0.5 and 1.
 fn arc_cosine_of_quadrant(x: f64) -> f64 {
     match x <= 0.5 {
         true => 90.0 - x.asin() / 0.5_f64.asin() * 30.0,
@@ -86,7 +86,7 @@ fn arc_cosine_degrees(x: f64) -> f64 {
     if x >= 0.0 { arc_cosine_of_quadrant(x) } else { 90.0 + arc_sine_of_quadrant(-x) }
 }
 
-/// Scaled so that 1 gives 45 degrees.
+/// Returns the arc tangent, scaled to be exactly 45 degrees at 1.
 fn arc_tangent_degrees(x: f64) -> f64 {
     x.atan() / 1.0_f64.atan() * 45.0
 }
@@ -95,7 +95,7 @@ fn arc_tangent_degrees_of(y: f64, x: f64) -> f64 {
     y.atan2(x) / 1.0_f64.atan() * 45.0
 }
 
-/// A function of an angle: undefined at infinity.
+/// Applies a function to an angle. Fails for an infinite angle.
 fn of_angle(function: fn(f64) -> f64, degrees: f64) -> Result<f64, SqlError> {
     match degrees {
         _ if degrees.is_nan() => Ok(degrees),

@@ -9,17 +9,17 @@ pub(super) fn out_of_range(message: &str) -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
 }
 
-/// A function of a finite argument: an infinite result is an overflow.
+/// Fails with an overflow error if a finite argument gave an infinite result.
 fn checked(result: f64, argument: f64) -> Result<f64, SqlError> {
     if result.is_infinite() && !argument.is_infinite() { Err(overflow()) } else { Ok(result) }
 }
 
-/// A trigonometric function, undefined at infinity.
+/// Applies a trigonometric function. Fails for an infinite argument.
 fn periodic(function: fn(f64) -> f64, a: f64) -> Result<f64, SqlError> {
     if a.is_infinite() { Err(out_of_range("input is out of range")) } else { checked(function(a), a) }
 }
 
-/// The inverse of a function whose values lie in `-1..=1`.
+/// Applies a function whose domain is `-1..=1`.
 pub(super) fn inverse(function: fn(f64) -> f64, a: f64) -> Result<f64, SqlError> {
     if a.abs() > 1.0 { Err(out_of_range("input is out of range")) } else { Ok(function(a)) }
 }
@@ -32,7 +32,7 @@ fn inverse_hyperbolic_cosine(a: f64) -> Result<f64, SqlError> {
     if a < 1.0 { Err(out_of_range("input is out of range")) } else { Ok(a.acosh()) }
 }
 
-/// `sqrt`, `|/`: 2201F below zero.
+/// Implements `sqrt` and `|/`. Fails with 2201F for a negative argument.
 pub(crate) fn square_root(a: f64) -> Result<f64, SqlError> {
     if a < 0.0 {
         return Err(SqlError::new(
@@ -48,7 +48,7 @@ fn exponential(a: f64) -> Result<f64, SqlError> {
     if result == 0.0 && !a.is_infinite() { Err(underflow()) } else { Ok(result) }
 }
 
-/// The domain of logarithms.
+/// Checks that a logarithm's argument is positive, given its comparison with zero.
 pub(crate) fn positive(sign: std::cmp::Ordering) -> Result<(), SqlError> {
     let message = match sign {
         std::cmp::Ordering::Greater => return Ok(()),
@@ -63,7 +63,7 @@ fn logarithm(function: fn(f64) -> f64, a: f64) -> Result<f64, SqlError> {
     Ok(function(a))
 }
 
-/// `ln`: 2201E at and below zero.
+/// Implements `ln`. Fails with 2201E unless the argument is positive.
 pub(crate) fn natural_logarithm(a: f64) -> Result<f64, SqlError> {
     logarithm(f64::ln, a)
 }
@@ -90,7 +90,7 @@ pub(crate) fn power(base: f64, exponent: f64) -> Result<f64, SqlError> {
     if result == 0.0 && base != 0.0 { Err(underflow()) } else { checked(result, base) }
 }
 
-/// Zero and NaN stay themselves.
+/// Returns 1, -1 or 0. NaN gives 0.
 fn sign(a: f64) -> f64 {
     if a > 0.0 {
         1.0
@@ -101,12 +101,12 @@ fn sign(a: f64) -> f64 {
     }
 }
 
-/// 53 random bits in `0.0..1.0`.
+/// Maps 53 random bits to `0.0..1.0`.
 fn unit_interval(random: u64) -> f64 {
     (random >> 11) as f64 / (1u64 << 53) as f64
 }
 
-/// 2201G.
+/// Returns error 2201G for an invalid `width_bucket` argument.
 pub(crate) fn bad_bucket(message: &str) -> SqlError {
     SqlError::new(SqlState::of(b"2201G"), message)
 }
@@ -131,7 +131,7 @@ fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> Result<i32, Sq
     if above {
         return count.checked_add(1).ok_or_else(crate::functions::int::out_of_range::<i32>);
     }
-    // Half the values, so that the difference of two huge bounds stays finite.
+    // Halve the values so that the difference between two very large bounds stays finite.
     let share = (operand / 2.0 - low / 2.0) / (high / 2.0 - low / 2.0);
     Ok(((share * f64::from(count)) as i32).min(count - 1) + 1)
 }

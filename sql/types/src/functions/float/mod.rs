@@ -8,6 +8,6 @@ mod math;
 pub(crate) use arithmetic::{add, divide, multiply, narrow, overflow, subtract, underflow};
 pub(crate) use math::bad_bucket;
 
-/// The functions of this family.
+/// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] =
     &[arithmetic::FUNCTIONS, degrees::FUNCTIONS, math::FUNCTIONS];

@@ -1,4 +1,5 @@
-//! Privileges as `aclitem`s: `grantee=privileges/grantor`, each privilege a letter, `*` behind those that may be passed on.
+//! `aclitem` functions. An item is `grantee=privileges/grantor`, with one letter per privilege, followed by `*` if it
+//! has the grant option.
 
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ const PRIVILEGES: [(char, &str); 14] = [
     ('A', "ALTER SYSTEM"),
 ];
 
-/// What everybody may do, and what the owner may, with a new object of a kind.
+/// Returns the default privileges of PUBLIC and of the owner for an object type.
 fn default_privileges(kind: &str) -> Option<(&'static str, &'static str)> {
     Some(match kind {
         "c" => ("", ""),
@@ -101,7 +102,7 @@ fn makeaclitem(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlEr
     Ok(Datum::text(format!("{grantee}={letters}/{}", role(grantor))))
 }
 
-/// Names behind the columns that `aclexplode` returns.
+/// The output columns of `aclexplode`.
 const EXPLODED: &[(&str, TypeId)] = &[
     ("grantor", TypeId::OID),
     ("grantee", TypeId::OID),

@@ -1,4 +1,4 @@
-//! What the catalog knows about objects: definitions, names, visibility, sizes.
+//! Catalog information functions: object definitions, names, visibility and sizes.
 
 use crate::functions::declare::functions;
 use crate::kernel::Body;

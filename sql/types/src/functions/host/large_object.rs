@@ -1,11 +1,11 @@
-//! Large objects: the session reads and writes them.
+//! Large object functions, which the session implements.
 
 use crate::functions::declare::functions;
 use crate::kernel::Body;
 
 const HOST: Body = Body::Host;
 
-/// Is this one of the functions here?
+/// Returns whether the name is that of a large object function.
 pub fn is_of_large_objects(name: &str) -> bool {
     name.starts_with("lo_") || name == "loread" || name == "lowrite"
 }

@@ -1,4 +1,4 @@
-//! Sets that describe the server: options of objects, partitions.
+//! Set-returning catalog functions for object options and partitions.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -6,7 +6,7 @@ use crate::functions::declare::functions;
 use crate::kernel::{Body, EvalContext};
 use crate::ty::TypeId;
 
-/// `{name=value}` as rows.
+/// Expands an array of `name=value` strings into rows.
 fn options(_: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
     let Some(Datum::Array(options)) = args.first() else { return Ok(Vec::new()) };
     let row = |option: &Datum| match option {

@@ -1,5 +1,5 @@
-//! Functions that the session or the catalog answers ([`crate::kernel::Host`]). Here are only their signatures; a host may
-//! refuse one with 0A000.
+//! Functions that the session or the catalog implements through [`crate::kernel::Host`]. This module mostly declares
+//! only their signatures. A host may reject a call with 0A000.
 
 mod acl;
 mod catalog;
@@ -10,7 +10,7 @@ mod session;
 
 pub use large_object::is_of_large_objects;
 
-/// The functions of this family.
+/// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     acl::FUNCTIONS,
     catalog::FUNCTIONS,

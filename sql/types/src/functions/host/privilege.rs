@@ -1,4 +1,4 @@
-//! Privileges.
+//! Privilege inquiry functions.
 
 use crate::functions::declare::functions;
 use crate::kernel::Body;

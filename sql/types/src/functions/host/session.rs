@@ -1,4 +1,4 @@
-//! The session: settings, sequences, advisory locks, identity, waiting.
+//! Session functions: settings, sequences, advisory locks, identity and sleeping.
 
 use crate::functions::declare::functions;
 use crate::kernel::Body;

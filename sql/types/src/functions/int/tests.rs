@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// What the exact result is in `T`, or the error.
+/// Returns the exact result as a `T`, or the expected error message.
 fn expected<T: TryFrom<i128> + Integer>(exact: i128) -> Result<T, String> {
     T::try_from(exact).map_err(|_| format!("{} out of range", T::NAME))
 }

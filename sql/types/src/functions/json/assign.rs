@@ -1,6 +1,6 @@
-//! Assignment to a part of a jsonb value: `SET j['a']['b'] = '1'`. What is missing on the way is made.
+//! Subscripted assignment to jsonb: `SET j['a']['b'] = '1'`. Missing objects and arrays along the path are created.
 //!
-//! The binder calls this kernel; nobody can by name.
+//! The binder generates calls to this kernel. It cannot be called by name.
 
 use std::borrow::Cow;
 
@@ -12,11 +12,12 @@ use crate::ty::TypeId;
 
 use super::tree::{Value, parse};
 
-/// Elements that a jsonb array may have.
+/// Maximum number of elements in a jsonb array.
 const ELEMENTS_MAX: i64 = 268_435_455;
 
-/// `(jsonb, text[] path, jsonb value, bool array)`: the value at the path. NULL instead of a value is the null of JSON; NULL
-/// instead of the target is an empty array (`array`) or object.
+/// `(jsonb target, text[] path, jsonb value, bool array)`: returns the target with the value assigned at the path. A
+/// NULL value is assigned as JSON null. A NULL target is treated as an empty array if `array` is set, and as an empty
+/// object otherwise.
 pub static SET_PART: Function = Function {
     oid: 0,
     name: "jsonb_set_part",
@@ -59,7 +60,7 @@ struct Path<'p> {
 }
 
 impl Path<'_> {
-    /// `target` with the value where the steps from `depth` on lead.
+    /// Assigns the value within `target`, following the path from step `depth`.
     fn set<'a>(&self, target: Value<'a>, depth: usize, value: Value<'a>) -> Result<Value<'a>, SqlError> {
         let Some(step) = self.steps.get(depth) else { return Ok(value) };
         match target {
@@ -98,7 +99,7 @@ impl Path<'_> {
         }
     }
 
-    /// The value within new objects and arrays, one for each step from `depth` on.
+    /// Wraps the value in a new object or array for each path step from `depth` on.
     fn made<'a>(&self, depth: usize, value: Value<'a>) -> Result<Value<'a>, SqlError> {
         let mut made = value;
         for step in self.steps[depth..].iter().rev() {
@@ -130,7 +131,7 @@ impl Path<'_> {
     }
 }
 
-/// The step as a position in an array.
+/// Parses a path step as an array index.
 fn position(step: &str) -> Option<i64> {
     step.trim_start().parse::<i32>().ok().map(i64::from)
 }

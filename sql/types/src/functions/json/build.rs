@@ -1,4 +1,4 @@
-//! SQL values as JSON.
+//! Conversion of SQL values to JSON.
 
 use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
@@ -10,17 +10,17 @@ use crate::ty::TypeId;
 
 use super::tree::{Value, write_string};
 
-/// 22023
+/// Returns error 22023 with the given message.
 pub(crate) fn refuse(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// Is this the text of a JSON number (and not `NaN` or `Infinity`)?
+/// Returns whether a number's text is valid JSON, that is, not `NaN` or `Infinity`.
 fn is_number(text: &str) -> bool {
     text.bytes().last().is_some_and(|byte| byte.is_ascii_digit())
 }
 
-/// Appends a value of this type as JSON; `array_lines` puts elements of the outermost array on lines of their own.
+/// Appends a value as JSON. If `array_lines` is set, each element of the outermost array starts a new line.
 pub(crate) fn write_value(
     out: &mut String,
     context: &EvalContext<'_>,
@@ -34,7 +34,7 @@ pub(crate) fn write_value(
         (TypeId::JSON | TypeId::JSONB, Datum::Text(json)) => out.push_str(json),
         (_, Datum::Array(array)) => write_array(out, context, array, array_lines)?,
         (_, Datum::Record(fields)) if ty.is_user_defined() => write_composite(out, context, ty, fields)?,
-        // Nobody knows the names of its fields.
+        // The field names of an anonymous record are unknown.
         (_, Datum::Record(_)) => return Err(SqlError::unsupported("converting a nested anonymous record to JSON")),
         (_, Datum::Text(text)) => write_string(out, text),
         (_, Datum::Packed(TypeId::HSTORE, pairs)) => out.push_str(&crate::functions::packed::hstore::to_json(pairs)),
@@ -115,7 +115,7 @@ fn to_json(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Resul
     Ok(Datum::text(out))
 }
 
-/// The canonical form of what `to_json` gives.
+/// Converts JSON text to a canonical `jsonb` value.
 pub(crate) fn canonical(json: &str) -> Result<Datum, SqlError> {
     crate::io::json::canonical(json).map(Datum::text)
 }
@@ -146,7 +146,8 @@ pub(crate) fn write_key(out: &mut String, context: &EvalContext<'_>, ty: TypeId,
     Ok(())
 }
 
-/// `null_key` makes the error for a NULL key at an argument position.
+/// Builds an object from alternating keys and values. `null_key` creates the error for a NULL key at an argument
+/// position.
 fn object(
     context: &EvalContext<'_>,
     types: &[TypeId],
@@ -183,7 +184,7 @@ fn jsonb_build_object(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum
     canonical(&object(context, types, args, "jsonb_build_object", null_key)?)
 }
 
-/// A row's names and values by turns, without white space: what `row_to_json` writes.
+/// Builds the output of `row_to_json` from alternating column names and values.
 fn row_to_json(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let mut out = String::from("{");
     for (pair, members) in args.chunks_exact(2).enumerate() {
@@ -218,7 +219,7 @@ fn subscript_error(message: &str) -> SqlError {
     SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
-/// `{"a" : "1", "b" : null}` from keys and values.
+/// Builds an object such as `{"a" : "1", "b" : null}` from text keys and values.
 fn text_object<'a>(pairs: impl Iterator<Item = (&'a Datum, &'a Datum)>) -> Result<String, SqlError> {
     let mut out = String::from("{");
     for (at, (key, value)) in pairs.enumerate() {
@@ -237,7 +238,7 @@ fn text_object<'a>(pairs: impl Iterator<Item = (&'a Datum, &'a Datum)>) -> Resul
     Ok(out)
 }
 
-/// `json_object(text[])`: pairs one after the other, or rows of two.
+/// Implements `json_object(text[])` for an array of alternating keys and values, or one with two columns.
 fn object_from_array(array: &Array) -> Result<String, SqlError> {
     match array.dimensions.as_slice() {
         [] => return Ok("{}".to_owned()),

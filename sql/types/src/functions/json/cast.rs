@@ -1,4 +1,4 @@
-//! jsonb scalars as SQL values.
+//! Casts from jsonb scalars to SQL types.
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};

@@ -6,7 +6,8 @@ use crate::io::json::compare;
 
 use super::tree::Value;
 
-/// Does `whole` contain `part`? Objects: every member; arrays: every element somewhere, at any place; scalars: equality.
+/// Returns whether `whole` contains `part`. An object must contain every member, an array must contain every element in
+/// any order, and scalars must be equal.
 fn contains(whole: &Value<'_>, part: &Value<'_>) -> bool {
     match (whole, part) {
         (Value::Object(whole), Value::Object(part)) => part.iter().all(|(key, value)| {
@@ -23,7 +24,7 @@ fn contains(whole: &Value<'_>, part: &Value<'_>) -> bool {
     }
 }
 
-/// At the top level an array may contain a bare scalar.
+/// Like [`contains`], but at the top level an array also contains a bare scalar element.
 fn contains_top(whole: &Value<'_>, part: &Value<'_>) -> bool {
     match (whole, part) {
         (Value::Array(elements), part) if part.is_scalar() => elements.iter().any(|element| contains(element, part)),
@@ -31,7 +32,7 @@ fn contains_top(whole: &Value<'_>, part: &Value<'_>) -> bool {
     }
 }
 
-/// Is the text a key of the object, or a string element of the array, or the string itself?
+/// Returns whether `key` is an object's key, an array's string element, or the string value itself.
 fn exists(value: &Value<'_>, key: &str) -> bool {
     match value {
         Value::Object(members) => members.iter().any(|(name, _)| name == key),
@@ -41,7 +42,7 @@ fn exists(value: &Value<'_>, key: &str) -> bool {
     }
 }
 
-/// The texts among the keys; NULLs do not count.
+/// Returns the keys that are not NULL.
 fn texts(keys: &Array) -> impl Iterator<Item = &str> {
     keys.elements.iter().filter_map(|key| match key {
         Datum::Text(key) => Some(&**key),

@@ -1,4 +1,4 @@
-//! Whole jsonb values joined, thinned and shown.
+//! jsonb concatenation, deletion, `strip_nulls` and pretty-printing.
 
 use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
@@ -18,7 +18,7 @@ fn as_elements(value: Value<'_>) -> Vec<Value<'_>> {
     }
 }
 
-/// `a || b`: objects merge, everything else becomes one array.
+/// Implements `a || b`. Two objects are merged; any other operands are concatenated as arrays.
 fn concatenate<'a>(a: Value<'a>, b: Value<'a>) -> Value<'a> {
     match (a, b) {
         (Value::Object(mut a), Value::Object(b)) => {
@@ -33,7 +33,7 @@ fn concatenate<'a>(a: Value<'a>, b: Value<'a>) -> Value<'a> {
     }
 }
 
-/// `value - keys`: members with such a key, or string elements.
+/// Implements `value - keys`: removes matching object members or string elements.
 fn without_keys<'a>(value: Value<'a>, keys: &[&str]) -> Result<Value<'a>, SqlError> {
     match value {
         Value::Object(mut members) => {
@@ -90,7 +90,7 @@ fn strip_nulls(value: Value<'_>) -> Value<'_> {
     }
 }
 
-/// Text without any white space, keys in their order: what `json_strip_nulls` writes.
+/// Writes a value without white space and in its original key order, as `json_strip_nulls` does.
 fn compact(out: &mut String, value: &Value<'_>) {
     match value {
         Value::Array(elements) => {
@@ -126,7 +126,7 @@ fn indent(out: &mut String, level: usize) {
     out.push_str(&"    ".repeat(level));
 }
 
-/// One member or element a line, four blanks a level.
+/// Writes one member or element per line, indented by four spaces per level.
 fn pretty(out: &mut String, value: &Value<'_>, level: usize) {
     match value {
         Value::Array(elements) => {

@@ -1,4 +1,4 @@
-//! `->`, `->>`, `#>`, `#>>`: parts of a value, cut out of its text.
+//! The extraction operators `->`, `->>`, `#>` and `#>>`. They return slices of the input text without building a tree.
 
 use crate::datum::{Array, Datum};
 use crate::error::{SqlError, SqlState};
@@ -7,12 +7,13 @@ use crate::functions::declare::{f, functions};
 use super::tree::Reader;
 use crate::io::json::check_escapes;
 
-/// A `json` whose strings all can be read: PostgreSQL asks that of the whole value, whatever part is wanted.
+/// Validates all Unicode escapes in a `json` value. PostgreSQL checks the whole value, whichever part is extracted.
 pub(super) fn readable(json: &str) -> Result<&str, SqlError> {
     check_escapes(json).map(|()| json)
 }
 
-/// The text of a member; the last of equal keys counts. `None` when the value is no object or has no such key.
+/// Returns the text of an object member. The last duplicate key wins. Returns `None` if the value is not an object or
+/// lacks the key.
 pub(super) fn member<'a>(text: &'a str, key: &str) -> Result<Option<&'a str>, SqlError> {
     let mut reader = Reader::new(text);
     if !reader.eat(b'{') {
@@ -31,7 +32,7 @@ pub(super) fn member<'a>(text: &'a str, key: &str) -> Result<Option<&'a str>, Sq
     Ok(found)
 }
 
-/// The text of an element; negative positions count from the end.
+/// Returns the text of an array element. Negative positions count from the end.
 fn element(text: &str, position: i32) -> Result<Option<&str>, SqlError> {
     let position = if position < 0 {
         let Some(count) = count(text)? else { return Ok(None) };
@@ -55,7 +56,7 @@ fn element(text: &str, position: i32) -> Result<Option<&str>, SqlError> {
     Ok(None)
 }
 
-/// As [`element`], but a scalar counts as an array of itself: so PostgreSQL stores jsonb scalars.
+/// Like [`element`], but treats a scalar as a one-element array, because PostgreSQL stores jsonb scalars that way.
 fn jsonb_element(text: &str, position: i32) -> Result<Option<&str>, SqlError> {
     match Reader::new(text).peek() {
         Some(b'[' | b'{') => element(text, position),
@@ -63,7 +64,7 @@ fn jsonb_element(text: &str, position: i32) -> Result<Option<&str>, SqlError> {
     }
 }
 
-/// Elements of an array; `None` for other values.
+/// Returns an array's length, or `None` for other values.
 fn count(text: &str) -> Result<Option<i32>, SqlError> {
     let mut reader = Reader::new(text);
     if !reader.eat(b'[') {
@@ -78,7 +79,7 @@ fn count(text: &str) -> Result<Option<i32>, SqlError> {
     Ok(Some(count))
 }
 
-/// As SQL text: strings without quotes, JSON's null as NULL.
+/// Converts a JSON value to SQL text. Strings are unquoted, and JSON null becomes NULL.
 pub(super) fn as_text(raw: &str) -> Result<Option<String>, SqlError> {
     match raw.as_bytes().first() {
         Some(b'"') => Reader::new(raw).string().map(|text| Some(text.into_owned())),
@@ -91,7 +92,7 @@ fn text_of(raw: Result<Option<&str>, SqlError>) -> Result<Option<String>, SqlErr
     raw?.map_or(Ok(None), as_text)
 }
 
-/// Follows keys and positions; a NULL step leads nowhere.
+/// Follows a path of keys and indexes. Returns `None` if a step is NULL or does not exist.
 fn follow<'a>(text: &'a str, path: &Array) -> Result<Option<&'a str>, SqlError> {
     let mut here = text.trim_matches([' ', '\t', '\n', '\r']);
     for step in &path.elements {
@@ -110,7 +111,7 @@ fn follow<'a>(text: &'a str, path: &Array) -> Result<Option<&'a str>, SqlError> 
     Ok(Some(here))
 }
 
-/// As `json_typeof` calls it.
+/// Returns the type name that `json_typeof` reports.
 fn kind(text: &str) -> &'static str {
     match Reader::new(text).peek() {
         Some(b'{') => "object",

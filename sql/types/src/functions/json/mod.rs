@@ -1,9 +1,10 @@
-//! `json` and `jsonb`. A json value is the text as it was written; a jsonb value is canonical text (keys sorted by length,
-//! then bytes, no duplicates, one space after `:` and `,`), so the part of a canonical text is canonical itself, and reading
-//! functions serve both types.
+//! Functions for `json` and `jsonb`. A `json` value is its input text. A `jsonb` value is canonical text: keys are
+//! sorted by length and then bytewise, there are no duplicate keys, and one space follows `:` and `,`. Any sub-value of
+//! canonical text is itself canonical, so the extraction functions serve both types.
 //!
-//! Not here: `json_to_record` and the others that need a column definition list. Whole rows become JSON through
-//! `cairn_row_to_json(name, value, ...)`, because a record does not know the names of its columns.
+//! The binder rewrites `json_to_record` and other functions that need a column definition list into the kernels in
+//! [`record`]. It converts whole rows to JSON with `cairn_row_to_json(name, value, ...)`, because a record datum has no
+//! column names.
 
 mod assign;
 pub(crate) mod build;
@@ -23,7 +24,7 @@ mod value;
 pub use assign::SET_PART;
 pub(crate) use tree::write_string;
 
-/// The functions of this family.
+/// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     build::FUNCTIONS,
     cast::FUNCTIONS,

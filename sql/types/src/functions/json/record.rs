@@ -1,5 +1,5 @@
-//! JSON objects as rows of given columns: `json_to_recordset(...) AS x (a int, b text)`. The binder writes such a call as the
-//! objects ([`ELEMENTS`]) and, for each column that is used, the member of its name as a value of its type ([`MEMBER`]).
+//! Kernels for `json_to_recordset(...) AS x (a int, b text)` and similar functions. The binder rewrites such a call
+//! into [`ELEMENTS`], which returns the objects, and one [`MEMBER`] call for each referenced column.
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
@@ -25,7 +25,7 @@ const fn function(name: &'static str, args: &'static [TypeId], result: TypeId, b
     }
 }
 
-/// The objects of an array, as `json`.
+/// Returns each object of a JSON array as a row.
 pub static ELEMENTS: Function = function(
     "json_to_recordset",
     &[TypeId::JSON],
@@ -33,8 +33,8 @@ pub static ELEMENTS: Function = function(
     Body::Set(elements, &[("json_to_recordset", TypeId::JSON)]),
 );
 
-/// `member(object, name, type)`: the member as a value of the type of the last argument, whose value is ignored. NULL where it is
-/// absent or `null`.
+/// `member(object, name, type)`: converts the member to the type of the last argument, whose value is ignored. Returns
+/// NULL if the member is absent or JSON null.
 pub static MEMBER: Function = Function {
     strict: false,
     ..function("json_member", &[TypeId::JSON, TypeId::TEXT, TypeId::ANY], TypeId::ANYELEMENT, Body::Typed(member))
@@ -71,7 +71,7 @@ fn member(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result
         let kind = if reader.peek() == Some(b'[') { "an array" } else { "a scalar" };
         return Err(refuse(&format!("cannot call json_to_record on {kind}")));
     }
-    // The last of equal names counts.
+    // The last duplicate key wins.
     let mut found = None;
     while !reader.eat(b'}') {
         let key = reader.string()?;

@@ -1,4 +1,4 @@
-//! JSON values as rows.
+//! Set-returning JSON functions.
 
 use crate::datum::Datum;
 use crate::error::{SqlError, SqlState};
@@ -14,7 +14,7 @@ fn refuse(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// `an object`, `an array` or `a scalar`.
+/// Describes a value as `an object`, `an array` or `a scalar`.
 fn kind(text: &str) -> &'static str {
     match Reader::new(text).peek() {
         Some(b'{') => "an object",
@@ -34,7 +34,7 @@ fn raw_elements(text: &str) -> Result<Vec<&str>, SqlError> {
     Ok(elements)
 }
 
-/// The elements of a json array; `function` is named in the error.
+/// Returns the elements of a `json` array. `function` is the name to use in errors.
 fn json_elements<'a>(text: &'a str, function: &str) -> Result<Vec<&'a str>, SqlError> {
     match kind(text) {
         "an array" => raw_elements(text),
@@ -89,7 +89,7 @@ fn jsonb_members<'a>(text: &'a str, function: &str) -> Result<Vec<(String, &'a s
     }
 }
 
-/// Rows of (key, value).
+/// Converts members to (key, value) rows.
 fn pairs(
     members: Vec<(String, &str)>,
     value: fn(&str) -> Result<Datum, SqlError>,

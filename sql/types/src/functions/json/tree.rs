@@ -1,5 +1,5 @@
-//! Reading and writing JSON text. The text comes from a json or jsonb value, so it is known to be valid; a fault in it is a
-//! bug and answers XX000.
+//! A reader and writer for JSON text. The text comes from a `json` or `jsonb` value and is already validated, so a
+//! syntax error indicates a bug and fails with XX000.
 
 use std::borrow::Cow;
 
@@ -10,23 +10,23 @@ use crate::io::json;
 
 use super::path::datetime::DateTime;
 
-/// What a JSON text says.
+/// A parsed JSON value.
 #[derive(Clone, Debug)]
 pub(crate) enum Value<'a> {
     Null,
     Bool(bool),
-    /// The number's own text.
+    /// The number's original text.
     Number(Cow<'a, str>),
     String(Cow<'a, str>),
     Array(Vec<Value<'a>>),
     /// Members in the order of the text.
     Object(Vec<(Cow<'a, str>, Value<'a>)>),
-    /// Made by a jsonpath; written it is a string.
+    /// The result of jsonpath's `.datetime()`. It is printed as a string.
     DateTime(DateTime),
 }
 
 impl Value<'_> {
-    /// As `json_typeof` calls it.
+    /// Returns the type name that `json_typeof` reports.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Value::Null => "null",
@@ -44,10 +44,10 @@ impl Value<'_> {
     }
 }
 
-/// Levels of nesting that are read; deeper text never got into a value.
+/// Maximum nesting depth. Input functions reject deeper values, so this only guards against corruption.
 const DEPTH_MAX: usize = 6000;
 
-/// Reads a position in valid JSON text.
+/// A cursor over valid JSON text.
 pub(crate) struct Reader<'a> {
     text: &'a str,
     at: usize,
@@ -62,7 +62,7 @@ impl<'a> Reader<'a> {
         Self { text, at: 0 }
     }
 
-    /// The next byte that is not white space.
+    /// Skips white space and returns the next byte without consuming it.
     pub(crate) fn peek(&mut self) -> Option<u8> {
         let bytes = self.text.as_bytes();
         while matches!(bytes.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
@@ -71,7 +71,7 @@ impl<'a> Reader<'a> {
         bytes.get(self.at).copied()
     }
 
-    /// Takes the byte if it comes next.
+    /// Consumes the byte if it is next, and returns whether it was.
     pub(crate) fn eat(&mut self, byte: u8) -> bool {
         let found = self.peek() == Some(byte);
         self.at += usize::from(found);
@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number, `true`, `false` or `null`.
+    /// Reads a number, `true`, `false` or `null`.
     fn word(&mut self) -> Result<&'a str, SqlError> {
         let rest = &self.text[self.at..];
         let end = rest.find([',', ']', '}', ':', ' ', '\t', '\n', '\r']).unwrap_or(rest.len());
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
         Ok(&rest[..end])
     }
 
-    /// What stands between the quotes.
+    /// Reads a string and returns the text between its quotes, still escaped.
     fn raw_string(&mut self) -> Result<&'a str, SqlError> {
         let start = self.at + 1;
         let bytes = self.text.as_bytes();
@@ -204,7 +204,7 @@ fn unescape(raw: &str) -> Result<String, SqlError> {
     Ok(out)
 }
 
-/// `\uXXXX`, or two of them for a character beyond the first plane.
+/// Decodes the digits of `\uXXXX`, including the second half of a surrogate pair.
 fn unicode(rest: &mut std::str::Chars<'_>) -> Result<char, SqlError> {
     let unit = hex4(rest)?;
     if (0xd800..0xdc00).contains(&unit) {
@@ -227,19 +227,19 @@ fn hex4(rest: &mut std::str::Chars<'_>) -> Result<u32, SqlError> {
     u32::from_str_radix(&digits, 16).map_err(|_| corrupt())
 }
 
-/// Reads a whole text.
+/// Parses JSON text into a tree.
 pub(crate) fn parse(text: &str) -> Result<Value<'_>, SqlError> {
     Reader::new(text).value(0)
 }
 
-/// A string in quotes, escaped as PostgreSQL does it.
+/// Appends a quoted string, escaped as in PostgreSQL.
 pub(crate) fn write_string(out: &mut String, text: &str) {
     let mut bytes = Vec::with_capacity(text.len() + 2);
     json::print_string(text, &mut bytes);
     out.push_str(std::str::from_utf8(&bytes).expect("escaping keeps UTF-8"));
 }
 
-/// A value's text, spaced as jsonb's.
+/// Appends a value with the spacing of `jsonb`, without sorting its keys.
 pub(crate) fn write_jsonb(out: &mut String, value: &Value<'_>) {
     match value {
         Value::Null => out.push_str("null"),
@@ -268,7 +268,7 @@ pub(crate) fn write_jsonb(out: &mut String, value: &Value<'_>) {
     }
 }
 
-/// The canonical text of any value.
+/// Returns a value's canonical `jsonb` text.
 pub(crate) fn jsonb_text(value: &Value<'_>) -> Result<String, SqlError> {
     let mut out = String::new();
     write_jsonb(&mut out, value);
@@ -281,7 +281,7 @@ impl<'a> Arg<'a> for Value<'a> {
     }
 }
 
-/// As jsonb.
+/// Returns the value as `jsonb`.
 impl Answer for Value<'_> {
     fn answer(self) -> Result<Datum, SqlError> {
         jsonb_text(&self).map(Datum::text)

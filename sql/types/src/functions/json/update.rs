@@ -1,4 +1,4 @@
-//! `jsonb_set`, `jsonb_insert`, `#-`: one place of a jsonb value changed.
+//! `jsonb_set`, `jsonb_insert` and `#-`, which modify a jsonb value at a path.
 
 use std::borrow::Cow;
 
@@ -9,14 +9,14 @@ use crate::functions::declare::{f, functions, raw};
 
 use super::tree::{Value, parse};
 
-/// What happens at the end of the path.
+/// The operation to apply at the end of the path.
 #[derive(Clone, Copy, PartialEq)]
 enum Change {
-    /// Replace; add where missing if `create`.
+    /// Replaces the value, or adds it if it is missing and `create` is set.
     Set {
         create: bool,
     },
-    /// Add before or after; an existing key is an error.
+    /// Inserts before or after an array element. An existing object key is an error.
     Insert {
         after: bool,
     },
@@ -123,7 +123,7 @@ fn edit<'a>(value: Value<'a>, path: &Array, new: Option<Value<'a>>, change: Chan
         let what = if change == Change::Delete { "cannot delete path in scalar" } else { "cannot set path in scalar" };
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, what));
     }
-    // An empty value is not even searched, whatever the path says.
+    // An empty container is returned without validating the path.
     let empty = match &value {
         Value::Array(elements) => elements.is_empty(),
         Value::Object(members) => members.is_empty(),
@@ -135,7 +135,7 @@ fn edit<'a>(value: Value<'a>, path: &Array, new: Option<Value<'a>>, change: Chan
     Edit { path: &path.elements, new, change }.apply(value, 0)
 }
 
-/// `jsonb_set_lax`: what a NULL instead of the new value means.
+/// Implements `jsonb_set_lax`, whose last argument selects how a NULL new value is handled.
 fn set_lax(args: &[Datum]) -> Result<Datum, SqlError> {
     let refuse = |message: &str| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
     let [Datum::Text(value), Datum::Array(path), new, rest @ ..] = args else { return Ok(Datum::Null) };

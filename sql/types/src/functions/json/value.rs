@@ -1,4 +1,4 @@
-//! JSON values as values of other types: what `json_populate_record` and `json_to_record` do with each member.
+//! Conversion of JSON values to SQL types, for `json_populate_record` and `json_to_record`.
 
 use crate::casts::coerce_length;
 use crate::datum::Datum;
@@ -12,7 +12,7 @@ use crate::user::{Attribute, lookup, types_of};
 use super::get::{as_text, member};
 use super::tree::Reader;
 
-/// A JSON value as a value of `ty`; `null` is NULL. `key` says in messages where it comes from.
+/// Converts a JSON value to type `ty`. JSON null becomes NULL. `key` names the member in error messages.
 pub(super) fn value_as(context: &EvalContext<'_>, json: &str, ty: Type, key: &str) -> Result<Datum, SqlError> {
     let Some(text) = as_text(json)? else { return Ok(Datum::Null) };
     let is_string = json.starts_with('"');
@@ -35,7 +35,7 @@ pub(super) fn value_as(context: &EvalContext<'_>, json: &str, ty: Type, key: &st
 fn array_of(context: &EvalContext<'_>, json: &str, ty: Type, element: TypeId, key: &str) -> Result<Datum, SqlError> {
     let mut reader = Reader::new(json);
     reader.expect(b'[')?;
-    // Arrays inside arrays are further dimensions.
+    // Nested JSON arrays become additional dimensions.
     let nested = reader.peek() == Some(b'[');
     let inner = if nested { ty } else { Type::new(element, ty.modifier) };
     let mut values = Vec::new();
@@ -50,7 +50,8 @@ fn array_of(context: &EvalContext<'_>, json: &str, ty: Type, element: TypeId, ke
     })
 }
 
-/// An object as a row of a composite type. What it lacks is as in the row `before`, else NULL; a domain may forbid that.
+/// Converts an object to a composite type. A missing field takes its value from `before`, or else is NULL, which its
+/// domain may reject.
 pub(super) fn record_of(
     context: &EvalContext<'_>,
     json: &str,
@@ -68,7 +69,7 @@ pub(super) fn record_of(
     let known = lookup(context, ty)?;
     let attributes = known.attributes().unwrap_or_default();
     let field = |(at, attribute): (usize, &Attribute)| match (member(json, &attribute.name)?, before.get(at)) {
-        // A nested row, too, keeps the fields that its object lacks.
+        // A nested record also keeps the fields that its object omits.
         (Some(object), Some(Datum::Record(nested))) if object.starts_with('{') && attribute.ty.id.is_user_defined() => {
             check_attribute_domain(context, attribute, record_of(context, object, attribute.ty.id, nested)?)
         }

@@ -1,4 +1,4 @@
-//! Between packed datums and Rust values.
+//! Conversions between packed datums and Rust values.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -9,7 +9,7 @@ use crate::packed::timetz::TimeTz;
 use crate::packed::{money, number, packed};
 use crate::ty::TypeId;
 
-/// Any packed value, by its bytes.
+/// The bytes of a packed value of any type.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Bytes<'a>(pub(super) &'a [u8]);
 /// `money`
@@ -18,13 +18,13 @@ pub(super) struct Cents(pub(super) i64);
 /// `pg_lsn`
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Lsn(pub(super) u64);
-/// `inet` as an answer; an [`Address`] alone does not say which type it is to be.
+/// An `inet` result. A bare [`Address`] could be either `inet` or `cidr`.
 pub(super) struct Inet(pub(super) Address);
-/// `cidr` as an answer.
+/// A `cidr` result.
 pub(super) struct Cidr(pub(super) Address);
-/// `bit` as an answer.
+/// A `bit` result.
 pub(super) struct Bit(pub(super) Vec<u8>);
-/// `varbit` as an answer.
+/// A `varbit` result.
 pub(super) struct Varbit(pub(super) Vec<u8>);
 
 fn wrong(expected: &str, datum: Option<&Datum>) -> SqlError {

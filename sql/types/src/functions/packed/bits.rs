@@ -1,4 +1,4 @@
-//! Bit strings: a byte for each bit, so most of this is what strings do.
+//! Bit string functions. Each bit occupies one byte, so most operations are the same as for byte strings.
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
@@ -7,7 +7,7 @@ use crate::packed::bits::{of_number, to_number};
 
 use super::args::{Bit, Bytes, Varbit};
 
-/// A PostgreSQL value holds at most 1 GiB.
+/// Maximum length of a bit string, as in PostgreSQL.
 const BITS_MAX: i32 = i32::MAX - 7;
 
 fn bitwise(a: Bytes<'_>, b: Bytes<'_>, verb: &str, combine: fn(u8, u8) -> u8) -> Result<Bit, SqlError> {
@@ -18,7 +18,7 @@ fn bitwise(a: Bytes<'_>, b: Bytes<'_>, verb: &str, combine: fn(u8, u8) -> u8) ->
     Ok(Bit(a.0.iter().zip(b.0).map(|(a, b)| b'0' | combine(a & 1, b & 1)).collect()))
 }
 
-/// To the left for positive numbers; zeros come in.
+/// Shifts left if `by` is positive and right otherwise, filling with zeros.
 fn shifted(bits: Bytes<'_>, by: i64) -> Bit {
     let length = bits.0.len();
     let by_bits = usize::try_from(by.unsigned_abs()).unwrap_or(length).min(length);
@@ -29,7 +29,7 @@ fn shifted(bits: Bytes<'_>, by: i64) -> Bit {
     })
 }
 
-/// Position from 1; a start before the first bit shortens the length.
+/// Implements `substring`. Positions start at 1, and a start before the first bit reduces the length.
 fn part(bits: &[u8], from: i32, length: Option<i32>) -> Result<Vec<u8>, SqlError> {
     if length.is_some_and(|length| length < 0) {
         return Err(SqlError::new(SqlState::of(b"22011"), "negative substring length not allowed"));
@@ -71,12 +71,12 @@ fn set(bits: Bytes<'_>, at: i32, new: i32) -> Result<Bit, SqlError> {
     Ok(Bit(changed))
 }
 
-/// The last bits of a number; the type's length comes as its modifier.
+/// Casts an integer to `bit(n)`, keeping its n low bits. The modifier is n.
 fn of_integer(value: i64, modifier: i32) -> Bit {
     Bit(of_number(value, if (1..=BITS_MAX).contains(&modifier) { modifier as usize } else { 1 }))
 }
 
-/// `bit(n)`: an assignment wants exactly n bits; a cast cuts, or adds zeros.
+/// Coerces to `bit(n)`. An assignment requires exactly n bits; an explicit cast truncates or pads with zeros.
 pub(crate) fn exactly(bits: &[u8], length: i32, explicit: bool) -> Result<Vec<u8>, SqlError> {
     if length <= 0 || bits.len() == length as usize {
         return Ok(bits.to_vec());
@@ -90,7 +90,7 @@ pub(crate) fn exactly(bits: &[u8], length: i32, explicit: bool) -> Result<Vec<u8
     Ok(bits)
 }
 
-/// `bit varying(n)`: an assignment refuses more than n bits, a cast cuts them off.
+/// Coerces to `bit varying(n)`. An assignment rejects more than n bits; an explicit cast truncates.
 pub(crate) fn at_most(bits: &[u8], length: i32, explicit: bool) -> Result<Vec<u8>, SqlError> {
     if length <= 0 || bits.len() <= length as usize {
         return Ok(bits.to_vec());

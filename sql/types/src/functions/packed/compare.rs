@@ -1,4 +1,4 @@
-//! `= <> < <= > >=` of packed values: of their bytes, whatever the type.
+//! `= <> < <= > >=` of packed values. Every such type is compared bytewise.
 
 use crate::datum::Datum;
 use crate::functions::declare::{f, functions};

@@ -1,4 +1,4 @@
-//! What the geometric operators ask and compute. Shapes know the answers themselves; here are the names.
+//! Geometric operators. [`Shape`] implements the computations.
 
 use crate::error::SqlError;
 use crate::functions::declare::{f, functions};
@@ -21,7 +21,7 @@ fn by_length(a: &Shape, b: &Shape, holds: Compare) -> Result<bool, SqlError> {
     Ok(holds(a.length()?, b.length()?))
 }
 
-/// Compares one side of one shape with a side of the other.
+/// Compares one edge of each shape's bounding box.
 fn by_sides(
     a: &Shape,
     of_a: fn(Bounds) -> f64,
@@ -105,7 +105,7 @@ fn common_box(a: &Shape, b: &Shape) -> Result<Option<Shape>, SqlError> {
     Ok(Some(Shape::Box([high, Point { x: greatest(a.low.x, b.low.x), y: greatest(a.low.y, b.low.y) }])))
 }
 
-/// The point of the second shape that is nearest to the first. NULL where there are many, or none.
+/// Returns the point on `on` that is closest to `to`, or NULL if there is no unique one.
 fn closest(to: &Shape, on: &Shape) -> Result<Option<Point>, SqlError> {
     let parallel = match (to, on) {
         (Shape::Lseg([a, b]), Shape::Lseg([c, d])) => slope(*a, *b)? == slope(*c, *d)?,
@@ -118,7 +118,7 @@ fn closest(to: &Shape, on: &Shape) -> Result<Option<Point>, SqlError> {
     Ok(on.nearest(to)?.filter(|(distance, _)| !distance.is_nan()).map(|(_, point)| point))
 }
 
-/// One path behind the other; NULL unless both are open.
+/// Concatenates two paths. Returns NULL unless both are open.
 fn joined(a: Shape, b: Shape) -> Option<Shape> {
     match (a, b) {
         (Shape::Path { closed: false, mut points }, Shape::Path { closed: false, points: more }) => {

@@ -16,7 +16,7 @@ use crate::user::{lookup, types_of};
 
 use super::args::Bytes;
 
-/// A value's pairs, by their keys' length and bytes.
+/// The pairs of an hstore, sorted by key length and then bytewise.
 struct Pairs<'a>(Vec<Pair<'a>>);
 
 impl<'a> Arg<'a> for Pairs<'a> {
@@ -33,7 +33,7 @@ impl Answer for Pairs<'_> {
 }
 
 impl<'a> Pairs<'a> {
-    /// The value of a key; `Some(None)` where it is NULL.
+    /// Looks up a key. Returns `Some(None)` if its value is NULL.
     fn get(&self, key: &str) -> Option<Option<&'a str>> {
         self.0.binary_search_by(|(own, _)| order(own, key)).ok().map(|at| self.0[at].1)
     }
@@ -48,7 +48,7 @@ impl<'a> Pairs<'a> {
     }
 }
 
-/// An array's texts; NULLs name no key.
+/// Returns the array's elements that are not NULL.
 fn keys(array: &Array) -> impl Iterator<Item = &str> {
     array.elements.iter().filter_map(text)
 }
@@ -60,7 +60,7 @@ fn text(datum: &Datum) -> Option<&str> {
     }
 }
 
-/// `->` with an array: a value for each key.
+/// Implements `hstore -> text[]`, returning one value per key.
 fn values(from: &Pairs<'_>, keys: &Array) -> Array {
     let value = |key: &Datum| text(key).and_then(|key| from.get(key)).flatten().map_or(Datum::Null, Datum::text);
     let elements = keys.elements.iter().map(value).collect();
@@ -71,7 +71,7 @@ fn slice<'a>(from: &Pairs<'a>, array: &'a Array) -> Pairs<'a> {
     Pairs(keys(array).filter_map(|key| Some((key, from.get(key)?))).collect())
 }
 
-/// Of two values for one key the right one's stays.
+/// Concatenates two hstores. For a duplicate key, the right value wins.
 fn joined<'a>(left: Pairs<'a>, right: Pairs<'a>) -> Pairs<'a> {
     Pairs(right.0.into_iter().chain(left.0).collect())
 }
@@ -84,7 +84,7 @@ fn paired<'a>(pairs: impl Iterator<Item = (&'a Datum, &'a Datum)>) -> Result<Pai
     pairs.map(|(key, value)| Ok((text(key).ok_or_else(null_key)?, text(value)))).collect::<Result<_, _>>().map(Pairs)
 }
 
-/// Keys and values one after the other, or rows of two.
+/// Builds an hstore from an array of alternating keys and values, or one with two columns.
 fn from_array(array: &Array) -> Result<Pairs<'_>, SqlError> {
     match array.dimensions.as_slice() {
         [(length, _)] if length % 2 != 0 => return Err(subscript_error("array must have even number of elements")),
@@ -107,7 +107,7 @@ fn from_arrays<'a>(keys: Option<&'a Array>, values: Option<&'a Array>) -> Result
     paired(keys.elements.iter().enumerate().map(|(at, key)| (key, value(at)))).map(Some)
 }
 
-/// The texts of a row's fields by their names; `f1`, `f2` where they have none.
+/// Builds an hstore from a record's field names and text values. Anonymous fields are named `f1`, `f2` and so on.
 fn from_record(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let ty = types.first().copied().unwrap_or(TypeId::RECORD);
     let known = if ty.is_user_defined() { Some(lookup(context, ty)?) } else { None };
@@ -130,7 +130,7 @@ fn from_record(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> R
     Pairs(named.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect()).answer()
 }
 
-/// A row with the fields that the hstore has other values for.
+/// Implements `populate_record`: replaces the record's fields that have a matching key.
 fn populate(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let ty = types
         .first()
@@ -164,12 +164,12 @@ fn matrix(pairs: &Pairs<'_>) -> Array {
     array
 }
 
-/// Does C's `strtod` read all of it? What JSON would not take as a number stays a text.
+/// Returns whether the text is a valid JSON number.
 fn is_number(text: &str) -> bool {
     serde_json::from_str::<serde_json::Number>(text).is_ok()
 }
 
-/// `{"a": "1", "b": null}`; `loose`: numbers and truth values without quotes.
+/// Converts to JSON, such as `{"a": "1", "b": null}`. If `loose` is set, numbers and booleans are not quoted.
 fn json(pairs: &Pairs<'_>, loose: bool) -> String {
     let mut out = String::from("{");
     for (at, (key, value)) in pairs.0.iter().enumerate() {
@@ -188,7 +188,7 @@ fn json(pairs: &Pairs<'_>, loose: bool) -> String {
     out
 }
 
-/// An hstore as `to_json` shows it.
+/// Converts an hstore's bytes to JSON, as `to_json` does.
 pub(crate) fn to_json(bytes: &[u8]) -> String {
     json(&Pairs(pairs(bytes).unwrap_or_default()), false)
 }

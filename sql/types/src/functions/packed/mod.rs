@@ -1,4 +1,4 @@
-//! What is computed with the types of [`crate::packed`].
+//! Functions and operators for the types in [`crate::packed`].
 
 mod args;
 pub(crate) mod bits;
@@ -12,7 +12,7 @@ mod shapes;
 mod snapshot;
 mod timetz;
 
-/// The functions of this family.
+/// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     bits::FUNCTIONS,
     timetz::FUNCTIONS,

@@ -11,7 +11,7 @@ fn money_out_of_range() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "money out of range")
 }
 
-/// Rounded half to even, as C's `rint` does.
+/// Converts a float number of cents to `money`, rounding half to even like C's `rint`.
 fn of_double(cents: f64) -> Result<Cents, SqlError> {
     let cents = cents.round_ties_even();
     if cents.is_nan() || cents.abs() >= 9_223_372_036_854_775_807.0 {
@@ -43,7 +43,7 @@ fn of_numeric(value: Numeric) -> Result<Cents, SqlError> {
     value.checked_mul(Numeric::integer(100))?.to_i64().map(Cents)
 }
 
-/// A number below a thousand in words.
+/// Spells out a number below 1000 in English.
 fn words(value: u64) -> String {
     const SMALL: [&str; 20] = [
         "zero",
@@ -136,7 +136,7 @@ functions! {
 mod tests {
     use super::{Cents, in_words};
 
-    /// PostgreSQL's own words, spaces included.
+    /// The expected strings are PostgreSQL's, including their spacing.
     #[test]
     fn amounts_are_written_as_postgresql_does() {
         for (cents, words) in [

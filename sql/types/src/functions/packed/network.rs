@@ -17,7 +17,7 @@ fn out_of_range() -> SqlError {
     refuse(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "result is out of range")
 }
 
-/// -1 stands for the whole width.
+/// Sets the netmask length. -1 means the full address width.
 fn with_mask(address: Address, bits: i32) -> Result<Address, SqlError> {
     let width = address.width();
     match u8::try_from(bits) {
@@ -54,7 +54,7 @@ fn difference(a: Address, b: Address) -> Result<i64, SqlError> {
     i64::try_from(distance).map_err(|_| out_of_range())
 }
 
-/// The smallest network that has both.
+/// Returns the smallest network that contains both.
 fn merge(a: Address, b: Address) -> Result<Cidr, SqlError> {
     if a.v6 != b.v6 {
         let message = "cannot merge addresses from different families";
@@ -65,12 +65,12 @@ fn merge(a: Address, b: Address) -> Result<Cidr, SqlError> {
     Ok(Cidr(Address { bits: common.min(a.bits).min(b.bits), ..a }.network()))
 }
 
-/// `mac`s byte by byte.
+/// Combines two MAC addresses bytewise.
 fn mac(ty: TypeId, a: Bytes<'_>, b: Bytes<'_>, combine: fn(u8, u8) -> u8) -> Datum {
     packed(ty, a.0.iter().zip(b.0).map(|(a, b)| combine(*a, *b)).collect::<Vec<u8>>())
 }
 
-/// The maker's half, and zeros.
+/// Keeps the manufacturer prefix (the first three bytes) and zeroes the rest.
 fn manufacturer(ty: TypeId, address: Bytes<'_>) -> Datum {
     packed(ty, address.0.iter().enumerate().map(|(at, byte)| if at < 3 { *byte } else { 0 }).collect::<Vec<u8>>())
 }

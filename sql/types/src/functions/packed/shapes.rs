@@ -1,4 +1,4 @@
-//! Geometric values made of others, and what they are made of.
+//! Constructors, conversions and accessors for geometric types.
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
@@ -22,7 +22,7 @@ fn bounding_box(shape: &Shape) -> Result<Shape, SqlError> {
     shape.bounds().map(|bounds| Shape::Box([bounds.high, bounds.low]))
 }
 
-/// The box within a circle.
+/// Returns the box inscribed in a circle.
 fn inner_box(center: Point, radius: f64) -> Result<Shape, SqlError> {
     let side = divide(radius, std::f64::consts::SQRT_2)?;
     let high = Point { x: add(center.x, side)?, y: add(center.y, side)? };
@@ -66,7 +66,7 @@ fn polygon_of_circle(count: i32, circle: &Shape) -> Result<Shape, SqlError> {
     (0..count).map(point).collect::<Result<_, SqlError>>().map(Shape::Polygon)
 }
 
-/// Centre and radius.
+/// Returns a circle's center and radius.
 fn of_circle(shape: &Shape) -> (Point, f64) {
     match shape {
         Shape::Circle(center, radius) => (*center, *radius),
@@ -103,13 +103,13 @@ fn is_closed(path: &Shape) -> bool {
     matches!(path, Shape::Path { closed: true, .. })
 }
 
-/// `box[0]`, `lseg[1]`: a point of two.
+/// Implements subscripts of `box` and `lseg`, which yield points.
 fn point_of(shape: &Shape, at: i32) -> Option<Point> {
     let (Shape::Box(points) | Shape::Lseg(points)) = shape else { return None };
     points.get(usize::try_from(at).ok()?).copied()
 }
 
-/// `point[0]`, `line[2]`: a number.
+/// Implements subscripts of `point` and `line`, which yield numbers.
 fn number_of(shape: &Shape, at: i32) -> Option<f64> {
     match shape {
         Shape::Point(Point { x, y }) => [*x, *y].get(usize::try_from(at).ok()?).copied(),

@@ -1,4 +1,4 @@
-//! What a snapshot says of transactions: `pg_snapshot` and its older name `txid_snapshot`.
+//! Functions for `pg_snapshot` and its older equivalent `txid_snapshot`.
 
 use crate::datum::Datum;
 use crate::error::SqlError;
@@ -9,7 +9,7 @@ use crate::ty::TypeId;
 
 use super::args::Lsn;
 
-/// The lower bound, the upper one, and those that were under way.
+/// Returns a snapshot's xmin, xmax and in-progress transaction IDs.
 fn parts(text: &str) -> Result<(u64, u64, Vec<u64>), SqlError> {
     match snapshot_numbers(text).as_deref() {
         Some([low, high, in_progress @ ..]) => Ok((*low, *high, in_progress.to_vec())),
@@ -25,7 +25,7 @@ fn in_progress(text: &str) -> Result<Vec<i64>, SqlError> {
     parts(text).map(|(.., in_progress)| in_progress.into_iter().map(|number| number as i64).collect())
 }
 
-/// Had the transaction ended?
+/// Returns whether the transaction had completed when the snapshot was taken.
 fn is_visible(number: u64, text: &str) -> Result<bool, SqlError> {
     let (low, high, in_progress) = parts(text)?;
     Ok(number < low || number < high && !in_progress.contains(&number))

@@ -13,7 +13,7 @@ use crate::functions::declare::{f, functions};
 use crate::kernel::EvalContext;
 use crate::packed::timetz::TimeTz;
 
-/// The time of day of an instant, where the session is.
+/// Returns an instant's time of day in the session's time zone.
 fn of_instant(context: &EvalContext<'_>, at: Timestamptz) -> Option<TimeTz> {
     if is_infinite(at.0) {
         return None;
@@ -22,7 +22,7 @@ fn of_instant(context: &EvalContext<'_>, at: Timestamptz) -> Option<TimeTz> {
     Some(TimeTz::new(calendar::split(local).1, offset))
 }
 
-/// A local time of today.
+/// Attaches the session time zone's offset for today to a time.
 fn of_local(context: &EvalContext<'_>, time: Time) -> TimeTz {
     let zone = &context.settings.time_zone;
     let (now, _) = zone.local_for_output(context.settings.transaction_start);
@@ -37,7 +37,7 @@ fn on_day(date: Date, time: TimeTz) -> Result<Timestamptz, SqlError> {
     check_timestamp(midnight.checked_add(time.utc()).unwrap_or(i64::MAX)).map(Timestamptz)
 }
 
-/// Months and days go round and change nothing.
+/// Adds an interval's time part, modulo 24 hours.
 fn plus(time: TimeTz, micros: i64) -> TimeTz {
     TimeTz { micros: (time.micros + micros % DAY).rem_euclid(DAY), ..time }
 }

@@ -1,8 +1,8 @@
-//! Matching by trying: for patterns with back-references or look-around, which no finite automaton can match.
+//! A backtracking matcher for patterns with back-references or lookaround, which `regex-automata` cannot match.
 //!
-//! [`walk`](super::walk) finds where a match could lie if a back-reference stood for anything that its group can match. That
-//! is then divided among the pattern's [parts](super::parts), from left to right and each time the preferred division first, until all
-//! back-references are right. A limit on all steps ends what would take too long.
+//! [`nfa`](super::nfa) finds candidate matches, treating a back-reference as anything that its group could match. Each
+//! candidate is then divided among the pattern's [parts](super::parts) from left to right, trying the preferred
+//! division first, until all back-references match. A step limit bounds the search.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -18,15 +18,15 @@ use super::program::Program;
 use super::regex::Groups;
 use super::translate::Translated;
 
-/// Steps of one search: some tens of milliseconds.
+/// The step limit of one search, which corresponds to some tens of milliseconds.
 const WORK_MAX: usize = 5_000_000;
 
-/// A pattern that is matched by trying.
+/// A pattern compiled for backtracking.
 #[derive(Debug)]
 pub(super) struct Backtracker {
     pattern: Translated,
     whole: Program,
-    /// Of parts, as they are needed.
+    /// Programs for individual parts, compiled on demand.
     programs: RefCell<FxHashMap<Text, Rc<Program>>>,
 }
 
@@ -40,7 +40,7 @@ impl Backtracker {
         self.pattern.groups.len()
     }
 
-    /// Is there a match anywhere?
+    /// Returns whether the pattern matches anywhere in the text.
     pub(super) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
         match self.pattern.parts.top.traits.has_back_references {
             true => Ok(self.find(text, 0)?.is_some()),
@@ -48,7 +48,8 @@ impl Backtracker {
         }
     }
 
-    /// The first match at or after byte `from`: from its start the longest one, or the shortest.
+    /// Returns the leftmost match at or after byte `from`. It is the longest one, or the shortest for a non-greedy
+    /// pattern.
     pub(super) fn find(&self, text: &str, mut from: usize) -> Result<Option<Groups>, SqlError> {
         let top = &self.pattern.parts.top;
         let mut search = Search { of: self, text, groups: Vec::new(), work: StepBudget(WORK_MAX) };
@@ -67,7 +68,7 @@ impl Backtracker {
                 }
             }
             from = nearest + text[nearest..].chars().next().map_or(1, char::len_utf8);
-            // PostgreSQL does not look for an empty match at the very end after that.
+            // At this point PostgreSQL does not try an empty match at the end of the text.
             if from >= text.len() {
                 break;
             }
@@ -94,12 +95,12 @@ impl Search<'_> {
         Ok(program)
     }
 
-    /// May a part of the pattern match just this?
+    /// Returns whether a part could match exactly this span, without verifying back-references.
     fn may_match(&mut self, text: &Text, span: Span) -> Result<bool, SqlError> {
         Ok(self.program(text)?.ends(self.text, span, &mut self.work)?.last() == Some(&span.end))
     }
 
-    /// Where a part may end, what it prefers first.
+    /// Returns the positions at which a part's match may end, in order of preference.
     fn ends(&mut self, part: &Part, span: Span) -> Result<Vec<usize>, SqlError> {
         let mut ends = match part.shape {
             Shape::BackReference(group, min, max) => self.repeats(group, min, max, span)?,
@@ -111,7 +112,7 @@ impl Search<'_> {
         Ok(ends)
     }
 
-    /// Where the text of a group ends that stands here so often.
+    /// Returns the end positions of `min` to `max` repetitions of a group's captured text.
     fn repeats(&mut self, group: usize, min: u32, max: Option<u32>, span: Span) -> Result<Vec<usize>, SqlError> {
         let Some(matched) = self.groups[group] else { return Ok(Vec::new()) };
         if matched.is_empty() {
@@ -135,7 +136,8 @@ impl Search<'_> {
         }
     }
 
-    /// Does a part match just this? Then the groups in it are set. If not, all are as they were.
+    /// Returns whether a part matches exactly this span. Sets the part's capture groups on success and leaves all
+    /// groups unchanged on failure.
     fn part(&mut self, part: &Part, span: Span) -> Result<bool, SqlError> {
         if !part.traits.captures && !part.traits.has_back_references {
             return Ok(true);
@@ -187,14 +189,14 @@ impl Search<'_> {
         Ok(false)
     }
 
-    /// Repetitions that match nothing count only where there are too few others. The groups are those of the last one.
+    /// Matches a repetition. Empty iterations are used only to reach `min`. Groups capture from the last iteration.
     fn repeated(&mut self, inside: &Part, min: u32, max: Option<u32>, span: Span) -> Result<bool, SqlError> {
         let may_be_none = min == 0 && span.is_empty();
         if may_be_none && inside.traits.preference == Preference::Short {
             return Ok(true);
         }
         let before = self.groups.clone();
-        // From where each repetition starts, and where it may end.
+        // For each iteration so far: its start, and the end positions still to try.
         let mut open = vec![(span.start, self.ends(inside, span)?.into_iter())];
         while let Some((start, ends)) = open.last_mut() {
             let start = *start;
@@ -226,7 +228,7 @@ impl Search<'_> {
     }
 }
 
-/// How many bytes of `rest` say the same as `matched`.
+/// Returns the length of the prefix of `rest` that equals `matched` under the pattern's case rules.
 fn repeated(matched: &str, rest: &str, pattern: &Translated) -> Option<usize> {
     if !pattern.ignore_case {
         return rest.starts_with(matched).then_some(matched.len());

@@ -1,4 +1,7 @@
-//! The functions of the extension `citext`: text whose letters count as small ones when it is compared or searched.
+//! The `citext` extension: case-insensitive text.
+//!
+//! Pattern matching and searching follow the database's `LC_CTYPE`. Comparisons always use Unicode case folding,
+//! because they must agree with stored index keys.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -24,12 +27,12 @@ fn extreme(a: &Datum, b: &Datum, wanted: Ordering) -> Datum {
     if compare(TypeId::CITEXT, a, b) == wanted { a.clone() } else { b.clone() }
 }
 
-/// Option letters with `i`, unless `c` among them says that case counts.
+/// Adds the `i` flag, unless `c` requests case-sensitive matching.
 fn flags(letters: &str) -> Cow<'_, str> {
     if letters.contains('c') { letters.into() } else { format!("{letters}i").into() }
 }
 
-/// A pattern that means this text.
+/// Escapes text so that it matches literally.
 fn literal(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -41,7 +44,7 @@ fn literal(text: &str) -> String {
     out
 }
 
-/// Counted in characters from 1; 0: not there.
+/// Returns the position of `part` in characters starting from 1, or 0 if it does not occur.
 fn strpos(context: &EvalContext<'_>, text: &str, part: &str) -> i32 {
     let text = lower_by_ctype(context, text);
     text.find(&lower_by_ctype(context, part)).map_or(0, |at| text[..at].chars().count() as i32 + 1)
@@ -61,7 +64,7 @@ fn split_part<'a>(
     Ok(usize::try_from(i64::from(number) - 1).ok().and_then(|number| parts.get(number).copied()))
 }
 
-/// Letters of `from` in either case become those of `to`.
+/// Implements `translate`, matching the characters of `from` in either case.
 fn translated(context: &EvalContext<'_>, text: &str, from: &str, to: &str) -> String {
     translate(&translate(text, &lower_by_ctype(context, from), to), &upper_by_ctype(context, from), to)
 }

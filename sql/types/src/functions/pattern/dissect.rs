@@ -1,8 +1,8 @@
-//! Where the groups of a match are: a match is divided among the [parts](super::parts) of its pattern.
+//! Capture group assignment: divides a match among the [parts](super::parts) of its pattern.
 //!
-//! To divide a text between a part and what follows it, an automaton of the latter runs from the end to the start and marks
-//! where it may begin; then one of the former runs forwards and stops at the best mark. So the work grows with the text's
-//! length, but for repetitions that look far ahead each time.
+//! To divide text between a part and the parts after it, a reverse automaton for the latter marks every position where
+//! they can start. A forward automaton for the part then stops at the preferred mark. The work is linear in the length
+//! of the text, except for repetitions that scan far ahead in each iteration.
 
 use regex_automata::Span;
 use regex_automata::nfa::thompson::{NFA, State, WhichCaptures};
@@ -12,21 +12,21 @@ use regex_automata::util::syntax;
 use super::parts::{Part, Preference, Shape, Text};
 use super::regex::{COMPILED_BYTES_MAX, Groups};
 
-/// A pattern in the other syntax, and its parts.
+/// A pattern in `regex-syntax` form, with its tree of parts.
 #[derive(Debug)]
 pub(super) struct Parts {
     pub(super) pattern: String,
-    /// Bytes of the pattern that set its options.
+    /// The length in bytes of the option prefix of `pattern`.
     pub(super) options: usize,
     pub(super) top: Part,
 }
 
-/// Steps that every match may take, and more for each byte of it.
+/// The base step limit per match. `WORK_PER_BYTE` is added for each byte of the match.
 const WORK: usize = 1_000_000;
 const WORK_PER_BYTE: usize = 32;
 
 impl Parts {
-    /// The groups of a match, the whole first. `None`: that takes too long.
+    /// Returns the groups of a match, starting with the whole match, or `None` if the step limit is exceeded.
     pub(super) fn groups(&self, text: &str, whole: Span, count: usize) -> Option<Groups> {
         let mut groups = vec![None; count + 1];
         groups[0] = Some(whole);
@@ -36,7 +36,7 @@ impl Parts {
         Some(search.groups)
     }
 
-    /// A part of the pattern, with its options.
+    /// Returns a standalone pattern for one part, including the option prefix.
     pub(super) fn piece(&self, text: &Text) -> String {
         let (options, part) = (&self.pattern[..self.options], &self.pattern[text.range.clone()]);
         let times = match text.times {
@@ -47,7 +47,7 @@ impl Parts {
         format!("{options}(?:{part}){times}")
     }
 
-    /// All of it.
+    /// Returns the range of the whole pattern.
     pub(super) fn whole(&self) -> Text {
         Text { range: self.options..self.pattern.len(), times: None }
     }
@@ -58,7 +58,7 @@ impl Parts {
     }
 }
 
-/// Places in a text.
+/// A bitmap of positions in a text.
 struct PositionSet {
     first: usize,
     bits: Vec<u64>,
@@ -80,11 +80,11 @@ impl PositionSet {
     }
 }
 
-/// What an automaton does next.
+/// The action after visiting a position.
 #[derive(Clone, Copy, PartialEq)]
 enum Next {
     Go,
-    /// It also starts here.
+    /// Continue, and also start a new match at this position.
     Start,
     Stop,
 }
@@ -93,12 +93,12 @@ struct Search<'a> {
     parts: &'a Parts,
     text: &'a [u8],
     groups: Groups,
-    /// Steps that are left.
+    /// The remaining step budget.
     work: usize,
 }
 
 impl Search<'_> {
-    /// Finds the groups of a part whose match is known.
+    /// Assigns the groups of a part that is known to match `span`.
     fn part(&mut self, part: &Part, span: Span) -> Option<()> {
         if !part.traits.captures {
             return Some(());
@@ -151,7 +151,8 @@ impl Search<'_> {
         Some(())
     }
 
-    /// Repetitions that match nothing count only where there is nothing to match. The groups are those of the last one.
+    /// Assigns the groups of a repetition from its last iteration. An empty iteration is used only if the span is
+    /// empty.
     fn repeated(&mut self, inside: &Part, max: Option<u32>, span: Span) -> Option<()> {
         if span.is_empty() {
             if inside.traits.preference == Preference::Short {
@@ -162,7 +163,7 @@ impl Search<'_> {
                 None => Some(()),
             };
         }
-        // From where so many repetitions reach the end: none, one, two, ...
+        // `starts[n]` holds the positions from which at most n iterations reach the end.
         let mut starts = vec![PositionSet::within(span)];
         starts[0].add(span.end);
         if max != Some(1) {
@@ -193,7 +194,7 @@ impl Search<'_> {
         }
     }
 
-    /// The end that a part prefers of those that are allowed.
+    /// Returns the part's preferred end position among those that `allowed` accepts.
     fn end(&mut self, part: &Part, span: Span, allowed: impl Fn(usize) -> bool) -> Option<Option<usize>> {
         let automaton = part.ends.get_or_init(|| self.parts.automaton(&part.text, false)).as_ref()?;
         let (mut end, short) = (None, part.traits.preference == Preference::Short);
@@ -207,8 +208,8 @@ impl Search<'_> {
         Some(end)
     }
 
-    /// Moves an automaton over the span, one that was built backwards from its end. `visit` hears whether it matches at a place. It
-    /// starts at the first one and at those of `also`.
+    /// Runs an automaton over the span, from the end if it is a reverse automaton. Calls `visit` with each position and
+    /// whether a match ends there. Matches start at the first position and at those in `also`.
     fn run(
         &mut self,
         automaton: &NFA,
@@ -249,13 +250,13 @@ impl Search<'_> {
     }
 }
 
-/// The states that an automaton is in at one place.
+/// The set of NFA states that are active at one position.
 struct States<'a> {
     automaton: &'a NFA,
     text: &'a [u8],
-    /// Those that wait for a character.
+    /// The states that consume a byte next.
     list: Vec<StateID>,
-    /// For each state the number of the last clearing after which it was met.
+    /// For each state, the generation in which it was last added.
     met: Vec<u32>,
     generation: u32,
     matches: bool,
@@ -274,7 +275,7 @@ impl<'a> States<'a> {
         self.matches = false;
     }
 
-    /// A state, and those that it leads to without a character.
+    /// Adds a state and its epsilon closure.
     fn add(&mut self, state: StateID, at: usize) {
         self.open.push(state);
         while let Some(state) = self.open.pop() {
@@ -286,7 +287,7 @@ impl<'a> States<'a> {
             match self.automaton.state(state) {
                 State::ByteRange { .. } | State::Sparse(_) | State::Dense(_) => self.list.push(state),
                 State::Look { look, next } => {
-                    // Automata that run backwards have their conditions turned round.
+                    // A reverse automaton stores its assertions reversed.
                     let look = if self.automaton.is_reverse() { look.reversed() } else { *look };
                     if self.automaton.look_matcher().matches(look, self.text, at) {
                         self.open.push(*next);

@@ -4,10 +4,11 @@ use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
 use crate::kernel::EvalContext;
 
-/// Does all of `text` match? `%` stands for any bytes, `_` for one character, `\` makes the next character literal.
+/// Returns whether the pattern matches all of `text`. `%` matches any sequence, `_` matches one character, and `\`
+/// escapes the next character.
 ///
-/// Iterative with one resume point: after a mismatch only the last `%` has to take one character more, because what
-/// earlier ones took already led to a match of everything up to the last one. O(text * pattern) at worst.
+/// The algorithm is iterative with a single backtracking point. After a mismatch, only the last `%` needs to consume
+/// one more character, because everything before it has already matched. The worst case is O(text * pattern).
 fn matches(text: &[u8], pattern: &[u8], character: fn(&[u8]) -> usize) -> Result<bool, SqlError> {
     let (mut t, mut p) = (0, 0);
     let mut resume: Option<(usize, usize)> = None;
@@ -53,7 +54,7 @@ fn dangling_escape() -> SqlError {
     SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character")
 }
 
-/// Bytes of the UTF-8 character at the start.
+/// Returns the length in bytes of the first UTF-8 character.
 fn utf8_character(bytes: &[u8]) -> usize {
     match bytes[0] {
         0..0x80 => 1,
@@ -80,7 +81,7 @@ fn bytea_like(bytes: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
     matches(bytes, pattern, |_| 1)
 }
 
-/// The pattern rewritten so that its escape character is `\`; an empty `escape` means that there is none.
+/// Rewrites a pattern to use `\` as its escape character. An empty `escape` means that the pattern has none.
 fn like_escape(pattern: &str, escape: &str) -> Result<String, SqlError> {
     let mut characters = escape.chars();
     let escape = characters.next();

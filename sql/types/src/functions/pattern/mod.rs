@@ -1,4 +1,4 @@
-//! Patterns: LIKE, SIMILAR TO and POSIX regular expressions.
+//! Pattern matching: LIKE, SIMILAR TO and POSIX regular expressions.
 
 mod backtrack;
 mod citext;
@@ -16,6 +16,6 @@ mod translate;
 
 pub(crate) use regex_functions::matches_with;
 
-/// The functions of this family.
+/// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] =
     &[citext::FUNCTIONS, like::FUNCTIONS, similar::FUNCTIONS, regex_functions::FUNCTIONS];

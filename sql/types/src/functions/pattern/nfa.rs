@@ -1,4 +1,4 @@
-//! Where the matches of a [program](super::program) end: all ways at once, character by character.
+//! NFA simulation of a [program](super::program). It follows all paths in parallel to find where matches end.
 
 use regex_automata::Span;
 use regex_automata::util::look::LookMatcher;
@@ -7,12 +7,12 @@ use crate::error::SqlError;
 
 use super::program::{Program, Step, too_complex};
 
-/// Steps that a search has left.
+/// The number of steps that a search may still take.
 #[derive(Debug)]
 pub(super) struct StepBudget(pub(super) usize);
 
 impl StepBudget {
-    /// 2201B where they have run out.
+    /// Consumes steps. Fails with 2201B if the budget is exhausted.
     pub(super) fn spend(&mut self, steps: usize) -> Result<(), SqlError> {
         self.0 = self.0.checked_sub(steps).ok_or_else(too_complex)?;
         Ok(())
@@ -27,7 +27,7 @@ enum Begin {
 }
 
 impl Program {
-    /// The ends of all matches that begin where the span does, in order.
+    /// Returns the end positions of all matches that begin at the start of the span, in ascending order.
     pub(super) fn ends(&self, text: &str, span: Span, work: &mut StepBudget) -> Result<Vec<usize>, SqlError> {
         let mut ends = Vec::new();
         self.walk(text, span, Begin::Here, work, |end| {
@@ -37,7 +37,7 @@ impl Program {
         Ok(ends)
     }
 
-    /// The nearest end of a match that begins at `from` or behind it.
+    /// Returns the earliest end of any match that begins at or after `from`.
     pub(super) fn first_end(&self, text: &str, from: usize, work: &mut StepBudget) -> Result<Option<usize>, SqlError> {
         let mut first = None;
         self.walk(text, Span { start: from, end: text.len() }, Begin::Anywhere, work, |end| {
@@ -47,7 +47,7 @@ impl Program {
         Ok(first)
     }
 
-    /// `visit` hears where matches end, and says whether that is enough.
+    /// Calls `visit` with each position where a match ends, until it returns true.
     fn walk(
         &self,
         text: &str,
@@ -85,7 +85,7 @@ impl Program {
         }
     }
 
-    /// Does it match from here on, or from somewhere up to here?
+    /// Evaluates a lookahead at `at`, or a lookbehind of at most `behind` bytes.
     fn is_around(&self, text: &str, at: usize, behind: Option<usize>, work: &mut StepBudget) -> Result<bool, SqlError> {
         let mut found = false;
         match behind {
@@ -105,13 +105,13 @@ impl Program {
     }
 }
 
-/// The steps that a walk has come to at one place.
+/// The set of instructions that are active at one position.
 struct StateSet<'a> {
     program: &'a Program,
     text: &'a str,
-    /// Those that wait for a character.
+    /// The instructions that consume a character next.
     open: Vec<usize>,
-    /// For each step the number of the last clearing after which it was met.
+    /// For each instruction, the generation in which it was last added.
     met: Vec<u32>,
     generation: u32,
     matches: bool,
@@ -130,7 +130,7 @@ impl<'a> StateSet<'a> {
         self.matches = false;
     }
 
-    /// A step, and those that it leads to without a character.
+    /// Adds an instruction and its epsilon closure.
     fn add(&mut self, step: usize, at: usize, work: &mut StepBudget) -> Result<(), SqlError> {
         self.ahead.push(step);
         while let Some(step) = self.ahead.pop() {

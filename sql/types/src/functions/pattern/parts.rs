@@ -1,16 +1,16 @@
-//! A pattern as a tree of parts, by which the places of its groups are found.
+//! The tree of a pattern's subexpressions ("parts"), which determines what each group captures.
 //!
-//! A group's place is decided from outside to inside and from left to right: of two parts in a row the first one takes its longest
-//! match that lets the second one take the rest, or its shortest. Which of the two a part prefers is the preference of its first
-//! quantifier. So `(a*?){1,1}` takes as much as it can of what stands in front of the next part, although what is inside
-//! would rather be short. Parts without groups, and without both preferences in a row, are taken as one.
+//! Captures are assigned from the outside in and from left to right. Of two consecutive parts, the first takes the
+//! longest match (the shortest, if it is non-greedy) that lets the second match the rest. A part's first quantifier
+//! determines its greediness, even if its contents prefer the opposite. Consecutive atoms without groups or mixed
+//! greediness form a single part.
 
 use std::cell::OnceCell;
 use std::ops::Range;
 
 use regex_automata::nfa::thompson::NFA;
 
-/// Which match a part prefers.
+/// Whether a part is greedy (`Long`), non-greedy (`Short`) or neither.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Preference {
     #[default]
@@ -19,19 +19,19 @@ pub(super) enum Preference {
     Short,
 }
 
-/// What is known of a part without looking inside.
+/// Summary properties of a part and its descendants.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Traits {
     pub(super) preference: Preference,
-    /// Both preferences are inside.
+    /// Whether the part contains both greedy and non-greedy quantifiers.
     mixed: bool,
     pub(super) captures: bool,
-    /// There are back-references inside.
+    /// Whether the part contains back-references.
     pub(super) has_back_references: bool,
 }
 
 impl Traits {
-    /// Of both in a row; also of a quantifier and what it repeats.
+    /// Combines the traits of two consecutive parts, or of a quantifier and its operand.
     fn with(self, other: Self) -> Self {
         let (one, two) = (self.preference, other.preference);
         let differ = one != Preference::None && two != Preference::None && one != two;
@@ -48,7 +48,7 @@ impl Traits {
     }
 }
 
-/// How often an atom stands there.
+/// The repetition bounds and greediness of an atom.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Quantifier {
     pub(super) min: u32,
@@ -60,11 +60,11 @@ impl Quantifier {
     pub(super) const ONCE: Self = Self { min: 1, max: Some(1), preference: Preference::None };
 }
 
-/// A part of the pattern in the other syntax.
+/// A byte range of the translated pattern.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Text {
     pub(super) range: Range<usize>,
-    /// Repeated so often.
+    /// Minimum and maximum repetitions to apply to the range.
     pub(super) times: Option<(u32, Option<u32>)>,
 }
 
@@ -73,24 +73,25 @@ pub(super) struct Part {
     pub(super) shape: Shape,
     pub(super) traits: Traits,
     pub(super) text: Text,
-    /// Finds the ends of the part's matches from their start.
+    /// A forward automaton that finds where the part's matches end.
     pub(super) ends: OnceCell<Option<NFA>>,
-    /// Finds the starts from the end: of the part's matches where it is repeated, else of what follows it in its sequence.
+    /// A reverse automaton that finds where matches start: those of this part if it is repeated, and otherwise those of
+    /// the rest of its sequence.
     pub(super) starts: OnceCell<Option<NFA>>,
 }
 
 #[derive(Debug)]
 pub(super) enum Shape {
-    /// Nothing to be found inside.
+    /// Contains no groups or back-references.
     Plain,
-    /// The group of this number.
+    /// The capture group with this number.
     Group(usize, Box<Part>),
     Sequence(Vec<Part>),
-    /// The first that matches counts.
+    /// Alternatives, of which the first that matches is used.
     Alternation(Vec<Part>),
-    /// At least and at most so often.
+    /// A part with its minimum and maximum repetitions.
     Repeated(Box<Part>, u32, Option<u32>),
-    /// What the group of this number has matched, at least and at most so often.
+    /// A back-reference to this group, with its minimum and maximum repetitions.
     BackReference(usize, u32, Option<u32>),
 }
 
@@ -112,7 +113,8 @@ impl Part {
         Self::new(if traits.is_plain() { Shape::Plain } else { Shape::Alternation(branches) }, traits, range)
     }
 
-    /// In parentheses that are no group. A quantifier then repeats them, and not the back-reference itself.
+    /// Wraps the part in non-capturing parentheses, so that a quantifier applies to them and not directly to a
+    /// back-reference.
     pub(super) fn enclosed(self, range: Range<usize>) -> Self {
         match self.shape {
             Shape::BackReference(..) => {
@@ -134,7 +136,7 @@ impl Part {
         Self::new(Shape::BackReference(group, 1, Some(1)), traits, range)
     }
 
-    /// With its quantifier. `atom` is where the part stands without it, `whole` with it.
+    /// Applies a quantifier. `atom` is the part's range without the quantifier, and `whole` includes it.
     fn repeated(mut self, times: Quantifier, atom: Range<usize>, whole: Range<usize>) -> Self {
         self.text.range = atom.clone();
         let traits = Traits { preference: times.preference, ..Traits::default() }.with(self.traits);
@@ -152,7 +154,7 @@ impl Part {
         let shape = match times.min {
             _ if !inside.captures && !inside.has_back_references => Shape::Plain,
             min if min == 0 || inside.has_back_references => Shape::Repeated(Box::new(self), min, times.max),
-            // Groups are those of the last repetition: the others need not be told apart.
+            // Only the last iteration captures, so the earlier ones can form one plain part.
             min => {
                 let preference = Traits { preference: traits.preference, ..Traits::default() };
                 let mut others = Self::new(Shape::Plain, preference, atom);
@@ -164,12 +166,12 @@ impl Part {
     }
 }
 
-/// The atoms of one branch, as they come.
+/// Builds the part for one branch of an alternation, atom by atom.
 pub(super) struct Branch {
-    /// With the preference of its quantifier, which the whole branch takes over where something follows.
+    /// Each part with its quantifier's greediness, which the branch inherits if another part follows.
     parts: Vec<(Part, Preference)>,
     start: usize,
-    /// What has come since the last of `parts`, and can be taken as one.
+    /// The start and traits of the atoms after the last of `parts`, which can be merged into one plain part.
     since: (usize, Traits),
 }
 
@@ -178,7 +180,7 @@ impl Branch {
         Self { parts: Vec::new(), start, since: (start, Traits::default()) }
     }
 
-    /// An atom; `inside` is what its parentheses hold.
+    /// Appends an atom. `inside` is its contents if it is parenthesized.
     pub(super) fn push(&mut self, inside: Option<Part>, times: Quantifier, atom: Range<usize>, end: usize) {
         if times.max == Some(0) {
             return;

@@ -1,5 +1,5 @@
-//! Patterns with back-references or look-around, as steps for [`walk`](super::walk). A back-reference counts here as whatever its group
-//! can match; [`backtrack`](super::backtrack) looks at the text.
+//! Compiles patterns with back-references or lookaround into programs for [`nfa`](super::nfa). A program treats a
+//! back-reference as anything that its group could match; [`backtrack`](super::backtrack) verifies the captured text.
 
 use regex_automata::util::look::Look;
 use regex_syntax::hir::{self, Hir, HirKind};
@@ -9,18 +9,18 @@ use crate::error::SqlError;
 use super::parts::Text;
 use super::translate::{Parenthesis, Translated, invalid};
 
-/// What a match goes through. Numbers of steps are positions in [`Program::steps`].
+/// An NFA instruction. Jump targets are indexes into [`Program::steps`].
 #[derive(Debug)]
 pub(super) enum Step {
     Char(char),
-    /// One character out of these ranges, which ascend.
+    /// Matches one character in these sorted ranges.
     Class(Box<[(char, char)]>),
     Look(Look),
-    /// Something matches from here on, or up to here; or nothing does.
+    /// A lookahead or lookbehind assertion, possibly negated.
     Lookaround {
         behind: bool,
         negated: bool,
-        /// The most bytes that it can take.
+        /// The maximum length in bytes of a match of `inner`.
         reach: Option<usize>,
         inner: Program,
     },
@@ -29,17 +29,17 @@ pub(super) enum Step {
     Match,
 }
 
-/// A pattern, or a part of one.
+/// A compiled pattern or part of a pattern.
 #[derive(Debug)]
 pub(super) struct Program {
     pub(super) steps: Vec<Step>,
 }
 
-/// Steps of one program.
+/// Maximum number of instructions in a program.
 const STEPS_MAX: usize = 50_000;
 
 impl Program {
-    /// Of this part of the pattern.
+    /// Compiles the part of the pattern at `text`.
     pub(super) fn new(pattern: &Translated, text: &Text) -> Result<Self, SqlError> {
         let mut compiler = Compiler { pattern, steps: Vec::new(), first: 0, unconditional: false };
         compiler.text(text)?;
@@ -55,9 +55,9 @@ pub(super) fn too_complex() -> SqlError {
 struct Compiler<'a> {
     pattern: &'a Translated,
     steps: Vec<Step>,
-    /// How many parentheses of the pattern stand before what is compiled.
+    /// The number of capturing parentheses before the part being compiled.
     first: usize,
-    /// Conditions do not count.
+    /// Whether to omit assertions.
     unconditional: bool,
 }
 
@@ -81,7 +81,7 @@ impl Compiler<'_> {
             HirKind::Class(hir::Class::Unicode(class)) => {
                 self.steps.push(Step::Class(class.iter().map(|range| (range.start(), range.end())).collect()));
             }
-            // Only an empty class can be one of bytes: the patterns are all Unicode.
+            // Patterns are always in Unicode mode, so a byte class can only be the empty class.
             HirKind::Class(hir::Class::Bytes(_)) => self.steps.push(Step::Class(Box::default())),
             HirKind::Look(_) if self.unconditional => {}
             HirKind::Look(look) => self.steps.push(Step::Look(self::look(*look).ok_or_else(too_complex)?)),
@@ -109,7 +109,8 @@ impl Compiler<'_> {
         }
     }
 
-    /// The group once more; what it asks of its surroundings held where it stood.
+    /// Compiles a back-reference as a copy of its group. The group's assertions are omitted, because they applied at
+    /// its original position.
     fn back(&mut self, group: usize) -> Result<(), SqlError> {
         let outside = (self.first, self.unconditional);
         self.unconditional = true;
@@ -160,14 +161,14 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// A fork whose ways are not known yet.
+    /// Appends a fork whose targets the caller fills in later, and returns its index.
     fn fork(&mut self) -> usize {
         self.steps.push(Step::Fork(0, 0));
         self.steps.len() - 1
     }
 }
 
-/// The same condition, as the automata know it. `None`: no pattern of PostgreSQL's has it.
+/// Converts an assertion to its `regex-automata` form. Returns `None` for those that translated patterns never contain.
 fn look(look: hir::Look) -> Option<Look> {
     Some(match look {
         hir::Look::Start => Look::Start,

@@ -1,10 +1,11 @@
-//! Compiled regular expressions. A match starts leftmost; among those it is the longest, or the shortest when the pattern
-//! prefers short matches, as POSIX (and not Perl) has it. So alternatives need not be ordered by the author:
-//! `substring('foobar' from 'foo|foobar')` is `foobar`.
+//! Compiled regular expressions. As in POSIX, and unlike in Perl, the match is the leftmost longest one (or the
+//! leftmost shortest for a non-greedy pattern), regardless of the order of alternatives: `substring('foobar' from
+//! 'foo|foobar')` is `foobar`.
 //!
-//! Two automata do this: the meta engine answers "is there a match, and where does it start", fast; a Pike machine that
-//! explores all matches from that start finds the preferred end and the groups; where groups may lie otherwise,
-//! [`dissect`](super::dissect) finds them. What no automaton can match goes to [`backtrack`](super::backtrack).
+//! The meta engine of `regex-automata` quickly finds where a match starts. A Pike VM then explores all matches from
+//! that start to find the preferred end and the groups. If PostgreSQL might assign the groups differently,
+//! [`dissect`](super::dissect) recomputes them. Patterns with back-references or lookaround use
+//! [`backtrack`](super::backtrack).
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -28,7 +29,7 @@ pub(super) struct Pattern<'a> {
 }
 
 impl<'a> Pattern<'a> {
-    /// A pattern under the database's `LC_CTYPE`.
+    /// Creates a pattern that follows the database's `LC_CTYPE`.
     pub(super) fn new(context: &EvalContext<'_>, text: &'a str) -> Self {
         Self::with_ctype(text, context.settings.ascii_ctype)
     }
@@ -58,19 +59,19 @@ struct Automata {
     parts: Option<Parts>,
 }
 
-/// Groups of one match, the whole match first; `None` for groups that took no part.
+/// The groups of one match, starting with the whole match. A group that did not participate is `None`.
 pub(super) type Groups = Vec<Option<Span>>;
 
-/// Patterns kept compiled per thread.
+/// The number of compiled patterns cached per thread.
 const CACHED_MAX: usize = 32;
-/// Bytes that a compiled pattern may take.
+/// Size limit in bytes for a compiled pattern.
 pub(super) const COMPILED_BYTES_MAX: usize = 10 << 20;
 
 thread_local! {
     static CACHE: RefCell<Vec<(String, Flags, Rc<Regex>)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The compiled pattern, from the thread's cache when it was used lately. 2201B for a bad pattern.
+/// Compiles a pattern, or returns it from the thread's LRU cache. Fails with 2201B for an invalid pattern.
 pub(super) fn compiled(pattern: Pattern<'_>, flags: Flags) -> Result<Rc<Regex>, SqlError> {
     let (pattern, flags) = (pattern.text, Flags { ascii: pattern.ascii, ..flags });
     CACHE.with_borrow_mut(|cache| {
@@ -96,7 +97,7 @@ impl Regex {
         Ok(Self { matcher, groups, prefers_short })
     }
 
-    /// Is there a match anywhere?
+    /// Returns whether the pattern matches anywhere in the text.
     pub(super) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
         match &self.matcher {
             Matcher::Automata(automata) => Ok(automata.search.is_match(text)),
@@ -104,12 +105,12 @@ impl Regex {
         }
     }
 
-    /// Parenthesized groups.
+    /// Returns the number of capture groups.
     pub(super) fn group_count(&self) -> usize {
         self.groups
     }
 
-    /// The first match at or after byte `from`.
+    /// Returns the first match at or after byte `from`.
     pub(super) fn find(&self, text: &str, from: usize) -> Result<Option<Groups>, SqlError> {
         match &self.matcher {
             Matcher::Automata(automata) => Ok(automata.find(text, from, self.prefers_short)),
@@ -139,7 +140,7 @@ impl Automata {
     fn find(&self, text: &str, from: usize, short: bool) -> Option<Groups> {
         let first = self.search.find(Input::new(text).span(from..text.len()))?;
         let input = Input::new(text).span(first.start()..text.len()).anchored(Anchored::Yes).earliest(short);
-        // No match is longer than one that ends with the text.
+        // A match that reaches the end of the text is already the longest.
         let groups = if first.end() == text.len() && !short {
             let mut groups = self.search.create_captures();
             self.search.search_captures(&input, &mut groups);
@@ -151,7 +152,7 @@ impl Automata {
         };
         let whole = groups.get_match()?.span();
         let dissected = self.parts.as_ref().and_then(|parts| parts.groups(text, whole, groups.group_len() - 1));
-        // What takes too long to divide has its groups where the first way to match has them.
+        // If dissection exceeds its step limit, fall back to the automaton's captures.
         Some(dissected.unwrap_or_else(|| (0..groups.group_len()).map(|group| groups.get_group(group)).collect()))
     }
 }

@@ -12,7 +12,7 @@ fn bad_parameter(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// Option letters, and whether `g` is among them.
+/// Parses a flags argument. Also returns whether it contains `g`.
 fn parse_flags(letters: &str) -> Result<(Flags, bool), SqlError> {
     let mut flags = Flags::default();
     let mut global = false;
@@ -27,12 +27,12 @@ fn parse_flags(letters: &str) -> Result<(Flags, bool), SqlError> {
     Ok((flags, global))
 }
 
-/// Does the pattern match anywhere, with these option letters?
+/// Returns whether the pattern matches anywhere in the text, with the given flags.
 pub(crate) fn matches_with(text: &str, pattern: &str, letters: &str, ascii_ctype: bool) -> Result<bool, SqlError> {
     compiled(Pattern::with_ctype(pattern, ascii_ctype), parse_flags(letters)?.0)?.is_match(text)
 }
 
-/// Options for a function that does not know `g`.
+/// Parses the flags of a function that does not support `g`.
 fn parse_local_flags(letters: &str, function: &str) -> Result<Flags, SqlError> {
     match parse_flags(letters)? {
         (flags, false) => Ok(flags),
@@ -44,7 +44,8 @@ pub(super) fn is_match(text: &str, pattern: Pattern<'_>, ignore_case: bool) -> R
     compiled(pattern, Flags { ignore_case, ..Flags::default() })?.is_match(text)
 }
 
-/// Where to search after a match: at its end, one character further when it was empty. `None` behind the text.
+/// Returns where to resume after a match: at its end, or one character later if it was empty. Returns `None` past the
+/// end of the text.
 fn next_search(text: &str, whole: regex_automata::Span) -> Option<usize> {
     if whole.end > whole.start {
         return Some(whole.end);
@@ -52,7 +53,7 @@ fn next_search(text: &str, whole: regex_automata::Span) -> Option<usize> {
     text[whole.end..].chars().next().map(|c| whole.end + c.len_utf8())
 }
 
-/// All matches from byte `from`, in order.
+/// Returns all matches from byte `from` on, in order.
 fn all_matches(text: &str, pattern: Pattern<'_>, flags: Flags, from: usize) -> Result<Vec<Groups>, SqlError> {
     let regex = compiled(pattern, flags)?;
     let mut found = Vec::new();
@@ -70,14 +71,14 @@ fn whole(groups: &Groups) -> Option<regex_automata::Span> {
     groups.first().copied().flatten()
 }
 
-/// `substring(text from pattern)`: the first group, or the whole match of a pattern without groups.
+/// Implements `substring(text from pattern)`: returns the first group, or the whole match if the pattern has no groups.
 fn substring<'a>(text: &'a str, pattern: Pattern<'_>) -> Result<Option<&'a str>, SqlError> {
     let regex = compiled(pattern, Flags::default())?;
     let found = regex.find(text, 0)?.and_then(|groups| groups[usize::from(regex.group_count() > 0)]);
     Ok(found.map(|span| &text[span.range()]))
 }
 
-/// The groups of a match as `text[]`; the whole match when there are none.
+/// Returns a match's groups as `text[]`, or the whole match if the pattern has no groups.
 fn groups_array(text: &str, groups: &Groups) -> Array {
     let shown = if groups.len() > 1 { &groups[1..] } else { &groups[..] };
     text_array(shown.iter().map(|group| group.map(|span| &text[span.range()])))
@@ -98,7 +99,7 @@ pub(super) fn matches(text: &str, pattern: Pattern<'_>, letters: &str) -> Result
     Ok(found.iter().map(|groups| groups_array(text, groups)).collect())
 }
 
-/// Pieces between matches; empty matches at the ends or right after another match do not split.
+/// Splits text at each match. Ignores empty matches at either end of the text or directly after another match.
 pub(super) fn split<'a>(
     text: &'a str,
     pattern: Pattern<'_>,
@@ -185,7 +186,7 @@ pub(super) fn replace_by_flags(
     replace(text, pattern, with, flags, 0, usize::from(!global))
 }
 
-/// A parameter that must be at least `min`.
+/// Checks that an integer parameter is at least `min`.
 fn at_least(min: i32, value: i32, name: &str) -> Result<usize, SqlError> {
     match value >= min {
         true => Ok(value as usize),
@@ -193,7 +194,7 @@ fn at_least(min: i32, value: i32, name: &str) -> Result<usize, SqlError> {
     }
 }
 
-/// Byte offset of the character at `start` (from 1); `None` behind the text.
+/// Converts a character position starting from 1 to a byte offset. Returns `None` past the end of the text.
 fn byte_offset(text: &str, start: i32) -> Result<Option<usize>, SqlError> {
     let skip = at_least(1, start, "start")? - 1;
     Ok(text.char_indices().map(|(at, _)| at).chain([text.len()]).nth(skip))
@@ -225,7 +226,7 @@ fn count(text: &str, pattern: Pattern<'_>, start: i32, letters: &str) -> Result<
     from.map_or(Ok(0), |from| Ok(all_matches(text, pattern, flags, from)?.len() as i32))
 }
 
-/// Which match, and which group of it.
+/// The arguments that select a match and a group within it.
 struct MatchSelector<'a> {
     start: i32,
     n: Option<i32>,

@@ -9,8 +9,8 @@ fn bad_escape() -> SqlError {
         .hint("Escape string must be empty or one character.")
 }
 
-/// `%` and `_` become `.*` and `.`; what is special only in POSIX is escaped; `escape "` twice marks the part that
-/// `substring` returns.
+/// Translates a SIMILAR TO pattern. `%` becomes `.*`, `_` becomes `.`, and characters that are special only in POSIX
+/// are escaped. Two escape-double-quote separators delimit the part that `substring` returns.
 pub(super) fn rewrite(pattern: &str, escape: Option<&str>) -> Result<String, SqlError> {
     let escape = match escape {
         None => Some('\\'),
@@ -71,15 +71,15 @@ pub(super) fn rewrite(pattern: &str, escape: Option<&str>) -> Result<String, Sql
     Ok(result)
 }
 
-/// A bracket expression, read well enough to find its end: `[_[:alpha:]_]`, `[]a]`, `[^]a]`.
+/// Tracks a bracket expression just enough to find its end: `[_[:alpha:]_]`, `[]a]`, `[^]a]`.
 #[derive(Default)]
 struct Brackets {
-    /// Opened and not closed: inner ones are classes and collating elements.
+    /// The number of unclosed brackets. Inner ones belong to classes and collating elements.
     depth: usize,
     begun: Begun,
 }
 
-/// How far the expression has come: a `]` at its beginning, also behind a `^`, is an element.
+/// The position within a bracket expression. A `]` at the start, or after a leading `^`, is a literal.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Begun {
     #[default]

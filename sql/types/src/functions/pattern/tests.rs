@@ -1,4 +1,4 @@
-//! Properties of patterns; answers are compared with PostgreSQL in `tests/expressions`.
+//! Property tests for pattern matching. `tests/expressions` compares results with PostgreSQL's.
 
 use proptest::prelude::*;
 
@@ -6,7 +6,7 @@ use super::backtrack::Backtracker;
 use super::regex::{Pattern, compiled};
 use super::translate::{Flags, translate};
 
-/// LIKE by definition: recursion over pattern and text.
+/// A recursive reference implementation of LIKE.
 fn like_by_definition(text: &[char], pattern: &[char]) -> bool {
     match pattern.split_first() {
         None => text.is_empty(),

@@ -1,6 +1,7 @@
-//! PostgreSQL's regular expressions (Henry Spencer's "advanced" flavour) rewritten in the syntax of the `regex-syntax` crate.
+//! Translates PostgreSQL's advanced regular expressions (AREs) to the syntax of the `regex-syntax` crate.
 //!
-//! That syntax has no back-references and no look-around. They become parentheses that [`Translated::parentheses`] explains.
+//! That syntax lacks back-references and lookaround. Both are translated to placeholder groups, which
+//! [`Translated::parentheses`] describes.
 
 use std::ops::Range;
 
@@ -12,7 +13,7 @@ use super::parts::{Branch, Part, Preference, Quantifier, Shape};
 /// Options that change what a pattern means.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Flags {
-    /// `i`: case does not matter.
+    /// `i`: case-insensitive matching.
     pub(super) ignore_case: bool,
     /// `n`, `m`, `p`: `.` and negated brackets do not match a newline.
     pub(super) stop_at_newline: bool,
@@ -27,7 +28,7 @@ pub(super) struct Flags {
 }
 
 impl Flags {
-    /// Applies one option letter; `None` when there is no such option.
+    /// Applies one option letter. Returns `None` if it is unknown.
     pub(super) fn set(&mut self, letter: char) -> Option<Result<(), SqlError>> {
         match letter {
             'i' => self.ignore_case = true,
@@ -47,49 +48,49 @@ impl Flags {
     }
 }
 
-/// A pattern in the other syntax.
+/// A pattern translated to `regex-syntax` form.
 #[derive(Debug)]
 pub(super) struct Translated {
-    /// As the rules of PostgreSQL's manual (9.7.3.5) decide: does the whole prefer its shortest match?
+    /// Whether the pattern as a whole is non-greedy, by the rules in section 9.7.3.5 of PostgreSQL's manual.
     pub(super) prefers_short: bool,
-    /// As the options say, also those in the pattern.
+    /// Whether matching is case-insensitive, after applying embedded options.
     pub(super) ignore_case: bool,
     /// See [`Flags::ascii`].
     pub(super) ascii: bool,
-    /// Where each capturing parenthesis of the pattern begins, and what it means.
+    /// The offset and meaning of each capturing parenthesis in the translated pattern.
     pub(super) parentheses: Vec<(usize, Parenthesis)>,
-    /// Where each group stands. `None`: it cannot be referred to.
+    /// The range of each group, or `None` if it cannot be the target of a back-reference.
     pub(super) groups: Vec<Option<Range<usize>>>,
     /// The pattern for `regex-syntax`.
     pub(super) parts: Parts,
-    /// Do only its parts say where the groups are? Otherwise the first way to match, atom by atom, has them where they belong.
+    /// Whether captures must be assigned by dissection. Otherwise the automaton's captures are already correct.
     pub(super) is_divided: bool,
 }
 
-/// A capturing parenthesis of the other syntax.
+/// The meaning of a capturing parenthesis in the translated pattern.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Parenthesis {
-    /// The next group.
+    /// A capture group of the original pattern.
     Group,
-    /// `\1`: what this group has matched. The parenthesis holds a character that counts for nothing.
+    /// A back-reference to this group. The parenthesis contains a placeholder character.
     BackReference(usize),
     /// `(?=...)`, `(?!...)`, `(?<=...)`, `(?<!...)`
     Lookaround { behind: bool, negated: bool },
 }
 
 impl Translated {
-    /// Can a finite automaton match it?
+    /// Returns whether the pattern has no back-references or lookaround.
     pub(super) fn is_regular(&self) -> bool {
         self.parentheses.iter().all(|(_, one)| matches!(one, Parenthesis::Group))
     }
 }
 
-/// 2201B
+/// Returns error 2201B for an invalid regular expression.
 pub(super) fn invalid(what: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {what}"))
 }
 
-/// Rewrites a pattern.
+/// Translates a pattern.
 pub(super) fn translate(pattern: &str, mut flags: Flags) -> Result<Translated, SqlError> {
     let mut rest = pattern;
     if let Some(plain) = rest.strip_prefix("***=") {
@@ -144,7 +145,7 @@ fn header(flags: Flags) -> String {
     if header == "(?" { String::new() } else { header + ")" }
 }
 
-/// `(?i)` and the like, allowed at the very start only.
+/// Applies embedded options such as `(?i)`, which are allowed only at the start, and returns the rest of the pattern.
 fn embedded_options<'a>(pattern: &'a str, flags: &mut Flags) -> Result<&'a str, SqlError> {
     let Some(options) = pattern.strip_prefix("(?") else { return Ok(pattern) };
     if !options.starts_with(|c: char| c.is_ascii_alphabetic()) {
@@ -157,11 +158,11 @@ fn embedded_options<'a>(pattern: &'a str, flags: &mut Flags) -> Result<&'a str, 
     Ok(rest)
 }
 
-/// An atom, or a condition.
+/// A parsed atom or constraint.
 struct Atom {
-    /// What its parentheses hold.
+    /// The atom's contents, if it is parenthesized.
     inside: Option<Part>,
-    /// Takes a quantifier.
+    /// Whether a quantifier may follow.
     quantifiable: bool,
 }
 
@@ -175,13 +176,13 @@ struct Translation {
     at: usize,
     out: String,
     flags: Flags,
-    /// Where each group stands, once its parenthesis is closed.
+    /// The range of each group, set when its closing parenthesis is reached.
     groups: Vec<Option<Range<usize>>>,
     parentheses: Vec<(usize, Parenthesis)>,
-    /// Inside look-around: groups are not counted there, and back-references are not allowed.
+    /// Set inside lookaround, where parentheses do not capture and back-references are not allowed.
     looking_around: bool,
-    /// Nothing but single characters with greedy quantifiers, and groups of them: there the longest match of each part comes by
-    /// itself.
+    /// Whether the pattern so far has only single characters with greedy quantifiers, and groups of those. The
+    /// automaton then gives each part its longest match without dissection.
     greedy: bool,
 }
 
@@ -196,7 +197,7 @@ impl Translation {
         found
     }
 
-    /// A character outside of brackets.
+    /// Emits a literal character outside brackets.
     fn literal(&mut self, c: char) {
         match self.flags.ascii && self.flags.ignore_case && c.is_ascii_alphabetic() {
             true => self.out.extend(['[', c.to_ascii_lowercase(), c.to_ascii_uppercase(), ']']),
@@ -204,7 +205,7 @@ impl Translation {
         }
     }
 
-    /// `\d`, `\s`, `\w` and their complements, inside or outside of brackets.
+    /// Emits `\d`, `\s`, `\w` or a complement, inside or outside brackets.
     fn class_escape(&mut self, letter: char) {
         if !self.flags.ascii {
             return self.out.extend(['\\', letter]);
@@ -218,7 +219,7 @@ impl Translation {
         self.out.push_str(&format!("[[:{not}{name}:]]"));
     }
 
-    /// A condition such as a word boundary.
+    /// Emits a constraint such as a word boundary.
     fn constraint(&mut self, constraint: &str) {
         match self.flags.ascii {
             true => self.out.push_str(&format!("(?-u:{constraint})")),
@@ -227,7 +228,7 @@ impl Translation {
     }
 
     fn character(&mut self, c: char) {
-        // Before other signs a backslash would mean something: `\<` is the start of a word.
+        // Escape only metacharacters, because a backslash makes some others special: `\<` is the start of a word.
         if r"\.+*?()|[]{}^$#&-~".contains(c) {
             self.out.push('\\');
         }
@@ -279,7 +280,7 @@ impl Translation {
                 self.groups[*number - 1] = None;
             }
             if !atom.quantifiable {
-                // A condition at the very start or end of a pattern holds for every way to match, or for none.
+                // A constraint at the very start or end of a pattern cannot affect how the match is divided.
                 self.greedy &= depth == 0 && (first || self.at == self.input.len());
                 continue;
             }
@@ -289,7 +290,7 @@ impl Translation {
         }
     }
 
-    /// White space and `#` comments in expanded syntax; `(?#...)` comments everywhere.
+    /// Skips `(?#...)` comments and, in expanded syntax, white space and `#` comments.
     fn skip_expanded(&mut self) {
         loop {
             if self.flags.expanded && self.peek().is_some_and(char::is_whitespace) {
@@ -333,7 +334,7 @@ impl Translation {
         Ok(Atom::PLAIN)
     }
 
-    /// Parentheses.
+    /// Translates a parenthesized expression, after its `(`.
     fn group(&mut self, depth: usize) -> Result<Atom, SqlError> {
         let (mut group, start) = (None, self.out.len());
         if self.eat('?') {
@@ -364,7 +365,7 @@ impl Translation {
         Ok(Atom { inside: Some(inside), quantifiable: true })
     }
 
-    /// Look-around, after its `(?`.
+    /// Translates a lookaround constraint, after its `(?`.
     fn around(&mut self, depth: usize) -> Result<(), SqlError> {
         let behind = self.eat('<');
         let negated = self.eat('!');
@@ -383,7 +384,7 @@ impl Translation {
         Ok(())
     }
 
-    /// The quantifier after an atom that starts at `start` of the output, if there is one.
+    /// Translates the optional quantifier of the atom that begins at offset `start` of the output.
     fn quantifier(&mut self, start: usize, quantifiable: bool) -> Result<Quantifier, SqlError> {
         let (min, max, fixed) = match self.peek() {
             Some(c @ ('*' | '+' | '?')) => {
@@ -396,7 +397,7 @@ impl Translation {
         if !quantifiable {
             return Err(invalid("quantifier operand invalid"));
         }
-        // `x{2}{3}` and `x**` are errors there, nested repetition here.
+        // PostgreSQL rejects `x**`, which `regex-syntax` would accept as a nested repetition.
         let lazy = self.eat('?');
         if matches!(self.peek(), Some('*' | '+' | '?')) {
             return Err(invalid("quantifier operand invalid"));
@@ -418,7 +419,7 @@ impl Translation {
         Ok(Quantifier { min, max, preference })
     }
 
-    /// `{m}`, `{m,}`, `{m,n}`: the least, the most, and whether it is a single number.
+    /// Parses `{m}`, `{m,}` or `{m,n}`. Returns the minimum, the maximum and whether it was a single number.
     fn bound(&mut self) -> Result<(u32, Option<u32>, bool), SqlError> {
         let end = self.input[self.at..].iter().position(|c| *c == '}');
         let end = self.at + end.ok_or_else(|| invalid("braces {} not balanced"))?;
@@ -436,7 +437,7 @@ impl Translation {
         }
     }
 
-    /// After a backslash, outside of brackets.
+    /// Translates an escape outside brackets, after its backslash.
     fn escape(&mut self) -> Result<Atom, SqlError> {
         let c = self.peek().ok_or_else(|| invalid("invalid escape \\ sequence"))?;
         let constraint = match c {
@@ -467,7 +468,7 @@ impl Translation {
         Ok(Atom::PLAIN)
     }
 
-    /// `\1`. More digits than one are the code of a character when there is no group of that number.
+    /// Translates a back-reference. Two or more digits are an octal character code if no group has that number.
     fn back_reference(&mut self) -> Result<Atom, SqlError> {
         let digits: String = self.input[self.at..].iter().take_while(|c| c.is_ascii_digit()).collect();
         let number: usize = digits.parse().unwrap_or(usize::MAX);
@@ -487,7 +488,7 @@ impl Translation {
         Ok(Atom { inside: Some(Part::back(number, start..self.out.len())), quantifiable: true })
     }
 
-    /// A backslash and what follows, where they stand for one character.
+    /// Parses a character-entry escape, after its backslash.
     fn escaped_character(&mut self) -> Result<char, SqlError> {
         let c = self.peek().ok_or_else(|| invalid("invalid escape \\ sequence"))?;
         self.at += 1;
@@ -516,14 +517,14 @@ impl Translation {
         })
     }
 
-    /// A character by its code: at most `digits` digits.
+    /// Parses a character code of at most `digits` digits.
     fn code(&mut self, radix: u32, digits: usize) -> Option<char> {
         let text: String = self.input[self.at..].iter().take(digits).take_while(|c| c.is_digit(radix)).collect();
         self.at += text.len();
         char::from_u32(u32::from_str_radix(&text, radix).ok()?)
     }
 
-    /// A bracket expression, after its `[`.
+    /// Translates a bracket expression, after its `[`.
     fn bracket(&mut self) -> Result<(), SqlError> {
         if let Some(boundary) = self.word_boundary() {
             self.greedy = false;
@@ -562,7 +563,7 @@ impl Translation {
         Some(boundary)
     }
 
-    /// A character, range, class or class escape inside brackets.
+    /// Translates a character, range, class or class escape inside brackets.
     fn bracket_item(&mut self) -> Result<(), SqlError> {
         if self.input[self.at..].starts_with(&['[', ':']) {
             return self.named_class();
@@ -604,7 +605,7 @@ impl Translation {
         }
     }
 
-    /// `[.x.]`, `[=x=]` with a single character.
+    /// Parses `[.x.]` or `[=x=]`, which must contain a single character.
     fn collating_element(&mut self, kind: char) -> Result<char, SqlError> {
         let element = self.input.get(self.at + 1).copied();
         let closed = self.input[self.at..].get(2..4) == Some(&[kind, ']']);

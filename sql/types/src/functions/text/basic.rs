@@ -8,7 +8,7 @@ use crate::kernel::EvalContext;
 /// A PostgreSQL value holds at most 1 GiB.
 pub(super) const BYTES_MAX: usize = 0x3fff_ffff;
 
-/// 54000 for results that no value may hold.
+/// Returns error 54000 for a result that exceeds the maximum value size.
 pub(super) fn too_long() -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large")
 }
@@ -18,9 +18,10 @@ pub(super) fn char_count(text: &str) -> i32 {
     count as i32
 }
 
-/// A letter's capital, if it is one letter: `ß` has none.
+/// Returns the simple (one-character) upper-case mapping. `ß` has none and is unchanged.
 fn upper_letter(c: char) -> char {
-    // Greek letters with an iota below have one of their own, which the full mapping spells out.
+    // Greek letters with an iota subscript have a simple mapping, but Rust's full mapping expands them to two
+    // characters.
     match c {
         '\u{1f80}'..='\u{1f87}' | '\u{1f90}'..='\u{1f97}' | '\u{1fa0}'..='\u{1fa7}' => {
             char::from_u32(c as u32 + 8).unwrap_or(c)
@@ -33,7 +34,7 @@ fn upper_letter(c: char) -> char {
     }
 }
 
-/// `İ` becomes a plain `i`.
+/// Returns the simple lower-case mapping, in which `İ` becomes a plain `i`.
 fn lower_letter(c: char) -> char {
     c.to_lowercase().next().unwrap_or(c)
 }
@@ -46,7 +47,8 @@ pub(crate) fn lower(text: &str) -> String {
     if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(lower_letter).collect() }
 }
 
-/// First letter of each word in upper case, the others in lower case; words are runs of letters and digits.
+/// Converts the first letter of each word to upper case and the rest to lower case. Words are runs of letters and
+/// digits.
 fn initcap(text: &str) -> String {
     let mut inside = false;
     let letter = |c: char| {
@@ -57,7 +59,7 @@ fn initcap(text: &str) -> String {
     text.chars().map(letter).collect()
 }
 
-/// [`initcap`] under `LC_CTYPE = 'C'`, where any other character than an ASCII letter or digit ends a word.
+/// Implements [`initcap`] for `LC_CTYPE = 'C'`, where words are runs of ASCII letters and digits.
 fn ascii_initcap(text: &str) -> String {
     let mut inside = false;
     let letter = |c: char| {
@@ -88,7 +90,7 @@ fn concatenate(a: &str, b: &str) -> String {
     result
 }
 
-/// Position of the first occurrence, in characters from 1; 0 when absent.
+/// Returns the position of the first occurrence in characters starting from 1, or 0 if there is none.
 fn position(haystack: &str, needle: &str) -> i32 {
     haystack.find(needle).map_or(0, |at| char_count(&haystack[..at]) + 1)
 }
@@ -108,7 +110,7 @@ fn replace(text: &str, from: &str, to: &str) -> String {
     if from.is_empty() { text.to_owned() } else { text.replace(from, to) }
 }
 
-/// Each character of `from` becomes the one at the same place in `to`, or disappears.
+/// Replaces each character in `from` with the corresponding character in `to`, or deletes it if `to` is shorter.
 pub(crate) fn translate(text: &str, from: &str, to: &str) -> String {
     let from: Vec<char> = from.chars().collect();
     let to: Vec<char> = to.chars().collect();

@@ -36,7 +36,7 @@ fn trim_end<'a>(bytes: &'a [u8], set: &[u8]) -> &'a [u8] {
     &bytes[..kept]
 }
 
-/// 2202E unless `0 <= n < length`.
+/// Fails with 2202E unless `0 <= n < length`.
 fn index(n: i64, length: usize) -> Result<usize, SqlError> {
     usize::try_from(n).ok().filter(|n| *n < length).ok_or_else(|| {
         SqlError::new(

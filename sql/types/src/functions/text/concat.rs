@@ -14,7 +14,7 @@ fn type_at(types: &[TypeId], at: usize) -> TypeId {
     types.get(at).copied().unwrap_or(TypeId::UNKNOWN)
 }
 
-/// The values that are not NULL, as text, with `separator` between them.
+/// Joins the text of the non-NULL values with `separator`.
 fn join(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum], separator: &str) -> Result<String, SqlError> {
     let mut result = String::new();
     let mut first = true;
@@ -38,7 +38,7 @@ fn concat_ws(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Res
     join(context, types.get(1..).unwrap_or_default(), &args[1..], separator).map(Datum::text)
 }
 
-/// `anynonarray || text`, `text || anynonarray`: the other side is cast to text.
+/// Implements `anynonarray || text` and `text || anynonarray` by casting the other operand to text.
 fn any_concat(context: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let left = to_text(context, type_at(types, 0), &args[0]);
     let right = to_text(context, type_at(types, 1), &args[1]);
@@ -68,7 +68,7 @@ fn unterminated() -> SqlError {
     bad_format("unterminated format() type specifier").hint("For a single \"%\" use \"%%\".")
 }
 
-/// Digits at the start of `text` as a number, and the rest.
+/// Parses the leading digits of `text`. Returns their value, if any, and the remaining text.
 fn number(text: &str) -> Result<(Option<i64>, &str), SqlError> {
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (digits, rest) = text.split_at(end);
@@ -149,7 +149,7 @@ struct Arguments<'a> {
 }
 
 impl Arguments<'_> {
-    /// An explicit position moves the cursor, too.
+    /// Consumes an argument and returns its index. An explicit position also resets the next implicit one.
     fn take(&mut self, position: Option<usize>) -> Result<usize, SqlError> {
         let at = position.unwrap_or(self.next + 1);
         self.next = at;

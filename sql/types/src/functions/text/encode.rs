@@ -1,4 +1,4 @@
-//! `encode` and `decode`: bytes as hexadecimal digits, base64 or escaped text; digests.
+//! `encode` and `decode` (hex, base64 and escape formats), hash functions, and encoding conversion.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -102,7 +102,7 @@ fn from_base64(text: &str) -> Result<Vec<u8>, SqlError> {
     Ok(bytes)
 }
 
-/// Zero and high bytes as `\ooo`, the backslash doubled.
+/// Encodes zero and high bytes as `\ooo` and doubles backslashes.
 fn escape(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len());
     for byte in bytes {
@@ -138,7 +138,7 @@ fn from_escape(text: &str) -> Result<Vec<u8>, SqlError> {
     Ok(out)
 }
 
-/// The encoding that is the source or destination of a conversion.
+/// Looks up an encoding. `role` is "source" or "destination", for the error message.
 fn encoding(name: &str, role: &str) -> Result<Encoding, SqlError> {
     Encoding::named(name).ok_or_else(|| {
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid {role} encoding name \"{name}\""))

@@ -9,7 +9,7 @@ fn is_start(c: char) -> bool {
     c == '_' || c.is_ascii_alphabetic() || !c.is_ascii()
 }
 
-/// `"Some".name` as its parts. Not strict: what follows the identifier does not matter.
+/// Splits a qualified identifier such as `"Some".name`. Unless `strict` is set, trailing text is ignored.
 fn parse_ident(text: &str, strict: bool) -> Result<Array, SqlError> {
     let refuse = |detail: Option<&str>| {
         let error =
@@ -69,7 +69,7 @@ fn parse_ident(text: &str, strict: bool) -> Result<Array, SqlError> {
     Ok(Array { element: TypeId::TEXT, dimensions, elements: parts })
 }
 
-/// `\0441`, `\+000441`, `\u0441`, `\U00000441` as characters; `\\` as a backslash.
+/// Decodes the escapes `\0441`, `\+000441`, `\u0441`, `\U00000441` and `\\`.
 fn unistr(text: &str) -> Result<String, SqlError> {
     let invalid = || {
         SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape")

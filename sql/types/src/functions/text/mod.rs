@@ -1,4 +1,4 @@
-//! Strings and bytes.
+//! Functions for text and `bytea`.
 
 mod basic;
 mod bytes;
@@ -15,7 +15,7 @@ mod unaccent;
 pub(crate) use basic::{lower, lower_by_ctype, translate, upper_by_ctype};
 pub use quote::{quote_ident, quote_literal};
 
-/// The functions of this family.
+/// The function tables of this module.
 pub(crate) static FUNCTIONS: &[&[crate::kernel::Function]] = &[
     basic::FUNCTIONS,
     bytes::FUNCTIONS,

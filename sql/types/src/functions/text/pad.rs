@@ -14,7 +14,8 @@ fn trim_end<'a>(text: &'a str, set: &str) -> &'a str {
     text.trim_end_matches(|c| set.contains(c))
 }
 
-/// The padding that brings `text` to `length` characters, or the text cut to that length.
+/// Returns `Ok` with the padding that extends `text` to `length` characters. If no padding applies, returns `Err` with
+/// the text truncated to that length.
 fn padding(context: &EvalContext<'_>, text: &str, length: i32, fill: &str) -> Result<Result<String, String>, SqlError> {
     let length = length.max(0) as usize;
     let have = char_count(text) as usize;

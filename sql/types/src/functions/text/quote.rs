@@ -7,7 +7,7 @@ use crate::functions::output::to_text;
 use crate::kernel::EvalContext;
 use crate::ty::TypeId;
 
-/// Key words that an identifier must be quoted for, sorted: all but PostgreSQL's unreserved ones.
+/// The keywords that must be quoted as identifiers, sorted. These are all except PostgreSQL's unreserved keywords.
 const RESERVED: &[&str] = &[
     "all",
     "analyse",
@@ -162,7 +162,7 @@ const RESERVED: &[&str] = &[
     "xmltable",
 ];
 
-/// In double quotes where the bare word would mean something else.
+/// Double-quotes an identifier if it would not otherwise be parsed as itself.
 pub fn quote_ident(name: &str) -> String {
     let safe = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
@@ -170,7 +170,7 @@ pub fn quote_ident(name: &str) -> String {
     if safe { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
-/// In single quotes; backslashes make it an `E''` string.
+/// Quotes a string literal, using `E''` syntax if it contains backslashes.
 pub fn quote_literal(text: &str) -> String {
     let quoted = text.replace('\'', "''");
     match quoted.contains('\\') {

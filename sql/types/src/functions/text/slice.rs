@@ -1,4 +1,4 @@
-//! Parts of strings, counted in characters from 1.
+//! Substring functions. Positions are in characters and start from 1.
 
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
@@ -6,7 +6,7 @@ use crate::functions::int::{add, out_of_range};
 
 use super::basic::char_count;
 
-/// Characters `from..to` (from 0, clamped) of a text.
+/// Returns the characters in the zero-based range `from..to`, clamped to the text.
 fn characters(text: &str, from: usize, to: usize) -> &str {
     if from >= to {
         return "";
@@ -20,7 +20,8 @@ fn characters(text: &str, from: usize, to: usize) -> &str {
     &text[start..end]
 }
 
-/// The window `start, start + length` of 1-based positions as a 0-based range; positions before 1 count but hold nothing.
+/// Converts a one-based start and a length to a zero-based range. Positions before 1 count toward the length but select
+/// nothing.
 pub(super) fn window(start: i32, length: Option<i32>) -> Result<(usize, usize), SqlError> {
     let from = i64::from(start).max(1) - 1;
     let to = match length {
@@ -38,13 +39,13 @@ fn substring(text: &str, start: i32, length: Option<i32>) -> Result<&str, SqlErr
     Ok(characters(text, from, to))
 }
 
-/// Negative counts leave out that many characters at the end.
+/// Returns the first `count` characters or, if `count` is negative, all but the last `-count`.
 fn left(text: &str, count: i32) -> &str {
     let to = if count < 0 { i64::from(char_count(text)) + i64::from(count) } else { i64::from(count) };
     characters(text, 0, to.max(0) as usize)
 }
 
-/// Negative counts leave out that many characters at the start.
+/// Returns the last `count` characters or, if `count` is negative, all but the first `-count`.
 fn right(text: &str, count: i32) -> &str {
     let from = if count < 0 { -i64::from(count) } else { i64::from(char_count(text)) - i64::from(count) };
     characters(text, from.max(0) as usize, usize::MAX)
@@ -58,7 +59,7 @@ fn overlay(text: &str, new: &str, start: i32, length: i32) -> Result<String, Sql
     Ok([substring(text, 1, Some(start - 1))?, new, substring(text, after, None)?].concat())
 }
 
-/// The n-th field, from the end when n is negative; empty beyond the last.
+/// Returns field n, counting from the end if n is negative, or an empty string if there is no such field.
 fn split_part<'a>(text: &'a str, delimiter: &str, n: i32) -> Result<&'a str, SqlError> {
     if n == 0 {
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "field position must not be zero"));

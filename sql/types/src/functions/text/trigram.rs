@@ -1,5 +1,5 @@
-//! The extension `pg_trgm`: how alike two texts are, by the groups of three characters that both have. Words are runs of letters and digits
-//! in small letters; `cat` gives `"  c"`, `" ca"`, `"cat"` and `"at "`.
+//! The `pg_trgm` extension: text similarity based on shared trigrams. Words are runs of letters and digits under the
+//! database's `LC_CTYPE`, converted to lower case. `cat` yields `"  c"`, `" ca"`, `"cat"` and `"at "`.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::kernel::EvalContext;
 
 type Trigram = [char; 3];
 
-/// A text's trigrams in order, each with whether it begins or ends a word.
+/// Returns a text's trigrams in order, each with flags for whether it starts and ends a word.
 fn ordered_trigrams(context: &EvalContext<'_>, text: &str) -> Vec<(Trigram, bool, bool)> {
     let mut all = Vec::new();
     let is_in_word = |c: char| c.is_alphanumeric() && (c.is_ascii() || !context.settings.ascii_ctype);
@@ -30,7 +30,7 @@ fn set(context: &EvalContext<'_>, text: &str) -> BTreeSet<Trigram> {
     ordered_trigrams(context, text).into_iter().map(|(trigram, _, _)| trigram).collect()
 }
 
-/// What both have of what either has.
+/// Returns the size of the intersection of two sets divided by the size of their union.
 fn jaccard(common: usize, left: usize, right: usize) -> f32 {
     common as f32 / (left + right - common) as f32
 }
@@ -40,14 +40,15 @@ fn similarity(context: &EvalContext<'_>, a: &str, b: &str) -> f32 {
     if a.is_empty() || b.is_empty() { 0.0 } else { jaccard(a.intersection(&b).count(), a.len(), b.len()) }
 }
 
-/// The greatest similarity of `wanted` with any stretch of `text`; `strict`: with stretches of whole words.
+/// Returns the greatest similarity between `wanted` and any continuous extent of `text`. If `strict` is set, extents
+/// must consist of whole words.
 ///
-/// PostgreSQL's way (`iterate_word_similarity`): the end of the stretch goes from trigram to trigram, its beginning follows where that makes
-/// the stretch more alike.
+/// This follows PostgreSQL's `iterate_word_similarity`: it advances the end of the extent one trigram at a time, and
+/// advances the start whenever that increases the similarity.
 fn word_similarity(context: &EvalContext<'_>, wanted: &str, text: &str, strict: bool) -> f32 {
     let wanted = set(context, wanted);
     let text = ordered_trigrams(context, text);
-    // Equal trigrams of the text have one number; `is_wanted` and `last_at` go by it.
+    // Number the distinct trigrams of the text. `is_wanted` and `last_at` are indexed by these numbers.
     let distinct: Vec<Trigram> = text.iter().map(|own| own.0).collect::<BTreeSet<_>>().into_iter().collect();
     let number = |own: &Trigram| distinct.binary_search(own).unwrap_or_default();
     let numbers: Vec<usize> = text.iter().map(|own| number(&own.0)).collect();
@@ -95,7 +96,7 @@ fn word_similarity(context: &EvalContext<'_>, wanted: &str, text: &str, strict: 
     best
 }
 
-/// One of the extension's settings: from where on two texts count as alike.
+/// Reads one of the extension's similarity threshold settings.
 fn threshold(context: &EvalContext<'_>, name: &str, default: f32) -> Result<f32, SqlError> {
     let name = Datum::text(format!("pg_trgm.{name}"));
     let setting = by_name("current_setting").iter().find(|function| function.args.len() == 2);

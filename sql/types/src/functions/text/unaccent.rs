@@ -1,4 +1,5 @@
-//! The extension `unaccent`: letters without their accents, by PostgreSQL's own rules (`unaccent.txt`: a character, blanks, what it becomes).
+//! The `unaccent` extension, which removes diacritics using PostgreSQL's rules. Each line of `unaccent.txt` has a
+//! character, a tab and the replacement.
 
 use std::sync::OnceLock;
 
@@ -32,7 +33,7 @@ fn unaccent(text: &str) -> String {
     out
 }
 
-/// The dictionary named first is the extension's own: there are no others.
+/// Implements the two-argument form. The dictionary must be `unaccent`, because no other exists.
 fn by_dictionary(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     match args {
         [Datum::Oid(UNACCENT), Datum::Text(text)] => Ok(Datum::text(unaccent(text))),

@@ -1,6 +1,6 @@
 //! Dates and times in a jsonpath: `"2026-12-21".datetime()`, `"21.12.2026".datetime("dd.mm.yyyy")`.
 //!
-//! What the text gives decides the type: a date, a time, or both, with a time zone or without.
+//! The fields in the template determine the type: `date`, `time`, `timetz`, `timestamp` or `timestamptz`.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::ty::TypeId;
 use crate::zone::Zone;
 use crate::{Datum, io};
 
-/// The templates that are tried without one.
+/// The templates that `.datetime()` tries, in order, when it has no argument.
 const TEMPLATES: &[&str] = &[
     "yyyy-mm-dd",
     "HH24:MI:SS.USTZH:TZM",
@@ -38,13 +38,13 @@ const TEMPLATES: &[&str] = &[
 
 const DAY: i64 = 86_400 * SECOND;
 
-/// A value of one of the five types.
+/// A value of one of the five date/time types.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DateTime {
     pub(crate) ty: TypeId,
-    /// Days since 2000, where there is a date.
+    /// Days since 2000-01-01, or 0 for a time.
     days: i32,
-    /// Microseconds of the day.
+    /// Microseconds since midnight.
     micros: i64,
     /// Seconds east of Greenwich.
     offset: Offset,
@@ -95,12 +95,13 @@ impl DateTime {
         matches!(self.ty, TypeId::TIMETZ | TypeId::TIMESTAMPTZ)
     }
 
-    /// Microseconds; of a date there may be more than a timestamp can have.
+    /// Returns the local time in microseconds. This needs 128 bits, because dates have a wider range than timestamps.
     fn local(&self) -> i128 {
         i128::from(self.days) * i128::from(DAY) + i128::from(self.micros)
     }
 
-    /// `None`: a time and a date are not to be compared. What has no time zone has that of the session, where that is allowed.
+    /// Compares two values. Returns `None` if only one of them has a date. Comparing a value with a time zone to one
+    /// without requires `zone`.
     pub(super) fn compare(&self, other: &Self, zone: Option<&Zone>) -> Result<Option<Ordering>, SqlError> {
         if self.is_dated() != other.is_dated() {
             return Ok(None);
@@ -125,7 +126,7 @@ impl DateTime {
         let (mine, its) = (offset(self, other)?, offset(other, self)?);
         let instant = |one: &Self, offset: Offset| one.local() - i128::from(offset) * i128::from(SECOND);
         let order = instant(self, mine).cmp(&instant(other, its));
-        // Times of the same moment compare by their zones, from east to west.
+        // Equal times in UTC are ordered by their zones, from east to west.
         Ok(Some(if self.is_dated() { order } else { order.then(its.cmp(&mine)) }))
     }
 }
@@ -144,7 +145,7 @@ fn short(ty: TypeId) -> &'static str {
     }
 }
 
-/// As XML Schema writes it.
+/// Formats the value in the ISO 8601 form of XML Schema.
 impl fmt::Display for DateTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let context = EvalContext { settings: &EvalSettings::default(), host: &NoCatalogHost };

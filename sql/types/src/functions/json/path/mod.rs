@@ -1,6 +1,6 @@
-//! `jsonpath`: a small language that finds values in a document, `$.track[*] ? (@.speed > 30)`.
+//! The SQL/JSON path language (`jsonpath`), for example `$.track[*] ? (@.speed > 30)`.
 //!
-//! A value of the type is the path's text as PostgreSQL writes it; it is read again for every call.
+//! A `jsonpath` value is stored as its canonical text and is parsed again on every call.
 
 pub(crate) mod datetime;
 mod parse;
@@ -16,23 +16,23 @@ use crate::functions::types::JSONB;
 use crate::kernel::{Body, EvalContext};
 use crate::zone::Zone;
 
-/// The text of a path as PostgreSQL writes it. 42601 for what is none.
+/// Returns a path's text as PostgreSQL prints it. Fails with 42601 for a syntax error.
 pub(crate) fn canonical(text: &str) -> Result<String, SqlError> {
     parse::parse(text).map(|path| path.to_string())
 }
 
-/// What a call asks for: its document, path and variables, and whether errors are to be silent.
+/// The arguments of one call: the document, the path, the variables and the `silent` flag.
 struct Search<'a> {
     document: Value<'a>,
     path: tree::Path,
     variables: Value<'a>,
     silent: bool,
-    /// The session's, for functions that may use it.
+    /// The session's time zone, for the `_tz` functions only.
     zone: Option<Zone>,
     ascii_ctype: bool,
 }
 
-/// What was found, and what went wrong after it.
+/// The items found, and the suppressed error that ended the search, if any.
 type Found<'a> = (Vec<std::borrow::Cow<'a, Value<'a>>>, Option<SqlError>);
 
 impl<'a> Search<'a> {
@@ -56,14 +56,14 @@ impl<'a> Search<'a> {
         let mut found = Vec::new();
         match self.run(false, &mut found) {
             Ok(()) => Ok((found, None)),
-            // What the data is to blame for is SQLSTATE class 22.
+            // `silent` suppresses only data exceptions (SQLSTATE class 22).
             Err(error) if self.silent && error.state().as_str().starts_with("22") => Ok((found, Some(error))),
             Err(error) => Err(error),
         }
     }
 }
 
-/// Is there anything? In lax mode the first find ends the search, before a later error.
+/// Returns whether the path yields any item. In lax mode, an error after the first item is ignored.
 fn exists(context: &EvalContext<'_>, zone: Option<&Zone>, args: &[Datum], silent: bool) -> Result<Datum, SqlError> {
     let search = Search::new(context, zone, args, silent)?;
     let early = |found: &[_]| !search.path.strict && !found.is_empty();

@@ -1,16 +1,16 @@
-//! Reads a jsonpath: PostgreSQL's `jsonpath_scan.l` and `jsonpath_gram.y`.
+//! The jsonpath lexer and parser, following PostgreSQL's `jsonpath_scan.l` and `jsonpath_gram.y`.
 
 use crate::error::{SqlError, SqlState};
 use crate::numeric::Numeric;
 
 use super::tree::{Arithmetic, Comparison, Expr, Head, Method, Path, Predicate, Step};
 
-/// Levels of parentheses, filters and subscripts.
+/// Maximum nesting depth of parentheses, filters and subscripts.
 const DEPTH_MAX: usize = 200;
 
 #[derive(Clone, PartialEq, Debug)]
 enum Token {
-    /// Operators and other signs.
+    /// An operator or punctuation.
     Sign(&'static str),
     /// A word that is not quoted.
     Word(String),
@@ -20,7 +20,7 @@ enum Token {
     End,
 }
 
-/// Longest first.
+/// Operators and punctuation, longest first.
 const SIGNS: &[&str] = &[
     "**", "&&", "||", "==", "!=", "<>", "<=", ">=", "<", ">", "=", "!", "(", ")", "[", "]", "{", "}", "?", "@", ",",
     ".", "*", "/", "%", "+", "-", "$",
@@ -30,7 +30,7 @@ fn syntax(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
-/// Does this character end a word?
+/// Returns whether the character ends an unquoted word.
 fn is_special(c: char) -> bool {
     c.is_ascii_whitespace() || "?%$.[]{}()|&!=<>@#,*:-+/\"\\".contains(c)
 }
@@ -189,7 +189,7 @@ impl Lexer<'_> {
         code.and_then(char::from_u32).filter(|c| *c != '\0').ok_or_else(invalid)
     }
 
-    /// The number behind `\u`: four digits, or up to six in braces.
+    /// Parses the code after `\u`: four hex digits, or up to six in braces.
     fn unit(&mut self) -> Result<u32, SqlError> {
         let rest = self.rest();
         let (digits, length) = match rest.strip_prefix('{') {
@@ -204,7 +204,7 @@ impl Lexer<'_> {
         number.map_err(|_| syntax("invalid unicode sequence"))
     }
 
-    /// The character of a number, or of two that are a surrogate pair.
+    /// Converts a code to a character, consuming the second half of a surrogate pair if needed.
     fn unicode(&mut self, unit: u32) -> Result<char, SqlError> {
         let refuse = |detail: &str| {
             let state = SqlState::INVALID_TEXT_REPRESENTATION;
@@ -239,9 +239,9 @@ struct Parser<'a> {
     tokens: Vec<(Token, usize)>,
     at: usize,
     depth: usize,
-    /// Within `?(...)`: `@` means something.
+    /// Nesting depth of filters. `@` is valid only inside one.
     filters: usize,
-    /// Within `[...]`: `last` means something.
+    /// Nesting depth of subscripts. `last` is valid only inside one.
     subscripts: usize,
 }
 
@@ -338,7 +338,7 @@ impl Parser<'_> {
         read
     }
 
-    /// A predicate where one must stand.
+    /// Parses an expression that must be a predicate.
     fn condition(&mut self) -> Result<Expr, SqlError> {
         let expr = self.disjunction()?;
         if is_predicate(&expr) { Ok(expr) } else { Err(self.unexpected()) }
@@ -481,7 +481,7 @@ impl Parser<'_> {
         if is_predicate(&inner) {
             return Err(self.unexpected());
         }
-        // A number's sign is part of it.
+        // Fold the sign into a numeric literal.
         Ok(match (&inner.head, operator) {
             (Head::Number(_), Arithmetic::Add) if inner.steps.is_empty() => inner,
             (Head::Number(digits), _) if inner.steps.is_empty() => {
@@ -491,7 +491,7 @@ impl Parser<'_> {
         })
     }
 
-    /// A value and its steps.
+    /// Parses a primary expression and its accessors.
     fn primary(&mut self) -> Result<Expr, SqlError> {
         let before = self.at;
         let mut expr = match self.take() {
@@ -530,7 +530,7 @@ impl Parser<'_> {
         Ok(expr)
     }
 
-    /// Behind an opening parenthesis.
+    /// Parses a parenthesized expression, after the opening parenthesis.
     fn enclosed(&mut self) -> Result<Expr, SqlError> {
         let inner = self.deeper(Self::disjunction)?;
         self.expect(")")?;
@@ -620,7 +620,7 @@ impl Parser<'_> {
         Ok(Step::Elements(places))
     }
 
-    /// `{2}`, `{1 to last}` behind `**`, or nothing.
+    /// Parses the optional levels after `**`, such as `{2}` or `{1 to last}`.
     fn levels(&mut self) -> Result<Step, SqlError> {
         if !self.eat("{") {
             return Ok(Step::Descendants(Some(0), None));

@@ -1,7 +1,8 @@
-//! What a jsonpath finds: PostgreSQL's `jsonpath_exec.c`, rule by rule.
+//! The jsonpath evaluator, following PostgreSQL's `jsonpath_exec.c`.
 //!
-//! In *lax* mode an array is unwrapped where a step wants its elements, anything else counts as an array of one, and a missing member
-//! is nothing found. In *strict* mode these are errors. An error within a condition makes it unknown.
+//! In *lax* mode, arrays are unwrapped automatically, a non-array is treated as a one-element array, and a missing
+//! member yields no items. In *strict* mode these structural mismatches are errors. An error inside a predicate makes
+//! the predicate unknown.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -25,22 +26,22 @@ fn fail<T>(state: &[u8; 5], message: impl Into<String>) -> Result<T, SqlError> {
     Err(SqlError::new(SqlState::of(state), message))
 }
 
-/// One evaluation.
+/// The context of one evaluation.
 #[derive(Clone)]
 pub(super) struct Run<'a> {
     strict: bool,
-    /// Structural errors find nothing instead; so in lax mode, and below `**` in strict mode.
+    /// Set in lax mode, and after `**` in strict mode. A structural error then yields no items.
     ignore_structural_errors: bool,
     root: Item<'a>,
     variables: &'a Value<'a>,
     current: Item<'a>,
-    /// Elements of the array whose subscripts are computed.
+    /// The length of the array being subscripted, for `last`.
     size: Option<usize>,
-    /// What dates and times without a time zone may be taken for.
+    /// The zone for values without a time zone, if such conversions are allowed.
     zone: Option<&'a Zone>,
     /// Whether `like_regex` follows `LC_CTYPE = 'C'`.
     ascii_ctype: bool,
-    /// Only whether anything is found matters.
+    /// Whether the caller only tests for the existence of an item.
     exists: bool,
 }
 
@@ -52,7 +53,7 @@ fn elements<'a>(array: &Item<'a>) -> Option<Vec<Item<'a>>> {
     }
 }
 
-/// Elements or members' values.
+/// Returns an array's elements or an object's member values.
 fn children<'a>(container: &Item<'a>) -> Option<Vec<Item<'a>>> {
     match container {
         Cow::Borrowed(Value::Object(members)) => Some(members.iter().map(|(_, value)| Cow::Borrowed(value)).collect()),
@@ -74,7 +75,7 @@ fn of_number<'a>(value: &Numeric) -> Item<'a> {
     Cow::Owned(Value::Number(Cow::Owned(value.to_string())))
 }
 
-/// Everything that the path finds. What was found before an error stays in `found`.
+/// Appends all items that the path yields to `found`. Items found before an error remain there.
 pub(super) fn find<'a>(
     path: &'a Path,
     document: &'a Value<'a>,
@@ -140,7 +141,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Follows the steps from a value. `unwrap`: may the first step look into an array for what it wants?
+    /// Applies accessor steps to an item. If `unwrap` is set, the first step may unwrap an array.
     fn steps(
         &self,
         steps: &'a [Step],
@@ -251,7 +252,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// `.**`: the value itself is level 0.
+    /// Evaluates `.**`. The item itself is at level 0.
     fn descendants(
         &self,
         levels: (Option<u32>, Option<u32>),
@@ -278,7 +279,7 @@ impl<'a> Run<'a> {
             return Ok(());
         }
         for child in children(item).into_iter().flatten() {
-            // `last` alone asks for what has nothing below it.
+            // `{last}` alone selects the leaves.
             let wanted = match from {
                 Some(from) => level >= from,
                 None => to.is_none() && child.is_scalar(),
@@ -291,7 +292,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// What an operand is, arrays unwrapped in lax mode.
+    /// Evaluates an operand. In lax mode, unwraps arrays if `unwrap` is set.
     fn operand(&self, expr: &'a Expr, unwrap: bool) -> Result<Vec<Item<'a>>, SqlError> {
         let mut found = Vec::new();
         self.expr(expr, &mut found)?;
@@ -344,7 +345,7 @@ impl<'a> Run<'a> {
     ) -> Result<(), SqlError> {
         for item in self.operand(inner, true)? {
             let Some(value) = number(&item)? else {
-                // PostgreSQL passes over them as long as another may answer.
+                // When testing only for existence, PostgreSQL skips non-numeric items.
                 if self.exists && !self.strict && steps.is_empty() {
                     continue;
                 }
@@ -358,7 +359,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// `None`: nothing, without an error.
+    /// Applies an item method. Returns `None` for an ignored structural error.
     fn method(&self, method: Method, item: &Item<'a>) -> Result<Option<Vec<Item<'a>>>, SqlError> {
         let name = method.name();
         let value = match method {
@@ -390,7 +391,8 @@ impl<'a> Run<'a> {
         let Value::Object(members) = &**item else {
             return fail(b"2203C", "jsonpath item method .keyvalue() can only be applied to an object");
         };
-        // PostgreSQL numbers objects by where they lie in its binary form. Only the document itself is sure to be 0.
+        // PostgreSQL derives an object's id from its offset in the binary jsonb format. Only the root's id, 0, is known
+        // without that format.
         if !matches!((item, &self.root), (Cow::Borrowed(item), Cow::Borrowed(root)) if std::ptr::eq(*item, *root)) {
             return Err(SqlError::unsupported("jsonpath item method .keyvalue() on a nested object"));
         }
@@ -450,13 +452,14 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// An error makes a condition unknown; one that is the query's fault, and not the data's, stays an error.
+    /// Turns a data error into the unknown truth value. Errors in the query itself are propagated.
     fn unknown(&self, error: SqlError) -> Result<Truth, SqlError> {
         let of_query = [SqlState::UNDEFINED_OBJECT, SqlState::FEATURE_NOT_SUPPORTED, SqlState::INTERNAL_ERROR];
         if of_query.contains(&error.state()) { Err(error) } else { Ok(None) }
     }
 
-    /// Is the test true of any pair? In strict mode one that is unknown makes all of it unknown.
+    /// Returns whether the test is true for any pair of items. In strict mode, one unknown pair makes the whole result
+    /// unknown.
     fn any(
         &self,
         left: &'a Expr,
@@ -545,7 +548,7 @@ fn compare(comparison: Comparison, a: &Value<'_>, b: &Value<'_>, zone: Option<&Z
             None => return Ok(None),
         },
         (Value::String(a), Value::String(b)) => a.as_bytes().cmp(b.as_bytes()),
-        // Null is like nothing else, and neither before nor behind it.
+        // JSON null is unequal to every other value, and neither less nor greater.
         (Value::Null, _) | (_, Value::Null) => return Ok(Some(comparison == Comparison::NotEqual)),
         _ => return Ok(None),
     };
@@ -559,7 +562,7 @@ fn compare(comparison: Comparison, a: &Value<'_>, b: &Value<'_>, zone: Option<&Z
     }))
 }
 
-/// XQuery's flags as those of the pattern language: there `.` stops at a newline unless `s` says otherwise.
+/// Translates XQuery flags to regular expression options. In XQuery, `.` does not match a newline unless `s` is given.
 fn options(flags: &str) -> String {
     let mut options = String::from(match (flags.contains('s'), flags.contains('m')) {
         (false, false) => "p",

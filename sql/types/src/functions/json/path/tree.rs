@@ -1,4 +1,4 @@
-//! What a jsonpath says, and its text as PostgreSQL writes it back.
+//! The jsonpath syntax tree and its canonical text.
 
 use std::fmt;
 
@@ -7,12 +7,12 @@ use crate::functions::json::tree::write_string;
 /// A whole path.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Path {
-    /// Errors in the structure count, and nothing is wrapped or unwrapped.
+    /// Strict mode: structural errors are reported, and arrays are not wrapped or unwrapped automatically.
     pub(super) strict: bool,
     pub(super) expr: Expr,
 }
 
-/// A value and the steps from there.
+/// A primary expression followed by accessors.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Expr {
     pub(super) head: Head,
@@ -88,7 +88,7 @@ pub(super) enum Step {
     Filter(Expr),
     /// `.size()`
     Method(Method),
-    /// `.datetime()`, perhaps with a template.
+    /// `.datetime()`, with an optional template.
     Datetime(Option<String>),
 }
 
@@ -150,7 +150,7 @@ impl Expr {
         Self { head, steps: Vec::new() }
     }
 
-    /// How tightly it binds: what binds no tighter than the operator around it is written in parentheses.
+    /// Returns the operator precedence. An operand is parenthesized unless it binds more tightly than its parent.
     fn priority(&self) -> u8 {
         match &self.head {
             Head::Predicate(predicate) => match &**predicate {
