@@ -250,7 +250,7 @@ pub enum Ddl {
     /// `ALTER TABLE IF EXISTS missing` and the like: a notice, nothing else.
     Nothing {
         /// The notice.
-        notice: crate::Notice,
+        notice: cairn_sql_parser::Notice,
         /// The command tag.
         tag: &'static str,
     },

@@ -4,16 +4,15 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Relation, ViewRead, ViewSource};
+use cairn_sql_parser::ast::Statement;
+use cairn_sql_parser::ast::tables::{tables, tables_as};
 use cairn_sql_types::SqlError;
 use cairn_sql_types::functions::quote_ident;
-
-use crate::syntax::ast::Statement;
-use crate::syntax::tables::{tables, tables_as};
 
 /// The qualified tables, views and sequences that a view's text names, as (schema, name), each once. Texts of views are
 /// stored with all names qualified; what is not is a WITH item or belongs to the system.
 pub fn relations_named(query: &str) -> Result<Vec<(String, String)>, SqlError> {
-    let parsed = crate::parse::parse_statements(query)?;
+    let parsed = cairn_sql_parser::grammar::parse_statements(query)?;
     let mut found: Vec<(String, String)> = Vec::new();
     for located in &parsed {
         let Statement::Query(query) = &located.statement else { continue };
@@ -33,8 +32,8 @@ pub fn relations_named(query: &str) -> Result<Vec<(String, String)>, SqlError> {
 /// The text of a view with the names that hold now: `FROM public.t` becomes `FROM public.u t(a, b)` when `t` is called `u` and
 /// its columns are no longer called `a` and `b`. The view's own columns have these names. What the rest of the text says stays as it is.
 pub fn view_text(source: &ViewSource, columns: &[Arc<str>], catalog: &Catalog) -> Result<String, SqlError> {
-    let parsed = crate::parse::parse_statements(&source.text)?;
-    let tokens = crate::syntax::lexer::tokenize(&source.text)?;
+    let parsed = cairn_sql_parser::grammar::parse_statements(&source.text)?;
+    let tokens = cairn_sql_parser::lexer::tokenize(&source.text)?;
     let end_of =
         |start: u32| tokens.iter().find(|token| token.start == start).map_or(start, |token| token.end) as usize;
     let mut edits: Vec<(usize, usize, String)> = Vec::new();

@@ -9,16 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_parser::files::FileRelation;
+use cairn_sql_parser::lexer::token::TokenKind;
+use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{SqlError, TypeId};
 
 pub use self::texts::{Writer, explained_text, with_named_types};
-use crate::files::FileRelation;
 use crate::key_query::ROW_ID_TYPE;
 use crate::stages::Visit;
-use crate::syntax::lexer::tokenize;
-use crate::syntax::token::TokenKind;
 use crate::tree::{
     Body, Expr, FromItem, InsertSource, JoinKind, Query, ROW_ID_COLUMN, RelId, Select, Statement, Subquery,
 };

@@ -9,6 +9,8 @@
 use std::collections::BTreeMap;
 
 use cairn_sql_catalog::Catalog;
+use cairn_sql_parser::lexer::token::TokenKind;
+use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
@@ -16,8 +18,6 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use crate::bind::Binder;
 use crate::settings::BindSettings;
 use crate::stages::LATER;
-use crate::syntax::lexer::tokenize;
-use crate::syntax::token::TokenKind;
 use crate::tree::{AggregateCall, Body, Expr, FromItem, Grouping, OutputColumn, Query, RelId, Select, Subquery};
 
 /// Parameters, as columns of a relation.

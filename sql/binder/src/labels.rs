@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use cairn_sql_parser::ast::{Body, Distinct, Expr, ExprKind, GroupItem, Query, Select, Statement, Target};
 use cairn_sql_types::SqlError;
 use cairn_sql_types::functions::quote_ident;
 
 use crate::bind::output_name;
-use crate::syntax::ast::{Body, Distinct, Expr, ExprKind, GroupItem, Query, Select, Statement, Target};
 
 /// A query's text, changed so that its columns have these names.
 pub(crate) fn labelled(text: String, columns: &[Arc<str>]) -> Result<String, SqlError> {
-    let parsed = crate::parse::parse_statements(&text)?;
+    let parsed = cairn_sql_parser::grammar::parse_statements(&text)?;
     let [located] = parsed.as_slice() else { return Ok(text) };
     let Statement::Query(query) = &located.statement else { return Ok(text) };
     let Some(renamed) = renamed(query, columns) else {

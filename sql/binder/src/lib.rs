@@ -33,91 +33,39 @@
 //! with what their names meant when they were written.
 
 mod bind;
+mod compat;
 mod core_calls;
 pub mod ddl;
 mod deparse;
 mod dependencies;
 pub mod elsewhere;
-pub mod files;
 pub mod groups_apart;
 mod implies;
 mod key_query;
 mod labels;
-mod lift;
 mod lock_query;
 pub mod merge;
-pub mod notice;
-mod parse;
 mod planned;
-mod position;
-pub mod procedure;
 pub mod quantified;
 pub mod run_as;
 mod settings;
-mod stack;
 pub mod stages;
-mod syntax;
 pub mod tree;
 mod triggered;
 pub mod utility;
+mod variables;
 mod walk;
 mod writes;
 
-use std::borrow::Cow;
-use std::ops::Range;
-use std::sync::Arc;
-
-use cairn_sql_types::SqlError;
-
 pub use bind::access::relation_kind;
 pub use bind::{Binder, rules_of};
+pub use compat::*;
 pub use core_calls::CallsApart;
 pub use dependencies::{relations_named, view_text};
 pub use implies::implies;
 pub use key_query::{KeyQuery, ROW_ID_TYPE};
-pub use lift::{Lifted, Literal, LiteralKind, lift};
 pub use lock_query::{LockQuery, NamedLock};
-pub use notice::Notice;
 pub use planned::plan_constants;
-pub use settings::{BindSettings, Bound, FarTier, Flags, Parameter, TableUse};
+pub use settings::{BindSettings, Bound, FarTier, Flags, TableUse};
 pub use triggered::{Triggered, Upsert};
-
-/// A statement as written: syntax only, bound to nothing.
-#[derive(Clone, Debug)]
-pub struct ParsedStatement {
-    /// The text it was part of.
-    pub source: Arc<str>,
-    /// Its bytes in that text.
-    pub range: Range<usize>,
-    pub(crate) tree: Arc<syntax::ast::Statement>,
-    pub(crate) notices: Vec<Notice>,
-}
-
-impl ParsedStatement {
-    /// The statement's own text.
-    pub fn text(&self) -> &str {
-        self.source.get(self.range.clone()).unwrap_or_default()
-    }
-}
-
-/// A text as a session with `standard_conforming_strings = off` means it, for [`parse`], which takes backslashes in plain constants as
-/// they are.
-pub fn with_escapes(text: &str) -> Result<Cow<'_, str>, SqlError> {
-    syntax::escaped::with_escapes(text).map_err(|error| position::in_characters(error, text))
-}
-
-/// Parses a text of any number of statements.
-///
-/// Errors: 42601 `syntax error at or near "x"`, 0A000 for statements that Cairn does not have, 54001 for too deep nesting; the
-/// position is in characters from 1.
-pub fn parse(text: &str) -> Result<Vec<ParsedStatement>, SqlError> {
-    let located = parse::parse_statements(text).map_err(|error| position::in_characters(error, text))?;
-    let source: Arc<str> = Arc::from(text);
-    let statement = |located: parse::Located| ParsedStatement {
-        source: source.clone(),
-        range: located.start as usize..located.end as usize,
-        tree: Arc::new(located.statement),
-        notices: located.notices,
-    };
-    Ok(located.into_iter().map(statement).collect())
-}
+pub use variables::Variables;

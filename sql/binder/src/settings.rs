@@ -6,11 +6,14 @@ use cairn_sql_catalog::functions::OWNER;
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::Oid;
 use cairn_sql_catalog::shared::Shared;
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::files::Files;
 use cairn_sql_types::Type;
 
-use crate::files::Files;
-use crate::notice::Notice;
 use crate::tree::{OutputColumn, Statement};
+
+// Only `bind/` uses this path.
+pub(crate) use cairn_sql_parser::Parameter;
 
 /// A tier of this one's tables that other clusters keep.
 #[derive(Clone, Debug)]
@@ -99,17 +102,6 @@ impl Default for BindSettings {
             files: None,
         }
     }
-}
-
-/// What is known about a parameter before binding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Parameter {
-    /// Nothing: its type follows from its use (`$1` with OID 0).
-    Infer,
-    /// The client or PREPARE declared it.
-    Declared(Type),
-    /// A literal that [`crate::lift()`] took out of the text: a number of this type, or a string where the type is unknown.
-    Lifted(Type),
 }
 
 /// A bound statement.

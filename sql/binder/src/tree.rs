@@ -20,11 +20,10 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::{Oid, Sequence, SystemRelation, Table};
+use cairn_sql_parser::files::FileRelation;
 use cairn_sql_types::kernel::{Aggregate, Function};
 use cairn_sql_types::ty::Said;
 use cairn_sql_types::{Datum, Type, TypeId};
-
-use crate::files::FileRelation;
 
 pub use crate::ddl::Ddl;
 pub use crate::merge::Merge;

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use cairn_sql_binder::notice::Notice;
+use cairn_sql_parser::Notice;
 use cairn_sql_types::SqlState;
 use cairn_sql_types::io::{NAME_BYTES_MAX, truncate_name};
 

@@ -32,8 +32,8 @@ mod whole;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use cairn_sql_binder::files::{FileCall, FileFormat, FileRelation, Files};
-use cairn_sql_binder::notice::Notice;
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::files::{FileCall, FileFormat, FileRelation, Files};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{SqlError, SqlState};
 

@@ -1,6 +1,6 @@
 //! Named arguments of the functions that read files.
 
-use cairn_sql_binder::files::{FileCall, FileOption};
+use cairn_sql_parser::files::{FileCall, FileOption};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::csv::Order;

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cairn_sql_binder::notice::Notice;
+use cairn_sql_parser::Notice;
 use cairn_sql_types::io::truncate_name;
 use cairn_sql_types::{Datum, Type, TypeId};
 use percent_encoding::percent_decode_str;

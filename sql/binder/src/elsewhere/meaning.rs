@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Oid, Relation, Table};
+use cairn_sql_parser::lexer::token::TokenKind;
+use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_types::functions::row_address;
 use cairn_sql_types::kernel::{Body as Kernel, Function};
 use cairn_sql_types::{Datum, TypeId};
 
 use crate::stages::Visit;
-use crate::syntax::lexer::tokenize;
-use crate::syntax::token::TokenKind;
 use crate::tree::{Expr, FromItem, Query, RelId, Statement};
 
 impl Statement {

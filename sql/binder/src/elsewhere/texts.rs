@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::index_key_text;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_parser::lexer::token::TokenKind;
+use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, TypeId};
@@ -12,8 +14,6 @@ use cairn_sql_types::{Datum, SqlError, TypeId};
 use super::Mention;
 use crate::bind::Binder;
 use crate::settings::BindSettings;
-use crate::syntax::lexer::tokenize;
-use crate::syntax::token::TokenKind;
 use crate::tree::{ConflictAction, Expr, Insert, RelId};
 
 /// Writes expressions down, with values in the place of parameters.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cairn_sql_binder::notice::Notice;
+use cairn_sql_parser::Notice;
 
 use super::header::Header;
 use super::record::{Dialect, Record, skip_lines};

@@ -20,8 +20,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cairn_sql_binder::files::{FileCall, FileRelation, FileRows};
-use cairn_sql_binder::notice::Notice;
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::files::{FileCall, FileRelation, FileRows};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cairn_sql_binder::files::{FileCall, FileFormat, FileRelation};
+use cairn_sql_parser::files::{FileCall, FileFormat, FileRelation};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 use rand::rngs::StdRng;

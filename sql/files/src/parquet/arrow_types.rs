@@ -4,7 +4,7 @@
 //! integers and put the type into the footer's metadata. Only columns of plain integers are affected.
 
 use arrow_schema::{DataType, Field, TimeUnit};
-use cairn_sql_binder::notice::Notice;
+use cairn_sql_parser::Notice;
 use parquet::arrow::{ARROW_SCHEMA_META_KEY, parquet_to_arrow_schema};
 use parquet::file::metadata::FileMetaData;
 

@@ -20,8 +20,8 @@ mod write;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cairn_sql_binder::files::{FileCall, FileFormat, FileRelation, FileRows};
-use cairn_sql_binder::notice::Notice;
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::files::{FileCall, FileFormat, FileRelation, FileRows};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 

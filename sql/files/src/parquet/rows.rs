@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::files::FileRows;
+use cairn_sql_parser::files::FileRows;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use parquet::basic::Compression;

@@ -1,6 +1,6 @@
 //! Parquet's types as PostgreSQL's.
 
-use cairn_sql_binder::notice::Notice;
+use cairn_sql_parser::Notice;
 use cairn_sql_types::numeric::numeric_modifier;
 use cairn_sql_types::{Type, TypeId};
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical};

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use cairn_sql_binder::utility::CopyFormat;
+use cairn_sql_parser::utility::CopyFormat;
 use cairn_sql_types::{SqlError, SqlState};
 
 /// A row's longest line. PostgreSQL's is 1 GiB.

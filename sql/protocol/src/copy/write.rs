@@ -1,6 +1,6 @@
 //! COPY TO: rows of text fields into lines.
 
-use cairn_sql_binder::utility::CopyFormat;
+use cairn_sql_parser::utility::CopyFormat;
 
 /// Appends one line. `fields` are the values' text forms; `None` is NULL.
 pub fn write_line<'a>(out: &mut Vec<u8>, fields: impl Iterator<Item = Option<&'a [u8]>>, format: &CopyFormat) {

@@ -1,0 +1,207 @@
+//! Variables in the SQL of a block: they become parameters.
+//!
+//! ```text
+//!   SELECT count(*) FROM t WHERE a < top     top is a variable, a is a column     SELECT count(*) FROM t WHERE a < $1
+//! ```
+//! What a name means is known when the statement is bound. So it is bound once to find the variables; what runs, and is kept for the
+//! next time, is the text with parameters.
+
+use std::cell::RefCell;
+
+use cairn_sql_parser::ast::Name;
+use cairn_sql_parser::lexer::is_identifier_part;
+use cairn_sql_parser::lexer::token::Pos;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
+
+/// The variables that a statement can name, and where it does.
+#[derive(Debug, Default)]
+pub struct Variables {
+    /// Names (`variable`, or `record` and `field`) with types, innermost block last. A record stands before its fields.
+    known: Vec<(Vec<String>, Type)>,
+    uses: RefCell<Vec<Use>>,
+}
+
+/// A name in the text that means variables.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Use {
+    from: usize,
+    to: usize,
+    /// Which.
+    variables: Vec<usize>,
+    /// A record without a type of its own, which these are the fields of.
+    record: bool,
+}
+
+impl Variables {
+    /// These variables, innermost block last.
+    pub fn new(known: Vec<(Vec<String>, Type)>) -> Self {
+        Self { known, uses: RefCell::default() }
+    }
+
+    /// Their types.
+    pub fn types(&self) -> Vec<TypeId> {
+        self.known.iter().map(|(_, ty)| ty.id).collect()
+    }
+
+    /// Are these variables the same, in name and type?
+    pub fn are_as(&self, other: &Self) -> bool {
+        self.known == other.known
+    }
+
+    /// Position and type of the variable that a name means.
+    pub(crate) fn find(&self, parts: &[Name]) -> Option<(usize, Type)> {
+        let is = |path: &[String]| path.len() == parts.len() && path.iter().zip(parts).all(|(a, b)| **a == *b.text);
+        let found = self.known.iter().enumerate().rev().find(|(_, (path, _))| is(path));
+        found.map(|(at, (_, ty))| (at, *ty))
+    }
+
+    /// The fields of the record that a name means: positions, names and types.
+    pub(crate) fn fields(&self, parts: &[Name]) -> Option<Vec<(usize, &str, Type)>> {
+        let (record, ty) = self.find(parts)?;
+        ty.id.is_record().then(|| self.fields_of(record))
+    }
+
+    fn fields_of(&self, record: usize) -> Vec<(usize, &str, Type)> {
+        let name = &self.known[record].0[0];
+        let fields = self.known.iter().enumerate().skip(record + 1);
+        fields
+            .map_while(|(at, (path, ty))| match path.as_slice() {
+                [own, field] if own == name => Some((at, field.as_str(), *ty)),
+                _ => None,
+            })
+            .collect()
+    }
+
+    /// A name in the text means a variable.
+    pub(crate) fn note(&self, parts: &[Name], source: &str, variable: usize) {
+        if let Some((from, to)) = place_of(parts, source) {
+            self.add_whole(from, to, variable);
+        }
+    }
+
+    /// `record.*` in the text means the record as one value.
+    pub(crate) fn note_row(&self, parts: &[Name], source: &str, record: usize) {
+        if let Some((from, to)) = place_of(parts, source) {
+            self.add_whole(from, behind_star(source, to), record);
+        }
+    }
+
+    /// `record.*` in the text means its fields.
+    pub(crate) fn note_star(&self, parts: &[Name], source: &str, variables: Vec<usize>) {
+        if let Some((from, to)) = place_of(parts, source) {
+            self.add(Use { from, to: behind_star(source, to), variables, record: false });
+        }
+    }
+
+    fn add_whole(&self, from: usize, to: usize, variable: usize) {
+        let record = self.known[variable].1.id == TypeId::RECORD;
+        let variables = match record {
+            true => self.fields_of(variable).into_iter().map(|(at, ..)| at).collect(),
+            false => vec![variable],
+        };
+        self.add(Use { from, to, variables, record });
+    }
+
+    fn add(&self, new: Use) {
+        let mut uses = self.uses.borrow_mut();
+        if !uses.contains(&new) {
+            uses.push(new);
+        }
+    }
+
+    /// The text with parameters instead of variables; and which those are.
+    pub fn as_parameters(&self, text: &str) -> (String, Vec<usize>) {
+        let mut uses = self.uses.borrow().clone();
+        uses.sort_unstable();
+        let (mut out, mut from) = (String::with_capacity(text.len()), 0);
+        let mut parameters: Vec<usize> = Vec::new();
+        for part in uses {
+            let mut places = Vec::with_capacity(part.variables.len());
+            for variable in part.variables {
+                let number = parameters.iter().position(|known| *known == variable).unwrap_or_else(|| {
+                    parameters.push(variable);
+                    parameters.len() - 1
+                });
+                places.push(match part.record {
+                    true => format!("${} AS {}", number + 1, quote_ident(&self.known[variable].0[1])),
+                    false => format!("${}", number + 1),
+                });
+            }
+            out.push_str(text.get(from..part.from).unwrap_or_default());
+            let places = places.join(", ");
+            // A subquery's row knows the names of its fields.
+            out.push_str(&match part.record {
+                // A record that was never assigned.
+                true if places.is_empty() => "(NULL::pg_catalog.record)".to_owned(),
+                true => format!("(SELECT r FROM (SELECT {places}) r)"),
+                false => places,
+            });
+            from = part.to;
+        }
+        out.push_str(text.get(from..).unwrap_or_default());
+        (out, parameters)
+    }
+}
+
+/// From where to where a name stands in the text.
+fn place_of(parts: &[Name], source: &str) -> Option<(usize, usize)> {
+    let (first, last) = (parts.first()?, parts.last()?);
+    Some((first.pos as usize, end_of_name(source, last.pos)))
+}
+
+/// The end of `.*` behind a name.
+fn behind_star(source: &str, end: usize) -> usize {
+    source.get(end..).and_then(|rest| rest.find('*')).map_or(end, |at| end + at + 1)
+}
+
+/// Where the name ends that begins here.
+fn end_of_name(source: &str, start: Pos) -> usize {
+    let start = start as usize;
+    let rest = source.as_bytes().get(start..).unwrap_or_default();
+    if rest.first() == Some(&b'"') {
+        let mut at = 1;
+        while at < rest.len() {
+            match (rest[at], rest.get(at + 1)) {
+                (b'"', Some(b'"')) => at += 2,
+                (b'"', _) => return start + at + 1,
+                _ => at += 1,
+            }
+        }
+        return source.len();
+    }
+    start + rest.iter().take_while(|byte| is_identifier_part(**byte)).count()
+}
+
+/// 42702
+pub(crate) fn ambiguous(parts: &[Name]) -> SqlError {
+    let name = parts.iter().map(|part| &*part.text).collect::<Vec<_>>().join(".");
+    SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous"))
+        .detail("It could refer to either a PL/pgSQL variable or a table column.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_become_parameters() {
+        let name = |text: &str, pos| Name { text: text.into(), pos };
+        let int = Type::plain(TypeId::INT4);
+        let variables = Variables::new(vec![(vec!["a".into()], int), (vec!["r".into(), "B".into()], int)]);
+        let text = "SELECT r.\"B\", a, a";
+        variables.note(&[name("r", 7), name("B", 9)], text, 1);
+        variables.note(&[name("a", 14)], text, 0);
+        variables.note(&[name("a", 17)], text, 0);
+        assert_eq!(variables.as_parameters(text), ("SELECT $1, $2, $2".to_owned(), vec![1, 0]));
+        let record = (vec!["r".into()], Type::plain(TypeId::RECORD));
+        let variables = Variables::new(vec![record, (vec!["r".into(), "a".into()], int)]);
+        let text = "SELECT r, r.*";
+        variables.note(&[name("r", 7)], text, 0);
+        variables.note_star(&[name("r", 10)], text, vec![1]);
+        assert_eq!(
+            variables.as_parameters(text),
+            ("SELECT (SELECT r FROM (SELECT $1 AS a) r), $1".to_owned(), vec![1])
+        );
+    }
+}

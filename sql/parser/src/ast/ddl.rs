@@ -1,0 +1,607 @@
+//! The syntax tree of data definition and utility statements.
+
+use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::schema::Deferral;
+
+use super::object::{CommentOn, Grant, ObjectSpec};
+use super::trigger::CreateTrigger;
+use super::{Expr, Name, ObjectName, Query, Statement, TypeName};
+use crate::lexer::token::Pos;
+use crate::utility::{Discard, FetchDirection, PlainUtility, TableLock, TransactionModes};
+
+/// A byte range of the statement's text.
+pub type Span = (Pos, Pos);
+
+#[derive(Clone, Debug)]
+pub enum Ddl {
+    CreateTable(CreateTable),
+    CreateTableAs {
+        table: CreateTable,
+        columns: Vec<Name>,
+        query: Box<Query>,
+        with_data: bool,
+    },
+    /// Without a name it has its owner's.
+    CreateSchema {
+        name: Option<Name>,
+        if_not_exists: bool,
+        owner: Option<Name>,
+    },
+    CreateExtension {
+        name: Name,
+        if_not_exists: bool,
+        schema: Option<Name>,
+    },
+    DropExtensions {
+        names: Vec<Name>,
+        if_exists: bool,
+        cascade: bool,
+    },
+    CreateIndex(Box<CreateIndex>),
+    CreateStatistics(Box<CreateStatistics>),
+    CreateTrigger(Box<CreateTrigger>),
+    RenameTrigger {
+        name: Name,
+        table: ObjectName,
+        to: Name,
+    },
+    AlterStatistics {
+        name: ObjectName,
+        if_exists: bool,
+        action: AlterStatistics,
+    },
+    CreateSequence {
+        name: ObjectName,
+        if_not_exists: bool,
+        temporary: bool,
+        options: Vec<SequenceOption>,
+    },
+    AlterSequence {
+        name: ObjectName,
+        if_exists: bool,
+        options: Vec<SequenceOption>,
+    },
+    CreateView(CreateView),
+    /// The table's columns come from the query.
+    CreateMaterialized {
+        table: CreateTable,
+        columns: Vec<Name>,
+        query: Box<Query>,
+        text: Span,
+        with_data: bool,
+    },
+    Refresh {
+        name: ObjectName,
+        concurrently: bool,
+        with_data: bool,
+    },
+    AlterTable {
+        kind: ObjectKind,
+        name: ObjectName,
+        if_exists: bool,
+        actions: Vec<AlterAction>,
+    },
+    Rename {
+        kind: ObjectKind,
+        name: ObjectName,
+        if_exists: bool,
+        to: Name,
+    },
+    SetSchema {
+        kind: ObjectKind,
+        name: ObjectName,
+        if_exists: bool,
+        to: Name,
+    },
+    Drop {
+        kind: ObjectKind,
+        names: Vec<ObjectName>,
+        if_exists: bool,
+        cascade: bool,
+        concurrently: bool,
+    },
+    AlterIndex {
+        name: ObjectName,
+        if_exists: bool,
+        action: AlterIndex,
+    },
+    Reindex(Reindex),
+    Cluster {
+        table: Option<ObjectName>,
+        index: Option<Name>,
+    },
+    Truncate {
+        tables: Vec<ObjectName>,
+        restart_identity: bool,
+        cascade: bool,
+    },
+    /// DROP of kinds that are no relations.
+    DropThings {
+        things: Vec<ObjectSpec>,
+        if_exists: bool,
+        cascade: bool,
+        tag: &'static str,
+    },
+    Comment {
+        on: CommentOn,
+        text: Option<Box<str>>,
+    },
+    CreateRoutine(Box<super::routine::CreateRoutine>),
+    AlterRoutine {
+        kind: &'static str,
+        name: ObjectName,
+        args: Option<Vec<TypeName>>,
+        action: super::routine::AlterRoutine,
+    },
+    /// GRANT, REVOKE, ALTER DEFAULT PRIVILEGES
+    Grant(Box<Grant>),
+    /// `ALTER LARGE OBJECT n OWNER TO r`
+    LargeObjectOwner(i64, Name),
+    Type(super::user_types::TypeStatement),
+    Collation(super::collation::CollationStatement),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObjectKind {
+    Table,
+    Index,
+    Sequence,
+    View,
+    Materialized,
+    Schema,
+}
+
+/// How long a new object lives.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Persistence {
+    #[default]
+    Permanent,
+    Unlogged,
+    Temporary,
+}
+
+#[derive(Clone, Debug)]
+pub struct CreateView {
+    pub name: ObjectName,
+    pub columns: Vec<Name>,
+    pub or_replace: bool,
+    pub temporary: bool,
+    pub options: Vec<(Name, Option<String>)>,
+    pub query: Box<Query>,
+    /// Where the query stands, to be kept as it was written.
+    pub text: Span,
+    /// WITH [CASCADED | LOCAL] CHECK OPTION
+    pub check: Option<&'static str>,
+    /// CREATE RECURSIVE VIEW: the query may read the view.
+    pub recursive: bool,
+}
+
+/// `LIKE table [INCLUDING ...]`
+#[derive(Clone, Debug)]
+pub struct Like {
+    pub source: ObjectName,
+    /// How many of the written columns stand before it.
+    pub at: usize,
+    pub include: Include,
+}
+
+/// What LIKE takes besides names, types and NOT NULL.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Include {
+    pub defaults: bool,
+    pub generated: bool,
+    pub identity: bool,
+    pub constraints: bool,
+    pub indexes: bool,
+    pub comments: bool,
+    pub compression: bool,
+    pub statistics: bool,
+    pub storage: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct CreateTable {
+    pub name: ObjectName,
+    pub if_not_exists: bool,
+    pub columns: Vec<ColumnDefinition>,
+    pub constraints: Vec<Constraint>,
+    pub engine: Option<Name>,
+    pub distribution: Option<Distribution>,
+    pub tier: Option<Name>,
+    pub options: Vec<(Name, Option<String>)>,
+    pub persistence: Persistence,
+    pub on_commit: Option<cairn_sql_catalog::schema::OnCommit>,
+    pub likes: Vec<Like>,
+}
+
+impl CreateTable {
+    /// A table of this name, without anything.
+    pub fn new(name: ObjectName, persistence: Persistence) -> Self {
+        Self {
+            name,
+            if_not_exists: false,
+            columns: Vec::new(),
+            constraints: Vec::new(),
+            engine: None,
+            distribution: None,
+            tier: None,
+            options: Vec::new(),
+            persistence,
+            on_commit: None,
+            likes: Vec::new(),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub enum Distribution {
+    By(Vec<Name>),
+    ByPrimaryKey,
+    Globally,
+}
+
+#[derive(Clone, Debug)]
+pub struct ColumnDefinition {
+    pub name: Name,
+    pub ty: TypeName,
+    /// With the place of COLLATE.
+    pub collation: Option<(ObjectName, Pos)>,
+    /// STORAGE, COMPRESSION
+    pub tuning: Vec<Tuning>,
+    pub constraints: Vec<Constraint>,
+}
+
+/// What is said of a column that changes nothing here.
+#[derive(Clone, Debug)]
+pub enum Tuning {
+    Statistics(i64),
+    Storage(Name),
+    Compression(Name),
+    Set(Vec<(Name, Option<String>)>),
+    Reset(Vec<Name>),
+}
+
+/// What follows REPLICA IDENTITY.
+#[derive(Clone, Debug)]
+pub enum ReplicaIdentity {
+    Default,
+    Full,
+    Nothing,
+    Index(Name),
+}
+
+/// `CREATE STATISTICS name (kinds) ON columns FROM tables`
+#[derive(Clone, Debug)]
+pub struct CreateStatistics {
+    pub name: ObjectName,
+    pub if_not_exists: bool,
+    pub kinds: Vec<Name>,
+    pub items: Vec<Expr>,
+    pub tables: Vec<ObjectName>,
+}
+
+#[derive(Clone, Debug)]
+pub enum AlterStatistics {
+    Rename(Name),
+    Owner(Name),
+    Schema(Name),
+    Target(i64),
+}
+
+#[derive(Clone, Debug)]
+pub struct Constraint {
+    pub name: Option<Name>,
+    pub kind: ConstraintKind,
+    pub pos: Pos,
+    pub attributes: Attributes,
+    pub options: KeyOptions,
+}
+
+/// What may stand behind any constraint.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Attributes {
+    pub deferral: Deferral,
+    pub not_valid: bool,
+    pub no_inherit: bool,
+}
+
+/// What a key or an index has beside its columns.
+#[derive(Clone, Debug, Default)]
+pub struct KeyOptions {
+    pub include: Vec<IndexItem>,
+    pub nulls_equal: bool,
+    pub storage: Vec<(Name, Option<String>)>,
+    pub tablespace: Option<Name>,
+    /// ADD CONSTRAINT ... USING INDEX name
+    pub index: Option<Name>,
+}
+
+#[derive(Clone, Debug)]
+pub enum ConstraintKind {
+    NotNull,
+    Null,
+    Default(Expr),
+    Check(Expr),
+    /// Columns; empty in a column definition.
+    PrimaryKey(Vec<Name>),
+    Unique(Vec<Name>),
+    Exclude(Box<Exclude>),
+    Foreign(Foreign),
+    Identity {
+        always: bool,
+        options: Vec<SequenceOption>,
+    },
+    /// GENERATED ALWAYS AS (...) STORED
+    Generated(Expr),
+}
+
+/// `EXCLUDE [USING method] (item WITH operator, ...) [WHERE (predicate)]`
+#[derive(Clone, Debug)]
+pub struct Exclude {
+    pub method: Option<Name>,
+    pub items: Vec<(IndexItem, super::OperatorName)>,
+    pub predicate: Option<Expr>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Foreign {
+    pub columns: Vec<Name>,
+    pub target: ObjectName,
+    pub target_columns: Vec<Name>,
+    pub on_delete: cairn_sql_catalog::schema::ForeignAction,
+    pub on_update: cairn_sql_catalog::schema::ForeignAction,
+    /// ON DELETE SET NULL | SET DEFAULT (columns)
+    pub set_on_delete: Vec<Name>,
+    pub match_full: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct CreateIndex {
+    pub name: Option<Name>,
+    pub if_not_exists: bool,
+    pub unique: bool,
+    pub concurrently: bool,
+    pub table: ObjectName,
+    pub method: Option<Name>,
+    pub columns: Vec<IndexItem>,
+    pub options: KeyOptions,
+    pub predicate: Option<Expr>,
+}
+
+/// One column or expression of an index.
+#[derive(Clone, Debug)]
+pub struct IndexItem {
+    pub expr: Expr,
+    /// The operator class.
+    pub class: Option<ObjectName>,
+    /// ASC or DESC, if it was said.
+    pub descending: Option<bool>,
+    /// NULLS FIRST or LAST, if it was said.
+    pub nulls_first: Option<bool>,
+}
+
+/// ALTER INDEX, besides RENAME.
+#[derive(Clone, Debug)]
+pub enum AlterIndex {
+    /// SET (...)
+    Set(Vec<(Name, Option<String>)>),
+    /// RESET (...)
+    Reset(Vec<(Name, Option<String>)>),
+    /// SET TABLESPACE
+    Tablespace(Name),
+}
+
+/// REINDEX
+#[derive(Clone, Debug)]
+pub struct Reindex {
+    pub what: ReindexWhat,
+    pub name: ObjectName,
+    pub concurrently: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReindexWhat {
+    Index,
+    Table,
+    Schema,
+    Database,
+    System,
+}
+
+#[derive(Clone, Debug)]
+pub enum SequenceOption {
+    As(TypeName),
+    Increment(i64, Pos),
+    /// `None`: NO MINVALUE
+    Min(Option<i64>, Pos),
+    Max(Option<i64>, Pos),
+    Start(i64, Pos),
+    Restart(Option<i64>, Pos),
+    Cache(i64, Pos),
+    Cycle(bool, Pos),
+    /// `None`: NONE
+    OwnedBy(Option<ObjectName>, Pos),
+    /// SEQUENCE NAME, of an identity column.
+    Name(ObjectName, Pos),
+}
+
+#[derive(Clone, Debug)]
+pub enum AlterAction {
+    AddColumn {
+        column: ColumnDefinition,
+        if_not_exists: bool,
+    },
+    DropColumn {
+        name: Name,
+        if_exists: bool,
+        cascade: bool,
+    },
+    RenameColumn {
+        from: Name,
+        to: Name,
+    },
+    SetDefault {
+        column: Name,
+        default: Option<Expr>,
+    },
+    SetNotNull {
+        column: Name,
+        not_null: bool,
+    },
+    AddConstraint(Constraint),
+    DropConstraint {
+        name: Name,
+        if_exists: bool,
+        cascade: bool,
+    },
+    RenameConstraint {
+        from: Name,
+        to: Name,
+    },
+    SetType {
+        column: Name,
+        ty: TypeName,
+        collation: Option<ObjectName>,
+        using: Option<Expr>,
+    },
+    AddIdentity {
+        column: Name,
+        always: bool,
+        options: Vec<SequenceOption>,
+    },
+    /// `always`: SET GENERATED
+    SetIdentity {
+        column: Name,
+        always: Option<bool>,
+        options: Vec<SequenceOption>,
+    },
+    DropIdentity {
+        column: Name,
+        if_exists: bool,
+    },
+    DropExpression {
+        column: Name,
+        if_exists: bool,
+    },
+    Owner(Name),
+    SetOptions(Vec<(Name, Option<String>)>),
+    ResetOptions(Vec<Name>),
+    SetLogged(bool),
+    /// SET ACCESS METHOD, SET USING
+    SetEngine(Name),
+    SetTier {
+        tier: Name,
+        distribution: Option<Distribution>,
+    },
+    /// `ENABLE TRIGGER t`: `pg_trigger.tgenabled` from now on, of which triggers.
+    SetTrigger(char, TriggerName),
+    ReplicaIdentity(ReplicaIdentity),
+    /// ALTER COLUMN SET STATISTICS, STORAGE, COMPRESSION, (...)
+    TuneColumn(Name, Tuning),
+    /// SET WITHOUT CLUSTER and others that say what is so.
+    Nothing,
+    AlterConstraint {
+        name: Name,
+        deferral: Deferral,
+    },
+    ValidateConstraint {
+        name: Name,
+    },
+    /// CLUSTER ON name; `None`: SET WITHOUT CLUSTER
+    ClusterOn(Option<Name>),
+}
+
+/// Statements for the session.
+#[derive(Clone, Debug)]
+pub enum Utility {
+    /// Those that name nothing: bound already.
+    Plain(PlainUtility),
+    Prepare {
+        name: Name,
+        types: Vec<TypeName>,
+        text: Span,
+    },
+    Execute {
+        name: Name,
+        args: Vec<Expr>,
+    },
+    Copy(Box<Copy>),
+    Explain {
+        analyze: bool,
+        verbose: bool,
+        format: crate::utility::ExplainFormat,
+        costs: bool,
+        statement: Box<Statement>,
+    },
+    Vacuum {
+        tables: Vec<(ObjectName, Vec<Name>)>,
+        vacuum: bool,
+    },
+    LockTable {
+        tables: Vec<ObjectName>,
+        mode: TableLock,
+        /// One of these is needed.
+        wanted: Privileges,
+        nowait: bool,
+    },
+    Declare {
+        name: Name,
+        query: Box<Query>,
+        hold: bool,
+        scroll: Option<bool>,
+        binary: bool,
+    },
+    DeclareChanges {
+        name: Name,
+        table: ObjectName,
+    },
+    Fetch {
+        name: Name,
+        direction: FetchDirection,
+        is_move: bool,
+    },
+    Close(Option<Name>),
+    Savepoint(Name),
+    RollbackTo(Name),
+    Release(Name),
+    Deallocate(Option<Name>),
+    Discard(Discard),
+    Begin {
+        modes: TransactionModes,
+        start: bool,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub struct Copy {
+    pub table: Option<ObjectName>,
+    pub columns: Vec<Name>,
+    pub query: Option<Box<Query>>,
+    pub from: bool,
+    /// The server's; `None`: the client has the data.
+    pub file: Option<Box<str>>,
+    pub options: Vec<CopyOption>,
+    /// WHERE
+    pub filter: Option<Expr>,
+}
+
+/// One COPY option, both syntaxes: name in lower case, value, column list, position.
+#[derive(Clone, Debug)]
+pub struct CopyOption {
+    pub name: Box<str>,
+    pub value: Option<String>,
+    /// Column list; `None` with `star`: all columns.
+    pub columns: Vec<Name>,
+    pub star: bool,
+    pub pos: Pos,
+}
+
+/// Which triggers ENABLE TRIGGER and DISABLE TRIGGER are about.
+#[derive(Clone, Debug)]
+pub enum TriggerName {
+    /// `ALL`: also those of foreign keys.
+    All,
+    /// `USER`
+    Users,
+    One(Name),
+}

@@ -1,0 +1,70 @@
+//! The syntax tree of CREATE, ALTER and DROP of types and domains.
+
+use super::ddl::Constraint;
+use super::{Expr, Name, ObjectName, TypeName};
+
+#[derive(Clone, Debug)]
+pub enum TypeStatement {
+    CreateEnum { name: ObjectName, labels: Vec<Box<str>> },
+    CreateComposite { name: ObjectName, attributes: Vec<AttributeDefinition> },
+    CreateDomain(Box<CreateDomain>),
+    Alter { name: ObjectName, domain: bool, action: AlterType },
+    Drop { names: Vec<ObjectName>, domain: bool, if_exists: bool, cascade: bool },
+}
+
+#[derive(Clone, Debug)]
+pub struct CreateDomain {
+    pub name: ObjectName,
+    pub ty: TypeName,
+    pub collation: Option<ObjectName>,
+    pub constraints: Vec<Constraint>,
+}
+
+#[derive(Clone, Debug)]
+pub struct AttributeDefinition {
+    pub name: Name,
+    pub ty: TypeName,
+    pub collation: Option<ObjectName>,
+}
+
+#[derive(Clone, Debug)]
+pub enum AlterType {
+    Rename(Name),
+    SetSchema(Name),
+    Owner(Name),
+    AddValue {
+        label: Box<str>,
+        if_not_exists: bool,
+        /// Beside which label, and whether before it.
+        beside: Option<(Box<str>, bool)>,
+    },
+    RenameValue {
+        from: Box<str>,
+        to: Box<str>,
+    },
+    RenameAttribute {
+        from: Name,
+        to: Name,
+    },
+    Attributes(Vec<AlterAttribute>),
+    SetDefault(Option<Expr>),
+    SetNotNull(bool),
+    AddConstraint(Box<Constraint>),
+    DropConstraint {
+        name: Name,
+        if_exists: bool,
+    },
+    RenameConstraint {
+        from: Name,
+        to: Name,
+    },
+    /// Constraints are always valid.
+    ValidateConstraint(Name),
+}
+
+#[derive(Clone, Debug)]
+pub enum AlterAttribute {
+    Add(AttributeDefinition),
+    Drop { name: Name, if_exists: bool },
+    Type(AttributeDefinition),
+}

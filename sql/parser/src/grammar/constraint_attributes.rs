@@ -1,0 +1,140 @@
+//! What stands behind a constraint: `[NOT] DEFERRABLE`, `INITIALLY ...`, `NOT VALID`, `NO INHERIT`. PostgreSQL reads it in two
+//! ways, with messages of their own: behind a constraint of a column and behind one of the table.
+
+use cairn_sql_catalog::schema::Deferral;
+use cairn_sql_types::{SqlError, SqlState};
+
+use super::{Parsed, Parser};
+use crate::ast::ddl::{Attributes, ConstraintKind};
+use crate::lexer::token::Pos;
+
+/// One clause about time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Clause {
+    Deferrable(bool),
+    Initially { deferred: bool },
+}
+
+impl Clause {
+    fn words(self) -> &'static str {
+        match self {
+            Clause::Deferrable(true) => "DEFERRABLE",
+            Clause::Deferrable(false) => "NOT DEFERRABLE",
+            Clause::Initially { deferred: true } => "INITIALLY DEFERRED",
+            Clause::Initially { deferred: false } => "INITIALLY IMMEDIATE",
+        }
+    }
+}
+
+const MUST_BE_DEFERRABLE: &str = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
+
+impl Parser<'_> {
+    fn time_clause(&mut self) -> Option<Clause> {
+        let clauses = [
+            (["not", "deferrable"].as_slice(), Clause::Deferrable(false)),
+            (&["deferrable"], Clause::Deferrable(true)),
+            (&["initially", "deferred"], Clause::Initially { deferred: true }),
+            (&["initially", "immediate"], Clause::Initially { deferred: false }),
+        ];
+        clauses.into_iter().find_map(|(words, clause)| self.eat_words(words).then_some(clause))
+    }
+
+    /// Behind a constraint of a column.
+    pub(super) fn column_attributes(&mut self, kind: &ConstraintKind) -> Parsed<Attributes> {
+        let no_inherit = matches!(kind, ConstraintKind::Check(_)) && self.eat_words(&["no", "inherit"]);
+        let (mut deferrable, mut deferred) = (None, None);
+        loop {
+            let pos = self.pos();
+            let Some(clause) = self.time_clause() else { break };
+            if !can_wait(kind) {
+                return Err(syntax(&format!("misplaced {} clause", clause.words()), pos));
+            }
+            match clause {
+                Clause::Deferrable(_) if deferrable.is_some() => {
+                    return Err(syntax("multiple DEFERRABLE/NOT DEFERRABLE clauses not allowed", pos));
+                }
+                Clause::Initially { .. } if deferred.is_some() => {
+                    return Err(syntax("multiple INITIALLY IMMEDIATE/DEFERRED clauses not allowed", pos));
+                }
+                Clause::Deferrable(value) => deferrable = Some(value),
+                Clause::Initially { deferred: value } => deferred = Some(value),
+            }
+            if deferrable == Some(false) && deferred == Some(true) {
+                return Err(syntax(MUST_BE_DEFERRABLE, pos));
+            }
+        }
+        Ok(Attributes { deferral: deferral(deferrable, deferred), not_valid: false, no_inherit })
+    }
+
+    /// Behind a constraint of the table, and in ALTER CONSTRAINT.
+    pub(super) fn table_attributes(&mut self, kind: &ConstraintKind) -> Parsed<Attributes> {
+        let (mut deferrable, mut deferred) = (None, None);
+        let mut attributes = Attributes::default();
+        loop {
+            let pos = self.pos();
+            if self.eat_words(&["not", "valid"]) {
+                attributes.not_valid = true;
+                continue;
+            }
+            if self.eat_words(&["no", "inherit"]) {
+                attributes.no_inherit = true;
+                continue;
+            }
+            let Some(clause) = self.time_clause() else { break };
+            let (was_deferrable, was_deferred) = (deferrable, deferred);
+            match clause {
+                Clause::Deferrable(value) => deferrable = Some(value),
+                Clause::Initially { deferred: value } => deferred = Some(value),
+            }
+            if deferrable == Some(false) && deferred == Some(true) {
+                return Err(syntax(MUST_BE_DEFERRABLE, pos));
+            }
+            let changed = |was: Option<bool>, is: Option<bool>| was.is_some() && was != is;
+            if changed(was_deferrable, deferrable) || changed(was_deferred, deferred) {
+                return Err(syntax("conflicting constraint properties", pos));
+            }
+        }
+        attributes.deferral = deferral(deferrable, deferred);
+        let refused = match kind {
+            _ if attributes.deferral.is_deferrable() && !can_wait(kind) => "DEFERRABLE",
+            ConstraintKind::Check(_) => return Ok(attributes),
+            _ if attributes.no_inherit => "NO INHERIT",
+            ConstraintKind::Foreign(_) => return Ok(attributes),
+            _ if attributes.not_valid => "NOT VALID",
+            _ => return Ok(attributes),
+        };
+        Err(SqlError::unsupported_message(format!("{} constraints cannot be marked {refused}", kind_words(kind))))
+    }
+}
+
+fn syntax(message: &str, pos: Pos) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, message).at(pos + 1)
+}
+
+fn deferral(deferrable: Option<bool>, deferred: Option<bool>) -> Deferral {
+    match (deferrable, deferred) {
+        (_, Some(true)) => Deferral::Deferred,
+        (Some(true), _) => Deferral::Immediate,
+        _ => Deferral::Never,
+    }
+}
+
+fn can_wait(kind: &ConstraintKind) -> bool {
+    matches!(
+        kind,
+        ConstraintKind::PrimaryKey(_)
+            | ConstraintKind::Unique(_)
+            | ConstraintKind::Exclude(_)
+            | ConstraintKind::Foreign(_)
+    )
+}
+
+fn kind_words(kind: &ConstraintKind) -> &'static str {
+    match kind {
+        ConstraintKind::PrimaryKey(_) => "PRIMARY KEY",
+        ConstraintKind::Unique(_) => "UNIQUE",
+        ConstraintKind::Exclude(_) => "EXCLUDE",
+        ConstraintKind::Foreign(_) => "FOREIGN KEY",
+        _ => "CHECK",
+    }
+}

@@ -1,0 +1,161 @@
+//! SQL's expressions that make XML, as calls: what `cairn_sql_types` has under their names.
+
+use cairn_sql_types::{SqlError, SqlState};
+
+use super::call::{system_call, text};
+use super::{Parsed, Parser};
+use crate::ast::{Expr, ExprKind};
+use crate::lexer::token::Pos;
+
+/// A name as XML takes it: `a b` is `a_x0020_b`.
+fn xml_name(name: &str) -> String {
+    let mut out = String::new();
+    for (at, c) in name.char_indices() {
+        let first = c.is_alphabetic() || c == '_' || c == ':';
+        let valid = if at == 0 { first && c != ':' } else { first || c.is_numeric() || matches!(c, '.' | '-') };
+        match (c, valid) {
+            ('_', _) if name[at + 1..].starts_with('x') => out.push_str("_x005F_"),
+            (c, true) => out.push(c),
+            (c, false) => out.push_str(&format!("_x{:04X}_", u32::from(c))),
+        }
+    }
+    out
+}
+
+fn integer(value: i32, pos: Pos) -> Expr {
+    let digits = Expr { kind: ExprKind::Integer(value.unsigned_abs().to_string().into()), pos };
+    if value < 0 { system_call("int4um", vec![digits], pos) } else { digits }
+}
+
+impl Parser<'_> {
+    /// Behind the word and its parenthesis.
+    pub(super) fn xml_call(&mut self, word: &str, pos: Pos) -> Parsed<Expr> {
+        self.skip(2);
+        let call = match word {
+            "xmlconcat" => {
+                let parts = self.list(Self::expr)?;
+                system_call("xmlconcat", parts, pos)
+            }
+            "xmlelement" => self.xml_element(pos)?,
+            "xmlforest" => {
+                let items = self.named_values("element")?;
+                system_call("xmlforest", items.into_iter().flat_map(|(name, value)| [name, value]).collect(), pos)
+            }
+            "xmlparse" => {
+                let document = self.document_or_content()?;
+                let source = self.expr()?;
+                if self.eat_words(&["strip", "whitespace"]) {
+                    return self.unsupported("STRIP WHITESPACE", pos);
+                }
+                self.eat_words(&["preserve", "whitespace"]);
+                system_call("xmlparse", vec![source, Expr { kind: ExprKind::Bool(document), pos }], pos)
+            }
+            "xmlpi" => self.xml_instruction(pos)?,
+            "xmlroot" => self.xml_root(pos)?,
+            _ => {
+                let document = self.document_or_content()?;
+                let value = self.expr()?;
+                self.expect_word("as")?;
+                let ty = Box::new(self.type_name()?);
+                let mut args = vec![value, Expr { kind: ExprKind::Bool(document), pos }];
+                // What is too long is refused, not cut as by a cast.
+                if let ([length], name @ ("varchar" | "bpchar")) = (&ty.modifiers[..], ty.name.last()) {
+                    args.extend([text(name, pos), length.clone()]);
+                }
+                Expr { kind: ExprKind::Cast(Box::new(system_call("xmlserialize", args, pos)), ty), pos }
+            }
+        };
+        self.expect(')')?;
+        Ok(call)
+    }
+
+    fn document_or_content(&mut self) -> Parsed<bool> {
+        let document = self.eat_word("document");
+        if !document {
+            self.expect_word("content")?;
+        }
+        Ok(document)
+    }
+
+    fn xml_element(&mut self, pos: Pos) -> Parsed<Expr> {
+        self.expect_word("name")?;
+        let name = self.label()?;
+        let mut args = vec![text(&xml_name(&name.text), pos), integer(0, pos)];
+        while self.eat(',') {
+            if args.len() == 2 && self.is_word("xmlattributes") && self.is_ahead(1, '(') {
+                self.skip(2);
+                let attributes = self.named_values("attribute")?;
+                self.expect(')')?;
+                args[1] = integer(attributes.len() as i32, pos);
+                for (at, (name, _)) in attributes.iter().enumerate() {
+                    if let ExprKind::Text(name) = &name.kind
+                        && attributes[..at]
+                            .iter()
+                            .any(|(other, _)| matches!(&other.kind, ExprKind::Text(text) if text == name))
+                    {
+                        let message = format!("XML attribute name \"{name}\" appears more than once");
+                        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(attributes[at].0.pos + 1));
+                    }
+                }
+                args.extend(attributes.into_iter().flat_map(|(name, value)| [name, value]));
+                continue;
+            }
+            args.push(self.expr()?);
+        }
+        Ok(system_call("xmlelement", args, pos))
+    }
+
+    /// `value [AS name], ...`; a column has its own name.
+    fn named_values(&mut self, what: &str) -> Parsed<Vec<(Expr, Expr)>> {
+        self.list(|parser| {
+            let start = parser.token().start;
+            let value = parser.expr()?;
+            let name = match &value.kind {
+                _ if parser.eat_word("as") => parser.label()?.text,
+                ExprKind::Column(parts) if !parts.is_empty() => parts[parts.len() - 1].text.clone(),
+                _ => {
+                    let message = format!("unnamed XML {what} value must be a column reference");
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(start + 1));
+                }
+            };
+            Ok((text(&xml_name(&name), value.pos), value))
+        })
+    }
+
+    fn xml_instruction(&mut self, pos: Pos) -> Parsed<Expr> {
+        self.expect_word("name")?;
+        let name = self.label()?;
+        if name.text.eq_ignore_ascii_case("xml") {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid XML processing instruction")
+                .detail(format!("XML processing instruction target name cannot be \"{}\".", name.text)));
+        }
+        let mut args = vec![text(&xml_name(&name.text), pos)];
+        if self.eat(',') {
+            args.push(self.expr()?);
+        }
+        Ok(system_call("xmlpi", args, pos))
+    }
+
+    fn xml_root(&mut self, pos: Pos) -> Parsed<Expr> {
+        let value = self.expr()?;
+        self.expect(',')?;
+        self.expect_word("version")?;
+        let version = match self.eat_words(&["no", "value"]) {
+            true => Expr { kind: ExprKind::Null, pos },
+            false => self.expr()?,
+        };
+        let mut standalone = 2;
+        if self.eat(',') {
+            self.expect_word("standalone")?;
+            standalone = match () {
+                () if self.eat_word("yes") => 1,
+                () if self.eat_words(&["no", "value"]) => -1,
+                () => {
+                    self.expect_word("no")?;
+                    0
+                }
+            };
+        }
+        Ok(system_call("xmlroot", vec![value, version, integer(standalone, pos)], pos))
+    }
+}

@@ -1,0 +1,92 @@
+//! # cairn-sql-parser: lexer, syntax tree and grammars
+//!
+//! A hand-written recursive-descent parser for PostgreSQL 15's SQL and PL/pgSQL. It follows `scan.l` and `gram.y`,
+//! including their SQLSTATEs, messages and error positions.
+//!
+//! ```text
+//! parameterize("select b from t where a = 17")  ->  "select b from t where a = $1"    key of the plan cache
+//! parse(text)                                   ->  [ParsedStatement]                 input of the binder
+//! plpgsql::parse_block(body)                    ->  Block                             input of the interpreter
+//! ```
+//!
+//! **Invariants**
+//! - Parsing depends only on the text. It reads no session setting and no database's catalog. From
+//!   `cairn-sql-catalog` it uses only a few value types, such as `Deferral`, and the constant list of extensions.
+//! - No input causes a panic or a stack overflow. Recursion is limited by measured stack use, and left-deep trees by
+//!   their height ([`stack`]). Both limits report SQLSTATE 54001.
+//! - Positions in the tree are byte offsets. [`parse`] converts an error's position to characters, as the protocol
+//!   requires ([`position`]).
+//! - A statement or clause that PostgreSQL has and Cairn lacks is rejected with 0A000 and its name.
+//!
+//! **Reading order**
+//! 1. [`lexer`] turns text into tokens.
+//! 2. [`ast`] defines the syntax tree, and [`utility`] the statements that need no binding.
+//! 3. [`grammar`] has one function per rule, over a token cursor.
+//! 4. [`plpgsql`] parses the bodies of DO and of functions.
+//! 5. [`parameterize()`] replaces literals with parameters in one scan, without parsing.
+//!
+//! [`files`], [`Notice`] and [`utility::CopyFormat`] are defined in this crate so that the file readers and the
+//! protocol codec can use them without depending on the binder.
+
+pub mod ast;
+mod compat;
+pub mod files;
+pub mod grammar;
+pub mod lexer;
+mod notice;
+mod parameterize;
+pub mod plpgsql;
+pub mod position;
+pub mod stack;
+pub mod utility;
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::sync::Arc;
+
+use cairn_sql_types::SqlError;
+
+pub use notice::Notice;
+pub use parameterize::{Literal, LiteralKind, Parameter, Parameterized, parameterize};
+
+/// A statement as written: syntax only, bound to nothing.
+#[derive(Clone, Debug)]
+pub struct ParsedStatement {
+    /// The text it was part of.
+    pub source: Arc<str>,
+    /// Its bytes in that text.
+    pub range: Range<usize>,
+    /// The syntax tree.
+    pub tree: Arc<ast::Statement>,
+    /// Notices raised while parsing the statement.
+    pub notices: Vec<Notice>,
+}
+
+impl ParsedStatement {
+    /// The statement's own text.
+    pub fn text(&self) -> &str {
+        self.source.get(self.range.clone()).unwrap_or_default()
+    }
+}
+
+/// A text as a session with `standard_conforming_strings = off` means it, for [`parse`], which takes backslashes in plain constants as
+/// they are.
+pub fn with_escapes(text: &str) -> Result<Cow<'_, str>, SqlError> {
+    lexer::escaped::with_escapes(text).map_err(|error| position::in_characters(error, text))
+}
+
+/// Parses a text of any number of statements.
+///
+/// Errors: 42601 `syntax error at or near "x"`, 0A000 for statements that Cairn does not have, 54001 for too deep nesting; the
+/// position is in characters from 1.
+pub fn parse(text: &str) -> Result<Vec<ParsedStatement>, SqlError> {
+    let located = grammar::parse_statements(text).map_err(|error| position::in_characters(error, text))?;
+    let source: Arc<str> = Arc::from(text);
+    let statement = |located: grammar::Located| ParsedStatement {
+        source: source.clone(),
+        range: located.start as usize..located.end as usize,
+        tree: Arc::new(located.statement),
+        notices: located.notices,
+    };
+    Ok(located.into_iter().map(statement).collect())
+}

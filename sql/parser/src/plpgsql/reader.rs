@@ -1,0 +1,208 @@
+//! The words of a block, and pieces of its text.
+
+use cairn_sql_types::{SqlError, SqlState};
+
+use super::Target;
+use crate::lexer::token::{Token, TokenKind};
+use crate::lexer::tokenize;
+use crate::stack::StackGuard;
+
+pub(super) type Parsed<T> = Result<T, SqlError>;
+
+pub(super) struct Reader<'a> {
+    text: &'a str,
+    tokens: Vec<Token>,
+    pub(super) at: usize,
+    pub(super) stack: StackGuard,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(text: &'a str) -> Parsed<Self> {
+        Ok(Self { text, tokens: tokenize(text)?, at: 0, stack: StackGuard::new() })
+    }
+
+    pub(super) fn kind(&self) -> &TokenKind {
+        self.kind_ahead(0)
+    }
+
+    pub(super) fn kind_ahead(&self, ahead: usize) -> &TokenKind {
+        &self.tokens[(self.at + ahead).min(self.tokens.len() - 1)].kind
+    }
+
+    fn start(&self) -> usize {
+        self.tokens[self.at.min(self.tokens.len() - 1)].start as usize
+    }
+
+    /// The text from a token on, up to this one.
+    fn text_since(&self, start: usize) -> Parsed<String> {
+        let text = self.text.get(start..self.start()).unwrap_or_default().trim();
+        if text.is_empty() { Err(self.unexpected()) } else { Ok(text.to_owned()) }
+    }
+
+    pub(super) fn word(&self) -> Option<&str> {
+        match self.kind() {
+            TokenKind::Word(word) => Some(word),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is(&self, word: &str) -> bool {
+        self.word() == Some(word)
+    }
+
+    pub(super) fn eat(&mut self, word: &str) -> bool {
+        let found = self.is(word);
+        self.at += usize::from(found);
+        found
+    }
+
+    pub(super) fn expect(&mut self, word: &str) -> Parsed<()> {
+        if self.eat(word) { Ok(()) } else { Err(self.unexpected()) }
+    }
+
+    pub(super) fn eat_kind(&mut self, kind: &TokenKind) -> bool {
+        let found = self.kind() == kind;
+        self.at += usize::from(found);
+        found
+    }
+
+    pub(super) fn eat_end(&mut self) -> bool {
+        self.eat_kind(&TokenKind::Punct(';'))
+    }
+
+    pub(super) fn expect_end(&mut self) -> Parsed<()> {
+        if self.eat_end() { Ok(()) } else { Err(self.unexpected()) }
+    }
+
+    pub(super) fn unexpected(&self) -> SqlError {
+        let token = &self.tokens[self.at.min(self.tokens.len() - 1)];
+        let near = self.text.get(token.start as usize..token.end as usize).unwrap_or_default();
+        let message = match token.kind {
+            TokenKind::End => "syntax error at end of input".to_owned(),
+            _ => format!("syntax error at or near \"{near}\""),
+        };
+        SqlError::new(SqlState::SYNTAX_ERROR, message)
+    }
+
+    pub(super) fn name(&mut self) -> Parsed<String> {
+        let (TokenKind::Word(name) | TokenKind::Quoted(name)) = self.kind() else { return Err(self.unexpected()) };
+        let name = name.to_string();
+        self.at += 1;
+        Ok(name)
+    }
+
+    /// `variable`, `record.field`
+    pub(super) fn target(&mut self) -> Parsed<Target> {
+        let mut target = vec![self.name()?];
+        while self.eat_kind(&TokenKind::Punct('.')) {
+            target.push(self.name()?);
+        }
+        Ok(target)
+    }
+
+    pub(super) fn targets(&mut self) -> Parsed<Vec<Target>> {
+        let mut targets = vec![self.target()?];
+        while self.eat_kind(&TokenKind::Punct(',')) {
+            targets.push(self.target()?);
+        }
+        Ok(targets)
+    }
+
+    /// `<<label>>`
+    pub(super) fn label(&mut self) -> Parsed<Option<String>> {
+        if !self.eat_kind(&TokenKind::Operator("<<".into())) {
+            return Ok(None);
+        }
+        let label = self.name()?;
+        if self.eat_kind(&TokenKind::Operator(">>".into())) { Ok(Some(label)) } else { Err(self.unexpected()) }
+    }
+
+    /// The text up to one of these words, or up to `;`. Parentheses and CASE keep what is theirs.
+    pub(super) fn text_until(&mut self, words: &[&str]) -> Parsed<String> {
+        let start = self.start();
+        self.skip_until(|reader| reader.word().is_some_and(|word| words.contains(&word)))?;
+        self.text_since(start)
+    }
+
+    /// The text up to where `end` holds, or up to `;`.
+    pub(super) fn text_before(&mut self, end: impl Fn(&Self) -> bool) -> Parsed<String> {
+        let start = self.start();
+        self.skip_until(end)?;
+        self.text_since(start)
+    }
+
+    /// The text of an expression in a list.
+    pub(super) fn item_until(&mut self, words: &[&str]) -> Parsed<String> {
+        let start = self.start();
+        self.skip_until(|reader| {
+            *reader.kind() == TokenKind::Punct(',') || reader.word().is_some_and(|word| words.contains(&word))
+        })?;
+        self.text_since(start)
+    }
+
+    /// Goes on to where `end` holds outside of parentheses and CASE, or to `;`.
+    fn skip_until(&mut self, end: impl Fn(&Self) -> bool) -> Parsed<()> {
+        let mut depth = 0_usize;
+        loop {
+            match self.kind() {
+                TokenKind::End => return Err(self.unexpected()),
+                TokenKind::Punct(';') if depth == 0 => return Ok(()),
+                _ if depth == 0 && end(self) => return Ok(()),
+                TokenKind::Punct('(' | '[') => depth += 1,
+                TokenKind::Punct(')' | ']') => depth = depth.saturating_sub(1),
+                TokenKind::Word(word) if &**word == "case" => depth += 1,
+                TokenKind::Word(word) if &**word == "end" => depth = depth.saturating_sub(1),
+                _ => {}
+            }
+            self.at += 1;
+        }
+    }
+
+    /// `from ..`: the text of `from`. `None` (without movement): there are no two dots before LOOP.
+    pub(super) fn text_until_dots(&mut self) -> Parsed<Option<String>> {
+        let (before, start) = (self.at, self.start());
+        self.skip_until(|reader| reader.is_dots() || reader.is("loop"))?;
+        if !self.is_dots() {
+            self.at = before;
+            return Ok(None);
+        }
+        self.text_since(start).map(Some)
+    }
+
+    fn is_dots(&self) -> bool {
+        *self.kind() == TokenKind::Punct('.') && self.text[self.start() + 1..].starts_with('.')
+    }
+
+    /// Behind `from`: `.. to`. The second dot may be a part of the number behind it.
+    pub(super) fn text_behind_dots(&mut self, words: &[&str]) -> Parsed<String> {
+        let start = self.start() + 2;
+        self.at += 1;
+        self.at += usize::from(*self.kind() == TokenKind::Punct('.'));
+        self.skip_until(|reader| reader.word().is_some_and(|word| words.contains(&word)))?;
+        self.text_since(start)
+    }
+
+    /// An SQL statement up to `;`, without its INTO; and that.
+    pub(super) fn sql(&mut self, stops: &[&str]) -> Parsed<(String, Option<super::Into>)> {
+        let (mut text, mut into) = (String::new(), None);
+        let mut from = self.start();
+        loop {
+            self.skip_until(|reader| {
+                let writes = reader.at > 0
+                    && matches!(&reader.tokens[reader.at - 1].kind, TokenKind::Word(word) if matches!(&**word, "insert" | "merge"));
+                let ends = reader.word().is_some_and(|word| stops.contains(&word));
+                ends || reader.is("into") && !writes
+            })?;
+            text.push_str(self.text.get(from..self.start()).unwrap_or_default());
+            if !self.is("into") {
+                break;
+            }
+            self.at += 1;
+            let strict = self.eat("strict");
+            into = Some(super::Into { targets: self.targets()?, strict });
+            from = self.start();
+        }
+        let text = text.trim();
+        if text.is_empty() { Err(self.unexpected()) } else { Ok((text.to_owned(), into)) }
+    }
+}
