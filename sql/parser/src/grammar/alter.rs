@@ -1,369 +1,371 @@
 //! ALTER of tables, views, indexes, sequences and schemas.
 
+use super::collation::alter_collation;
+use super::create_table::{column_definition, distribution_clause, storage_options, table_constraint};
+use super::ddl::{drop_behavior, unsupported_object};
+use super::expr::expr;
+use super::grant::default_privileges;
+use super::maintenance::{alter_constraint, alter_index};
+use super::routine::alter_function;
+use super::sequence::{sequence_option, sequence_options};
+use super::statistics::alter_statistics;
+use super::trigger::alter_trigger;
+use super::types::type_name;
+use super::user_types::alter_type;
 use super::{Parsed, Parser};
 use crate::ast::ddl::{AlterAction, Ddl, ObjectKind, ReplicaIdentity, SequenceOption, TriggerName, Tuning};
 use crate::ast::{Name, ObjectName};
-use crate::lexer::token::TokenKind;
 
-impl Parser<'_> {
-    /// `ENABLE [REPLICA | ALWAYS] TRIGGER`: how many words, and `pg_trigger.tgenabled`.
-    fn trigger_state(&self) -> Option<(usize, char)> {
-        let forms = [
-            ("enable", "replica", 'R'),
-            ("enable", "always", 'A'),
-            ("enable", "trigger", 'O'),
-            ("disable", "trigger", 'D'),
-        ];
-        let (_, second, letter) = forms.into_iter().find(|(first, second, _)| self.are_words(&[first, second]))?;
-        let words = if second == "trigger" { 2 } else { 3 };
-        (self.word_ahead(words - 1) == Some("trigger")).then_some((words, letter))
+/// `ENABLE [REPLICA | ALWAYS] TRIGGER`: how many words, and `pg_trigger.tgenabled`.
+fn trigger_state(p: &Parser<'_>) -> Option<(usize, char)> {
+    let forms = [
+        ("enable", "replica", 'R'),
+        ("enable", "always", 'A'),
+        ("enable", "trigger", 'O'),
+        ("disable", "trigger", 'D'),
+    ];
+    let (_, second, letter) = forms.into_iter().find(|(first, second, _)| p.are_words(&[first, second]))?;
+    let words = if second == "trigger" { 2 } else { 3 };
+    (p.word_ahead(words - 1) == Some("trigger")).then_some((words, letter))
+}
+
+pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Ddl> {
+    let pos = p.pos();
+    p.skip(1);
+    if p.are_words(&["default", "privileges"]) {
+        return default_privileges(p);
     }
-
-    pub(super) fn alter(&mut self) -> Parsed<Ddl> {
-        let pos = self.pos();
-        self.skip(1);
-        if self.are_words(&["default", "privileges"]) {
-            return self.default_privileges();
-        }
-        if self.eat_words(&["large", "object"]) {
-            let object = self.signed_integer()?;
-            self.expect_words(&["owner", "to"])?;
-            return Ok(Ddl::LargeObjectOwner(object, self.label()?));
-        }
-        let word = self.word_ahead(0).unwrap_or_default().to_owned();
-        let kind = match &*word {
-            "table" => ObjectKind::Table,
-            "index" => ObjectKind::Index,
-            "sequence" => ObjectKind::Sequence,
-            "view" => ObjectKind::View,
-            "schema" => ObjectKind::Schema,
-            "materialized" => {
-                self.skip(1);
-                ObjectKind::Materialized
-            }
-            "statistics" => return self.alter_statistics(),
-            "collation" => {
-                self.skip(1);
-                return self.alter_collation();
-            }
-            "type" | "domain" => {
-                self.skip(1);
-                return self.alter_type(word == "domain");
-            }
-            "function" | "routine" => return self.alter_function(),
-            "trigger" => return self.alter_trigger(),
-            "database" | "system" | "default" | "extension" | "policy" | "procedure" | "aggregate" | "operator" => {
-                return self.unsupported_object("ALTER", &word, pos);
-            }
-            _ => return Err(self.unexpected()),
-        };
-        if kind == ObjectKind::Materialized && !self.is_word("view") {
-            return Err(self.unexpected());
-        }
-        self.skip(1);
-        let if_exists = kind != ObjectKind::Schema && self.eat_words(&["if", "exists"]);
-        if kind == ObjectKind::Table {
-            self.eat_word("only");
-        }
-        let name = self.object_name()?;
-        self.eat_operator("*");
-        if self.eat_words(&["rename", "to"]) {
-            return Ok(Ddl::Rename { kind, name, if_exists, to: self.name()? });
-        }
-        if self.eat_words(&["set", "schema"]) {
-            return Ok(Ddl::SetSchema { kind, name, if_exists, to: self.name()? });
-        }
-        if self.is_word("owner") {
-            let actions = vec![self.alter_action()?];
-            return Ok(Ddl::AlterTable { kind, name, if_exists, actions });
-        }
-        match kind {
-            ObjectKind::Sequence => self.alter_sequence(name, if_exists),
-            ObjectKind::Table | ObjectKind::View | ObjectKind::Materialized => {
-                self.alter_relation(kind, name, if_exists)
-            }
-            ObjectKind::Index => self.alter_index(name, if_exists),
-            ObjectKind::Schema => self.unsupported_object("ALTER", &word, pos),
-        }
+    if p.eat_words(&["large", "object"]) {
+        let object = p.signed_integer()?;
+        p.expect_words(&["owner", "to"])?;
+        return Ok(Ddl::LargeObjectOwner(object, p.label()?));
     }
-
-    fn alter_sequence(&mut self, name: ObjectName, if_exists: bool) -> Parsed<Ddl> {
-        if self.is_word("set") {
-            let actions = vec![self.alter_action()?];
-            return Ok(Ddl::AlterTable { kind: ObjectKind::Sequence, name, if_exists, actions });
+    let word = p.word_ahead(0).unwrap_or_default().to_owned();
+    let kind = match &*word {
+        "table" => ObjectKind::Table,
+        "index" => ObjectKind::Index,
+        "sequence" => ObjectKind::Sequence,
+        "view" => ObjectKind::View,
+        "schema" => ObjectKind::Schema,
+        "materialized" => {
+            p.skip(1);
+            ObjectKind::Materialized
         }
-        let options = self.sequence_options()?;
-        if options.is_empty() {
-            return Err(self.unexpected());
+        "statistics" => return alter_statistics(p),
+        "collation" => {
+            p.skip(1);
+            return alter_collation(p);
         }
-        Ok(Ddl::AlterSequence { name, if_exists, options })
+        "type" | "domain" => {
+            p.skip(1);
+            return alter_type(p, word == "domain");
+        }
+        "function" | "routine" => return alter_function(p),
+        "trigger" => return alter_trigger(p),
+        "database" | "system" | "default" | "extension" | "policy" | "procedure" | "aggregate" | "operator" => {
+            return unsupported_object(p, "ALTER", &word, pos);
+        }
+        _ => return Err(p.unexpected()),
+    };
+    if kind == ObjectKind::Materialized && !p.is_word("view") {
+        return Err(p.unexpected());
     }
-
-    fn alter_relation(&mut self, kind: ObjectKind, name: ObjectName, if_exists: bool) -> Parsed<Ddl> {
-        let actions = if self.is_word("rename") { vec![self.rename()?] } else { self.list(Self::alter_action)? };
-        Ok(Ddl::AlterTable { kind, name, if_exists, actions })
+    p.skip(1);
+    let if_exists = kind != ObjectKind::Schema && p.eat_words(&["if", "exists"]);
+    if kind == ObjectKind::Table {
+        p.eat_word("only");
     }
-
-    fn rename(&mut self) -> Parsed<AlterAction> {
-        self.expect_word("rename")?;
-        let constraint = self.eat_word("constraint");
-        if !constraint {
-            self.eat_word("column");
-        }
-        let from = self.name()?;
-        self.expect_word("to")?;
-        let to = self.name()?;
-        Ok(if constraint { AlterAction::RenameConstraint { from, to } } else { AlterAction::RenameColumn { from, to } })
+    let name = p.object_name()?;
+    p.eat_operator("*");
+    if p.eat_words(&["rename", "to"]) {
+        return Ok(Ddl::Rename { kind, name, if_exists, to: p.name()? });
     }
-
-    fn alter_action(&mut self) -> Parsed<AlterAction> {
-        if let Some(action) = self.alter_constraint()? {
-            return Ok(action);
-        }
-        let pos = self.pos();
-        let word = self.word_ahead(0).unwrap_or_default().to_owned();
-        match &*word {
-            "add" => self.alter_add(),
-            "drop" => self.alter_drop(),
-            "alter" => self.alter_column(),
-            "set" => self.alter_set(),
-            "reset" => {
-                self.skip(1);
-                let names = self.storage_options()?.into_iter().map(|(name, _)| name);
-                Ok(AlterAction::ResetOptions(names.collect()))
-            }
-            "owner" => {
-                self.expect_words(&["owner", "to"])?;
-                Ok(AlterAction::Owner(self.label()?))
-            }
-            "replica" => self.replica_identity(),
-            "enable" | "disable" if self.trigger_state().is_some() => {
-                let (words, letter) = self.trigger_state().ok_or_else(|| self.unexpected())?;
-                self.skip(words);
-                let which = match self.word_ahead(0) {
-                    Some("all") => TriggerName::All,
-                    Some("user") => TriggerName::Users,
-                    _ => return Ok(AlterAction::SetTrigger(letter, TriggerName::One(self.name()?))),
-                };
-                self.skip(1);
-                Ok(AlterAction::SetTrigger(letter, which))
-            }
-            // Without inheritance there is nothing to end.
-            "enable" | "disable" | "inherit" | "attach" | "detach" | "validate" | "force" | "no" | "of" | "not" => {
-                let second = self.word_ahead(1).unwrap_or_default().to_uppercase();
-                self.unsupported(format!("ALTER TABLE {} {second}", word.to_uppercase()).trim_end(), pos)
-            }
-            _ => Err(self.unexpected()),
-        }
+    if p.eat_words(&["set", "schema"]) {
+        return Ok(Ddl::SetSchema { kind, name, if_exists, to: p.name()? });
     }
-
-    /// Behind the table: `SET ...`
-    fn alter_set(&mut self) -> Parsed<AlterAction> {
-        let pos = self.pos();
-        self.skip(1);
-        if self.is('(') {
-            return Ok(AlterAction::SetOptions(self.storage_options()?));
-        }
-        match self.word_ahead(0) {
-            Some(word @ ("logged" | "unlogged")) => {
-                let logged = word == "logged";
-                self.skip(1);
-                Ok(AlterAction::SetLogged(logged))
-            }
-            Some("without") => {
-                self.skip(1);
-                if !self.eat_word("cluster") {
-                    self.expect_word("oids")?;
-                }
-                Ok(AlterAction::Nothing)
-            }
-            Some("tablespace") => {
-                self.skip(1);
-                match &*self.name()?.text {
-                    "pg_default" => Ok(AlterAction::Nothing),
-                    _ => self.unsupported("a tablespace", pos),
-                }
-            }
-            Some("access") => {
-                self.expect_words(&["access", "method"])?;
-                self.name().map(AlterAction::SetEngine)
-            }
-            Some("using") => {
-                self.skip(1);
-                self.name().map(AlterAction::SetEngine)
-            }
-            Some("tier") => {
-                self.skip(1);
-                let tier = self.label()?;
-                let distribution = if self.eat_word("distributed") { Some(self.distribution()?) } else { None };
-                Ok(AlterAction::SetTier { tier, distribution })
-            }
-            _ => Err(self.unexpected()),
-        }
+    if p.is_word("owner") {
+        let actions = vec![alter_action(p)?];
+        return Ok(Ddl::AlterTable { kind, name, if_exists, actions });
     }
-
-    fn replica_identity(&mut self) -> Parsed<AlterAction> {
-        self.expect_words(&["replica", "identity"])?;
-        if self.eat_words(&["using", "index"]) {
-            return Ok(AlterAction::ReplicaIdentity(ReplicaIdentity::Index(self.name()?)));
-        }
-        let identity = match self.word_ahead(0) {
-            Some("default") => ReplicaIdentity::Default,
-            Some("full") => ReplicaIdentity::Full,
-            Some("nothing") => ReplicaIdentity::Nothing,
-            _ => return Err(self.unexpected()),
-        };
-        self.skip(1);
-        Ok(AlterAction::ReplicaIdentity(identity))
+    match kind {
+        ObjectKind::Sequence => alter_sequence(p, name, if_exists),
+        ObjectKind::Table | ObjectKind::View | ObjectKind::Materialized => alter_relation(p, kind, name, if_exists),
+        ObjectKind::Index => alter_index(p, name, if_exists),
+        ObjectKind::Schema => unsupported_object(p, "ALTER", &word, pos),
     }
+}
 
-    fn alter_add(&mut self) -> Parsed<AlterAction> {
-        self.skip(1);
-        if let Some(constraint) = self.table_constraint()? {
-            return Ok(AlterAction::AddConstraint(constraint));
-        }
-        self.eat_word("column");
-        let if_not_exists = self.eat_words(&["if", "not", "exists"]);
-        Ok(AlterAction::AddColumn { column: self.column_definition()?, if_not_exists })
+fn alter_sequence(p: &mut Parser<'_>, name: ObjectName, if_exists: bool) -> Parsed<Ddl> {
+    if p.is_word("set") {
+        let actions = vec![alter_action(p)?];
+        return Ok(Ddl::AlterTable { kind: ObjectKind::Sequence, name, if_exists, actions });
     }
-
-    fn alter_drop(&mut self) -> Parsed<AlterAction> {
-        self.skip(1);
-        let constraint = self.eat_word("constraint");
-        if !constraint {
-            self.eat_word("column");
-        }
-        let if_exists = self.eat_words(&["if", "exists"]);
-        let name = self.name()?;
-        let cascade = self.cascade();
-        Ok(match constraint {
-            true => AlterAction::DropConstraint { name, if_exists, cascade },
-            false => AlterAction::DropColumn { name, if_exists, cascade },
-        })
+    let options = sequence_options(p)?;
+    if options.is_empty() {
+        return Err(p.unexpected());
     }
+    Ok(Ddl::AlterSequence { name, if_exists, options })
+}
 
-    fn alter_column(&mut self) -> Parsed<AlterAction> {
-        let pos = self.pos();
-        self.skip(1);
-        if self.is_word("constraint") {
-            return self.unsupported("ALTER TABLE ALTER CONSTRAINT", pos);
-        }
-        self.eat_word("column");
-        let column = self.name()?;
-        if self.eat_words(&["set", "default"]) {
-            return Ok(AlterAction::SetDefault { column, default: Some(self.expr()?) });
-        }
-        if self.eat_words(&["drop", "default"]) {
-            return Ok(AlterAction::SetDefault { column, default: None });
-        }
-        if self.eat_words(&["set", "not", "null"]) {
-            return Ok(AlterAction::SetNotNull { column, not_null: true });
-        }
-        if self.eat_words(&["drop", "not", "null"]) {
-            return Ok(AlterAction::SetNotNull { column, not_null: false });
-        }
-        if self.eat_words(&["set", "data", "type"]) || self.eat_word("type") {
-            return self.column_type(column);
-        }
-        if self.eat_words(&["drop", "identity"]) {
-            return Ok(AlterAction::DropIdentity { column, if_exists: self.eat_words(&["if", "exists"]) });
-        }
-        if self.eat_words(&["drop", "expression"]) {
-            return Ok(AlterAction::DropExpression { column, if_exists: self.eat_words(&["if", "exists"]) });
-        }
-        if self.eat_words(&["add", "generated"]) {
-            let always = self.always()?;
-            self.expect_words(&["as", "identity"])?;
-            let options = self.identity_options()?;
-            return Ok(AlterAction::AddIdentity { column, always, options });
-        }
-        if let Some(tuning) = self.column_tuning()? {
-            return Ok(AlterAction::TuneColumn(column, tuning));
-        }
-        self.set_identity(column)
+fn alter_relation(p: &mut Parser<'_>, kind: ObjectKind, name: ObjectName, if_exists: bool) -> Parsed<Ddl> {
+    let actions = if p.is_word("rename") { vec![rename_action(p)?] } else { p.list(alter_action)? };
+    Ok(Ddl::AlterTable { kind, name, if_exists, actions })
+}
+
+fn rename_action(p: &mut Parser<'_>) -> Parsed<AlterAction> {
+    p.expect_word("rename")?;
+    let constraint = p.eat_word("constraint");
+    if !constraint {
+        p.eat_word("column");
     }
+    let from = p.name()?;
+    p.expect_word("to")?;
+    let to = p.name()?;
+    Ok(if constraint { AlterAction::RenameConstraint { from, to } } else { AlterAction::RenameColumn { from, to } })
+}
 
-    /// Behind TYPE.
-    fn column_type(&mut self, column: Name) -> Parsed<AlterAction> {
-        let ty = self.type_name()?;
-        let collation = if self.eat_word("collate") { Some(self.any_name()?) } else { None };
-        let using = if self.eat_word("using") { Some(self.expr()?) } else { None };
-        Ok(AlterAction::SetType { column, ty, collation, using })
+fn alter_action(p: &mut Parser<'_>) -> Parsed<AlterAction> {
+    if let Some(action) = alter_constraint(p)? {
+        return Ok(action);
     }
-
-    /// `ALWAYS` (true) or `BY DEFAULT`.
-    pub(super) fn always(&mut self) -> Parsed<bool> {
-        if self.eat_word("always") {
-            return Ok(true);
+    let pos = p.pos();
+    let word = p.word_ahead(0).unwrap_or_default().to_owned();
+    match &*word {
+        "add" => alter_add(p),
+        "drop" => alter_drop(p),
+        "alter" => alter_column(p),
+        "set" => alter_set(p),
+        "reset" => {
+            p.skip(1);
+            let names = storage_options(p)?.into_iter().map(|(name, _)| name);
+            Ok(AlterAction::ResetOptions(names.collect()))
         }
-        self.expect_words(&["by", "default"])?;
-        Ok(false)
+        "owner" => {
+            p.expect_words(&["owner", "to"])?;
+            Ok(AlterAction::Owner(p.label()?))
+        }
+        "replica" => replica_identity(p),
+        "enable" | "disable" if trigger_state(p).is_some() => {
+            let (words, letter) = trigger_state(p).ok_or_else(|| p.unexpected())?;
+            p.skip(words);
+            let which = match p.word_ahead(0) {
+                Some("all") => TriggerName::All,
+                Some("user") => TriggerName::Users,
+                _ => return Ok(AlterAction::SetTrigger(letter, TriggerName::One(p.name()?))),
+            };
+            p.skip(1);
+            Ok(AlterAction::SetTrigger(letter, which))
+        }
+        // Without inheritance there is nothing to end.
+        "enable" | "disable" | "inherit" | "attach" | "detach" | "validate" | "force" | "no" | "of" | "not" => {
+            let second = p.word_ahead(1).unwrap_or_default().to_uppercase();
+            p.unsupported(format!("ALTER TABLE {} {second}", word.to_uppercase()).trim_end(), pos)
+        }
+        _ => Err(p.unexpected()),
     }
+}
 
-    /// `[ ( options ) ]` behind IDENTITY.
-    pub(super) fn identity_options(&mut self) -> Parsed<Vec<SequenceOption>> {
-        let mut options = Vec::new();
-        if self.eat('(') {
-            options = self.sequence_options()?;
-            self.expect(')')?;
-        }
-        Ok(options)
+/// Behind the table: `SET ...`
+fn alter_set(p: &mut Parser<'_>) -> Parsed<AlterAction> {
+    let pos = p.pos();
+    p.skip(1);
+    if p.is('(') {
+        return Ok(AlterAction::SetOptions(storage_options(p)?));
     }
-
-    /// `SET STATISTICS n`, `SET STORAGE s`, `SET COMPRESSION c`, `SET (...)`, `RESET (...)`
-    fn column_tuning(&mut self) -> Parsed<Option<Tuning>> {
-        if self.is_ahead(1, '(') && matches!(self.word_ahead(0), Some("set" | "reset")) {
-            let set = self.is_word("set");
-            self.skip(1);
-            let options = self.storage_options()?;
-            let names = || options.iter().map(|(name, _)| name.clone()).collect();
-            return Ok(Some(if set { Tuning::Set(options) } else { Tuning::Reset(names()) }));
+    match p.word_ahead(0) {
+        Some(word @ ("logged" | "unlogged")) => {
+            let logged = word == "logged";
+            p.skip(1);
+            Ok(AlterAction::SetLogged(logged))
         }
-        if !self.is_word("set") {
-            return Ok(None);
-        }
-        let word = self.word_ahead(1).unwrap_or_default().to_owned();
-        if !matches!(&*word, "statistics" | "storage" | "compression") {
-            return Ok(None);
-        }
-        self.skip(2);
-        Ok(Some(match &*word {
-            "statistics" => Tuning::Statistics(self.signed_integer()?),
-            "storage" => Tuning::Storage(self.label()?),
-            _ => Tuning::Compression(self.label()?),
-        }))
-    }
-
-    /// `SET GENERATED ALWAYS`, `SET INCREMENT BY 2`, `RESTART [WITH 5]`, one after the other
-    fn set_identity(&mut self, column: Name) -> Parsed<AlterAction> {
-        let mut always = None;
-        let mut options = Vec::new();
-        loop {
-            if self.is_word("restart") {
-                options.extend(self.sequence_option()?);
-                continue;
+        Some("without") => {
+            p.skip(1);
+            if !p.eat_word("cluster") {
+                p.expect_word("oids")?;
             }
-            if !self.is_word("set") {
-                break;
-            }
-            self.skip(1);
-            if self.eat_word("generated") {
-                always = Some(self.always()?);
-                continue;
-            }
-            match self.sequence_option()? {
-                Some(option) => options.push(option),
-                None => return Err(self.unexpected()),
+            Ok(AlterAction::Nothing)
+        }
+        Some("tablespace") => {
+            p.skip(1);
+            match &*p.name()?.text {
+                "pg_default" => Ok(AlterAction::Nothing),
+                _ => p.unsupported("a tablespace", pos),
             }
         }
-        match always.is_none() && options.is_empty() {
-            true => Err(self.unexpected()),
-            false => Ok(AlterAction::SetIdentity { column, always, options }),
+        Some("access") => {
+            p.expect_words(&["access", "method"])?;
+            p.name().map(AlterAction::SetEngine)
+        }
+        Some("using") => {
+            p.skip(1);
+            p.name().map(AlterAction::SetEngine)
+        }
+        Some("tier") => {
+            p.skip(1);
+            let tier = p.label()?;
+            let distribution = if p.eat_word("distributed") { Some(distribution_clause(p)?) } else { None };
+            Ok(AlterAction::SetTier { tier, distribution })
+        }
+        _ => Err(p.unexpected()),
+    }
+}
+
+fn replica_identity(p: &mut Parser<'_>) -> Parsed<AlterAction> {
+    p.expect_words(&["replica", "identity"])?;
+    if p.eat_words(&["using", "index"]) {
+        return Ok(AlterAction::ReplicaIdentity(ReplicaIdentity::Index(p.name()?)));
+    }
+    let identity = match p.word_ahead(0) {
+        Some("default") => ReplicaIdentity::Default,
+        Some("full") => ReplicaIdentity::Full,
+        Some("nothing") => ReplicaIdentity::Nothing,
+        _ => return Err(p.unexpected()),
+    };
+    p.skip(1);
+    Ok(AlterAction::ReplicaIdentity(identity))
+}
+
+fn alter_add(p: &mut Parser<'_>) -> Parsed<AlterAction> {
+    p.skip(1);
+    if let Some(constraint) = table_constraint(p)? {
+        return Ok(AlterAction::AddConstraint(constraint));
+    }
+    p.eat_word("column");
+    let if_not_exists = p.eat_words(&["if", "not", "exists"]);
+    Ok(AlterAction::AddColumn { column: column_definition(p)?, if_not_exists })
+}
+
+fn alter_drop(p: &mut Parser<'_>) -> Parsed<AlterAction> {
+    p.skip(1);
+    let constraint = p.eat_word("constraint");
+    if !constraint {
+        p.eat_word("column");
+    }
+    let if_exists = p.eat_words(&["if", "exists"]);
+    let name = p.name()?;
+    let cascade = drop_behavior(p);
+    Ok(match constraint {
+        true => AlterAction::DropConstraint { name, if_exists, cascade },
+        false => AlterAction::DropColumn { name, if_exists, cascade },
+    })
+}
+
+fn alter_column(p: &mut Parser<'_>) -> Parsed<AlterAction> {
+    let pos = p.pos();
+    p.skip(1);
+    if p.is_word("constraint") {
+        return p.unsupported("ALTER TABLE ALTER CONSTRAINT", pos);
+    }
+    p.eat_word("column");
+    let column = p.name()?;
+    if p.eat_words(&["set", "default"]) {
+        return Ok(AlterAction::SetDefault { column, default: Some(expr(p)?) });
+    }
+    if p.eat_words(&["drop", "default"]) {
+        return Ok(AlterAction::SetDefault { column, default: None });
+    }
+    if p.eat_words(&["set", "not", "null"]) {
+        return Ok(AlterAction::SetNotNull { column, not_null: true });
+    }
+    if p.eat_words(&["drop", "not", "null"]) {
+        return Ok(AlterAction::SetNotNull { column, not_null: false });
+    }
+    if p.eat_words(&["set", "data", "type"]) || p.eat_word("type") {
+        return column_type(p, column);
+    }
+    if p.eat_words(&["drop", "identity"]) {
+        return Ok(AlterAction::DropIdentity { column, if_exists: p.eat_words(&["if", "exists"]) });
+    }
+    if p.eat_words(&["drop", "expression"]) {
+        return Ok(AlterAction::DropExpression { column, if_exists: p.eat_words(&["if", "exists"]) });
+    }
+    if p.eat_words(&["add", "generated"]) {
+        let always = generated_when(p)?;
+        p.expect_words(&["as", "identity"])?;
+        let options = identity_options(p)?;
+        return Ok(AlterAction::AddIdentity { column, always, options });
+    }
+    if let Some(tuning) = column_storage_action(p)? {
+        return Ok(AlterAction::TuneColumn(column, tuning));
+    }
+    set_identity(p, column)
+}
+
+/// Behind TYPE.
+fn column_type(p: &mut Parser<'_>, column: Name) -> Parsed<AlterAction> {
+    let ty = type_name(p)?;
+    let collation = if p.eat_word("collate") { Some(p.any_name()?) } else { None };
+    let using = if p.eat_word("using") { Some(expr(p)?) } else { None };
+    Ok(AlterAction::SetType { column, ty, collation, using })
+}
+
+/// `ALWAYS` (true) or `BY DEFAULT`.
+pub(super) fn generated_when(p: &mut Parser<'_>) -> Parsed<bool> {
+    if p.eat_word("always") {
+        return Ok(true);
+    }
+    p.expect_words(&["by", "default"])?;
+    Ok(false)
+}
+
+/// `[ ( options ) ]` behind IDENTITY.
+pub(super) fn identity_options(p: &mut Parser<'_>) -> Parsed<Vec<SequenceOption>> {
+    let mut options = Vec::new();
+    if p.eat('(') {
+        options = sequence_options(p)?;
+        p.expect(')')?;
+    }
+    Ok(options)
+}
+
+/// `SET STATISTICS n`, `SET STORAGE s`, `SET COMPRESSION c`, `SET (...)`, `RESET (...)`
+fn column_storage_action(p: &mut Parser<'_>) -> Parsed<Option<Tuning>> {
+    if p.is_ahead(1, '(') && matches!(p.word_ahead(0), Some("set" | "reset")) {
+        let set = p.is_word("set");
+        p.skip(1);
+        let options = storage_options(p)?;
+        let names = || options.iter().map(|(name, _)| name.clone()).collect();
+        return Ok(Some(if set { Tuning::Set(options) } else { Tuning::Reset(names()) }));
+    }
+    if !p.is_word("set") {
+        return Ok(None);
+    }
+    let word = p.word_ahead(1).unwrap_or_default().to_owned();
+    if !matches!(&*word, "statistics" | "storage" | "compression") {
+        return Ok(None);
+    }
+    p.skip(2);
+    Ok(Some(match &*word {
+        "statistics" => Tuning::Statistics(p.signed_integer()?),
+        "storage" => Tuning::Storage(p.label()?),
+        _ => Tuning::Compression(p.label()?),
+    }))
+}
+
+/// `SET GENERATED ALWAYS`, `SET INCREMENT BY 2`, `RESTART [WITH 5]`, one after the other
+fn set_identity(p: &mut Parser<'_>, column: Name) -> Parsed<AlterAction> {
+    let mut always = None;
+    let mut options = Vec::new();
+    loop {
+        if p.is_word("restart") {
+            options.extend(sequence_option(p)?);
+            continue;
+        }
+        if !p.is_word("set") {
+            break;
+        }
+        p.skip(1);
+        if p.eat_word("generated") {
+            always = Some(generated_when(p)?);
+            continue;
+        }
+        match sequence_option(p)? {
+            Some(option) => options.push(option),
+            None => return Err(p.unexpected()),
         }
     }
-
-    /// Does a number come next, with or without a sign?
-    pub(super) fn is_number(&self) -> bool {
-        matches!(self.kind(), TokenKind::Integer(_)) || self.is_operator("-") || self.is_operator("+")
+    match always.is_none() && options.is_empty() {
+        true => Err(p.unexpected()),
+        false => Ok(AlterAction::SetIdentity { column, always, options }),
     }
 }

@@ -1,7 +1,7 @@
 //! Function calls: the plain syntax with DISTINCT, ORDER BY, FILTER and OVER, and SQL's special ones
 //! (`EXTRACT(field FROM x)`, `TRIM(BOTH FROM x)`, ...), which become plain calls.
 
-use super::expr::level;
+use super::expr::{expr, expr_at, level, operator_name, restricted_expr};
 use super::{Parsed, Parser};
 use crate::ast::{
     Argument, Call, Expr, ExprKind, Frame, FrameBound, FrameExclusion, FrameUnits, Name, ObjectName, Over, SortBy,
@@ -22,350 +22,342 @@ pub(super) fn text(value: &str, pos: Pos) -> Expr {
     Expr { kind: ExprKind::Text(value.into()), pos }
 }
 
-impl Parser<'_> {
-    /// `name(...)` with all its trimmings; `None` when no call begins here.
-    pub(super) fn call(&mut self) -> Parsed<Option<Expr>> {
-        let mut count = 1;
-        while self.is_ahead(count, '.')
-            && matches!(self.ahead(count + 1).kind, TokenKind::Word(_) | TokenKind::Quoted(_))
-        {
-            count += 2;
+/// `name(...)` with all its trimmings; `None` when no call begins here.
+pub(super) fn function_call(p: &mut Parser<'_>) -> Parsed<Option<Expr>> {
+    let mut count = 1;
+    while p.is_ahead(count, '.') && matches!(p.ahead(count + 1).kind, TokenKind::Word(_) | TokenKind::Quoted(_)) {
+        count += 2;
+    }
+    if !p.is_ahead(count, '(') {
+        return Ok(None);
+    }
+    let pos = p.pos();
+    let name = match count {
+        1 if p.is_word("char") || p.is_word("interval") || p.is_word("timestamp") || p.is_word("time") => {
+            return Err(p.unexpected_at(&p.ahead(2).clone()));
         }
-        if !self.is_ahead(count, '(') {
-            return Ok(None);
+        1 => ObjectName { parts: vec![p.function_or_type_name()?] },
+        _ => {
+            let first = p.name()?;
+            p.object_name_from(first)?
         }
-        let pos = self.pos();
-        let name = match count {
-            1 if self.is_word("char")
-                || self.is_word("interval")
-                || self.is_word("timestamp")
-                || self.is_word("time") =>
-            {
-                return Err(self.unexpected_at(&self.ahead(2).clone()));
-            }
-            1 => ObjectName { parts: vec![self.function_or_type_name()?] },
-            _ => {
-                let first = self.name()?;
-                self.object_name_from(first)?
+    };
+    p.expect('(')?;
+    let mut call = Call::of(name, []);
+    call_arguments(p, &mut call)?;
+    call_suffixes(p, &mut call)?;
+    Ok(Some(Expr { kind: ExprKind::Call(Box::new(call)), pos }))
+}
+
+fn call_arguments(p: &mut Parser<'_>, call: &mut Call) -> Parsed<()> {
+    if p.eat(')') {
+        return Ok(());
+    }
+    if p.eat_operator("*") {
+        call.star = true;
+        return p.expect(')');
+    }
+    call.distinct = p.eat_word("distinct");
+    if !call.distinct {
+        p.eat_word("all");
+    }
+    // The file functions have options named `null` and `decimal`, which are not valid parameter names.
+    let allow_keywords = matches!(&call.name.parts[..], [name] if FileFormat::of_function(&name.text).is_some());
+    loop {
+        call.variadic = p.eat_word("variadic");
+        call.args.push(argument(p, allow_keywords)?);
+        if call.variadic || !p.eat(',') {
+            break;
+        }
+    }
+    if p.is_word("order") {
+        call.order_by = order_by_clause(p)?;
+    }
+    p.expect(')')
+}
+
+/// `value`, `name => value`, `name := value`
+fn argument(p: &mut Parser<'_>, allow_keywords: bool) -> Parsed<Argument> {
+    let mut name = None;
+    if matches!(p.ahead(1).kind, TokenKind::Arrow | TokenKind::ColonEquals) {
+        name = Some(if allow_keywords { p.label()? } else { p.function_or_type_name()? });
+        p.skip(1);
+    }
+    Ok(Argument { name, value: expr(p)? })
+}
+
+/// WITHIN GROUP, FILTER, OVER.
+fn call_suffixes(p: &mut Parser<'_>, call: &mut Call) -> Parsed<()> {
+    if p.are_words(&["within", "group"]) {
+        let pos = p.pos();
+        p.skip(2);
+        p.expect('(')?;
+        if !call.order_by.is_empty() || call.distinct || call.variadic {
+            return Err(cairn_sql_types::SqlError::new(
+                cairn_sql_types::SqlState::SYNTAX_ERROR,
+                match (call.distinct, call.variadic) {
+                    (true, _) => "cannot use DISTINCT with WITHIN GROUP",
+                    (_, true) => "cannot use VARIADIC with WITHIN GROUP",
+                    _ => "cannot use multiple ORDER BY clauses with WITHIN GROUP",
+                },
+            )
+            .at(pos + 1));
+        }
+        call.order_by = order_by_clause(p)?;
+        call.within_group = true;
+        p.expect(')')?;
+    }
+    if p.is_word("filter") && p.is_ahead(1, '(') {
+        p.skip(2);
+        p.expect_word("where")?;
+        call.filter = Some(expr(p)?);
+        p.expect(')')?;
+    }
+    if p.eat_word("over") {
+        call.over = Some(match p.is('(') {
+            true => Over::Spec(Box::new(window_spec(p)?)),
+            false => Over::Name(p.name()?),
+        });
+    }
+    Ok(())
+}
+
+/// `ORDER BY ...`
+pub(super) fn order_by_clause(p: &mut Parser<'_>) -> Parsed<Vec<SortBy>> {
+    p.expect_words(&["order", "by"])?;
+    p.list(sort_by)
+}
+
+/// One item of ORDER BY.
+pub(super) fn sort_by(p: &mut Parser<'_>) -> Parsed<SortBy> {
+    let expr = expr(p)?;
+    let mut descending = false;
+    if p.eat_word("using") {
+        let op = operator_name(p)?;
+        descending = match &*op.symbol {
+            "<" | "~<~" => false,
+            ">" | "~>~" => true,
+            symbol => {
+                return Err(cairn_sql_types::SqlError::new(
+                    cairn_sql_types::SqlState::WRONG_OBJECT_TYPE,
+                    format!("operator {symbol} is not a valid ordering operator"),
+                )
+                .hint("Ordering operators must be \"<\" or \">\" members of btree operator families.")
+                .at(op.pos + 1));
             }
         };
-        self.expect('(')?;
-        let mut call = Call::of(name, []);
-        self.call_arguments(&mut call)?;
-        self.call_suffixes(&mut call)?;
-        Ok(Some(Expr { kind: ExprKind::Call(Box::new(call)), pos }))
+    } else if p.eat_word("desc") {
+        descending = true;
+    } else {
+        p.eat_word("asc");
     }
+    let mut nulls_first = descending;
+    if p.eat_words(&["nulls", "first"]) {
+        nulls_first = true;
+    } else if p.eat_words(&["nulls", "last"]) {
+        nulls_first = false;
+    }
+    Ok(SortBy { expr, descending, nulls_first })
+}
 
-    fn call_arguments(&mut self, call: &mut Call) -> Parsed<()> {
-        if self.eat(')') {
-            return Ok(());
+/// `( [name] [PARTITION BY ..] [ORDER BY ..] [frame] )`
+pub(super) fn window_spec(p: &mut Parser<'_>) -> Parsed<WindowSpec> {
+    let pos = p.pos();
+    p.expect('(')?;
+    let clause = matches!(p.word_ahead(0), Some("partition" | "range" | "rows" | "groups"));
+    let base = if p.is_name() && !clause { Some(p.name()?) } else { None };
+    let mut spec = WindowSpec { base, partition_by: Vec::new(), order_by: Vec::new(), frame: None, pos };
+    if p.eat_words(&["partition", "by"]) {
+        spec.partition_by = p.list(expr)?;
+    }
+    if p.is_word("order") {
+        spec.order_by = order_by_clause(p)?;
+    }
+    spec.frame = frame_clause(p)?;
+    p.expect(')')?;
+    Ok(spec)
+}
+
+fn frame_clause(p: &mut Parser<'_>) -> Parsed<Option<Frame>> {
+    let units = match p.word_ahead(0) {
+        Some("rows") => FrameUnits::Rows,
+        Some("range") => FrameUnits::Range,
+        Some("groups") => FrameUnits::Groups,
+        _ => return Ok(None),
+    };
+    p.skip(1);
+    let between = p.eat_word("between");
+    let mut pos = p.pos();
+    let start = frame_bound(p)?;
+    let end = match between {
+        false => FrameBound::CurrentRow,
+        true => {
+            p.expect_word("and")?;
+            if start.may_start() {
+                pos = p.pos();
+            }
+            frame_bound(p)?
         }
-        if self.eat_operator("*") {
-            call.star = true;
-            return self.expect(')');
+    };
+    let exclude = match p.eat_word("exclude") {
+        false => FrameExclusion::Nothing,
+        true => match () {
+            () if p.eat_words(&["no", "others"]) => FrameExclusion::Nothing,
+            () if p.eat_words(&["current", "row"]) => FrameExclusion::CurrentRow,
+            () if p.eat_word("group") => FrameExclusion::Group,
+            () if p.eat_word("ties") => FrameExclusion::Ties,
+            () => return Err(p.unexpected()),
+        },
+    };
+    Ok(Some(Frame { units, start, end, exclude, pos }))
+}
+
+fn frame_bound(p: &mut Parser<'_>) -> Parsed<FrameBound> {
+    if p.eat_words(&["unbounded", "preceding"]) {
+        return Ok(FrameBound::UnboundedPreceding);
+    }
+    if p.eat_words(&["unbounded", "following"]) {
+        return Ok(FrameBound::UnboundedFollowing);
+    }
+    if p.eat_words(&["current", "row"]) {
+        return Ok(FrameBound::CurrentRow);
+    }
+    let offset = expr(p)?;
+    if p.eat_word("preceding") {
+        return Ok(FrameBound::Preceding(offset));
+    }
+    p.expect_word("following")?;
+    Ok(FrameBound::Following(offset))
+}
+
+/// EXTRACT, POSITION, SUBSTRING, OVERLAY, TRIM.
+pub(super) fn special_call(p: &mut Parser<'_>, word: &str, pos: Pos) -> Parsed<Expr> {
+    p.skip(2);
+    let (name, args) = match word {
+        "extract" => ("extract", extract_arguments(p)?),
+        "position" => ("position", position_arguments(p)?),
+        "substring" => substring_arguments(p)?,
+        "overlay" => ("overlay", overlay_arguments(p)?),
+        "normalize" => {
+            let value = expr(p)?;
+            let form = if p.eat(',') { normal_form(p)? } else { text("NFC", pos) };
+            ("normalize", vec![value, form])
         }
-        call.distinct = self.eat_word("distinct");
-        if !call.distinct {
-            self.eat_word("all");
+        _ => trim_arguments(p)?,
+    };
+    p.expect(')')?;
+    let ExprKind::Call(mut call) = system_call(name, args, pos).kind else { return Err(p.unexpected()) };
+    call_suffixes(p, &mut call)?;
+    Ok(Expr { kind: ExprKind::Call(call), pos })
+}
+
+/// NFC, NFD, NFKC, NFKD
+pub(super) fn normal_form(p: &mut Parser<'_>) -> Parsed<Expr> {
+    let pos = p.pos();
+    match p.word_ahead(0).filter(|word| matches!(*word, "nfc" | "nfd" | "nfkc" | "nfkd")).map(str::to_owned) {
+        Some(form) => {
+            p.skip(1);
+            Ok(text(&form.to_uppercase(), pos))
         }
-        // The file functions have options named `null` and `decimal`, which are not valid parameter names.
-        let allow_keywords = matches!(&call.name.parts[..], [name] if FileFormat::of_function(&name.text).is_some());
+        None => Err(p.unexpected()),
+    }
+}
+
+fn extract_arguments(p: &mut Parser<'_>) -> Parsed<Vec<Expr>> {
+    let pos = p.pos();
+    let field = match p.kind().clone() {
+        TokenKind::Text(text) => {
+            p.skip(1);
+            text
+        }
+        _ => p.label()?.text,
+    };
+    p.expect_word("from")?;
+    Ok(vec![Expr { kind: ExprKind::Text(field), pos }, expr(p)?])
+}
+
+/// `POSITION(a IN b)` is `position(b, a)`.
+fn position_arguments(p: &mut Parser<'_>) -> Parsed<Vec<Expr>> {
+    let sought = restricted_expr(p)?;
+    p.expect_word("in")?;
+    let text = restricted_expr(p)?;
+    Ok(vec![text, sought])
+}
+
+/// `FROM`/`FOR` in any order, SIMILAR, or plain arguments.
+fn substring_arguments(p: &mut Parser<'_>) -> Parsed<(&'static str, Vec<Expr>)> {
+    if p.is(')') {
+        return Ok(("substring", Vec::new()));
+    }
+    let mut args = vec![expr_at(p, level::OPERATOR, false)?];
+    if p.is_word("from") || p.is_word("for") {
+        let (mut from, mut length) = (None, None);
         loop {
-            call.variadic = self.eat_word("variadic");
-            call.args.push(self.argument(allow_keywords)?);
-            if call.variadic || !self.eat(',') {
+            let pos = p.pos();
+            if from.is_none() && p.eat_word("from") {
+                from = Some(expr(p)?);
+            } else if length.is_none() && p.eat_word("for") {
+                length = Some((pos, expr(p)?));
+            } else {
                 break;
             }
         }
-        if self.is_word("order") {
-            call.order_by = self.order_by()?;
-        }
-        self.expect(')')
+        let one = |pos| Expr { kind: ExprKind::Integer("1".into()), pos };
+        args.push(from.unwrap_or_else(|| one(args[0].pos)));
+        args.extend(length.map(|(_, length)| length));
+        return Ok(("substring", args));
     }
+    if p.eat_word("similar") {
+        args.push(expr(p)?);
+        p.expect_word("escape")?;
+        args.push(expr(p)?);
+        return Ok(("substring", args));
+    }
+    while p.eat(',') {
+        args.push(expr(p)?);
+    }
+    Ok(("substring", args))
+}
 
-    /// `value`, `name => value`, `name := value`
-    fn argument(&mut self, allow_keywords: bool) -> Parsed<Argument> {
-        let mut name = None;
-        if matches!(self.ahead(1).kind, TokenKind::Arrow | TokenKind::ColonEquals) {
-            name = Some(if allow_keywords { self.label()? } else { self.function_or_type_name()? });
-            self.skip(1);
+fn overlay_arguments(p: &mut Parser<'_>) -> Parsed<Vec<Expr>> {
+    let mut args = vec![expr(p)?];
+    if !p.eat_word("placing") {
+        while p.eat(',') {
+            args.push(expr(p)?);
         }
-        Ok(Argument { name, value: self.expr()? })
+        return Ok(args);
     }
+    args.push(expr(p)?);
+    p.expect_word("from")?;
+    args.push(expr(p)?);
+    if p.eat_word("for") {
+        args.push(expr(p)?);
+    }
+    Ok(args)
+}
 
-    /// WITHIN GROUP, FILTER, OVER.
-    fn call_suffixes(&mut self, call: &mut Call) -> Parsed<()> {
-        if self.are_words(&["within", "group"]) {
-            let pos = self.pos();
-            self.skip(2);
-            self.expect('(')?;
-            if !call.order_by.is_empty() || call.distinct || call.variadic {
-                return Err(cairn_sql_types::SqlError::new(
-                    cairn_sql_types::SqlState::SYNTAX_ERROR,
-                    match (call.distinct, call.variadic) {
-                        (true, _) => "cannot use DISTINCT with WITHIN GROUP",
-                        (_, true) => "cannot use VARIADIC with WITHIN GROUP",
-                        _ => "cannot use multiple ORDER BY clauses with WITHIN GROUP",
-                    },
-                )
-                .at(pos + 1));
-            }
-            call.order_by = self.order_by()?;
-            call.within_group = true;
-            self.expect(')')?;
-        }
-        if self.is_word("filter") && self.is_ahead(1, '(') {
-            self.skip(2);
-            self.expect_word("where")?;
-            call.filter = Some(self.expr()?);
-            self.expect(')')?;
-        }
-        if self.eat_word("over") {
-            call.over = Some(match self.is('(') {
-                true => Over::Spec(Box::new(self.window_spec()?)),
-                false => Over::Name(self.name()?),
-            });
-        }
-        Ok(())
+/// `[BOTH|LEADING|TRAILING] [characters] [FROM] text`
+fn trim_arguments(p: &mut Parser<'_>) -> Parsed<(&'static str, Vec<Expr>)> {
+    let name = match p.word_ahead(0) {
+        Some("leading") => "ltrim",
+        Some("trailing") => "rtrim",
+        _ => "btrim",
+    };
+    if matches!(p.word_ahead(0), Some("leading" | "trailing" | "both")) {
+        p.skip(1);
     }
-
-    /// `ORDER BY ...`
-    pub(super) fn order_by(&mut self) -> Parsed<Vec<SortBy>> {
-        self.expect_words(&["order", "by"])?;
-        self.list(Self::sort_by)
+    if p.eat_word("from") {
+        return Ok((name, p.list(expr)?));
     }
-
-    /// One item of ORDER BY.
-    pub(super) fn sort_by(&mut self) -> Parsed<SortBy> {
-        let expr = self.expr()?;
-        let mut descending = false;
-        if self.eat_word("using") {
-            let op = self.operator_name()?;
-            descending = match &*op.symbol {
-                "<" | "~<~" => false,
-                ">" | "~>~" => true,
-                symbol => {
-                    return Err(cairn_sql_types::SqlError::new(
-                        cairn_sql_types::SqlState::WRONG_OBJECT_TYPE,
-                        format!("operator {symbol} is not a valid ordering operator"),
-                    )
-                    .hint("Ordering operators must be \"<\" or \">\" members of btree operator families.")
-                    .at(op.pos + 1));
-                }
-            };
-        } else if self.eat_word("desc") {
-            descending = true;
-        } else {
-            self.eat_word("asc");
-        }
-        let mut nulls_first = descending;
-        if self.eat_words(&["nulls", "first"]) {
-            nulls_first = true;
-        } else if self.eat_words(&["nulls", "last"]) {
-            nulls_first = false;
-        }
-        Ok(SortBy { expr, descending, nulls_first })
+    let first = expr(p)?;
+    if p.eat_word("from") {
+        let mut args = p.list(expr)?;
+        args.push(first);
+        return Ok((name, args));
     }
-
-    /// `( [name] [PARTITION BY ..] [ORDER BY ..] [frame] )`
-    pub(super) fn window_spec(&mut self) -> Parsed<WindowSpec> {
-        let pos = self.pos();
-        self.expect('(')?;
-        let clause = matches!(self.word_ahead(0), Some("partition" | "range" | "rows" | "groups"));
-        let base = if self.is_name() && !clause { Some(self.name()?) } else { None };
-        let mut spec = WindowSpec { base, partition_by: Vec::new(), order_by: Vec::new(), frame: None, pos };
-        if self.eat_words(&["partition", "by"]) {
-            spec.partition_by = self.list(Self::expr)?;
-        }
-        if self.is_word("order") {
-            spec.order_by = self.order_by()?;
-        }
-        spec.frame = self.frame()?;
-        self.expect(')')?;
-        Ok(spec)
+    let mut args = vec![first];
+    while p.eat(',') {
+        args.push(expr(p)?);
     }
-
-    fn frame(&mut self) -> Parsed<Option<Frame>> {
-        let units = match self.word_ahead(0) {
-            Some("rows") => FrameUnits::Rows,
-            Some("range") => FrameUnits::Range,
-            Some("groups") => FrameUnits::Groups,
-            _ => return Ok(None),
-        };
-        self.skip(1);
-        let between = self.eat_word("between");
-        let mut pos = self.pos();
-        let start = self.frame_bound()?;
-        let end = match between {
-            false => FrameBound::CurrentRow,
-            true => {
-                self.expect_word("and")?;
-                if start.may_start() {
-                    pos = self.pos();
-                }
-                self.frame_bound()?
-            }
-        };
-        let exclude = match self.eat_word("exclude") {
-            false => FrameExclusion::Nothing,
-            true => match () {
-                () if self.eat_words(&["no", "others"]) => FrameExclusion::Nothing,
-                () if self.eat_words(&["current", "row"]) => FrameExclusion::CurrentRow,
-                () if self.eat_word("group") => FrameExclusion::Group,
-                () if self.eat_word("ties") => FrameExclusion::Ties,
-                () => return Err(self.unexpected()),
-            },
-        };
-        Ok(Some(Frame { units, start, end, exclude, pos }))
-    }
-
-    fn frame_bound(&mut self) -> Parsed<FrameBound> {
-        if self.eat_words(&["unbounded", "preceding"]) {
-            return Ok(FrameBound::UnboundedPreceding);
-        }
-        if self.eat_words(&["unbounded", "following"]) {
-            return Ok(FrameBound::UnboundedFollowing);
-        }
-        if self.eat_words(&["current", "row"]) {
-            return Ok(FrameBound::CurrentRow);
-        }
-        let offset = self.expr()?;
-        if self.eat_word("preceding") {
-            return Ok(FrameBound::Preceding(offset));
-        }
-        self.expect_word("following")?;
-        Ok(FrameBound::Following(offset))
-    }
-
-    /// EXTRACT, POSITION, SUBSTRING, OVERLAY, TRIM.
-    pub(super) fn special_call(&mut self, word: &str, pos: Pos) -> Parsed<Expr> {
-        self.skip(2);
-        let (name, args) = match word {
-            "extract" => ("extract", self.extract_arguments()?),
-            "position" => ("position", self.position_arguments()?),
-            "substring" => self.substring_arguments()?,
-            "overlay" => ("overlay", self.overlay_arguments()?),
-            "normalize" => {
-                let value = self.expr()?;
-                let form = if self.eat(',') { self.normal_form()? } else { text("NFC", pos) };
-                ("normalize", vec![value, form])
-            }
-            _ => self.trim_arguments()?,
-        };
-        self.expect(')')?;
-        let ExprKind::Call(mut call) = system_call(name, args, pos).kind else { return Err(self.unexpected()) };
-        self.call_suffixes(&mut call)?;
-        Ok(Expr { kind: ExprKind::Call(call), pos })
-    }
-
-    /// NFC, NFD, NFKC, NFKD
-    pub(super) fn normal_form(&mut self) -> Parsed<Expr> {
-        let pos = self.pos();
-        match self.word_ahead(0).filter(|word| matches!(*word, "nfc" | "nfd" | "nfkc" | "nfkd")).map(str::to_owned) {
-            Some(form) => {
-                self.skip(1);
-                Ok(text(&form.to_uppercase(), pos))
-            }
-            None => Err(self.unexpected()),
-        }
-    }
-
-    fn extract_arguments(&mut self) -> Parsed<Vec<Expr>> {
-        let pos = self.pos();
-        let field = match self.kind().clone() {
-            TokenKind::Text(text) => {
-                self.skip(1);
-                text
-            }
-            _ => self.label()?.text,
-        };
-        self.expect_word("from")?;
-        Ok(vec![Expr { kind: ExprKind::Text(field), pos }, self.expr()?])
-    }
-
-    /// `POSITION(a IN b)` is `position(b, a)`.
-    fn position_arguments(&mut self) -> Parsed<Vec<Expr>> {
-        let sought = self.restricted_expr()?;
-        self.expect_word("in")?;
-        let text = self.restricted_expr()?;
-        Ok(vec![text, sought])
-    }
-
-    /// `FROM`/`FOR` in any order, SIMILAR, or plain arguments.
-    fn substring_arguments(&mut self) -> Parsed<(&'static str, Vec<Expr>)> {
-        if self.is(')') {
-            return Ok(("substring", Vec::new()));
-        }
-        let mut args = vec![self.expr_at(level::OPERATOR, false)?];
-        if self.is_word("from") || self.is_word("for") {
-            let (mut from, mut length) = (None, None);
-            loop {
-                let pos = self.pos();
-                if from.is_none() && self.eat_word("from") {
-                    from = Some(self.expr()?);
-                } else if length.is_none() && self.eat_word("for") {
-                    length = Some((pos, self.expr()?));
-                } else {
-                    break;
-                }
-            }
-            let one = |pos| Expr { kind: ExprKind::Integer("1".into()), pos };
-            args.push(from.unwrap_or_else(|| one(args[0].pos)));
-            args.extend(length.map(|(_, length)| length));
-            return Ok(("substring", args));
-        }
-        if self.eat_word("similar") {
-            args.push(self.expr()?);
-            self.expect_word("escape")?;
-            args.push(self.expr()?);
-            return Ok(("substring", args));
-        }
-        while self.eat(',') {
-            args.push(self.expr()?);
-        }
-        Ok(("substring", args))
-    }
-
-    fn overlay_arguments(&mut self) -> Parsed<Vec<Expr>> {
-        let mut args = vec![self.expr()?];
-        if !self.eat_word("placing") {
-            while self.eat(',') {
-                args.push(self.expr()?);
-            }
-            return Ok(args);
-        }
-        args.push(self.expr()?);
-        self.expect_word("from")?;
-        args.push(self.expr()?);
-        if self.eat_word("for") {
-            args.push(self.expr()?);
-        }
-        Ok(args)
-    }
-
-    /// `[BOTH|LEADING|TRAILING] [characters] [FROM] text`
-    fn trim_arguments(&mut self) -> Parsed<(&'static str, Vec<Expr>)> {
-        let name = match self.word_ahead(0) {
-            Some("leading") => "ltrim",
-            Some("trailing") => "rtrim",
-            _ => "btrim",
-        };
-        if matches!(self.word_ahead(0), Some("leading" | "trailing" | "both")) {
-            self.skip(1);
-        }
-        if self.eat_word("from") {
-            return Ok((name, self.list(Self::expr)?));
-        }
-        let first = self.expr()?;
-        if self.eat_word("from") {
-            let mut args = self.list(Self::expr)?;
-            args.push(first);
-            return Ok((name, args));
-        }
-        let mut args = vec![first];
-        while self.eat(',') {
-            args.push(self.expr()?);
-        }
-        Ok((name, args))
-    }
+    Ok((name, args))
 }

@@ -28,83 +28,81 @@ impl Clause {
 
 const MUST_BE_DEFERRABLE: &str = "constraint declared INITIALLY DEFERRED must be DEFERRABLE";
 
-impl Parser<'_> {
-    fn time_clause(&mut self) -> Option<Clause> {
-        let clauses = [
-            (["not", "deferrable"].as_slice(), Clause::Deferrable(false)),
-            (&["deferrable"], Clause::Deferrable(true)),
-            (&["initially", "deferred"], Clause::Initially { deferred: true }),
-            (&["initially", "immediate"], Clause::Initially { deferred: false }),
-        ];
-        clauses.into_iter().find_map(|(words, clause)| self.eat_words(words).then_some(clause))
-    }
+fn deferral_clause(p: &mut Parser<'_>) -> Option<Clause> {
+    let clauses = [
+        (["not", "deferrable"].as_slice(), Clause::Deferrable(false)),
+        (&["deferrable"], Clause::Deferrable(true)),
+        (&["initially", "deferred"], Clause::Initially { deferred: true }),
+        (&["initially", "immediate"], Clause::Initially { deferred: false }),
+    ];
+    clauses.into_iter().find_map(|(words, clause)| p.eat_words(words).then_some(clause))
+}
 
-    /// Behind a constraint of a column.
-    pub(super) fn column_attributes(&mut self, kind: &ConstraintKind) -> Parsed<Attributes> {
-        let no_inherit = matches!(kind, ConstraintKind::Check(_)) && self.eat_words(&["no", "inherit"]);
-        let (mut deferrable, mut deferred) = (None, None);
-        loop {
-            let pos = self.pos();
-            let Some(clause) = self.time_clause() else { break };
-            if !can_wait(kind) {
-                return Err(syntax(&format!("misplaced {} clause", clause.words()), pos));
-            }
-            match clause {
-                Clause::Deferrable(_) if deferrable.is_some() => {
-                    return Err(syntax("multiple DEFERRABLE/NOT DEFERRABLE clauses not allowed", pos));
-                }
-                Clause::Initially { .. } if deferred.is_some() => {
-                    return Err(syntax("multiple INITIALLY IMMEDIATE/DEFERRED clauses not allowed", pos));
-                }
-                Clause::Deferrable(value) => deferrable = Some(value),
-                Clause::Initially { deferred: value } => deferred = Some(value),
-            }
-            if deferrable == Some(false) && deferred == Some(true) {
-                return Err(syntax(MUST_BE_DEFERRABLE, pos));
-            }
+/// Behind a constraint of a column.
+pub(super) fn column_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parsed<Attributes> {
+    let no_inherit = matches!(kind, ConstraintKind::Check(_)) && p.eat_words(&["no", "inherit"]);
+    let (mut deferrable, mut deferred) = (None, None);
+    loop {
+        let pos = p.pos();
+        let Some(clause) = deferral_clause(p) else { break };
+        if !can_wait(kind) {
+            return Err(syntax(&format!("misplaced {} clause", clause.words()), pos));
         }
-        Ok(Attributes { deferral: deferral(deferrable, deferred), not_valid: false, no_inherit })
+        match clause {
+            Clause::Deferrable(_) if deferrable.is_some() => {
+                return Err(syntax("multiple DEFERRABLE/NOT DEFERRABLE clauses not allowed", pos));
+            }
+            Clause::Initially { .. } if deferred.is_some() => {
+                return Err(syntax("multiple INITIALLY IMMEDIATE/DEFERRED clauses not allowed", pos));
+            }
+            Clause::Deferrable(value) => deferrable = Some(value),
+            Clause::Initially { deferred: value } => deferred = Some(value),
+        }
+        if deferrable == Some(false) && deferred == Some(true) {
+            return Err(syntax(MUST_BE_DEFERRABLE, pos));
+        }
     }
+    Ok(Attributes { deferral: deferral(deferrable, deferred), not_valid: false, no_inherit })
+}
 
-    /// Behind a constraint of the table, and in ALTER CONSTRAINT.
-    pub(super) fn table_attributes(&mut self, kind: &ConstraintKind) -> Parsed<Attributes> {
-        let (mut deferrable, mut deferred) = (None, None);
-        let mut attributes = Attributes::default();
-        loop {
-            let pos = self.pos();
-            if self.eat_words(&["not", "valid"]) {
-                attributes.not_valid = true;
-                continue;
-            }
-            if self.eat_words(&["no", "inherit"]) {
-                attributes.no_inherit = true;
-                continue;
-            }
-            let Some(clause) = self.time_clause() else { break };
-            let (was_deferrable, was_deferred) = (deferrable, deferred);
-            match clause {
-                Clause::Deferrable(value) => deferrable = Some(value),
-                Clause::Initially { deferred: value } => deferred = Some(value),
-            }
-            if deferrable == Some(false) && deferred == Some(true) {
-                return Err(syntax(MUST_BE_DEFERRABLE, pos));
-            }
-            let changed = |was: Option<bool>, is: Option<bool>| was.is_some() && was != is;
-            if changed(was_deferrable, deferrable) || changed(was_deferred, deferred) {
-                return Err(syntax("conflicting constraint properties", pos));
-            }
+/// Behind a constraint of the table, and in ALTER CONSTRAINT.
+pub(super) fn table_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Parsed<Attributes> {
+    let (mut deferrable, mut deferred) = (None, None);
+    let mut attributes = Attributes::default();
+    loop {
+        let pos = p.pos();
+        if p.eat_words(&["not", "valid"]) {
+            attributes.not_valid = true;
+            continue;
         }
-        attributes.deferral = deferral(deferrable, deferred);
-        let refused = match kind {
-            _ if attributes.deferral.is_deferrable() && !can_wait(kind) => "DEFERRABLE",
-            ConstraintKind::Check(_) => return Ok(attributes),
-            _ if attributes.no_inherit => "NO INHERIT",
-            ConstraintKind::Foreign(_) => return Ok(attributes),
-            _ if attributes.not_valid => "NOT VALID",
-            _ => return Ok(attributes),
-        };
-        Err(SqlError::unsupported_message(format!("{} constraints cannot be marked {refused}", kind_words(kind))))
+        if p.eat_words(&["no", "inherit"]) {
+            attributes.no_inherit = true;
+            continue;
+        }
+        let Some(clause) = deferral_clause(p) else { break };
+        let (was_deferrable, was_deferred) = (deferrable, deferred);
+        match clause {
+            Clause::Deferrable(value) => deferrable = Some(value),
+            Clause::Initially { deferred: value } => deferred = Some(value),
+        }
+        if deferrable == Some(false) && deferred == Some(true) {
+            return Err(syntax(MUST_BE_DEFERRABLE, pos));
+        }
+        let changed = |was: Option<bool>, is: Option<bool>| was.is_some() && was != is;
+        if changed(was_deferrable, deferrable) || changed(was_deferred, deferred) {
+            return Err(syntax("conflicting constraint properties", pos));
+        }
     }
+    attributes.deferral = deferral(deferrable, deferred);
+    let refused = match kind {
+        _ if attributes.deferral.is_deferrable() && !can_wait(kind) => "DEFERRABLE",
+        ConstraintKind::Check(_) => return Ok(attributes),
+        _ if attributes.no_inherit => "NO INHERIT",
+        ConstraintKind::Foreign(_) => return Ok(attributes),
+        _ if attributes.not_valid => "NOT VALID",
+        _ => return Ok(attributes),
+    };
+    Err(SqlError::unsupported_message(format!("{} constraints cannot be marked {refused}", kind_words(kind))))
 }
 
 fn syntax(message: &str, pos: Pos) -> SqlError {

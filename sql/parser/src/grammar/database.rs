@@ -2,6 +2,8 @@
 
 use cairn_sql_types::{SqlError, SqlState};
 
+use super::schema::schema_with_elements;
+use super::settings::{set_clause, show_target};
 use super::{Parsed, Parser};
 use crate::ast::Name;
 use crate::ast::ddl::Utility;
@@ -13,181 +15,179 @@ fn refused<T>(state: SqlState, message: String) -> Parsed<T> {
     Err(SqlError::new(state, message))
 }
 
-impl Parser<'_> {
-    /// A statement about a database or a role's settings that begins here; `None`: another one does.
-    pub(super) fn database_statement(&mut self) -> Parsed<Option<Utility>> {
-        let command = match (self.word_ahead(0), self.word_ahead(1)) {
-            (Some("create"), Some("database")) => self.create_database()?,
-            (Some("create"), Some("schema")) => return self.schema_with_elements(),
-            (Some("drop"), Some("database")) => self.drop_database()?,
-            (Some("alter"), Some("database")) => return self.alter_database().map(Some),
-            (Some("alter"), Some("role" | "user")) => return self.alter_role(),
-            _ => return Ok(None),
-        };
-        Ok(Some(Utility::Plain(PlainUtility::Database(command))))
-    }
+/// A statement about a database or a role's settings that begins here; `None`: another one does.
+pub(super) fn database_statement(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
+    let command = match (p.word_ahead(0), p.word_ahead(1)) {
+        (Some("create"), Some("database")) => create_database(p)?,
+        (Some("create"), Some("schema")) => return schema_with_elements(p),
+        (Some("drop"), Some("database")) => drop_database(p)?,
+        (Some("alter"), Some("database")) => return alter_database(p).map(Some),
+        (Some("alter"), Some("role" | "user")) => return alter_role(p),
+        _ => return Ok(None),
+    };
+    Ok(Some(Utility::Plain(PlainUtility::Database(command))))
+}
 
-    /// `CREATE DATABASE name [WITH] [OWNER = x] [TEMPLATE = x] ...`
-    fn create_database(&mut self) -> Parsed<DatabaseCommand> {
-        self.skip(2);
-        let name = self.name()?.text.into_string();
-        self.eat_word("with");
-        let (mut template, mut owner, mut options) = (None, None, DatabaseOptions::default());
-        let mut seen: Vec<String> = Vec::new();
-        while !self.at_end() && !self.is(';') {
-            let (option, value) = self.database_option()?;
-            let key = option.text.to_string();
-            if seen.contains(&key) {
-                let message = "conflicting or redundant options";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(option.pos + 1));
-            }
-            seen.push(key);
-            let Some(value) = value else { continue };
-            match &*option.text {
-                "template" => template = Some(value),
-                "owner" => owner = Some(value),
-                "encoding" => {
-                    let plain = value.to_lowercase().replace(['-', '_'], "");
-                    if !matches!(plain.as_str(), "utf8" | "unicode" | "6") {
-                        return self.unsupported("a database in another encoding than UTF8", option.pos);
-                    }
-                }
-                "locale" | "lc_collate" | "lc_ctype" | "icu_locale" => {
-                    // LC_CTYPE overrides LOCALE, in whichever order they are given.
-                    if &*option.text == "lc_ctype" || &*option.text == "locale" && options.ascii_ctype.is_none() {
-                        options.ascii_ctype = Some(matches!(value.as_str(), "C" | "POSIX"));
-                    }
-                    if !matches!(value.as_str(), "C" | "POSIX" | "C.UTF-8" | "C.utf8" | "") {
-                        let message = format!("text is ordered by its bytes: locale \"{value}\" has no effect");
-                        self.notices.push(crate::notice::Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
-                    }
-                }
-                "tablespace" if value != "pg_default" => {
-                    return refused(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{value}\" does not exist"));
-                }
-                // Copies are made row by row, and text is compared by bytes whoever provides the locale.
-                "strategy" | "locale_provider" | "collation_version" | "tablespace" | "oid" => {}
-                _ => self.common_option(&option, &value, &mut options)?,
-            }
+/// `CREATE DATABASE name [WITH] [OWNER = x] [TEMPLATE = x] ...`
+fn create_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
+    p.skip(2);
+    let name = p.name()?.text.into_string();
+    p.eat_word("with");
+    let (mut template, mut owner, mut options) = (None, None, DatabaseOptions::default());
+    let mut seen: Vec<String> = Vec::new();
+    while !p.at_end() && !p.is(';') {
+        let (option, value) = database_option(p)?;
+        let key = option.text.to_string();
+        if seen.contains(&key) {
+            let message = "conflicting or redundant options";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(option.pos + 1));
         }
-        Ok(DatabaseCommand::Create { name, template, owner, options })
-    }
-
-    /// `name [=] value`; no value: DEFAULT.
-    fn database_option(&mut self) -> Parsed<(Name, Option<String>)> {
-        let mut option = self.label()?;
-        if &*option.text == "connection" {
-            self.expect_word("limit")?;
-            option.text = "connection_limit".into();
-        }
-        self.eat_operator("=");
-        let sign = if self.eat_operator("-") { "-" } else { "" };
-        let value = match self.kind().clone() {
-            TokenKind::Word(word) if &*word == "default" => None,
-            TokenKind::Word(text) | TokenKind::Quoted(text) | TokenKind::Text(text) | TokenKind::Integer(text) => {
-                Some(format!("{sign}{text}"))
-            }
-            _ => return Err(self.unexpected()),
-        };
-        self.skip(1);
-        Ok((option, value))
-    }
-
-    /// An option of CREATE and ALTER DATABASE.
-    fn common_option(&mut self, option: &Name, value: &str, options: &mut DatabaseOptions) -> Parsed<()> {
-        let boolean = || match value {
-            "true" | "on" | "1" | "yes" => Ok(true),
-            "false" | "off" | "0" | "no" => Ok(false),
-            _ => refused(SqlState::SYNTAX_ERROR, format!("{} requires a Boolean value", option.text)),
-        };
+        seen.push(key);
+        let Some(value) = value else { continue };
         match &*option.text {
-            "connection_limit" => match value.parse::<i32>() {
-                Ok(-1) => options.sessions_max = Some(None),
-                Ok(limit) if limit >= 0 => options.sessions_max = Some(Some(limit as u32)),
-                Ok(limit) => {
-                    return refused(SqlState::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}"));
+            "template" => template = Some(value),
+            "owner" => owner = Some(value),
+            "encoding" => {
+                let plain = value.to_lowercase().replace(['-', '_'], "");
+                if !matches!(plain.as_str(), "utf8" | "unicode" | "6") {
+                    return p.unsupported("a database in another encoding than UTF8", option.pos);
                 }
-                Err(_) => return refused(SqlState::SYNTAX_ERROR, "connection_limit requires an integer value".into()),
-            },
-            "allow_connections" => options.closed = Some(!boolean()?),
-            "is_template" => options.template = Some(boolean()?),
-            _ => {
-                let message = format!("option \"{}\" not recognized", option.text);
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(option.pos + 1));
             }
-        }
-        Ok(())
-    }
-
-    /// `DROP DATABASE [IF EXISTS] name [[WITH] (FORCE)]`
-    fn drop_database(&mut self) -> Parsed<DatabaseCommand> {
-        self.skip(2);
-        let if_exists = self.eat_words(&["if", "exists"]);
-        let name = self.name()?.text.into_string();
-        let with = self.eat_word("with");
-        let force = with || self.is('(');
-        if force {
-            self.parenthesized(|parser| parser.expect_word("force"))?;
-        }
-        Ok(DatabaseCommand::Drop { name, if_exists, force })
-    }
-
-    fn alter_database(&mut self) -> Parsed<Utility> {
-        let start = self.pos();
-        self.skip(2);
-        let name = self.name()?.text.into_string();
-        let command = |command| Ok(Utility::Plain(PlainUtility::Database(command)));
-        if self.eat_words(&["rename", "to"]) {
-            return command(DatabaseCommand::Rename { name, to: self.name()?.text.into_string() });
-        }
-        if self.eat_words(&["owner", "to"]) {
-            return command(DatabaseCommand::Owner { name, owner: self.name()?.text.into_string() });
-        }
-        if self.are_words(&["set", "tablespace"]) || self.is_word("refresh") {
-            return self.unsupported("this form of ALTER DATABASE", start);
-        }
-        if let Some(change) = self.defaults_change()? {
-            return Ok(Utility::Plain(PlainUtility::SetDefaults { database: Some(name), role: None, change }));
-        }
-        self.eat_word("with");
-        let mut options = DatabaseOptions::default();
-        while !self.at_end() && !self.is(';') {
-            if let (option, Some(value)) = self.database_option()? {
-                self.common_option(&option, &value, &mut options)?;
+            "locale" | "lc_collate" | "lc_ctype" | "icu_locale" => {
+                // LC_CTYPE overrides LOCALE, in whichever order they are given.
+                if &*option.text == "lc_ctype" || &*option.text == "locale" && options.ascii_ctype.is_none() {
+                    options.ascii_ctype = Some(matches!(value.as_str(), "C" | "POSIX"));
+                }
+                if !matches!(value.as_str(), "C" | "POSIX" | "C.UTF-8" | "C.utf8" | "") {
+                    let message = format!("text is ordered by its bytes: locale \"{value}\" has no effect");
+                    p.notices.push(crate::notice::Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
+                }
             }
+            "tablespace" if value != "pg_default" => {
+                return refused(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{value}\" does not exist"));
+            }
+            // Copies are made row by row, and text is compared by bytes whoever provides the locale.
+            "strategy" | "locale_provider" | "collation_version" | "tablespace" | "oid" => {}
+            _ => common_option(&option, &value, &mut options)?,
         }
-        command(DatabaseCommand::Alter { name, options })
     }
+    Ok(DatabaseCommand::Create { name, template, owner, options })
+}
 
-    /// `ALTER ROLE name [IN DATABASE name] SET ...`; `None`: another form.
-    fn alter_role(&mut self) -> Parsed<Option<Utility>> {
-        let start = self.at;
-        self.skip(2);
-        let role = if self.eat_word("all") { None } else { Some(self.label()?.text.into_string()) };
-        let database = match self.eat_words(&["in", "database"]) {
-            true => Some(self.name()?.text.into_string()),
-            false => None,
-        };
-        if let Some(change) = self.defaults_change()? {
-            let role = Some(role.unwrap_or_default());
-            return Ok(Some(Utility::Plain(PlainUtility::SetDefaults { database, role, change })));
-        }
-        self.at = start;
-        Ok(None)
+/// `name [=] value`; no value: DEFAULT.
+fn database_option(p: &mut Parser<'_>) -> Parsed<(Name, Option<String>)> {
+    let mut option = p.label()?;
+    if &*option.text == "connection" {
+        p.expect_word("limit")?;
+        option.text = "connection_limit".into();
     }
+    p.eat_operator("=");
+    let sign = if p.eat_operator("-") { "-" } else { "" };
+    let value = match p.kind().clone() {
+        TokenKind::Word(word) if &*word == "default" => None,
+        TokenKind::Word(text) | TokenKind::Quoted(text) | TokenKind::Text(text) | TokenKind::Integer(text) => {
+            Some(format!("{sign}{text}"))
+        }
+        _ => return Err(p.unexpected()),
+    };
+    p.skip(1);
+    Ok((option, value))
+}
 
-    /// `SET name = value`, `RESET name`, `RESET ALL`
-    fn defaults_change(&mut self) -> Parsed<Option<DefaultsChange>> {
-        if self.eat_words(&["reset", "all"]) {
-            return Ok(Some(DefaultsChange::ResetAll));
+/// An option of CREATE and ALTER DATABASE.
+fn common_option(option: &Name, value: &str, options: &mut DatabaseOptions) -> Parsed<()> {
+    let boolean = || match value {
+        "true" | "on" | "1" | "yes" => Ok(true),
+        "false" | "off" | "0" | "no" => Ok(false),
+        _ => refused(SqlState::SYNTAX_ERROR, format!("{} requires a Boolean value", option.text)),
+    };
+    match &*option.text {
+        "connection_limit" => match value.parse::<i32>() {
+            Ok(-1) => options.sessions_max = Some(None),
+            Ok(limit) if limit >= 0 => options.sessions_max = Some(Some(limit as u32)),
+            Ok(limit) => {
+                return refused(SqlState::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}"));
+            }
+            Err(_) => return refused(SqlState::SYNTAX_ERROR, "connection_limit requires an integer value".into()),
+        },
+        "allow_connections" => options.closed = Some(!boolean()?),
+        "is_template" => options.template = Some(boolean()?),
+        _ => {
+            let message = format!("option \"{}\" not recognized", option.text);
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(option.pos + 1));
         }
-        if self.eat_word("reset") {
-            return Ok(Some(DefaultsChange::Set(self.shown_name()?, None)));
-        }
-        if !self.eat_word("set") {
-            return Ok(None);
-        }
-        let (name, value) = self.set_clause()?;
-        Ok(Some(DefaultsChange::Set(name, value)))
     }
+    Ok(())
+}
+
+/// `DROP DATABASE [IF EXISTS] name [[WITH] (FORCE)]`
+fn drop_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
+    p.skip(2);
+    let if_exists = p.eat_words(&["if", "exists"]);
+    let name = p.name()?.text.into_string();
+    let with = p.eat_word("with");
+    let force = with || p.is('(');
+    if force {
+        p.parenthesized(|p| p.expect_word("force"))?;
+    }
+    Ok(DatabaseCommand::Drop { name, if_exists, force })
+}
+
+fn alter_database(p: &mut Parser<'_>) -> Parsed<Utility> {
+    let start = p.pos();
+    p.skip(2);
+    let name = p.name()?.text.into_string();
+    let command = |command| Ok(Utility::Plain(PlainUtility::Database(command)));
+    if p.eat_words(&["rename", "to"]) {
+        return command(DatabaseCommand::Rename { name, to: p.name()?.text.into_string() });
+    }
+    if p.eat_words(&["owner", "to"]) {
+        return command(DatabaseCommand::Owner { name, owner: p.name()?.text.into_string() });
+    }
+    if p.are_words(&["set", "tablespace"]) || p.is_word("refresh") {
+        return p.unsupported("this form of ALTER DATABASE", start);
+    }
+    if let Some(change) = defaults_change(p)? {
+        return Ok(Utility::Plain(PlainUtility::SetDefaults { database: Some(name), role: None, change }));
+    }
+    p.eat_word("with");
+    let mut options = DatabaseOptions::default();
+    while !p.at_end() && !p.is(';') {
+        if let (option, Some(value)) = database_option(p)? {
+            common_option(&option, &value, &mut options)?;
+        }
+    }
+    command(DatabaseCommand::Alter { name, options })
+}
+
+/// `ALTER ROLE name [IN DATABASE name] SET ...`; `None`: another form.
+fn alter_role(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
+    let start = p.at;
+    p.skip(2);
+    let role = if p.eat_word("all") { None } else { Some(p.label()?.text.into_string()) };
+    let database = match p.eat_words(&["in", "database"]) {
+        true => Some(p.name()?.text.into_string()),
+        false => None,
+    };
+    if let Some(change) = defaults_change(p)? {
+        let role = Some(role.unwrap_or_default());
+        return Ok(Some(Utility::Plain(PlainUtility::SetDefaults { database, role, change })));
+    }
+    p.at = start;
+    Ok(None)
+}
+
+/// `SET name = value`, `RESET name`, `RESET ALL`
+fn defaults_change(p: &mut Parser<'_>) -> Parsed<Option<DefaultsChange>> {
+    if p.eat_words(&["reset", "all"]) {
+        return Ok(Some(DefaultsChange::ResetAll));
+    }
+    if p.eat_word("reset") {
+        return Ok(Some(DefaultsChange::Set(show_target(p)?, None)));
+    }
+    if !p.eat_word("set") {
+        return Ok(None);
+    }
+    let (name, value) = set_clause(p)?;
+    Ok(Some(DefaultsChange::Set(name, value)))
 }

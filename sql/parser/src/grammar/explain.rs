@@ -2,67 +2,67 @@
 
 use cairn_sql_types::{SqlError, SqlState};
 
+use super::query::starts_query;
+use super::statement::statement;
 use super::{Parsed, Parser};
 use crate::ast::ddl::Utility;
 use crate::lexer::token::Pos;
 use crate::utility::ExplainFormat;
 
-impl Parser<'_> {
-    /// `EXPLAIN [ANALYZE] [VERBOSE] statement`, `EXPLAIN (options) statement`
-    pub(super) fn explain(&mut self) -> Parsed<Utility> {
-        self.skip(1);
-        let (mut analyze, mut verbose, mut costs) = (false, false, true);
-        let (mut format, mut needs_analyze) = (ExplainFormat::Text, None);
-        if self.is('(') && !self.begins_query(1) && !self.is_ahead(1, '(') {
-            let options = self.parenthesized(|parser| {
-                let pos = parser.pos();
-                let name = parser.label()?.text;
-                let value = match parser.is(',') || parser.is(')') {
-                    true => None,
-                    false => Some(parser.explain_value()?),
-                };
-                Ok((name, value, pos))
-            })?;
-            for (name, value, pos) in options {
-                if &*name == "format" {
-                    format = explain_format(value.as_deref(), pos)?;
-                    continue;
-                }
-                let on = match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
-                    None | Some("on" | "true" | "1") => true,
-                    Some("off" | "false" | "0") => false,
-                    Some(_) => return Err(refused(format!("{name} requires a Boolean value"), None)),
-                };
-                match &*name {
-                    "analyze" => analyze = on,
-                    "verbose" => verbose = on,
-                    "costs" => costs = on,
-                    "timing" | "wal" => needs_analyze = on.then(|| name.to_ascii_uppercase()).or(needs_analyze),
-                    "summary" | "buffers" | "settings" => {}
-                    name => return Err(refused(format!("unrecognized EXPLAIN option \"{name}\""), Some(pos))),
-                }
+/// `EXPLAIN [ANALYZE] [VERBOSE] statement`, `EXPLAIN (options) statement`
+pub(super) fn explain(p: &mut Parser<'_>) -> Parsed<Utility> {
+    p.skip(1);
+    let (mut analyze, mut verbose, mut costs) = (false, false, true);
+    let (mut format, mut needs_analyze) = (ExplainFormat::Text, None);
+    if p.is('(') && !starts_query(p, 1) && !p.is_ahead(1, '(') {
+        let options = p.parenthesized(|p| {
+            let pos = p.pos();
+            let name = p.label()?.text;
+            let value = match p.is(',') || p.is(')') {
+                true => None,
+                false => Some(explain_value(p)?),
+            };
+            Ok((name, value, pos))
+        })?;
+        for (name, value, pos) in options {
+            if &*name == "format" {
+                format = explain_format(value.as_deref(), pos)?;
+                continue;
             }
-        } else {
-            analyze = self.eat_word("analyze") || self.eat_word("analyse");
-            verbose = self.eat_word("verbose");
+            let on = match value.as_deref().map(str::to_ascii_lowercase).as_deref() {
+                None | Some("on" | "true" | "1") => true,
+                Some("off" | "false" | "0") => false,
+                Some(_) => return Err(refused(format!("{name} requires a Boolean value"), None)),
+            };
+            match &*name {
+                "analyze" => analyze = on,
+                "verbose" => verbose = on,
+                "costs" => costs = on,
+                "timing" | "wal" => needs_analyze = on.then(|| name.to_ascii_uppercase()).or(needs_analyze),
+                "summary" | "buffers" | "settings" => {}
+                name => return Err(refused(format!("unrecognized EXPLAIN option \"{name}\""), Some(pos))),
+            }
         }
-        if let Some(option) = needs_analyze.filter(|_| !analyze) {
-            let message = format!("EXPLAIN option {option} requires ANALYZE");
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
-        let statement = Box::new(self.statement()?);
-        Ok(Utility::Explain { analyze, verbose, format, costs, statement })
+    } else {
+        analyze = p.eat_word("analyze") || p.eat_word("analyse");
+        verbose = p.eat_word("verbose");
     }
+    if let Some(option) = needs_analyze.filter(|_| !analyze) {
+        let message = format!("EXPLAIN option {option} requires ANALYZE");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    let statement = Box::new(statement(p)?);
+    Ok(Utility::Explain { analyze, verbose, format, costs, statement })
+}
 
-    pub(super) fn explain_value(&mut self) -> Parsed<String> {
-        use crate::lexer::token::TokenKind;
-        let value = match self.kind().clone() {
-            TokenKind::Word(text) | TokenKind::Quoted(text) | TokenKind::Text(text) | TokenKind::Integer(text) => text,
-            _ => return Err(self.unexpected()),
-        };
-        self.skip(1);
-        Ok(value.to_lowercase())
-    }
+pub(super) fn explain_value(p: &mut Parser<'_>) -> Parsed<String> {
+    use crate::lexer::token::TokenKind;
+    let value = match p.kind().clone() {
+        TokenKind::Word(text) | TokenKind::Quoted(text) | TokenKind::Text(text) | TokenKind::Integer(text) => text,
+        _ => return Err(p.unexpected()),
+    };
+    p.skip(1);
+    Ok(value.to_lowercase())
 }
 
 fn refused(message: String, pos: Option<Pos>) -> SqlError {

@@ -1,5 +1,7 @@
 //! Objects that are no relations: their kinds and names in DROP, COMMENT ON and GRANT.
 
+use super::ddl::drop_behavior;
+use super::types::type_name;
 use super::{Parsed, Parser};
 use crate::ast::TypeName;
 use crate::ast::ddl::Ddl;
@@ -58,167 +60,165 @@ const KINDS: &[(&[&str], &str, &str, Form)] = &[
     (&["user"], "role", "DROP ROLE", Form::Named),
 ];
 
-impl Parser<'_> {
-    /// The kind that is named here: its word, DROP's tag, the form of its names.
-    pub(super) fn kind_of_thing(&mut self) -> Option<(&'static str, &'static str, Form)> {
-        let (words, kind, tag, form) = KINDS.iter().find(|(words, ..)| self.are_words(words))?;
-        self.skip(words.len());
-        Some((kind, tag, *form))
-    }
+/// The kind that is named here: its word, DROP's tag, the form of its names.
+pub(super) fn object_type(p: &mut Parser<'_>) -> Option<(&'static str, &'static str, Form)> {
+    let (words, kind, tag, form) = KINDS.iter().find(|(words, ..)| p.are_words(words))?;
+    p.skip(words.len());
+    Some((kind, tag, *form))
+}
 
-    pub(super) fn thing(&mut self, kind: &'static str, form: Form) -> Parsed<ObjectSpec> {
-        Ok(match form {
-            Form::Named => ObjectSpec::Named(kind, self.object_name()?),
-            Form::Routine => {
-                let name = self.object_name()?;
-                let args = if self.is('(') { Some(self.argument_types()?) } else { None };
-                ObjectSpec::Routine { kind, name, args }
-            }
-            Form::On => {
-                let name = self.name()?;
-                self.expect_word("on")?;
-                ObjectSpec::On { kind, name, table: self.object_name()? }
-            }
-            Form::Cast => {
-                self.expect('(')?;
-                let from = self.type_name()?;
-                self.expect_word("as")?;
-                let to = self.type_name()?;
-                self.expect(')')?;
-                ObjectSpec::Cast(from, to)
-            }
-            Form::Operator => {
-                let TokenKind::Operator(symbol) = self.kind().clone() else { return Err(self.unexpected()) };
-                self.skip(1);
-                self.expect('(')?;
-                let left = self.operand()?;
-                self.expect(',')?;
-                let right = self.operand()?;
-                self.expect(')')?;
-                ObjectSpec::Operator(symbol, [left, right])
-            }
-            Form::OfMethod => {
-                let name = self.object_name()?;
-                self.expect_word("using")?;
-                ObjectSpec::OfMethod { kind, name, method: self.name()? }
-            }
-            Form::Transform => {
-                self.expect_word("for")?;
-                let ty = self.type_name()?;
-                self.expect_word("language")?;
-                ObjectSpec::Transform(ty, self.name()?)
-            }
-            Form::Mapping => {
-                self.expect_word("for")?;
-                self.label()?;
-                self.expect_word("server")?;
-                ObjectSpec::Mapping(self.name()?)
-            }
-        })
-    }
-
-    fn operand(&mut self) -> Parsed<Option<TypeName>> {
-        if self.eat_word("none") { Ok(None) } else { self.type_name().map(Some) }
-    }
-
-    /// `( [mode] [name] type, ... )`, `(*)`: the types of what goes in.
-    pub(super) fn argument_types(&mut self) -> Parsed<Vec<TypeName>> {
-        self.expect('(')?;
-        let mut types = Vec::new();
-        if self.eat_operator("*") || self.is(')') {
-            self.expect(')')?;
-            return Ok(types);
+pub(super) fn object_spec(p: &mut Parser<'_>, kind: &'static str, form: Form) -> Parsed<ObjectSpec> {
+    Ok(match form {
+        Form::Named => ObjectSpec::Named(kind, p.object_name()?),
+        Form::Routine => {
+            let name = p.object_name()?;
+            let args = if p.is('(') { Some(argument_types(p)?) } else { None };
+            ObjectSpec::Routine { kind, name, args }
         }
-        for ty in self.list(Self::argument_type)? {
-            types.extend(ty);
+        Form::On => {
+            let name = p.name()?;
+            p.expect_word("on")?;
+            ObjectSpec::On { kind, name, table: p.object_name()? }
         }
-        self.expect(')')?;
-        Ok(types)
-    }
+        Form::Cast => {
+            p.expect('(')?;
+            let from = type_name(p)?;
+            p.expect_word("as")?;
+            let to = type_name(p)?;
+            p.expect(')')?;
+            ObjectSpec::Cast(from, to)
+        }
+        Form::Operator => {
+            let TokenKind::Operator(symbol) = p.kind().clone() else { return Err(p.unexpected()) };
+            p.skip(1);
+            p.expect('(')?;
+            let left = operand_type(p)?;
+            p.expect(',')?;
+            let right = operand_type(p)?;
+            p.expect(')')?;
+            ObjectSpec::Operator(symbol, [left, right])
+        }
+        Form::OfMethod => {
+            let name = p.object_name()?;
+            p.expect_word("using")?;
+            ObjectSpec::OfMethod { kind, name, method: p.name()? }
+        }
+        Form::Transform => {
+            p.expect_word("for")?;
+            let ty = type_name(p)?;
+            p.expect_word("language")?;
+            ObjectSpec::Transform(ty, p.name()?)
+        }
+        Form::Mapping => {
+            p.expect_word("for")?;
+            p.label()?;
+            p.expect_word("server")?;
+            ObjectSpec::Mapping(p.name()?)
+        }
+    })
+}
 
-    fn argument_type(&mut self) -> Parsed<Option<TypeName>> {
-        let out = self.eat_word("out");
-        if !out && !self.eat_word("in") && !self.eat_word("inout") {
-            self.eat_word("variadic");
+fn operand_type(p: &mut Parser<'_>) -> Parsed<Option<TypeName>> {
+    if p.eat_word("none") { Ok(None) } else { type_name(p).map(Some) }
+}
+
+/// `( [mode] [name] type, ... )`, `(*)`: the types of what goes in.
+pub(super) fn argument_types(p: &mut Parser<'_>) -> Parsed<Vec<TypeName>> {
+    p.expect('(')?;
+    let mut types = Vec::new();
+    if p.eat_operator("*") || p.is(')') {
+        p.expect(')')?;
+        return Ok(types);
+    }
+    for ty in p.list(argument_type)? {
+        types.extend(ty);
+    }
+    p.expect(')')?;
+    Ok(types)
+}
+
+fn argument_type(p: &mut Parser<'_>) -> Parsed<Option<TypeName>> {
+    let out = p.eat_word("out");
+    if !out && !p.eat_word("in") && !p.eat_word("inout") {
+        p.eat_word("variadic");
+    }
+    let alone = p.attempt(|p| {
+        let ty = type_name(p)?;
+        if p.is(',') || p.is(')') { Ok(ty) } else { Err(p.unexpected()) }
+    });
+    let ty = match alone {
+        Some(ty) => ty,
+        None => {
+            p.function_or_type_name()?;
+            type_name(p)?
         }
-        let alone = self.attempt(|parser| {
-            let ty = parser.type_name()?;
-            if parser.is(',') || parser.is(')') { Ok(ty) } else { Err(parser.unexpected()) }
+    };
+    Ok((!out).then_some(ty))
+}
+
+/// `DROP kind [IF EXISTS] things [CASCADE | RESTRICT]`, for kinds that are no relations.
+pub(super) fn drop_objects(p: &mut Parser<'_>) -> Parsed<Ddl> {
+    let pos = p.pos();
+    if p.are_words(&["owned", "by"]) {
+        return p.unsupported("DROP OWNED", pos);
+    }
+    let Some((kind, tag, form)) = object_type(p) else { return Err(p.unexpected()) };
+    let if_exists = p.eat_words(&["if", "exists"]);
+    let things = p.list(|p| object_spec(p, kind, form))?;
+    if kind == "database" && p.eat_word("with") {
+        p.parenthesized(|p| p.expect_word("force"))?;
+    }
+    let cascade = drop_behavior(p);
+    Ok(Ddl::DropThings { things, if_exists, cascade, tag })
+}
+
+/// `COMMENT ON thing IS 'text'`
+pub(super) fn comment(p: &mut Parser<'_>) -> Parsed<Ddl> {
+    p.expect_words(&["comment", "on"])?;
+    let on = comment_on(p)?;
+    p.expect_word("is")?;
+    let text = if p.eat_word("null") { None } else { Some(p.text_constant()?) };
+    Ok(Ddl::Comment { on, text })
+}
+
+fn comment_on(p: &mut Parser<'_>) -> Parsed<CommentOn> {
+    const RELATIONS: &[(&[&str], &str)] = &[
+        (&["table"], "table"),
+        (&["index"], "index"),
+        (&["sequence"], "sequence"),
+        (&["view"], "view"),
+        (&["materialized", "view"], "materialized view"),
+    ];
+    for (words, kind) in RELATIONS {
+        if p.eat_words(words) {
+            return Ok(CommentOn::Relation(kind, p.object_name()?));
+        }
+    }
+    if p.eat_word("column") {
+        return Ok(CommentOn::Column(p.column_name()?));
+    }
+    if p.eat_word("schema") {
+        return Ok(CommentOn::Schema(p.name()?));
+    }
+    if p.eat_word("type") || p.eat_word("domain") {
+        return Ok(CommentOn::Type(type_name(p)?));
+    }
+    if p.eat_words(&["large", "object"]) {
+        return Ok(CommentOn::LargeObject(p.signed_integer()?));
+    }
+    if p.eat_word("constraint") {
+        let name = p.name()?;
+        p.expect_word("on")?;
+        return Ok(match p.is_word("domain") && !p.is_ahead(1, '.') && p.word_ahead(1) != Some("is") {
+            true => {
+                p.skip(1);
+                CommentOn::DomainConstraint(name, type_name(p)?)
+            }
+            false => CommentOn::Constraint(name, p.object_name()?),
         });
-        let ty = match alone {
-            Some(ty) => ty,
-            None => {
-                self.function_or_type_name()?;
-                self.type_name()?
-            }
-        };
-        Ok((!out).then_some(ty))
     }
-
-    /// `DROP kind [IF EXISTS] things [CASCADE | RESTRICT]`, for kinds that are no relations.
-    pub(super) fn drop_things(&mut self) -> Parsed<Ddl> {
-        let pos = self.pos();
-        if self.are_words(&["owned", "by"]) {
-            return self.unsupported("DROP OWNED", pos);
-        }
-        let Some((kind, tag, form)) = self.kind_of_thing() else { return Err(self.unexpected()) };
-        let if_exists = self.eat_words(&["if", "exists"]);
-        let things = self.list(|parser| parser.thing(kind, form))?;
-        if kind == "database" && self.eat_word("with") {
-            self.parenthesized(|parser| parser.expect_word("force"))?;
-        }
-        let cascade = self.cascade();
-        Ok(Ddl::DropThings { things, if_exists, cascade, tag })
-    }
-
-    /// `COMMENT ON thing IS 'text'`
-    pub(super) fn comment(&mut self) -> Parsed<Ddl> {
-        self.expect_words(&["comment", "on"])?;
-        let on = self.comment_on()?;
-        self.expect_word("is")?;
-        let text = if self.eat_word("null") { None } else { Some(self.text_constant()?) };
-        Ok(Ddl::Comment { on, text })
-    }
-
-    fn comment_on(&mut self) -> Parsed<CommentOn> {
-        const RELATIONS: &[(&[&str], &str)] = &[
-            (&["table"], "table"),
-            (&["index"], "index"),
-            (&["sequence"], "sequence"),
-            (&["view"], "view"),
-            (&["materialized", "view"], "materialized view"),
-        ];
-        for (words, kind) in RELATIONS {
-            if self.eat_words(words) {
-                return Ok(CommentOn::Relation(kind, self.object_name()?));
-            }
-        }
-        if self.eat_word("column") {
-            return Ok(CommentOn::Column(self.column_name()?));
-        }
-        if self.eat_word("schema") {
-            return Ok(CommentOn::Schema(self.name()?));
-        }
-        if self.eat_word("type") || self.eat_word("domain") {
-            return Ok(CommentOn::Type(self.type_name()?));
-        }
-        if self.eat_words(&["large", "object"]) {
-            return Ok(CommentOn::LargeObject(self.signed_integer()?));
-        }
-        if self.eat_word("constraint") {
-            let name = self.name()?;
-            self.expect_word("on")?;
-            return Ok(match self.is_word("domain") && !self.is_ahead(1, '.') && self.word_ahead(1) != Some("is") {
-                true => {
-                    self.skip(1);
-                    CommentOn::DomainConstraint(name, self.type_name()?)
-                }
-                false => CommentOn::Constraint(name, self.object_name()?),
-            });
-        }
-        match self.kind_of_thing() {
-            Some((kind, _, form)) => Ok(CommentOn::Thing(self.thing(kind, form)?)),
-            None => Err(self.unexpected()),
-        }
+    match object_type(p) {
+        Some((kind, _, form)) => Ok(CommentOn::Thing(object_spec(p, kind, form)?)),
+        None => Err(p.unexpected()),
     }
 }

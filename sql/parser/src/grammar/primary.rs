@@ -1,5 +1,10 @@
 //! Constants, columns, parentheses, CASE and the other expressions that begin with a word of their own.
 
+use super::call::{function_call, special_call};
+use super::expr::expr;
+use super::query::parenthesized_query;
+use super::types::{interval_fields, simple_type, type_name};
+use super::xml::xml_call;
 use super::{Parsed, Parser};
 use crate::ast::{Call, Expr, ExprKind};
 use crate::lexer::keyword::{Class, class};
@@ -20,264 +25,262 @@ const VALUE_WORDS: &[&str] = &[
     "current_schema",
 ];
 
-impl Parser<'_> {
-    /// `c_expr`
-    pub(super) fn primary(&mut self) -> Parsed<Expr> {
-        let token = self.token().clone();
-        let pos = token.start;
-        let kind = match token.kind {
-            TokenKind::Integer(text) => ExprKind::Integer(text),
-            TokenKind::Decimal(text) => ExprKind::Decimal(text),
-            TokenKind::Text(text) => ExprKind::Text(text),
-            TokenKind::Bits(digits) => ExprKind::Bits(format!("b{digits}").into()),
-            TokenKind::Hex(digits) => ExprKind::Bits(format!("x{digits}").into()),
-            TokenKind::Param(number) => ExprKind::Param(number),
-            TokenKind::Punct('(') => return self.parenthesis(),
-            TokenKind::Operator(symbol) if &*symbol == "*" => ExprKind::Star(Vec::new()),
-            TokenKind::Word(word) => return self.word_primary(&word, pos),
-            TokenKind::Quoted(_) => return self.column_or_call(),
-            _ => return Err(self.unexpected()),
-        };
-        if matches!(kind, ExprKind::Star(_)) {
-            return Err(self.unexpected());
-        }
-        self.skip(1);
-        Ok(Expr { kind, pos })
+/// `c_expr`
+pub(super) fn primary(p: &mut Parser<'_>) -> Parsed<Expr> {
+    let token = p.token().clone();
+    let pos = token.start;
+    let kind = match token.kind {
+        TokenKind::Integer(text) => ExprKind::Integer(text),
+        TokenKind::Decimal(text) => ExprKind::Decimal(text),
+        TokenKind::Text(text) => ExprKind::Text(text),
+        TokenKind::Bits(digits) => ExprKind::Bits(format!("b{digits}").into()),
+        TokenKind::Hex(digits) => ExprKind::Bits(format!("x{digits}").into()),
+        TokenKind::Param(number) => ExprKind::Param(number),
+        TokenKind::Punct('(') => return parenthesized_expr(p),
+        TokenKind::Operator(symbol) if &*symbol == "*" => ExprKind::Star(Vec::new()),
+        TokenKind::Word(word) => return keyword_primary(p, &word, pos),
+        TokenKind::Quoted(_) => return column_or_call(p),
+        _ => return Err(p.unexpected()),
+    };
+    if matches!(kind, ExprKind::Star(_)) {
+        return Err(p.unexpected());
     }
+    p.skip(1);
+    Ok(Expr { kind, pos })
+}
 
-    fn word_primary(&mut self, word: &str, pos: Pos) -> Parsed<Expr> {
-        let kind = match word {
-            "null" => self.take(ExprKind::Null),
-            "true" => self.take(ExprKind::Bool(true)),
-            "false" => self.take(ExprKind::Bool(false)),
-            "default" => self.take(ExprKind::Default),
-            "case" => self.case()?,
-            "cast" => return self.cast(),
-            "collation" if self.word_ahead(1) == Some("for") && self.is_ahead(2, '(') => {
-                self.skip(2);
-                let value = self.parenthesized(Self::expr)?.pop().ok_or_else(|| self.unexpected())?;
-                ExprKind::Call(Box::new(Call::plain("pg_collation_for", [value], pos)))
-            }
-            "exists" if self.is_ahead(1, '(') => {
-                self.skip(1);
-                let query = self.parenthesized_query()?.ok_or_else(|| self.unexpected())?;
-                ExprKind::Exists(Box::new(query))
-            }
-            "array" => {
-                self.skip(1);
-                self.array()?
-            }
-            "row" if self.is_ahead(1, '(') => {
-                self.skip(1);
-                ExprKind::Row { items: self.row_items()?, explicit: true }
-            }
-            "coalesce" if self.is_ahead(1, '(') => {
-                self.skip(1);
-                ExprKind::Coalesce(self.parenthesized(Self::expr)?)
-            }
-            "greatest" | "least" if self.is_ahead(1, '(') => {
-                self.skip(1);
-                ExprKind::Extreme { greatest: word == "greatest", args: self.parenthesized(Self::expr)? }
-            }
-            "nullif" if self.is_ahead(1, '(') => {
-                self.skip(2);
-                let left = Box::new(self.expr()?);
-                self.expect(',')?;
-                let right = Box::new(self.expr()?);
-                self.expect(')')?;
-                ExprKind::NullIf(left, right)
-            }
-            "grouping" if self.is_ahead(1, '(') => {
-                self.skip(1);
-                ExprKind::Grouping(self.parenthesized(Self::expr)?)
-            }
-            "extract" | "position" | "substring" | "overlay" | "trim" | "normalize" if self.is_ahead(1, '(') => {
-                return self.special_call(word, pos);
-            }
-            "treat" | "xmlexists" if self.is_ahead(1, '(') => return self.unsupported(&word.to_uppercase(), pos),
-            "xmlconcat" | "xmlelement" | "xmlforest" | "xmlparse" | "xmlpi" | "xmlroot" | "xmlserialize"
-                if self.is_ahead(1, '(') =>
-            {
-                return self.xml_call(word, pos);
-            }
-            _ if VALUE_WORDS.contains(&word) && !(word == "current_schema" && self.is_ahead(1, '(')) => {
-                self.value_word(word)?
-            }
-            _ if self.begins_typed_literal(word) => return self.typed_literal(),
-            _ => return self.column_or_call(),
-        };
-        Ok(Expr { kind, pos })
-    }
+fn keyword_primary(p: &mut Parser<'_>, word: &str, pos: Pos) -> Parsed<Expr> {
+    let kind = match word {
+        "null" => single_token(p, ExprKind::Null),
+        "true" => single_token(p, ExprKind::Bool(true)),
+        "false" => single_token(p, ExprKind::Bool(false)),
+        "default" => single_token(p, ExprKind::Default),
+        "case" => case(p)?,
+        "cast" => return cast(p),
+        "collation" if p.word_ahead(1) == Some("for") && p.is_ahead(2, '(') => {
+            p.skip(2);
+            let value = p.parenthesized(expr)?.pop().ok_or_else(|| p.unexpected())?;
+            ExprKind::Call(Box::new(Call::plain("pg_collation_for", [value], pos)))
+        }
+        "exists" if p.is_ahead(1, '(') => {
+            p.skip(1);
+            let query = parenthesized_query(p)?.ok_or_else(|| p.unexpected())?;
+            ExprKind::Exists(Box::new(query))
+        }
+        "array" => {
+            p.skip(1);
+            array(p)?
+        }
+        "row" if p.is_ahead(1, '(') => {
+            p.skip(1);
+            ExprKind::Row { items: row_items(p)?, explicit: true }
+        }
+        "coalesce" if p.is_ahead(1, '(') => {
+            p.skip(1);
+            ExprKind::Coalesce(p.parenthesized(expr)?)
+        }
+        "greatest" | "least" if p.is_ahead(1, '(') => {
+            p.skip(1);
+            ExprKind::Extreme { greatest: word == "greatest", args: p.parenthesized(expr)? }
+        }
+        "nullif" if p.is_ahead(1, '(') => {
+            p.skip(2);
+            let left = Box::new(expr(p)?);
+            p.expect(',')?;
+            let right = Box::new(expr(p)?);
+            p.expect(')')?;
+            ExprKind::NullIf(left, right)
+        }
+        "grouping" if p.is_ahead(1, '(') => {
+            p.skip(1);
+            ExprKind::Grouping(p.parenthesized(expr)?)
+        }
+        "extract" | "position" | "substring" | "overlay" | "trim" | "normalize" if p.is_ahead(1, '(') => {
+            return special_call(p, word, pos);
+        }
+        "treat" | "xmlexists" if p.is_ahead(1, '(') => return p.unsupported(&word.to_uppercase(), pos),
+        "xmlconcat" | "xmlelement" | "xmlforest" | "xmlparse" | "xmlpi" | "xmlroot" | "xmlserialize"
+            if p.is_ahead(1, '(') =>
+        {
+            return xml_call(p, word, pos);
+        }
+        _ if VALUE_WORDS.contains(&word) && !(word == "current_schema" && p.is_ahead(1, '(')) => {
+            sql_value_function(p, word)?
+        }
+        _ if starts_typed_literal(p, word) => return typed_literal(p),
+        _ => return column_or_call(p),
+    };
+    Ok(Expr { kind, pos })
+}
 
-    fn take(&mut self, kind: ExprKind) -> ExprKind {
-        self.skip(1);
-        kind
-    }
+fn single_token(p: &mut Parser<'_>, kind: ExprKind) -> ExprKind {
+    p.skip(1);
+    kind
+}
 
-    /// `current_timestamp(3)`
-    fn value_word(&mut self, word: &str) -> Parsed<ExprKind> {
-        let keyword = VALUE_WORDS.iter().find(|known| **known == word).copied().unwrap_or("current_date");
-        self.skip(1);
-        let timed = matches!(keyword, "current_time" | "current_timestamp" | "localtime" | "localtimestamp");
-        let mut precision = None;
-        if timed && self.eat('(') {
-            precision = Some(self.signed_integer()?.clamp(0, 6) as i32);
-            self.expect(')')?;
+/// `current_timestamp(3)`
+fn sql_value_function(p: &mut Parser<'_>, word: &str) -> Parsed<ExprKind> {
+    let keyword = VALUE_WORDS.iter().find(|known| **known == word).copied().unwrap_or("current_date");
+    p.skip(1);
+    let timed = matches!(keyword, "current_time" | "current_timestamp" | "localtime" | "localtimestamp");
+    let mut precision = None;
+    if timed && p.eat('(') {
+        precision = Some(p.signed_integer()?.clamp(0, 6) as i32);
+        p.expect(')')?;
+    }
+    Ok(ExprKind::Keyword(keyword, precision))
+}
+
+/// `CASE [operand] WHEN .. THEN .. [ELSE ..] END`
+fn case(p: &mut Parser<'_>) -> Parsed<ExprKind> {
+    p.skip(1);
+    let operand = if p.is_word("when") { None } else { Some(Box::new(expr(p)?)) };
+    let mut branches = Vec::new();
+    p.expect_word("when")?;
+    loop {
+        let condition = expr(p)?;
+        p.expect_word("then")?;
+        branches.push((condition, expr(p)?));
+        if !p.eat_word("when") {
+            break;
         }
-        Ok(ExprKind::Keyword(keyword, precision))
     }
+    let otherwise = if p.eat_word("else") { Some(Box::new(expr(p)?)) } else { None };
+    p.expect_word("end")?;
+    Ok(ExprKind::Case { operand, branches, otherwise })
+}
 
-    /// `CASE [operand] WHEN .. THEN .. [ELSE ..] END`
-    fn case(&mut self) -> Parsed<ExprKind> {
-        self.skip(1);
-        let operand = if self.is_word("when") { None } else { Some(Box::new(self.expr()?)) };
-        let mut branches = Vec::new();
-        self.expect_word("when")?;
-        loop {
-            let condition = self.expr()?;
-            self.expect_word("then")?;
-            branches.push((condition, self.expr()?));
-            if !self.eat_word("when") {
-                break;
+fn cast(p: &mut Parser<'_>) -> Parsed<Expr> {
+    let pos = p.pos();
+    p.skip(1);
+    p.expect('(')?;
+    let arg = expr(p)?;
+    p.expect_word("as")?;
+    let ty = type_name(p)?;
+    p.expect(')')?;
+    Ok(Expr { kind: ExprKind::Cast(Box::new(arg), Box::new(ty)), pos })
+}
+
+/// `ARRAY[...]`, `ARRAY[[...],[...]]`, `ARRAY(SELECT ...)`
+fn array(p: &mut Parser<'_>) -> Parsed<ExprKind> {
+    if p.is('(') {
+        let query = parenthesized_query(p)?.ok_or_else(|| p.unexpected())?;
+        return Ok(ExprKind::ArrayQuery(Box::new(query)));
+    }
+    array_elements(p)
+}
+
+fn array_elements(p: &mut Parser<'_>) -> Parsed<ExprKind> {
+    p.check_stack()?;
+    p.expect('[')?;
+    let mut elements = Vec::new();
+    if !p.is(']') {
+        elements = p.list(|p| match p.is('[') {
+            true => {
+                let pos = p.pos();
+                Ok(Expr { kind: array_elements(p)?, pos })
             }
-        }
-        let otherwise = if self.eat_word("else") { Some(Box::new(self.expr()?)) } else { None };
-        self.expect_word("end")?;
-        Ok(ExprKind::Case { operand, branches, otherwise })
+            false => expr(p),
+        })?;
     }
+    p.expect(']')?;
+    Ok(ExprKind::Array(elements))
+}
 
-    fn cast(&mut self) -> Parsed<Expr> {
-        let pos = self.pos();
-        self.skip(1);
-        self.expect('(')?;
-        let arg = self.expr()?;
-        self.expect_word("as")?;
-        let ty = self.type_name()?;
-        self.expect(')')?;
-        Ok(Expr { kind: ExprKind::Cast(Box::new(arg), Box::new(ty)), pos })
+/// `(expr)`, `(a, b)`, `(SELECT ...)`
+fn parenthesized_expr(p: &mut Parser<'_>) -> Parsed<Expr> {
+    let pos = p.pos();
+    if let Some(query) = parenthesized_query(p)? {
+        return Ok(Expr { kind: ExprKind::Scalar(Box::new(query)), pos });
     }
+    let mut items = row_items(p)?;
+    match (items.len(), items.pop()) {
+        (1, Some(only)) => Ok(only),
+        (_, Some(last)) => {
+            items.push(last);
+            Ok(Expr { kind: ExprKind::Row { items, explicit: false }, pos })
+        }
+        (_, None) => Err(p.unexpected_at(&p.tokens[p.at - 1].clone())),
+    }
+}
 
-    /// `ARRAY[...]`, `ARRAY[[...],[...]]`, `ARRAY(SELECT ...)`
-    fn array(&mut self) -> Parsed<ExprKind> {
-        if self.is('(') {
-            let query = self.parenthesized_query()?.ok_or_else(|| self.unexpected())?;
-            return Ok(ExprKind::ArrayQuery(Box::new(query)));
-        }
-        self.array_elements()
+/// `( a, t.*, ... )`, possibly empty.
+fn row_items(p: &mut Parser<'_>) -> Parsed<Vec<Expr>> {
+    p.expect('(')?;
+    if p.eat(')') {
+        return Ok(Vec::new());
     }
+    let items = p.list(expr)?;
+    p.expect(')')?;
+    Ok(items)
+}
 
-    fn array_elements(&mut self) -> Parsed<ExprKind> {
-        self.check_stack()?;
-        self.expect('[')?;
-        let mut elements = Vec::new();
-        if !self.is(']') {
-            elements = self.list(|parser| match parser.is('[') {
-                true => {
-                    let pos = parser.pos();
-                    Ok(Expr { kind: parser.array_elements()?, pos })
-                }
-                false => parser.expr(),
-            })?;
-        }
-        self.expect(']')?;
-        Ok(ExprKind::Array(elements))
+/// A column, a whole row `t.*`, or a function call.
+fn column_or_call(p: &mut Parser<'_>) -> Parsed<Expr> {
+    let pos = p.pos();
+    if let Some(call) = function_call(p)? {
+        return Ok(call);
     }
+    let mut parts = vec![p.name()?];
+    while p.is('.') {
+        p.skip(1);
+        if p.eat_operator("*") {
+            return Ok(Expr { kind: ExprKind::Star(parts), pos });
+        }
+        parts.push(p.label()?);
+    }
+    Ok(Expr { kind: ExprKind::Column(parts), pos })
+}
 
-    /// `(expr)`, `(a, b)`, `(SELECT ...)`
-    fn parenthesis(&mut self) -> Parsed<Expr> {
-        let pos = self.pos();
-        if let Some(query) = self.parenthesized_query()? {
-            return Ok(Expr { kind: ExprKind::Scalar(Box::new(query)), pos });
+/// Does `type 'text'` begin here?
+fn starts_typed_literal(p: &Parser<'_>, word: &str) -> bool {
+    let next = &p.ahead(1).kind;
+    match word {
+        "interval" | "timestamp" | "time" | "double" | "character" | "char" | "varchar" | "national" | "nchar"
+        | "numeric" | "decimal" | "dec" | "float" | "bit" | "int" | "integer" | "smallint" | "bigint" | "real"
+        | "boolean" => {
+            matches!(next, TokenKind::Text(_) | TokenKind::Punct('(') | TokenKind::Word(_)) && type_precedes_string(p)
         }
-        let mut items = self.row_items()?;
-        match (items.len(), items.pop()) {
-            (1, Some(only)) => Ok(only),
-            (_, Some(last)) => {
-                items.push(last);
-                Ok(Expr { kind: ExprKind::Row { items, explicit: false }, pos })
-            }
-            (_, None) => Err(self.unexpected_at(&self.tokens[self.at - 1].clone())),
-        }
+        _ => matches!(next, TokenKind::Text(_)) && matches!(class(word), Class::Unreserved | Class::TypeFunction),
     }
+}
 
-    /// `( a, t.*, ... )`, possibly empty.
-    fn row_items(&mut self) -> Parsed<Vec<Expr>> {
-        self.expect('(')?;
-        if self.eat(')') {
-            return Ok(Vec::new());
+/// Looks ahead past a type's words and modifiers for a string constant.
+fn type_precedes_string(p: &Parser<'_>) -> bool {
+    let mut count = 1;
+    let mut depth = 0_usize;
+    loop {
+        match &p.ahead(count).kind {
+            TokenKind::Text(_) if depth == 0 => return true,
+            TokenKind::Punct('(') => depth += 1,
+            TokenKind::Punct(')') if depth == 1 => depth = 0,
+            TokenKind::Integer(_) | TokenKind::Punct(',') if depth > 0 => {}
+            TokenKind::Word(word)
+                if depth == 0
+                    && matches!(
+                        &**word,
+                        "precision" | "varying" | "with" | "without" | "time" | "zone" | "character" | "char"
+                    ) => {}
+            _ => return false,
         }
-        let items = self.list(Self::expr)?;
-        self.expect(')')?;
-        Ok(items)
+        count += 1;
     }
+}
 
-    /// A column, a whole row `t.*`, or a function call.
-    fn column_or_call(&mut self) -> Parsed<Expr> {
-        let pos = self.pos();
-        if let Some(call) = self.call()? {
-            return Ok(call);
-        }
-        let mut parts = vec![self.name()?];
-        while self.is('.') {
-            self.skip(1);
-            if self.eat_operator("*") {
-                return Ok(Expr { kind: ExprKind::Star(parts), pos });
-            }
-            parts.push(self.label()?);
-        }
-        Ok(Expr { kind: ExprKind::Column(parts), pos })
+/// `date '2020-01-01'`, `interval '1' day`
+fn typed_literal(p: &mut Parser<'_>) -> Parsed<Expr> {
+    let (pos, first) = (p.pos(), p.at);
+    let mut ty = simple_type(p)?;
+    let written = p.tokens[first..p.at].iter().any(|token| token.kind == TokenKind::Punct('('));
+    if matches!(ty.name.last(), "bpchar" | "bit") && !written {
+        // Unlike the types `char` and `bit`, which mean `char(1)` and `bit(1)`, a constant keeps its length.
+        ty.modifiers.clear();
     }
-
-    /// Does `type 'text'` begin here?
-    fn begins_typed_literal(&self, word: &str) -> bool {
-        let next = &self.ahead(1).kind;
-        match word {
-            "interval" | "timestamp" | "time" | "double" | "character" | "char" | "varchar" | "national" | "nchar"
-            | "numeric" | "decimal" | "dec" | "float" | "bit" | "int" | "integer" | "smallint" | "bigint" | "real"
-            | "boolean" => {
-                matches!(next, TokenKind::Text(_) | TokenKind::Punct('(') | TokenKind::Word(_)) && self.type_then_text()
-            }
-            _ => matches!(next, TokenKind::Text(_)) && matches!(class(word), Class::Unreserved | Class::TypeFunction),
-        }
+    let text_pos = p.pos();
+    let text = p.text_constant()?;
+    if ty.system && ty.name.last() == "interval" {
+        interval_fields(p, &mut ty)?;
     }
-
-    /// Looks ahead past a type's words and modifiers for a string constant.
-    fn type_then_text(&self) -> bool {
-        let mut count = 1;
-        let mut depth = 0_usize;
-        loop {
-            match &self.ahead(count).kind {
-                TokenKind::Text(_) if depth == 0 => return true,
-                TokenKind::Punct('(') => depth += 1,
-                TokenKind::Punct(')') if depth == 1 => depth = 0,
-                TokenKind::Integer(_) | TokenKind::Punct(',') if depth > 0 => {}
-                TokenKind::Word(word)
-                    if depth == 0
-                        && matches!(
-                            &**word,
-                            "precision" | "varying" | "with" | "without" | "time" | "zone" | "character" | "char"
-                        ) => {}
-                _ => return false,
-            }
-            count += 1;
-        }
-    }
-
-    /// `date '2020-01-01'`, `interval '1' day`
-    fn typed_literal(&mut self) -> Parsed<Expr> {
-        let (pos, first) = (self.pos(), self.at);
-        let mut ty = self.simple_type()?;
-        let written = self.tokens[first..self.at].iter().any(|token| token.kind == TokenKind::Punct('('));
-        if matches!(ty.name.last(), "bpchar" | "bit") && !written {
-            // Unlike the types `char` and `bit`, which mean `char(1)` and `bit(1)`, a constant keeps its length.
-            ty.modifiers.clear();
-        }
-        let text_pos = self.pos();
-        let text = self.text_constant()?;
-        if ty.system && ty.name.last() == "interval" {
-            self.interval_fields(&mut ty)?;
-        }
-        let text = Expr { kind: ExprKind::Text(text), pos: text_pos };
-        Ok(Expr { kind: ExprKind::Cast(Box::new(text), Box::new(ty)), pos })
-    }
+    let text = Expr { kind: ExprKind::Text(text), pos: text_pos };
+    Ok(Expr { kind: ExprKind::Cast(Box::new(text), Box::new(ty)), pos })
 }

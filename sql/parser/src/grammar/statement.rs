@@ -3,6 +3,23 @@
 use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_types::{SqlError, SqlState};
 
+use super::alter::alter;
+use super::copy::copy;
+use super::cursor::{close, deallocate, declare, execute, fetch, prepare};
+use super::database::database_statement;
+use super::ddl::{create, drop_statement, truncate};
+use super::dml::{delete, insert, update};
+use super::explain::{explain, explain_value};
+use super::grant::grant;
+use super::maintenance::{cluster, reindex};
+use super::merge::merge;
+use super::notify::{listen, notify, unlisten};
+use super::object::comment;
+use super::query::{query, query_after_with, with_clause};
+use super::role::role_statement;
+use super::settings::{discard, reset, set, show};
+use super::transaction::{begin, commit_or_rollback};
+use super::view::refresh;
 use super::{Parsed, Parser};
 use crate::ast::Statement;
 use crate::ast::ddl::{Ddl, Utility};
@@ -40,180 +57,177 @@ const TABLE_LOCKS: &[(&[&str], TableLock, Privileges)] = &[
     (&["exclusive"], TableLock::Exclusive, CHANGE),
 ];
 
-impl Parser<'_> {
-    pub(super) fn statement(&mut self) -> Parsed<Statement> {
-        self.check_stack()?;
-        let pos = self.pos();
-        let Some(word) = self.word_ahead(0).map(str::to_owned) else {
-            if self.is('(') {
-                return Ok(Statement::Query(Box::new(self.query()?)));
-            }
-            return Err(self.unexpected());
-        };
-        if matches!(&*word, "create" | "drop" | "alter" | "reassign") {
-            let utility = self.database_statement()?;
-            if let Some(utility) = utility.map_or_else(|| self.role_statement(), |found| Ok(Some(found)))? {
-                return Ok(Statement::Utility(Box::new(utility)));
-            }
+pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.check_stack()?;
+    let pos = p.pos();
+    let Some(word) = p.word_ahead(0).map(str::to_owned) else {
+        if p.is('(') {
+            return Ok(Statement::Query(Box::new(query(p)?)));
         }
-        Ok(match &*word {
-            "select" | "values" | "table" => Statement::Query(Box::new(self.query()?)),
-            "with" => self.with_statement()?,
-            "insert" => Statement::Insert(Box::new(self.insert(None)?)),
-            "update" => Statement::Update(Box::new(self.update(None)?)),
-            "delete" => Statement::Delete(Box::new(self.delete(None)?)),
-            "merge" => Statement::Merge(Box::new(self.merge(None)?)),
-            "create" => ddl(self.create()?),
-            "drop" => ddl(self.drop_statement()?),
-            "truncate" => ddl(self.truncate()?),
-            "alter" => ddl(self.alter()?),
-            "refresh" => ddl(self.refresh()?),
-            "reindex" => ddl(self.reindex()?),
-            "cluster" => ddl(self.cluster()?),
-            "comment" => ddl(self.comment()?),
-            "grant" | "revoke" => self.grant()?,
-            word if UNSUPPORTED.contains(&word) => return self.unsupported(&word.to_uppercase(), pos),
-            word => Statement::Utility(Box::new(self.utility(word)?)),
-        })
-    }
-
-    /// SELECT, INSERT, UPDATE, DELETE or MERGE, perhaps behind a WITH.
-    pub(super) fn with_statement(&mut self) -> Parsed<Statement> {
-        self.check_stack()?;
-        let pos = self.pos();
-        let with = self.with()?;
-        Ok(match self.word_ahead(0) {
-            Some("insert") => Statement::Insert(Box::new(self.insert(with)?)),
-            Some("update") => Statement::Update(Box::new(self.update(with)?)),
-            Some("delete") => Statement::Delete(Box::new(self.delete(with)?)),
-            Some("merge") => Statement::Merge(Box::new(self.merge(with)?)),
-            _ => Statement::Query(Box::new(self.query_behind(with, pos)?)),
-        })
-    }
-
-    fn utility(&mut self, word: &str) -> Parsed<Utility> {
-        match word {
-            "begin" | "start" => self.begin(),
-            "commit" | "end" | "rollback" | "abort" => self.commit_or_rollback(),
-            "savepoint" => {
-                self.skip(1);
-                Ok(Utility::Savepoint(self.name()?))
-            }
-            "release" => {
-                self.skip(1);
-                self.eat_word("savepoint");
-                Ok(Utility::Release(self.name()?))
-            }
-            "do" => self.anonymous(),
-            "listen" => self.listen(),
-            "notify" => self.notify(),
-            "unlisten" => self.unlisten(),
-            "set" => self.set(),
-            "reset" => self.reset(),
-            "show" => self.show(),
-            "discard" => self.discard(),
-            "prepare" => self.prepare(),
-            "execute" => self.execute(),
-            "deallocate" => self.deallocate(),
-            "copy" => self.copy(),
-            "explain" => self.explain(),
-            "vacuum" | "analyze" => self.vacuum(),
-            "checkpoint" => {
-                self.skip(1);
-                Ok(Utility::Plain(PlainUtility::Checkpoint))
-            }
-            "lock" => self.lock_table(),
-            "declare" => self.declare(),
-            "fetch" | "move" => self.fetch(),
-            "close" => self.close(),
-            _ => Err(self.unexpected()),
+        return Err(p.unexpected());
+    };
+    if matches!(&*word, "create" | "drop" | "alter" | "reassign") {
+        let utility = database_statement(p)?;
+        if let Some(utility) = utility.map_or_else(|| role_statement(p), |found| Ok(Some(found)))? {
+            return Ok(Statement::Utility(Box::new(utility)));
         }
     }
+    Ok(match &*word {
+        "select" | "values" | "table" => Statement::Query(Box::new(query(p)?)),
+        "with" => with_statement(p)?,
+        "insert" => Statement::Insert(Box::new(insert(p, None)?)),
+        "update" => Statement::Update(Box::new(update(p, None)?)),
+        "delete" => Statement::Delete(Box::new(delete(p, None)?)),
+        "merge" => Statement::Merge(Box::new(merge(p, None)?)),
+        "create" => ddl(create(p)?),
+        "drop" => ddl(drop_statement(p)?),
+        "truncate" => ddl(truncate(p)?),
+        "alter" => ddl(alter(p)?),
+        "refresh" => ddl(refresh(p)?),
+        "reindex" => ddl(reindex(p)?),
+        "cluster" => ddl(cluster(p)?),
+        "comment" => ddl(comment(p)?),
+        "grant" | "revoke" => grant(p)?,
+        word if UNSUPPORTED.contains(&word) => return p.unsupported(&word.to_uppercase(), pos),
+        word => Statement::Utility(Box::new(utility_statement(p, word)?)),
+    })
+}
 
-    /// `DO [LANGUAGE plpgsql] 'block'`
-    fn anonymous(&mut self) -> Parsed<Utility> {
-        use crate::lexer::token::TokenKind;
-        self.skip(1);
-        let mut body = None;
-        loop {
-            if self.eat_word("language") {
-                let pos = self.pos();
-                let language = match self.kind().clone() {
-                    TokenKind::Text(name) | TokenKind::Word(name) | TokenKind::Quoted(name) => name,
-                    _ => return Err(self.unexpected()),
-                };
-                self.skip(1);
-                if !language.eq_ignore_ascii_case("plpgsql") {
-                    return self.unsupported(&format!("DO in language {language}"), pos);
-                }
-                continue;
-            }
-            let TokenKind::Text(text) = self.kind().clone() else { break };
-            self.skip(1);
-            body = Some(text);
+/// SELECT, INSERT, UPDATE, DELETE or MERGE, perhaps behind a WITH.
+pub(super) fn with_statement(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.check_stack()?;
+    let pos = p.pos();
+    let with = with_clause(p)?;
+    Ok(match p.word_ahead(0) {
+        Some("insert") => Statement::Insert(Box::new(insert(p, with)?)),
+        Some("update") => Statement::Update(Box::new(update(p, with)?)),
+        Some("delete") => Statement::Delete(Box::new(delete(p, with)?)),
+        Some("merge") => Statement::Merge(Box::new(merge(p, with)?)),
+        _ => Statement::Query(Box::new(query_after_with(p, with, pos)?)),
+    })
+}
+
+fn utility_statement(p: &mut Parser<'_>, word: &str) -> Parsed<Utility> {
+    match word {
+        "begin" | "start" => begin(p),
+        "commit" | "end" | "rollback" | "abort" => commit_or_rollback(p),
+        "savepoint" => {
+            p.skip(1);
+            Ok(Utility::Savepoint(p.name()?))
         }
-        let Some(body) = body else { return Err(self.unexpected()) };
-        let block = crate::plpgsql::parse_block(&body).map_err(crate::position::strip)?;
-        Ok(Utility::Plain(PlainUtility::Do(std::sync::Arc::new(block))))
+        "release" => {
+            p.skip(1);
+            p.eat_word("savepoint");
+            Ok(Utility::Release(p.name()?))
+        }
+        "do" => do_statement(p),
+        "listen" => listen(p),
+        "notify" => notify(p),
+        "unlisten" => unlisten(p),
+        "set" => set(p),
+        "reset" => reset(p),
+        "show" => show(p),
+        "discard" => discard(p),
+        "prepare" => prepare(p),
+        "execute" => execute(p),
+        "deallocate" => deallocate(p),
+        "copy" => copy(p),
+        "explain" => explain(p),
+        "vacuum" | "analyze" => vacuum(p),
+        "checkpoint" => {
+            p.skip(1);
+            Ok(Utility::Plain(PlainUtility::Checkpoint))
+        }
+        "lock" => lock_table(p),
+        "declare" => declare(p),
+        "fetch" | "move" => fetch(p),
+        "close" => close(p),
+        _ => Err(p.unexpected()),
     }
+}
 
-    /// `VACUUM [(options)] [FULL] [FREEZE] [VERBOSE] [ANALYZE] [tables]`, `ANALYZE [VERBOSE] [tables]`
-    fn vacuum(&mut self) -> Parsed<Utility> {
-        let vacuum = self.is_word("vacuum");
-        self.skip(1);
-        if self.is('(') {
-            let known = if vacuum { VACUUM_OPTIONS } else { ANALYZE_OPTIONS };
-            self.parenthesized(|parser| {
-                let option = parser.label()?;
-                if !known.contains(&&*option.text) {
-                    let statement = if vacuum { "VACUUM" } else { "ANALYZE" };
-                    let message = format!("unrecognized {statement} option \"{}\"", option.text);
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(option.pos + 1));
-                }
-                if !parser.is(',') && !parser.is(')') {
-                    parser.explain_value()?;
-                }
-                Ok(())
-            })?;
-        } else {
-            let words: &[&str] =
-                if vacuum { &["full", "freeze", "verbose", "analyze", "analyse"] } else { &["verbose"] };
-            for word in words {
-                self.eat_word(word);
+/// `DO [LANGUAGE plpgsql] 'block'`
+fn do_statement(p: &mut Parser<'_>) -> Parsed<Utility> {
+    use crate::lexer::token::TokenKind;
+    p.skip(1);
+    let mut body = None;
+    loop {
+        if p.eat_word("language") {
+            let pos = p.pos();
+            let language = match p.kind().clone() {
+                TokenKind::Text(name) | TokenKind::Word(name) | TokenKind::Quoted(name) => name,
+                _ => return Err(p.unexpected()),
+            };
+            p.skip(1);
+            if !language.eq_ignore_ascii_case("plpgsql") {
+                return p.unsupported(&format!("DO in language {language}"), pos);
             }
+            continue;
         }
-        let mut tables = Vec::new();
-        if self.is_name() {
-            tables = self.list(|parser| {
-                let name = parser.object_name()?;
-                let columns = if parser.is('(') { parser.parenthesized(Self::name)? } else { Vec::new() };
-                Ok((name, columns))
-            })?;
-        }
-        Ok(Utility::Vacuum { tables, vacuum })
+        let TokenKind::Text(text) = p.kind().clone() else { break };
+        p.skip(1);
+        body = Some(text);
     }
+    let Some(body) = body else { return Err(p.unexpected()) };
+    let block = crate::plpgsql::parse_block(&body).map_err(crate::position::strip)?;
+    Ok(Utility::Plain(PlainUtility::Do(std::sync::Arc::new(block))))
+}
 
-    /// `LOCK [TABLE] tables [IN mode MODE] [NOWAIT]`
-    fn lock_table(&mut self) -> Parsed<Utility> {
-        self.skip(1);
-        self.eat_word("table");
-        let tables = self.list(|parser| {
-            parser.eat_word("only");
-            let name = parser.object_name()?;
-            parser.eat_operator("*");
-            Ok(name)
+/// `VACUUM [(options)] [FULL] [FREEZE] [VERBOSE] [ANALYZE] [tables]`, `ANALYZE [VERBOSE] [tables]`
+fn vacuum(p: &mut Parser<'_>) -> Parsed<Utility> {
+    let vacuum = p.is_word("vacuum");
+    p.skip(1);
+    if p.is('(') {
+        let known = if vacuum { VACUUM_OPTIONS } else { ANALYZE_OPTIONS };
+        p.parenthesized(|p| {
+            let option = p.label()?;
+            if !known.contains(&&*option.text) {
+                let statement = if vacuum { "VACUUM" } else { "ANALYZE" };
+                let message = format!("unrecognized {statement} option \"{}\"", option.text);
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(option.pos + 1));
+            }
+            if !p.is(',') && !p.is(')') {
+                explain_value(p)?;
+            }
+            Ok(())
         })?;
-        let (mut mode, mut wanted) = (TableLock::Exclusive, CHANGE);
-        if self.eat_word("in") {
-            let modes = TABLE_LOCKS.iter().find(|(words, ..)| self.are_words(words));
-            let Some((words, found, privileges)) = modes else { return Err(self.unexpected()) };
-            self.skip(words.len());
-            (mode, wanted) = (*found, *privileges);
-            self.expect_word("mode")?;
+    } else {
+        let words: &[&str] = if vacuum { &["full", "freeze", "verbose", "analyze", "analyse"] } else { &["verbose"] };
+        for word in words {
+            p.eat_word(word);
         }
-        let nowait = self.eat_word("nowait");
-        Ok(Utility::LockTable { tables, mode, wanted, nowait })
     }
+    let mut tables = Vec::new();
+    if p.is_name() {
+        tables = p.list(|p| {
+            let name = p.object_name()?;
+            let columns = if p.is('(') { p.parenthesized(Parser::name)? } else { Vec::new() };
+            Ok((name, columns))
+        })?;
+    }
+    Ok(Utility::Vacuum { tables, vacuum })
+}
+
+/// `LOCK [TABLE] tables [IN mode MODE] [NOWAIT]`
+fn lock_table(p: &mut Parser<'_>) -> Parsed<Utility> {
+    p.skip(1);
+    p.eat_word("table");
+    let tables = p.list(|p| {
+        p.eat_word("only");
+        let name = p.object_name()?;
+        p.eat_operator("*");
+        Ok(name)
+    })?;
+    let (mut mode, mut wanted) = (TableLock::Exclusive, CHANGE);
+    if p.eat_word("in") {
+        let modes = TABLE_LOCKS.iter().find(|(words, ..)| p.are_words(words));
+        let Some((words, found, privileges)) = modes else { return Err(p.unexpected()) };
+        p.skip(words.len());
+        (mode, wanted) = (*found, *privileges);
+        p.expect_word("mode")?;
+    }
+    let nowait = p.eat_word("nowait");
+    Ok(Utility::LockTable { tables, mode, wanted, nowait })
 }
 
 fn ddl(ddl: Ddl) -> Statement {

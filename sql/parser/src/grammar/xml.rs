@@ -3,6 +3,8 @@
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::call::{system_call, text};
+use super::expr::expr;
+use super::types::type_name;
 use super::{Parsed, Parser};
 use crate::ast::{Expr, ExprKind};
 use crate::lexer::token::Pos;
@@ -27,135 +29,133 @@ fn integer(value: i32, pos: Pos) -> Expr {
     if value < 0 { system_call("int4um", vec![digits], pos) } else { digits }
 }
 
-impl Parser<'_> {
-    /// Behind the word and its parenthesis.
-    pub(super) fn xml_call(&mut self, word: &str, pos: Pos) -> Parsed<Expr> {
-        self.skip(2);
-        let call = match word {
-            "xmlconcat" => {
-                let parts = self.list(Self::expr)?;
-                system_call("xmlconcat", parts, pos)
+/// Behind the word and its parenthesis.
+pub(super) fn xml_call(p: &mut Parser<'_>, word: &str, pos: Pos) -> Parsed<Expr> {
+    p.skip(2);
+    let call = match word {
+        "xmlconcat" => {
+            let parts = p.list(expr)?;
+            system_call("xmlconcat", parts, pos)
+        }
+        "xmlelement" => xml_element(p, pos)?,
+        "xmlforest" => {
+            let items = named_values(p, "element")?;
+            system_call("xmlforest", items.into_iter().flat_map(|(name, value)| [name, value]).collect(), pos)
+        }
+        "xmlparse" => {
+            let document = document_or_content(p)?;
+            let source = expr(p)?;
+            if p.eat_words(&["strip", "whitespace"]) {
+                return p.unsupported("STRIP WHITESPACE", pos);
             }
-            "xmlelement" => self.xml_element(pos)?,
-            "xmlforest" => {
-                let items = self.named_values("element")?;
-                system_call("xmlforest", items.into_iter().flat_map(|(name, value)| [name, value]).collect(), pos)
+            p.eat_words(&["preserve", "whitespace"]);
+            system_call("xmlparse", vec![source, Expr { kind: ExprKind::Bool(document), pos }], pos)
+        }
+        "xmlpi" => xml_instruction(p, pos)?,
+        "xmlroot" => xml_root(p, pos)?,
+        _ => {
+            let document = document_or_content(p)?;
+            let value = expr(p)?;
+            p.expect_word("as")?;
+            let ty = Box::new(type_name(p)?);
+            let mut args = vec![value, Expr { kind: ExprKind::Bool(document), pos }];
+            // What is too long is refused, not cut as by a cast.
+            if let ([length], name @ ("varchar" | "bpchar")) = (&ty.modifiers[..], ty.name.last()) {
+                args.extend([text(name, pos), length.clone()]);
             }
-            "xmlparse" => {
-                let document = self.document_or_content()?;
-                let source = self.expr()?;
-                if self.eat_words(&["strip", "whitespace"]) {
-                    return self.unsupported("STRIP WHITESPACE", pos);
+            Expr { kind: ExprKind::Cast(Box::new(system_call("xmlserialize", args, pos)), ty), pos }
+        }
+    };
+    p.expect(')')?;
+    Ok(call)
+}
+
+fn document_or_content(p: &mut Parser<'_>) -> Parsed<bool> {
+    let document = p.eat_word("document");
+    if !document {
+        p.expect_word("content")?;
+    }
+    Ok(document)
+}
+
+fn xml_element(p: &mut Parser<'_>, pos: Pos) -> Parsed<Expr> {
+    p.expect_word("name")?;
+    let name = p.label()?;
+    let mut args = vec![text(&xml_name(&name.text), pos), integer(0, pos)];
+    while p.eat(',') {
+        if args.len() == 2 && p.is_word("xmlattributes") && p.is_ahead(1, '(') {
+            p.skip(2);
+            let attributes = named_values(p, "attribute")?;
+            p.expect(')')?;
+            args[1] = integer(attributes.len() as i32, pos);
+            for (at, (name, _)) in attributes.iter().enumerate() {
+                if let ExprKind::Text(name) = &name.kind
+                    && attributes[..at]
+                        .iter()
+                        .any(|(other, _)| matches!(&other.kind, ExprKind::Text(text) if text == name))
+                {
+                    let message = format!("XML attribute name \"{name}\" appears more than once");
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(attributes[at].0.pos + 1));
                 }
-                self.eat_words(&["preserve", "whitespace"]);
-                system_call("xmlparse", vec![source, Expr { kind: ExprKind::Bool(document), pos }], pos)
             }
-            "xmlpi" => self.xml_instruction(pos)?,
-            "xmlroot" => self.xml_root(pos)?,
+            args.extend(attributes.into_iter().flat_map(|(name, value)| [name, value]));
+            continue;
+        }
+        args.push(expr(p)?);
+    }
+    Ok(system_call("xmlelement", args, pos))
+}
+
+/// `value [AS name], ...`; a column has its own name.
+fn named_values(p: &mut Parser<'_>, what: &str) -> Parsed<Vec<(Expr, Expr)>> {
+    p.list(|p| {
+        let start = p.token().start;
+        let value = expr(p)?;
+        let name = match &value.kind {
+            _ if p.eat_word("as") => p.label()?.text,
+            ExprKind::Column(parts) if !parts.is_empty() => parts[parts.len() - 1].text.clone(),
             _ => {
-                let document = self.document_or_content()?;
-                let value = self.expr()?;
-                self.expect_word("as")?;
-                let ty = Box::new(self.type_name()?);
-                let mut args = vec![value, Expr { kind: ExprKind::Bool(document), pos }];
-                // What is too long is refused, not cut as by a cast.
-                if let ([length], name @ ("varchar" | "bpchar")) = (&ty.modifiers[..], ty.name.last()) {
-                    args.extend([text(name, pos), length.clone()]);
-                }
-                Expr { kind: ExprKind::Cast(Box::new(system_call("xmlserialize", args, pos)), ty), pos }
+                let message = format!("unnamed XML {what} value must be a column reference");
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(start + 1));
             }
         };
-        self.expect(')')?;
-        Ok(call)
-    }
+        Ok((text(&xml_name(&name), value.pos), value))
+    })
+}
 
-    fn document_or_content(&mut self) -> Parsed<bool> {
-        let document = self.eat_word("document");
-        if !document {
-            self.expect_word("content")?;
-        }
-        Ok(document)
+fn xml_instruction(p: &mut Parser<'_>, pos: Pos) -> Parsed<Expr> {
+    p.expect_word("name")?;
+    let name = p.label()?;
+    if name.text.eq_ignore_ascii_case("xml") {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid XML processing instruction")
+            .detail(format!("XML processing instruction target name cannot be \"{}\".", name.text)));
     }
+    let mut args = vec![text(&xml_name(&name.text), pos)];
+    if p.eat(',') {
+        args.push(expr(p)?);
+    }
+    Ok(system_call("xmlpi", args, pos))
+}
 
-    fn xml_element(&mut self, pos: Pos) -> Parsed<Expr> {
-        self.expect_word("name")?;
-        let name = self.label()?;
-        let mut args = vec![text(&xml_name(&name.text), pos), integer(0, pos)];
-        while self.eat(',') {
-            if args.len() == 2 && self.is_word("xmlattributes") && self.is_ahead(1, '(') {
-                self.skip(2);
-                let attributes = self.named_values("attribute")?;
-                self.expect(')')?;
-                args[1] = integer(attributes.len() as i32, pos);
-                for (at, (name, _)) in attributes.iter().enumerate() {
-                    if let ExprKind::Text(name) = &name.kind
-                        && attributes[..at]
-                            .iter()
-                            .any(|(other, _)| matches!(&other.kind, ExprKind::Text(text) if text == name))
-                    {
-                        let message = format!("XML attribute name \"{name}\" appears more than once");
-                        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(attributes[at].0.pos + 1));
-                    }
-                }
-                args.extend(attributes.into_iter().flat_map(|(name, value)| [name, value]));
-                continue;
+fn xml_root(p: &mut Parser<'_>, pos: Pos) -> Parsed<Expr> {
+    let value = expr(p)?;
+    p.expect(',')?;
+    p.expect_word("version")?;
+    let version = match p.eat_words(&["no", "value"]) {
+        true => Expr { kind: ExprKind::Null, pos },
+        false => expr(p)?,
+    };
+    let mut standalone = 2;
+    if p.eat(',') {
+        p.expect_word("standalone")?;
+        standalone = match () {
+            () if p.eat_word("yes") => 1,
+            () if p.eat_words(&["no", "value"]) => -1,
+            () => {
+                p.expect_word("no")?;
+                0
             }
-            args.push(self.expr()?);
-        }
-        Ok(system_call("xmlelement", args, pos))
-    }
-
-    /// `value [AS name], ...`; a column has its own name.
-    fn named_values(&mut self, what: &str) -> Parsed<Vec<(Expr, Expr)>> {
-        self.list(|parser| {
-            let start = parser.token().start;
-            let value = parser.expr()?;
-            let name = match &value.kind {
-                _ if parser.eat_word("as") => parser.label()?.text,
-                ExprKind::Column(parts) if !parts.is_empty() => parts[parts.len() - 1].text.clone(),
-                _ => {
-                    let message = format!("unnamed XML {what} value must be a column reference");
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(start + 1));
-                }
-            };
-            Ok((text(&xml_name(&name), value.pos), value))
-        })
-    }
-
-    fn xml_instruction(&mut self, pos: Pos) -> Parsed<Expr> {
-        self.expect_word("name")?;
-        let name = self.label()?;
-        if name.text.eq_ignore_ascii_case("xml") {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid XML processing instruction")
-                .detail(format!("XML processing instruction target name cannot be \"{}\".", name.text)));
-        }
-        let mut args = vec![text(&xml_name(&name.text), pos)];
-        if self.eat(',') {
-            args.push(self.expr()?);
-        }
-        Ok(system_call("xmlpi", args, pos))
-    }
-
-    fn xml_root(&mut self, pos: Pos) -> Parsed<Expr> {
-        let value = self.expr()?;
-        self.expect(',')?;
-        self.expect_word("version")?;
-        let version = match self.eat_words(&["no", "value"]) {
-            true => Expr { kind: ExprKind::Null, pos },
-            false => self.expr()?,
         };
-        let mut standalone = 2;
-        if self.eat(',') {
-            self.expect_word("standalone")?;
-            standalone = match () {
-                () if self.eat_word("yes") => 1,
-                () if self.eat_words(&["no", "value"]) => -1,
-                () => {
-                    self.expect_word("no")?;
-                    0
-                }
-            };
-        }
-        Ok(system_call("xmlroot", vec![value, version, integer(standalone, pos)], pos))
     }
+    Ok(system_call("xmlroot", vec![value, version, integer(standalone, pos)], pos))
 }
