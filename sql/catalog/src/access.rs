@@ -4,7 +4,7 @@
 //! declares. A restriction is lifted when the last instance that declared it is restarted without it, but not when that
 //! instance is expelled: replacing a machine must not open the cluster.
 //!
-//! The records are rows of the same kind as the replica sets, under keys that older versions do not read.
+//! The records use the catalog row kind of replica sets, under keys that older versions do not read.
 
 use std::collections::BTreeMap;
 
@@ -21,15 +21,16 @@ use crate::stored;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AccessPolicy {
-    /// If set, clients need passwords, and this is the first role's.
+    /// If set, clients need passwords, and this is the password of the bootstrap superuser.
     pub password: Option<FirstRolePassword>,
-    /// If set, a user name that is no role is refused, except this name of the first role.
+    /// If set, a user name that is not a role is rejected, except this name of the bootstrap superuser.
     pub first_role: Option<String>,
-    /// `Some(false)` denies SQL the server's files. `Some(true)` lifts a denial that no instance declares any more.
+    /// `Some(false)` denies SQL access to the server's files. `Some(true)` lifts a denial that no instance declares any
+    /// more.
     pub files: Option<bool>,
 }
 
-/// The name and password of the first role, as configured.
+/// The configured name and password of the bootstrap superuser.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FirstRolePassword {
     /// The user name.
@@ -57,11 +58,11 @@ impl std::fmt::Debug for FirstRolePassword {
 /// Policies by the name of their source.
 pub type Policies = BTreeMap<String, AccessPolicy>;
 
-/// The rule of a replica set, and the declarations that it follows from.
+/// The rule of a replica set, and the declarations from which it is derived.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccessRule {
-    /// The rule.
+    /// The policy in effect.
     pub policy: AccessPolicy,
     /// The last declaration of each instance or replica set, unless it was the default.
     pub declared: Policies,
@@ -104,10 +105,10 @@ fn elect<T: Clone + PartialEq>(current: &mut Option<T>, votes: &[&T], is_withdra
 
 /// A row of the catalog that holds access restrictions.
 pub trait AccessRecord: Default + Serialize + DeserializeOwned {
-    /// Its key among the rows of replica sets.
+    /// The key of the row, within the row kind of replica sets.
     const ROW: Oid;
 
-    /// Reads the row; the default if there is none.
+    /// Reads the row, or returns the default if there is none.
     fn read(shard: &Shard, txn: &Txn) -> Result<Self, CatalogError> {
         let mut row = Vec::new();
         match shard.get(txn, OBJECTS, &object_key(Kind::ReplicaSets, Self::ROW), &mut row)? {

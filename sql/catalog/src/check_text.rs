@@ -1,9 +1,10 @@
-//! Names inside stored texts: columns in a CHECK constraint, relations in a view.
+//! Token-level search and replacement of names in stored SQL text, such as columns in a CHECK constraint or relations
+//! in a view.
 
 use crate::schema::{Check, Table};
 use cairn_sql_types::functions::quote_ident;
 
-/// Does the expression use the column of this name?
+/// Returns whether an expression mentions the column of this name.
 pub fn uses(text: &str, column: &str) -> bool {
     let mut found = false;
     scan(text, &mut |word| {
@@ -13,20 +14,20 @@ pub fn uses(text: &str, column: &str) -> bool {
     found
 }
 
-/// Positions of the columns that a check uses.
+/// Returns the positions of the columns that a CHECK constraint uses.
 pub(crate) fn columns(table: &Table, check: &Check) -> Vec<usize> {
     table.live_columns().filter(|(_, column)| uses(&check.expression, &column.name)).map(|(at, _)| at).collect()
 }
 
-/// The expression with a column renamed.
+/// Returns the expression with a column renamed.
 pub fn renamed(text: &str, old: &str, new: &str) -> String {
     scan(text, &mut |word| (word == old).then(|| quote_ident(new)))
 }
 
-/// Pairs of names with a dot between them, in their order: `schema.relation`, and also `relation.column`.
+/// Returns all pairs of names joined by a dot, in order. They include both `schema.relation` and `relation.column`.
 pub(crate) fn qualified_names(text: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
-    // The last name, as long as nothing but a dot has followed it.
+    // The previous name, provided that only a dot has followed it.
     let mut before: Option<String> = None;
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
@@ -44,7 +45,7 @@ pub(crate) fn qualified_names(text: &str) -> Vec<(String, String)> {
     found
 }
 
-/// The text without the schemas of names that are found without them: `leads_to(schema, name)`.
+/// Removes the schema from each qualified name for which `leads_to(schema, name)` returns true.
 pub(crate) fn without_schemas(text: &str, leads_to: &dyn Fn(&str, &str) -> bool) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -67,8 +68,8 @@ pub(crate) fn without_schemas(text: &str, leads_to: &dyn Fn(&str, &str) -> bool)
     out
 }
 
-/// Copies a text; where a name stands that can be a column's (no type behind `::`, no function before a parenthesis) `f` may say
-/// what to write instead.
+/// Copies a text and calls `f` for each name that can be a column, which excludes types after `::` and functions before
+/// a parenthesis. A name is replaced if `f` returns a text.
 fn scan(text: &str, f: &mut dyn FnMut(&str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -86,7 +87,7 @@ fn scan(text: &str, f: &mut dyn FnMut(&str) -> Option<String>) -> String {
     out
 }
 
-/// The text with schemas before the functions that `schema_of` knows one for, unless they have one.
+/// Qualifies each unqualified function call for which `schema_of` returns a schema.
 pub(crate) fn with_schemas(text: &str, schema_of: &dyn Fn(&str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -102,7 +103,7 @@ pub(crate) fn with_schemas(text: &str, schema_of: &dyn Fn(&str) -> Option<String
     out
 }
 
-/// Length of the token that begins with `first`: a quoted text, a word, or one character.
+/// Returns the length of the token that begins with `first`: a quoted text, a word or a single character.
 fn token_length(text: &str, first: char) -> usize {
     match first {
         '\'' => closing(text, '\''),
@@ -112,7 +113,7 @@ fn token_length(text: &str, first: char) -> usize {
     }
 }
 
-/// The name that a token is, folded unless it is quoted.
+/// Returns the identifier that a token represents, folded to lower case unless it is quoted.
 fn name_of(token: &str, first: char) -> Option<String> {
     match first {
         '"' => Some(token[1..token.len().max(2) - 1].replace("\"\"", "\"")),
@@ -125,7 +126,7 @@ fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// Length of a quoted token, both quotes included; a doubled quote does not end it.
+/// Returns the length of a quoted token, including both quotes. A doubled quote does not end it.
 fn closing(text: &str, quote: char) -> usize {
     let mut chars = text.char_indices().skip(1).peekable();
     while let Some((at, c)) = chars.next() {

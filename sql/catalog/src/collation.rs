@@ -1,5 +1,5 @@
-//! Collations: names for the order of text. All text here is ordered by its bytes, so every collation means that, and what is kept of one
-//! is what it was called.
+//! Collations. Cairn orders all text by its bytes, so every collation has that order, and the catalog stores only its
+//! name and options.
 
 use std::sync::{Arc, OnceLock};
 
@@ -18,17 +18,17 @@ use crate::stored;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Collation {
-    /// Identity.
+    /// The OID.
     pub oid: u32,
-    /// Namespace.
+    /// The OID of the schema.
     pub schema: u32,
-    /// Name.
+    /// The name.
     pub name: String,
-    /// What orders text: `C` or `POSIX`; empty for the database's own.
+    /// `LC_COLLATE`: `C` or `POSIX`, or empty for the database default.
     pub collate: String,
-    /// What tells letters from others: `C` or `POSIX`.
+    /// `LC_CTYPE`: `C` or `POSIX`.
     pub ctype: String,
-    /// For databases in UTF8 only, as PostgreSQL has those that name a locale.
+    /// The collation applies only to UTF8 databases, like PostgreSQL's collations that name a locale.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub utf8: bool,
     /// VERSION, as given.
@@ -36,10 +36,10 @@ pub struct Collation {
     pub version: Option<String>,
 }
 
-/// The order that text has if nothing is said.
+/// The OID of the default collation.
 pub const DEFAULT: u32 = 100;
 
-/// Those that every database has.
+/// Returns the built-in collations.
 fn built_in() -> &'static [Arc<Collation>] {
     static COLLATIONS: OnceLock<Vec<Arc<Collation>>> = OnceLock::new();
     COLLATIONS.get_or_init(|| {
@@ -58,22 +58,23 @@ fn built_in() -> &'static [Arc<Collation>] {
 }
 
 impl Catalog {
-    /// All collations: PostgreSQL's, then those that users have made.
+    /// Returns all collations, the built-in ones first.
     pub fn collations(&self) -> impl Iterator<Item = &Arc<Collation>> {
         built_in().iter().chain(self.own_collations.iter())
     }
 
-    /// The collation of this number.
+    /// Returns the collation with this OID.
     pub fn collation(&self, oid: u32) -> Option<&Arc<Collation>> {
         self.collations().find(|collation| collation.oid == oid)
     }
 
-    /// The collation of this name in this schema.
+    /// Returns the collation of this name in this schema.
     pub fn collation_named(&self, schema: Oid, name: &str) -> Option<&Arc<Collation>> {
         self.collations().find(|collation| collation.schema == schema.0 && collation.name == name)
     }
 
-    /// The name of a collation as texts write it: in quotes where it must be, and with its schema where this path does not lead to it.
+    /// Returns a collation's name for SQL text: quoted if necessary, and schema-qualified if it is not visible on this
+    /// search path.
     pub fn collation_text(&self, oid: u32, path: &[Oid]) -> Option<String> {
         let collation = self.collation(oid)?;
         let name = quote_ident(&collation.name);
@@ -99,7 +100,7 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Removes a collation. Nothing uses it: the caller has checked.
+    /// Removes a collation. The caller has checked that nothing uses it.
     pub fn remove_collation(&mut self, oid: Oid) -> Result<(), CatalogError> {
         self.delete(Kind::Collation, oid)?;
         self.forget_comments(class::COLLATION, oid)?;

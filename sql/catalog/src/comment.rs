@@ -1,8 +1,9 @@
-//! Comments: what `COMMENT ON` has said of objects.
+//! Comments set with `COMMENT ON`.
 //!
-//! A comment belongs to a part of an object of one of PostgreSQL's catalogs, as in `pg_description`: (pg_class, a table, 2) is
-//! its second column. All comments of an object are one row of the catalog and go with the object; those of a table's columns,
-//! indexes and constraints go when [`crate::Edit`] stores the table without them.
+//! As in `pg_description`, a comment is identified by a system catalog, an object and a sub-object: (pg_class, a table,
+//! 2) is the table's second column. All comments of an object form one catalog row, which is deleted with the object.
+//! Comments on a table's columns, indexes and constraints are deleted when [`crate::Edit`] stores the table without
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -16,7 +17,7 @@ use crate::stored::{self, StoredComments};
 use crate::system::primary_constraint;
 use cairn_sql_types::user::UserType;
 
-/// PostgreSQL's catalogs by OID.
+/// The OIDs of PostgreSQL's system catalogs, which identify classes of objects.
 pub mod class {
     use crate::schema::Oid;
 
@@ -54,7 +55,7 @@ pub mod class {
     pub const TRIGGER: Oid = Oid(2620);
 }
 
-/// Comments on what every database has: functions, operators, types, by class and object.
+/// Returns the comments on built-in functions, operators and types, by class and object.
 pub(crate) fn built_in() -> &'static BTreeMap<(Oid, Oid), &'static str> {
     static COMMENTS: OnceLock<BTreeMap<(Oid, Oid), &'static str>> = OnceLock::new();
     COMMENTS.get_or_init(|| {
@@ -68,14 +69,14 @@ pub(crate) fn built_in() -> &'static BTreeMap<(Oid, Oid), &'static str> {
     })
 }
 
-/// What a comment is about.
+/// The target of a comment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Subject {
-    /// The catalog of PostgreSQL that has the object, see [`class`].
+    /// The system catalog that contains the object; see [`class`].
     pub class: Oid,
     /// The object.
     pub object: Oid,
-    /// A column's number; 0: the object itself.
+    /// A column number, or 0 for the object itself.
     pub part: i32,
 }
 
@@ -88,7 +89,7 @@ pub(crate) struct Comments {
 }
 
 impl Default for Comments {
-    /// Those of a new database.
+    /// Returns the comments of a new database.
     fn default() -> Self {
         let whole = |text: &str| vec![(0, Arc::from(text))];
         let known = [
@@ -121,7 +122,7 @@ impl Comments {
 }
 
 impl Catalog {
-    /// The comment on something.
+    /// Returns the comment on an object or column.
     pub fn comment(&self, subject: Subject) -> Option<&str> {
         self.comments
             .get(subject)
@@ -129,14 +130,14 @@ impl Catalog {
             .or_else(|| built_in().get(&(subject.class, subject.object)).copied())
     }
 
-    /// All comments, by object.
+    /// Returns all comments, ordered by object. Those on built-in functions, operators and types are not included.
     pub fn comments(&self) -> impl Iterator<Item = (Subject, &Arc<str>)> {
         self.comments.iter()
     }
 }
 
 impl Edit<'_> {
-    /// COMMENT ON ... IS; without a text the comment goes.
+    /// Sets a comment, or removes it if `text` is `None` or empty.
     pub fn comment(&mut self, subject: Subject, text: Option<&str>) -> Result<(), CatalogError> {
         let Subject { class, object, part } = subject;
         let mut texts = self.catalog.comments.of(class, object);
@@ -146,7 +147,7 @@ impl Edit<'_> {
         self.put_comments(class, object, texts)
     }
 
-    /// The comments of an object that goes, and whose it was.
+    /// Deletes the comments, the owner and the grants of a dropped object.
     pub(crate) fn forget_comments(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
         self.forget_rights(class, object)?;
         if !self.catalog.comments.by_object.contains_key(&(class, object)) {
@@ -160,7 +161,8 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// A table has changed, or is gone (`after` is `None`): so are the comments of what it has no more.
+    /// Deletes the comments on the columns, indexes and constraints that a table has lost. `after` is `None` if the
+    /// table was dropped.
     pub(crate) fn forget_lost_parts(&mut self, before: &Table, after: Option<&Table>) -> Result<(), CatalogError> {
         let left: Vec<(Oid, Oid)> = after.map(parts).unwrap_or_default();
         for (class, object) in parts(before).into_iter().filter(|part| !left.contains(part)) {
@@ -177,7 +179,8 @@ impl Edit<'_> {
         if texts.len() == all { Ok(()) } else { self.put_comments(class::RELATION, after.oid, texts) }
     }
 
-    /// A composite type has changed: comments on its attributes, which have the numbers of their places, go with the names.
+    /// Renumbers the comments on a composite type's attributes after attributes were added or dropped. Attributes are
+    /// matched by name.
     pub(crate) fn move_attribute_comments(
         &mut self,
         object: Oid,
@@ -186,7 +189,7 @@ impl Edit<'_> {
     ) -> Result<(), CatalogError> {
         let (Some(old), Some(new)) = (before.attributes(), after.attributes()) else { return Ok(()) };
         let texts = self.catalog.comments.of(class::RELATION, object);
-        // A renamed attribute stays where it was.
+        // A rename does not change positions.
         if texts.is_empty() || old.len() == new.len() {
             return Ok(());
         }
@@ -198,7 +201,7 @@ impl Edit<'_> {
         self.put_comments(class::RELATION, object, moved)
     }
 
-    /// An empty list is kept: it says that a comment every new database has was taken away.
+    /// Stores all comments of an object. An empty list is stored too, because it overrides a built-in comment.
     fn put_comments(&mut self, class: Oid, object: Oid, texts: Texts) -> Result<(), CatalogError> {
         let key = comment_key(class, object);
         let row = stored::to_bytes(&StoredComments::of(class, object, &texts))?;
@@ -210,7 +213,7 @@ impl Edit<'_> {
     }
 }
 
-/// The table and everything of it that has an OID.
+/// Returns the class and OID of a table and of all objects that belong to it.
 fn parts(table: &Table) -> Vec<(Oid, Oid)> {
     let mut parts = vec![(class::RELATION, table.oid)];
     if let TableKey::Primary { oid, .. } = &table.key {

@@ -1,16 +1,19 @@
-//! The rows of a database over several clusters, copied at one moment, become another database: it owes nothing to the clusters of the
-//! first one, and has nothing to ask them.
+//! Restore of a cluster backup: turns the restored replica sets into a new cluster that is independent of the original.
 //!
 //! ```text
-//!   home     what was promised ........ never happened       others   what was promised .. happened if the home says so
-//!            these have committed ............................^       tables that are marked with the old name get the new one
-//!            replica sets ............. wait for instances that bring their rows
+//!   primary replica set   prepared transactions ... are aborted
+//!                         replica sets ............ wait for instances that have restored their data
+//!   other replica sets    prepared transactions ... commit if the primary has a decision record, and abort otherwise
+//!                         tables .................. are marked with the new cluster id
 //! ```
-//! The home is right about every transaction because at the moment of the copy nobody decided anything, and all clusters had heard of
-//! what was decided before. So a promise that is still one at the home is of a transaction that nobody has seen or was told of. And what
-//! the home knows to have committed all others had promised before the copy.
 //!
-//! Without a new name a copy that is started where it reaches the first database's clusters would change their rows, and decide for them.
+//! The primary's state determines every outcome. At the backup point no commit decision was in progress, and all
+//! replica sets had received the earlier ones. A transaction that is still prepared on the primary was therefore
+//! neither acknowledged nor visible. A transaction that has committed on the primary was prepared on all participants
+//! before the backup point.
+//!
+//! The new cluster id protects the original cluster. Without it, a restored primary that can reach the original replica
+//! sets would change their rows and resolve their transactions.
 
 use std::collections::BTreeSet;
 
@@ -25,19 +28,19 @@ use crate::shared::{Home, Shared};
 use crate::snapshot::Catalog;
 use crate::{decided, replica_sets};
 
-/// What the other clusters must know of the home.
+/// The state of the restored primary replica set that is needed to restore the others.
 #[derive(Debug)]
 pub struct Copied {
-    /// The new database's name.
+    /// The new cluster id.
     pub name: String,
     before: String,
     committed: BTreeSet<String>,
-    /// Those that have rows of it.
+    /// The other replica sets that store rows.
     pub clusters: BTreeSet<String>,
 }
 
 impl Copied {
-    /// Makes a database of its own of the home's rows. `name`: by which others know it.
+    /// Detaches a restored primary replica set from the original cluster, and gives it the cluster id `name`.
     pub fn of_home(shard: &mut Shard, name: String) -> Result<Self, CatalogError> {
         let (before, committed) = in_transaction(shard, |shard, txn| {
             Ok((decided::name(shard, txn, name.clone())?, decided::all(shard, txn)?.into_keys().collect()))
@@ -59,7 +62,7 @@ impl Copied {
         Ok(copied)
     }
 
-    /// Other clusters that have rows, by what the home says.
+    /// Returns the other replica sets that store rows, according to the primary's catalog.
     pub fn others(shard: &mut Shard) -> Result<BTreeSet<String>, CatalogError> {
         let all = in_transaction(shard, |shard, txn| catalogs(shard, txn))?;
         let clusters =
@@ -67,7 +70,7 @@ impl Copied {
         Ok(clusters.map(|cluster| cluster.to_string()).collect())
     }
 
-    /// Makes the rows of another cluster those of the new database.
+    /// Attaches another restored replica set to the new cluster.
     pub fn take_over(&self, shard: &mut Shard) -> Result<(), CatalogError> {
         let happened = |one: &str| if self.committed.contains(one) { Decision::Commit } else { Decision::Abort };
         self.decide(shard, happened)?;
@@ -82,7 +85,8 @@ impl Copied {
         })
     }
 
-    /// Decides what this database's transactions have promised. Those of others stay as they are.
+    /// Decides the prepared distributed transactions of the original cluster. Other prepared transactions are left
+    /// unchanged.
     fn decide(&self, shard: &mut Shard, decision: impl Fn(&str) -> Decision) -> Result<(), CatalogError> {
         let promised = in_transaction(shard, |shard, txn| prepared::restore(shard, txn))?;
         let is_own =
@@ -94,7 +98,7 @@ impl Copied {
     }
 }
 
-/// Those of all databases.
+/// Loads the catalogs of all databases.
 fn catalogs(shard: &Shard, txn: &Txn) -> Result<Vec<Catalog>, CatalogError> {
     let shared = Shared::load(shard, txn)?;
     let homes = std::iter::once(Home::default()).chain(shared.databases.iter().map(|made| made.home()));

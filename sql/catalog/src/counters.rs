@@ -1,12 +1,12 @@
-//! Numbers that are taken for good, whatever becomes of the transaction that wants them.
+//! Non-transactional counters. An allocated number stays used even if the transaction that requested it aborts.
 
 use cairn_txn::{Access, Isolation, Shard, Txn};
 
 use crate::error::CatalogError;
 use crate::spaces::COUNTERS;
 
-/// The next number of a counter, taken in a small transaction of its own. `txn`: whoever wants it. It may be the one that creates the
-/// counters.
+/// Allocates the next number of a counter, in a short transaction of its own. Uses the requesting transaction `txn`
+/// instead if that has just created the counters space.
 pub(crate) fn take(shard: &mut Shard, txn: &mut Txn, name: &[u8], first: i64) -> Result<i64, CatalogError> {
     match txn.created(COUNTERS) {
         true => change(shard, txn, name, |next| next.unwrap_or(first)),
@@ -14,7 +14,7 @@ pub(crate) fn take(shard: &mut Shard, txn: &mut Txn, name: &[u8], first: i64) ->
     }
 }
 
-/// The same for numbers from `first` up to `end`, which are used again after all others.
+/// Allocates the next number of a counter that cycles through `first..end`.
 pub(crate) fn take_round(shard: &mut Shard, name: &[u8], first: u32, end: u32) -> Result<u32, CatalogError> {
     let usable = |next: i64| u32::try_from(next).ok().filter(|next| (first..end).contains(next));
     let number = alone(shard, name, |next| i64::from(next.and_then(usable).unwrap_or(first)))?;
@@ -29,7 +29,7 @@ fn alone(shard: &mut Shard, name: &[u8], choose: impl Fn(Option<i64>) -> i64) ->
     Ok(number)
 }
 
-/// Nobody else runs meanwhile, and no other transaction holds the row for longer: it needs no lock.
+/// Increments a counter. No lock is needed: the shard is single-threaded, and no long transaction writes these rows.
 fn change(
     shard: &mut Shard,
     txn: &mut Txn,

@@ -1,8 +1,8 @@
-//! Transactions over several tiers among the catalog's rows: that one has committed, until every tier knows.
+//! Decision records of distributed transactions, and the cluster id.
 //!
-//! Each tier prepares its part. The row is written by the part that is here, so it is there exactly if the transaction has committed. It names
-//! the clusters that took part.
-//! Older versions of cairn, which would not know what to tell the tiers, refuse the kind of these rows.
+//! The coordinator's own part of a transaction writes the record, so it becomes visible exactly if the transaction
+//! commits. The record names the participants, and is deleted once the commit is durable on all of them. Older versions
+//! of Cairn, which could not notify the participants, reject this row kind.
 
 use std::collections::BTreeMap;
 
@@ -12,27 +12,27 @@ use crate::error::CatalogError;
 use crate::schema::Oid;
 use crate::spaces::{Kind, OBJECTS, object_key};
 
-/// What the keys of such rows begin with.
+/// The key prefix of decision records.
 const TRANSACTIONS: Oid = Oid(0);
-/// The key of this database cluster's own name.
+/// The key of the cluster id.
 const NAME: Oid = Oid(1);
 
 fn key(transaction: &str) -> Vec<u8> {
     [&object_key(Kind::Decided, TRANSACTIONS)[..], transaction.as_bytes()].concat()
 }
 
-/// The transaction of this name commits with the running one.
+/// Writes the decision record for a global transaction id. It commits together with `txn`.
 pub fn note(shard: &Shard, txn: &mut Txn, transaction: &str, clusters: &[String]) -> Result<(), CatalogError> {
     Ok(shard.put_fresh(txn, OBJECTS, &key(transaction), clusters.join("\n").as_bytes())?)
 }
 
-/// All tiers know of it.
+/// Deletes a decision record that no participant needs any more.
 pub fn forget(shard: &Shard, txn: &mut Txn, transaction: &str) -> Result<(), CatalogError> {
     Ok(shard.delete_covered(txn, OBJECTS, &key(transaction))?)
 }
 
-/// Transactions that have committed and that some of these clusters may not know of. None: nobody knows which, they are from an earlier
-/// version.
+/// Returns all decision records with their participants. An empty list means that the participants are unknown, because
+/// an earlier version wrote the record.
 pub fn all(shard: &Shard, txn: &Txn) -> Result<BTreeMap<String, Vec<String>>, CatalogError> {
     let (start, end) = (object_key(Kind::Decided, TRANSACTIONS), object_key(Kind::Decided, NAME));
     let range = KeyRange { start: std::ops::Bound::Included(&start), end: std::ops::Bound::Excluded(&end) };
@@ -45,7 +45,8 @@ pub fn all(shard: &Shard, txn: &Txn) -> Result<BTreeMap<String, Vec<String>>, Ca
     Ok(found)
 }
 
-/// What the names of these transactions begin with. No other database cluster's do. `new`: so from now on, if there were none yet.
+/// Returns the cluster id, which is the unique prefix of this cluster's global transaction ids. Stores and returns
+/// `new` if there is none yet.
 pub fn name(shard: &Shard, txn: &mut Txn, new: String) -> Result<String, CatalogError> {
     let mut name = Vec::new();
     if shard.get(txn, OBJECTS, &object_key(Kind::Decided, NAME), &mut name)? {
@@ -55,7 +56,7 @@ pub fn name(shard: &Shard, txn: &mut Txn, new: String) -> Result<String, Catalog
     Ok(new)
 }
 
-/// These transactions begin with another name from now on.
+/// Replaces the cluster id.
 pub fn rename(shard: &Shard, txn: &mut Txn, new: &str) -> Result<(), CatalogError> {
     Ok(shard.put_fresh(txn, OBJECTS, &object_key(Kind::Decided, NAME), new.as_bytes())?)
 }

@@ -1,4 +1,5 @@
-//! Changing the catalog inside a transaction: rows through the transaction, and the same change on a private copy.
+//! Transactional catalog changes. Each change writes catalog rows in the transaction, and applies the same change to a
+//! private copy of the catalog.
 
 use std::sync::Arc;
 
@@ -20,21 +21,21 @@ use crate::stored::{self, StoredSchema, StoredSequence, StoredTable, StoredView}
 use crate::stored_types::StoredType;
 use crate::temporary;
 
-/// A change of the catalog in progress. Dropping it forgets the private copy; the rows go with the transaction.
+/// A catalog change in progress. Dropping it discards the private copy. The rows commit or abort with the transaction.
 pub struct Edit<'a> {
-    /// The core's transactions.
+    /// The shard that runs the transaction.
     pub shard: &'a mut Shard,
     /// The transaction that the change belongs to.
     pub txn: &'a mut Txn,
-    /// The private copy: already changed.
+    /// The private copy, which includes the changes so far.
     pub catalog: Catalog,
-    /// New objects are temporary: the transaction need not hold [`lock`].
+    /// New objects are temporary, so the transaction need not hold [`lock`].
     pub temporary: bool,
-    /// Whose new objects are.
+    /// The role that owns new objects.
     pub creator: Oid,
 }
 
-/// Takes the lock that lets one transaction at a time change the catalog. `Lock::Queued`: wait and ask again.
+/// Takes the catalog lock, which serializes DDL. On `Lock::Queued`, the caller must wait and call again.
 pub fn lock(shard: &mut Shard, txn: &mut Txn) -> Result<Lock, CatalogError> {
     Ok(shard.lock(txn, COUNTERS, DDL_LOCK_KEY, LockMode::Update, Wait::Wait)?)
 }
@@ -43,17 +44,20 @@ fn counter_of(engine: EngineCode) -> Vec<u8> {
     [b"space.".as_slice(), &[engine.0]].concat()
 }
 
-/// A number for a space, taken for good: its rows may go ahead of the transaction.
+/// Allocates a space number non-transactionally, because a bulk load can store rows in the space before the transaction
+/// commits.
 fn number_space(shard: &mut Shard, txn: &mut Txn, engine: EngineCode) -> Result<SpaceId, CatalogError> {
     let number = counters::take(shard, txn, &counter_of(engine), i64::from(FIRST_USER_SPACE))?;
     let number = u32::try_from(number).ok().filter(|number| *number <= SpaceId::NUMBER_MAX);
     Ok(SpaceId::new(engine, number.ok_or(CatalogError::Exhausted("spaces"))?))
 }
 
-/// A copy of a table whose rows stand in new spaces, which nobody else knows until the transaction [says so](Edit::move_table). What the
-/// transaction has written to the table is there already. `None`: it has savepoints, so its writes stay where they are.
+/// Creates new spaces for a table and moves the transaction's writes to that table into them. They stay private until
+/// [`Edit::move_table`] installs them. Returns `None` if the writes cannot move, for example because the transaction
+/// has savepoints.
 pub fn fresh_spaces(shard: &mut Shard, txn: &mut Txn, table: &Table) -> Result<Option<Moved>, CatalogError> {
-    // Earlier versions took numbers for good only when they committed, and may have left a prepared transaction.
+    // Earlier versions allocated space numbers transactionally, and may have left a prepared transaction that writes
+    // the counter.
     if txn.has_savepoints() || shard.may_write_key(COUNTERS, &counter_of(table.space.engine())) {
         return Ok(None);
     }
@@ -62,7 +66,7 @@ pub fn fresh_spaces(shard: &mut Shard, txn: &mut Txn, table: &Table) -> Result<O
     Ok(Some(moved))
 }
 
-/// An empty space in the table's engine, which has this code, for each of those that it has.
+/// Creates an empty space in `engine` for each space of a table.
 pub fn new_spaces(shard: &mut Shard, txn: &mut Txn, table: &Table, engine: EngineCode) -> Result<Moved, CatalogError> {
     let options = engine_options(&table.engine, &table.options);
     let mut spaces = Vec::new();
@@ -74,23 +78,23 @@ pub fn new_spaces(shard: &mut Shard, txn: &mut Txn, table: &Table, engine: Engin
     Ok(Moved { table: table.oid, spaces })
 }
 
-/// Where a table's rows have gone: pairs of old and new spaces.
+/// The mapping from a table's old spaces to its new ones.
 #[derive(Clone, Debug)]
 pub struct Moved {
     /// The table.
     pub table: Oid,
-    /// Its own, and those of its indexes.
+    /// The old and new space of the table and of each index.
     pub spaces: Vec<(SpaceId, SpaceId)>,
 }
 
 impl Moved {
-    /// Where the rows of a space have gone.
+    /// Returns the space that replaces `old`.
     #[must_use]
     pub fn new_space(&self, old: SpaceId) -> SpaceId {
         self.spaces.iter().find(|(from, _)| *from == old).map_or(old, |(_, to)| *to)
     }
 
-    /// The table with its new spaces.
+    /// Returns the table with its new spaces.
     #[must_use]
     pub fn apply(&self, table: &Table) -> Table {
         let mut table = table.clone();
@@ -111,7 +115,7 @@ impl<'a> Edit<'a> {
         Self { shard, txn, catalog, temporary: false, creator: OWNER }
     }
 
-    /// A number that no object has had before.
+    /// Allocates an OID.
     pub fn new_oid(&mut self) -> Result<Oid, CatalogError> {
         if self.temporary {
             return temporary::new_oid(self.shard);
@@ -137,7 +141,8 @@ impl<'a> Edit<'a> {
         Ok(self.shard.drop_space(self.txn, space)?)
     }
 
-    /// The table has its rows in [new spaces](fresh_spaces) from now on. The transaction holds its lock since then.
+    /// Installs a table's [new spaces](fresh_spaces) and drops the old ones. The transaction must have held the table's
+    /// lock since it created them.
     pub fn move_table(&mut self, moved: &Moved) -> Result<(), CatalogError> {
         let Some(table) = self.catalog.table(moved.table) else {
             return Err(CatalogError::Corrupt("a locked table has gone".to_owned()));
@@ -216,7 +221,7 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    /// Adds or replaces a user's type.
+    /// Adds or replaces a user-defined type.
     pub fn put_type(&mut self, ty: UserType) -> Result<Arc<UserType>, CatalogError> {
         let object = ty.id.object().map(Oid).ok_or(CatalogError::Exhausted("types"))?;
         let row = stored::to_bytes(&StoredType::from(&ty))?;
@@ -230,7 +235,7 @@ impl<'a> Edit<'a> {
         Ok(ty)
     }
 
-    /// Removes a user's type. Nothing uses it: the caller has checked.
+    /// Removes a user-defined type. The caller has checked that nothing uses it.
     pub fn remove_type(&mut self, ty: TypeId) -> Result<(), CatalogError> {
         let Some(object) = ty.object().map(Oid) else { return Ok(()) };
         self.delete(Kind::Type, object)?;
@@ -255,7 +260,7 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    /// Removes a schema. It is empty: the caller has checked.
+    /// Removes a schema. The caller has checked that it is empty.
     pub fn remove_schema(&mut self, oid: Oid) -> Result<(), CatalogError> {
         self.delete(Kind::Schema, oid)?;
         self.forget_comments(class::SCHEMA, oid)?;
@@ -267,8 +272,8 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    /// Removes a table with its indexes and all its spaces, a sequence, or a view. Owned sequences are the caller's to remove,
-    /// and so are positions of sequences, when the removal has committed.
+    /// Removes a table with its indexes and spaces, a sequence or a view. The caller must remove owned sequences, and
+    /// must remove sequence positions after the commit.
     pub fn remove(&mut self, oid: Oid) -> Result<(), CatalogError> {
         match self.catalog.table(oid).cloned() {
             Some(table) => self.forget_lost_parts(&table, None)?,
@@ -292,21 +297,21 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    /// Notes that the rows of this table are not those of older snapshots any more. The time is set when the catalog is
-    /// published, see [`Catalog::stamp_rewrites`].
+    /// Marks a table as rewritten, so that older snapshots must not read it. [`Catalog::stamp_rewrites`] sets the
+    /// timestamp when the catalog is published.
     pub fn mark_rewritten(&mut self, table: &mut Table) {
         self.catalog.before_rebalancing.remove(&table.oid);
         table.rewritten_at = Timestamp::MAX;
     }
 
-    /// The same for a step of the rebalancer: an older snapshot can still read the rows at their old placement.
+    /// Marks a table as rewritten by the rebalancer. An older snapshot can still read its rows at their old placement.
     pub fn mark_rebalanced(&mut self, table: &mut Table) {
         let before = self.catalog.rewritten_by_ddl_at(table);
         self.catalog.before_rebalancing.insert(table.oid, before);
         table.rewritten_at = Timestamp::MAX;
     }
 
-    /// The changed copy.
+    /// Returns the changed copy.
     pub fn into_catalog(self) -> Catalog {
         self.catalog
     }
@@ -323,12 +328,13 @@ impl<'a> Edit<'a> {
         Ok(self.shard.delete(self.txn, space, &key)?)
     }
 
-    /// What is temporary is swept out of one place, whatever database it is in.
+    /// Returns the space for rows of this kind. The cleanup records of all databases' temporary objects share one
+    /// space.
     fn space_of(&self, kind: Kind) -> SpaceId {
         if kind == Kind::Temporary { OBJECTS } else { self.catalog.home.objects }
     }
 
-    /// Takes the next number of a counter. Under the catalog lock nobody else does.
+    /// Allocates the next number of a counter in the transaction. The catalog lock prevents concurrent allocation.
     fn count(&mut self, name: &[u8], first: i64) -> Result<i64, CatalogError> {
         self.lock_row(COUNTERS, name)?;
         let mut row = Vec::new();
@@ -342,8 +348,8 @@ impl<'a> Edit<'a> {
         Ok(next)
     }
 
-    /// Locks a row of the catalog. Whoever may hold it holds the catalog lock or a table lock that the caller has taken
-    /// already, so there is nobody to wait for but a sequence in use; then the statement starts again.
+    /// Locks a catalog row. Other writers need the catalog lock or a table lock that the caller already holds, so only
+    /// a sequence in use can cause a wait. The statement then restarts.
     pub(crate) fn lock_row(&mut self, space: SpaceId, key: &[u8]) -> Result<(), CatalogError> {
         match self.shard.lock(self.txn, space, key, LockMode::Update, Wait::Wait)? {
             Lock::Granted | Lock::Skipped => Ok(()),

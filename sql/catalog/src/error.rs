@@ -1,25 +1,25 @@
-//! What can go wrong while the catalog is read or changed.
+//! Errors from reading or changing the catalog.
 
 use cairn_txn::{Ticket, TxnError};
 
-/// A failure of the catalog itself; what is wrong with a statement is a `SqlError` of the binder.
+/// A failure of the catalog itself. The binder reports errors in a statement as `SqlError`.
 #[derive(Debug, thiserror::Error)]
 pub enum CatalogError {
-    /// The transaction cannot go on, or must wait.
+    /// The transaction layer has failed the operation.
     #[error(transparent)]
     Txn(#[from] TxnError),
-    /// A row of the catalog is locked: wait for this ticket, then start the statement again.
+    /// A catalog row is locked. The caller must wait for this ticket and restart the statement.
     #[error("waiting for a lock on the catalog")]
     Queued(Ticket),
-    /// A description cannot be read.
+    /// A catalog row cannot be decoded.
     #[error("the catalog is corrupt: {0}")]
     Corrupt(String),
-    /// A description was written by a newer version.
+    /// A catalog row was written by a newer version.
     #[error("the catalog has format {found}; this version of cairn reads up to {known}")]
     NewerFormat {
-        /// Version found.
+        /// The format version of the row.
         found: u32,
-        /// Newest version known.
+        /// The newest supported format version.
         known: u32,
     },
     /// A table names an engine that this server does not have.
@@ -30,15 +30,15 @@ pub enum CatalogError {
         /// The engine.
         engine: String,
     },
-    /// A table's rows are in a cluster that the configuration does not name.
+    /// A table is stored on a replica set that the configuration does not name.
     #[error("table \"{table}\" is kept by \"{cluster}\", which cluster.tiers does not name")]
     NoSuchCluster {
         /// The table.
         table: String,
-        /// The cluster.
+        /// The replica set.
         cluster: String,
     },
-    /// All numbers of a kind are used up.
+    /// All identifiers of this kind are in use.
     #[error("no more {0} can be created")]
     Exhausted(&'static str),
 }

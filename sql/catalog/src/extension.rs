@@ -1,5 +1,6 @@
-//! Extensions: names that CREATE EXTENSION accepts. All that they bring is built in ([`cairn_sql_types::extension`]); what is kept is that
-//! somebody asked for them. Names are looked up with that in mind: [`Catalog::has_extension`].
+//! Extensions that CREATE EXTENSION accepts. Their objects are all built in ([`cairn_sql_types::extension`]), and the
+//! catalog records only which extensions were created. Name lookup hides the objects of the others; see
+//! [`Catalog::has_extension`].
 
 use std::sync::Arc;
 
@@ -13,26 +14,26 @@ use crate::snapshot::Catalog;
 /// An extension that was created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Extension {
-    /// Its number in `pg_extension`.
+    /// The OID.
     pub oid: Oid,
-    /// Its name.
+    /// The name.
     pub name: Arc<str>,
-    /// The schema that it was put into.
+    /// The schema that contains its objects.
     pub schema: Oid,
 }
 
 /// An extension that can be created.
 #[derive(Clone, Copy, Debug)]
 pub struct Available {
-    /// Its name.
+    /// The name.
     pub name: &'static str,
-    /// PostgreSQL 15's version of it.
+    /// The version that PostgreSQL 15 ships.
     pub version: &'static str,
-    /// What it is for.
+    /// The description.
     pub comment: &'static str,
 }
 
-/// All of them, by name.
+/// All available extensions, sorted by name.
 pub const AVAILABLE: &[Available] = &[
     Available { name: "bloom", version: "1.0", comment: "bloom access method - signature file based index" },
     Available { name: "btree_gin", version: "1.3", comment: "support for indexing common datatypes in GIN" },
@@ -50,23 +51,24 @@ pub const AVAILABLE: &[Available] = &[
     Available { name: "uuid-ossp", version: "1.1", comment: "generate universally unique identifiers (UUIDs)" },
 ];
 
-/// The one of this name.
+/// Returns the available extension of this name.
 pub fn available(name: &str) -> Option<&'static Available> {
     AVAILABLE.iter().find(|extension| extension.name == name)
 }
 
 impl Catalog {
-    /// The extension of this name, if it was created.
+    /// Returns the extension of this name, if it was created.
     pub fn extension(&self, name: &str) -> Option<&Arc<Extension>> {
         self.extensions().find(|extension| &*extension.name == name)
     }
 
-    /// Is what belongs to this extension there? What belongs to none always is.
+    /// Returns whether the objects of this extension exist. `None` denotes built-in objects, which always do.
     pub fn has_extension(&self, name: Option<&str>) -> bool {
         name.is_none_or(|name| self.extension(name).is_some())
     }
 
-    /// The schema of what belongs to this extension; `None`: it is not there.
+    /// Returns the schema of an extension's objects, or `None` if it was not created. Built-in objects are in
+    /// `pg_catalog`.
     pub fn extension_schema(&self, name: Option<&str>) -> Option<Oid> {
         match name {
             None => Some(Oid::PG_CATALOG),
@@ -74,14 +76,14 @@ impl Catalog {
         }
     }
 
-    /// The type of this name in a schema, if an extension has brought it.
+    /// Returns the extension type of this name in a schema.
     pub(crate) fn extension_type(&self, schema: Oid, name: &str) -> Option<TypeId> {
         let found = TYPES.into_iter().find(|ty| ty.internal_name().as_deref() == Some(name))?;
         (self.extension_schema(found.extension()) == Some(schema)).then_some(found)
     }
 }
 
-/// Every database has this one from the start; it is not stored.
+/// Returns `plpgsql`, which every database has. It is not stored.
 pub(crate) fn built_in() -> Extension {
     Extension { oid: Oid(13_559), name: "plpgsql".into(), schema: Oid::PG_CATALOG }
 }

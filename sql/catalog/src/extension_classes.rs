@@ -1,11 +1,11 @@
-//! Operator classes that extensions bring. Each is an operator family of its own. Who names one asks first whether its extension is there:
-//! [`OperatorClass::extension`].
+//! Operator classes of extensions. Each forms an operator family of its own. Before using one, check that its
+//! [extension](OperatorClass::extension) was created.
 
 use crate::index::Method::{Bloom, Btree, Gin, Gist, Hash};
 use crate::operator_class::{OperatorClass, class};
 
 impl OperatorClass {
-    /// The extension that it belongs to.
+    /// Returns the extension that provides this class.
     pub fn extension(&self) -> Option<&'static str> {
         match self.oid.0 {
             15_200..15_210 => Some("citext"),
@@ -19,7 +19,7 @@ impl OperatorClass {
     }
 }
 
-/// All of them, extension by extension.
+/// The classes, grouped by extension.
 pub(crate) static CLASSES: &[OperatorClass] = &[
     class(15_200, Btree, "citext_ops", 15_200, 536_870_913, 0, true),
     class(15_201, Btree, "citext_pattern_ops", 15_201, 536_870_913, 0, false),

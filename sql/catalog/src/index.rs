@@ -1,4 +1,4 @@
-//! What secondary indexes are over, how they are kept, and which of them can stand for what.
+//! Secondary index definitions: access methods, keys, and the properties that planning and constraints depend on.
 
 use std::sync::Arc;
 
@@ -10,32 +10,32 @@ use crate::check_text;
 use crate::operator_class::{self, OperatorClass};
 use crate::schema::{Index, IndexColumn, Oid, Table};
 
-/// How an index finds rows, by PostgreSQL's names.
+/// An index access method, by PostgreSQL's name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Method {
-    /// In order.
+    /// An ordered index.
     #[default]
     Btree,
-    /// By equality; kept like `btree`.
+    /// An equality index, stored like `btree`.
     Hash,
-    /// What a value contains. A definition without entries.
+    /// An inverted index. Only the definition is stored.
     Gin,
-    /// What a value overlaps. A definition without entries.
+    /// A generalized search tree. Only the definition is stored.
     Gist,
-    /// Parts of a space. A definition without entries.
+    /// A space-partitioned search tree. Only the definition is stored.
     Spgist,
-    /// Summaries of blocks. A definition without entries.
+    /// A block range index. Only the definition is stored.
     Brin,
-    /// Signatures of rows, by the extension `bloom`. A definition without entries.
+    /// The signature index of the extension `bloom`. Only the definition is stored.
     Bloom,
 }
 
 impl Method {
-    /// All of them.
+    /// All methods.
     pub const ALL: [Method; 7] =
         [Method::Btree, Method::Hash, Method::Gist, Method::Gin, Method::Spgist, Method::Brin, Method::Bloom];
 
-    /// `btree`
+    /// Returns the method's SQL name, such as `btree`.
     pub fn name(self) -> &'static str {
         match self {
             Method::Btree => "btree",
@@ -48,12 +48,12 @@ impl Method {
         }
     }
 
-    /// The method of this name.
+    /// Returns the method of this name.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|method| method.name() == name)
     }
 
-    /// PostgreSQL's number of the access method.
+    /// Returns PostgreSQL's OID of the access method.
     pub fn oid(self) -> Oid {
         Oid(match self {
             Method::Btree => 403,
@@ -66,12 +66,12 @@ impl Method {
         })
     }
 
-    /// The extension that it belongs to.
+    /// Returns the extension that provides the method.
     pub fn extension(self) -> Option<&'static str> {
         (self == Method::Bloom).then_some("bloom")
     }
 
-    /// Are rows found by it? Otherwise the index is only a definition.
+    /// Returns whether indexes of this method store entries and can find rows.
     pub fn has_entries(self) -> bool {
         matches!(self, Method::Btree | Method::Hash)
     }
@@ -80,23 +80,23 @@ impl Method {
 /// When a constraint is checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Deferral {
-    /// NOT DEFERRABLE: with each statement.
+    /// NOT DEFERRABLE: after each statement.
     #[default]
     Never,
-    /// DEFERRABLE INITIALLY IMMEDIATE: with each statement, until SET CONSTRAINTS says otherwise.
+    /// DEFERRABLE INITIALLY IMMEDIATE: after each statement, unless SET CONSTRAINTS defers it.
     Immediate,
     /// DEFERRABLE INITIALLY DEFERRED: when the transaction commits.
     Deferred,
 }
 
 impl Deferral {
-    /// DEFERRABLE
+    /// Returns whether the constraint is DEFERRABLE.
     pub fn is_deferrable(self) -> bool {
         self != Deferral::Never
     }
 }
 
-/// One thing that an index is over.
+/// An index key: a column or an expression.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IndexKey {
     /// A column: its position in `Table::columns`.
@@ -108,21 +108,21 @@ pub enum IndexKey {
 /// An indexed expression.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IndexExpression {
-    /// As SQL text over the table's column names, as `pg_get_expr` shows it.
+    /// The SQL text over the table's column names, as `pg_get_expr` shows it.
     pub text: Arc<str>,
-    /// Type of its values.
+    /// The result type.
     pub ty: Type,
-    /// What the index's column is called: `lower`, `expr`.
+    /// The name of the index column, such as `lower` or `expr`.
     pub name: Arc<str>,
 }
 
 impl IndexColumn {
-    /// A column in its default order.
+    /// Creates an index column with the default order.
     pub fn ascending(column: usize) -> Self {
         Self { key: IndexKey::Column(column), descending: false, nulls_first: false, class: None, collation: None }
     }
 
-    /// The column's position; `None`: it is an expression.
+    /// Returns the position of the table column, or `None` for an expression.
     pub fn column(&self) -> Option<usize> {
         match &self.key {
             IndexKey::Column(column) => Some(*column),
@@ -130,7 +130,7 @@ impl IndexColumn {
         }
     }
 
-    /// Type of what is indexed.
+    /// Returns the type of the key.
     pub fn ty(&self, table: &Table) -> Type {
         match &self.key {
             IndexKey::Column(column) => table.columns[*column].ty,
@@ -138,13 +138,13 @@ impl IndexColumn {
         }
     }
 
-    /// The number of the collation of what is indexed, as `pg_collation` has it; 0: none.
+    /// Returns the OID of the key's own collation, or 0 if it is not collatable.
     pub fn own_collation(&self, table: &Table) -> u32 {
         let noted = self.column().and_then(|column| table.columns[column].notes.collation);
         noted.unwrap_or_else(|| TypeInfo::of(self.ty(table).id).map_or(0, |info| info.collation))
     }
 
-    /// What the index's column is called, if no other has that name.
+    /// Returns the name of the index column, before duplicates are numbered.
     pub fn name<'a>(&'a self, table: &'a Table) -> &'a str {
         match &self.key {
             IndexKey::Column(column) => &table.columns[*column].name,
@@ -152,19 +152,19 @@ impl IndexColumn {
         }
     }
 
-    /// Its operator class: the chosen one, or its type's.
+    /// Returns the explicit operator class, or else the default one of the key's type.
     pub fn operator_class(&self, table: &Table, method: Method) -> Option<&'static OperatorClass> {
         self.class.or_else(|| operator_class::default_of(method, self.ty(table).id))
     }
 }
 
 impl Index {
-    /// The positions of its columns; `None` where one is an expression.
+    /// Returns the positions of the key columns, or `None` if any key is an expression.
     pub fn plain_columns(&self) -> Option<Vec<usize>> {
         self.columns.iter().map(IndexColumn::column).collect()
     }
 
-    /// Names of its own columns, included ones behind the others; a name that comes again gets a number.
+    /// Returns the names of the index's key columns and included columns. Duplicate names get a numeric suffix.
     pub fn column_names(&self, table: &Table) -> Vec<String> {
         let included = self.include.iter().map(|column| &*table.columns[*column].name);
         let mut names: Vec<String> = Vec::new();
@@ -175,33 +175,34 @@ impl Index {
         names
     }
 
-    /// Does it have entries? Otherwise it is only a definition.
+    /// Returns whether the index stores entries, instead of being only a definition.
     pub fn has_entries(&self) -> bool {
         self.method.has_entries() || self.is_exclusion()
     }
 
-    /// Does it back an EXCLUDE constraint? Its entries are for that alone.
+    /// Returns whether the index implements an EXCLUDE constraint. Its entries then serve only that constraint.
     pub fn is_exclusion(&self) -> bool {
         !self.exclusion.is_empty()
     }
 
-    /// Has every row of the table its entry, by which it can be found?
+    /// Returns whether every row of the table can be found through the index.
     pub fn is_total(&self) -> bool {
         self.method.has_entries() && self.predicate.is_none() && !self.is_exclusion()
     }
 
-    /// Is there never a second entry of the same (non-NULL) values? In a deferrable key there can be, for a while.
+    /// Returns whether non-null keys are unique at all times. A deferrable unique index can have duplicates
+    /// temporarily.
     pub fn is_exclusive(&self) -> bool {
         self.unique && self.deferral == Deferral::Never
     }
 
-    /// The columns, if no two rows of the table have the same non-NULL values in them, at any moment: what a foreign key can
-    /// refer to.
+    /// Returns the key columns if a foreign key can reference them, which requires them to be unique at all times
+    /// across the whole table.
     pub fn key(&self) -> Option<Vec<usize>> {
         if self.is_exclusive() && self.is_total() { self.plain_columns() } else { None }
     }
 
-    /// Are there numbers or strings in its expressions or its predicate?
+    /// Returns whether the index's expressions or predicate contain numeric or string literals.
     pub fn has_constants(&self) -> bool {
         let in_text = |text: &str| {
             let mut before = ' ';
@@ -218,7 +219,7 @@ impl Index {
             })
     }
 
-    /// Does it need this column of its table?
+    /// Returns whether the index depends on this column of its table.
     pub fn uses(&self, table: &Table, column: usize) -> bool {
         let name = &table.columns[column].name;
         let in_text = |text: &str| check_text::uses(text, name);
@@ -230,7 +231,7 @@ impl Index {
             })
     }
 
-    /// The same index after a column of its table got another name.
+    /// Returns the index with a table column renamed in its expressions and predicate.
     #[must_use]
     pub fn with_column_renamed(&self, old: &str, new: &str) -> Self {
         let renamed = |text: &str| -> Arc<str> { check_text::renamed(text, old, new).into() };

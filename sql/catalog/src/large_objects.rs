@@ -1,7 +1,8 @@
-//! `pg_largeobject` and `pg_largeobject_metadata`: tables like any others, one pair in each database.
+//! Large object storage. `pg_largeobject` and `pg_largeobject_metadata` are ordinary tables, with PostgreSQL's names,
+//! OIDs and columns.
 //!
-//! A new database gets them when it is made, an older one when the server that leads opens it. So whoever only follows, or has
-//! no large objects, need know nothing of them. Names, numbers and columns are PostgreSQL's.
+//! A new database gets them at creation, and an older one when the leader opens it. Followers and databases without
+//! large objects need no special handling.
 
 use std::sync::Arc;
 
@@ -17,10 +18,10 @@ use crate::schema::{Column, Distribution, Oid, Table, TableKey, TableKind};
 use crate::snapshot::Catalog;
 use crate::system::columns::{Definition, PG_LARGEOBJECT, PG_LARGEOBJECT_METADATA};
 
-/// The first number that `lo_create` gives; below are PostgreSQL's own.
+/// The first OID that `lo_create` assigns. Lower ones are reserved by PostgreSQL.
 const FIRST: u32 = 16_384;
 
-/// Makes the tables where a database does not have them, in the engine named. The caller commits.
+/// Creates the tables in this engine if the database lacks them. The caller commits.
 pub fn provide(
     shard: &mut Shard,
     txn: &mut Txn,
@@ -68,7 +69,7 @@ pub fn provide(
     Ok(edit.into_catalog())
 }
 
-/// All but access lists are NOT NULL.
+/// Builds a table's columns. All but the ACL are NOT NULL.
 fn columns_of(definition: &Definition) -> Vec<Column> {
     let column = |(name, ty): &(&'static str, TypeId)| Column {
         name: (*name).into(),
@@ -85,7 +86,7 @@ fn columns_of(definition: &Definition) -> Vec<Column> {
     definition.columns.iter().map(column).collect()
 }
 
-/// A number for a new large object. Somebody may have chosen it before.
+/// Allocates an OID for a new large object. It may already be in use, because clients can choose OIDs.
 pub fn new_number(shard: &mut Shard) -> Result<u32, CatalogError> {
     counters::take_round(shard, b"largeobject.oid", FIRST, u32::MAX)
 }

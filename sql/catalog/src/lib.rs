@@ -1,25 +1,40 @@
-//! # cairn-sql-catalog: the schema is data
+//! # cairn-sql-catalog: the transactional system catalog
 //!
-//! Schemas, tables, sequences and views are rows of three system spaces under the same transactions as every other row.
-//! A statement does not read those rows: it works on a [`Catalog`], an immutable value built from them, shared by `Arc`.
+//! The definitions of schemas, tables, sequences and views are rows in three system spaces, and are written by ordinary
+//! transactions. A statement does not read those rows. It uses a [`Catalog`], an immutable in-memory snapshot of them
+//! that sessions share through an `Arc`.
 //!
 //! ```text
 //!   system spaces (memtx)                        memory
-//!   objects    kind, oid -> description  --load-->  Arc<Catalog> v7  <-- every session's next statement
+//!   objects    kind, oid -> definition   --load-->  Arc<Catalog> v7  <-- every session's next statement
 //!   sequences  oid -> position                         |
-//!   counters   name -> next number                     | Edit::begin (DDL lock), a private copy
+//!   counters   name -> next number                     | Edit::new (under the catalog lock): a private copy
 //!                      ^                               v
 //!                      +------ rows of the change -- Catalog v7' -- commit --> published as v8
 //! ```
 //!
-//! **Promises.** DDL is a transaction like any other: its rows commit or vanish with it, and the private copy is published
-//! only when they commit. One transaction at a time changes the catalog (it holds a row lock), so a private copy never has
-//! to be merged. Name lookup is at the newest committed catalog, as in PostgreSQL, not at the transaction's snapshot; a table
-//! whose rows were rewritten after a snapshot says so in `rewritten_at`, and the reader must move its snapshot or fail with
-//! 40001.
+//! ## Invariants
 //!
-//! Each database has a catalog of its own; [`shared`] is what they have in common, [`role`]s among it. [`rights`] says whose an object is and
-//! who may do what with it; the binder asks.
+//! - DDL is transactional. Its rows commit or abort with the transaction, and its private copy is published only at
+//!   commit.
+//! - The catalog lock, a row lock, lets one transaction at a time change the catalog, so private copies are never
+//!   merged. Temporary objects belong to one session and need no lock.
+//! - As in PostgreSQL, names resolve in the newest committed catalog, not at the transaction's snapshot. A reader whose
+//!   snapshot is older than a table's `rewritten_at` must advance its snapshot or fail with 40001.
+//! - Stored definitions are versioned JSON, and unknown fields are rejected. Serialized names never change; see
+//!   `docs/formats/catalog.md`.
+//!
+//! ## Reading order
+//!
+//! 1. [`schema`] defines tables, indexes and views, and [`Catalog`] looks them up.
+//! 2. [`spaces`], `stored` and [`load`] store and load them. [`edit`] changes them.
+//! 3. [`sequence`] and [`temporary`] handle non-transactional and session-local state.
+//! 4. Each database has its own catalog. [`shared`] and [`role`] hold what all databases share, and [`acl`] holds
+//!    owners and grants.
+//! 5. [`system`] computes `pg_catalog` and `information_schema`. [`functions`] implements the system information
+//!    functions.
+//! 6. For clusters: [`replica_sets`], [`sharding`], [`remote_ddl`], [`prepared`], [`decision_log`], [`restore`] and
+//!    [`access`].
 
 pub mod access;
 pub mod check_text;

@@ -1,4 +1,4 @@
-//! Start-up: the first catalog of a new database, and the catalog of an old one from its rows.
+//! Catalog startup: bootstraps a new database, or loads the catalog of an existing one from its rows.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::spaces::{COUNTERS, Kind, OBJECTS, SEQUENCES, object_key, parse_object
 use crate::stored::{self, StoredComments, StoredSchema, StoredSequence, StoredTable, StoredView};
 use crate::stored_types::StoredType;
 
-/// Creates the system spaces and schema `public`, where they do not exist yet. Answers whether it wrote anything; the
+/// Creates the system spaces and the schema `public` if they do not exist. Returns whether it wrote anything. The
 /// caller commits.
 pub fn bootstrap(shard: &mut Shard, txn: &mut Txn) -> Result<bool, CatalogError> {
     match shard.get(txn, OBJECTS, &object_key(Kind::Schema, Oid::PUBLIC), &mut Vec::new()) {
@@ -31,12 +31,12 @@ pub fn bootstrap(shard: &mut Shard, txn: &mut Txn) -> Result<bool, CatalogError>
     Ok(true)
 }
 
-/// Reads every description and builds the first database's catalog from them.
+/// Loads the catalog of the first database.
 pub fn load(shard: &Shard, txn: &Txn) -> Result<Catalog, CatalogError> {
     load_from(shard, txn, Home::default())
 }
 
-/// The same for any database.
+/// Loads the catalog of any database.
 pub fn load_from(shard: &Shard, txn: &Txn, home: Home) -> Result<Catalog, CatalogError> {
     let mut catalog = Catalog::with_system_relations();
     (catalog.home, catalog.version) = (home, 1);
@@ -67,9 +67,9 @@ pub fn load_from(shard: &Shard, txn: &Txn, home: Home) -> Result<Catalog, Catalo
                 let view = stored::from_bytes::<StoredView>(entry.value)?;
                 catalog.add(Relation::View(Arc::new(view.into())));
             }
-            // See `temporary::sweep`, `prepared::restore` and `decided.rs`.
+            // These are read by `temporary::sweep`, `prepared::restore` and `decision_log`.
             Kind::Temporary | Kind::Prepared | Kind::Decided => {}
-            // Not of one database: see `shared.rs` and `replica_sets.rs`.
+            // These belong to no single database, and are read by `shared` and `replica_sets`.
             Kind::ReplicaSets => {}
             Kind::Database | Kind::Defaults | Kind::Role => {}
             Kind::Routine => catalog.routines.load(stored::from_bytes(entry.value)?),

@@ -1,6 +1,7 @@
-//! Lists of names as settings hold them: `"$user", public`.
+//! Parser for identifier lists in settings, such as `"$user", public`.
 
-/// The names: quotes removed, those without quotes in small letters. `None`: this is no such list.
+/// Parses a list. Removes the quotes of quoted names and folds the others to lower case. Returns `None` for invalid
+/// syntax.
 pub fn names(text: &str) -> Option<Vec<String>> {
     let mut rest = text.trim_start();
     let mut names = Vec::new();
@@ -27,7 +28,7 @@ pub fn names(text: &str) -> Option<Vec<String>> {
     }
 }
 
-/// What stands before the closing quote, and what follows that.
+/// Parses a quoted name after its opening quote. Returns it and the text after its closing quote.
 fn quoted_name(text: &str) -> Option<(String, &str)> {
     let (mut name, mut rest) = (String::new(), text);
     loop {

@@ -1,4 +1,4 @@
-//! What is said of tables and columns that changes nothing here. It is kept and shown, so that a dump says it again.
+//! Table and column properties that have no effect in Cairn. They are stored and shown, so that a dump preserves them.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use crate::check_text;
 use crate::functions::index_definition::in_parentheses;
 use crate::schema::{Oid, Table};
 
-/// Of a column.
+/// The properties of a column.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ColumnNotes {
-    /// COLLATE, as its number in `pg_collation`, where it is not the type's own.
+    /// The OID of the COLLATE clause, if it differs from the type's collation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub collation: Option<u32>,
     /// SET STATISTICS
     #[serde(skip_serializing_if = "Option::is_none")]
     pub statistics: Option<i32>,
-    /// SET STORAGE, as PostgreSQL's letter, where it is not the type's own.
+    /// SET STORAGE, as PostgreSQL's letter, if it differs from the type's default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage: Option<char>,
     /// SET COMPRESSION, as PostgreSQL's letter.
@@ -30,13 +30,13 @@ pub struct ColumnNotes {
 }
 
 impl ColumnNotes {
-    /// Has nothing been said?
+    /// Returns whether all properties have their defaults.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// What a logical replica would know a table's rows by.
+/// REPLICA IDENTITY: how logical replication would identify a table's rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ReplicaIdentity {
@@ -52,12 +52,12 @@ pub enum ReplicaIdentity {
 }
 
 impl ReplicaIdentity {
-    /// The primary key?
+    /// Returns whether this is REPLICA IDENTITY DEFAULT.
     pub fn is_default(&self) -> bool {
         *self == Self::Default
     }
 
-    /// `pg_class.relreplident`
+    /// Returns the value of `pg_class.relreplident`.
     pub fn letter(self) -> &'static str {
         match self {
             Self::Default => "d",
@@ -68,17 +68,17 @@ impl ReplicaIdentity {
     }
 }
 
-/// CREATE STATISTICS: a definition; nothing is gathered.
+/// An extended statistics object. Only its definition is stored, and no statistics are collected.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Statistics {
-    /// Identity.
+    /// The OID.
     pub oid: u32,
-    /// Namespace.
+    /// The OID of the schema.
     pub schema: u32,
-    /// Name.
+    /// The name.
     pub name: String,
-    /// What would be gathered, by PostgreSQL's letters: `d`istinct values, `f`unctional dependencies, `m`ost common values.
+    /// The kinds, as PostgreSQL's letters: `d` for ndistinct, `f` for dependencies and `m` for most common values.
     pub kinds: String,
     /// Columns (positions in `Table::columns`), in order.
     pub columns: Vec<usize>,
@@ -91,7 +91,7 @@ pub struct Statistics {
 }
 
 impl Statistics {
-    /// `a, b, (c + 1)`
+    /// Formats the columns and expressions: `a, b, (c + 1)`.
     pub fn shown_columns(&self, table: &Table) -> String {
         let columns =
             self.columns.iter().map(|column| cairn_sql_types::functions::quote_ident(&table.columns[*column].name));
@@ -99,13 +99,13 @@ impl Statistics {
         columns.chain(expressions).collect::<Vec<_>>().join(", ")
     }
 
-    /// Does it need this column of its table?
+    /// Returns whether the object depends on this column of its table.
     pub fn uses(&self, table: &Table, column: usize) -> bool {
         let name = &table.columns[column].name;
         self.columns.contains(&column) || self.expressions.iter().any(|text| check_text::uses(text, name))
     }
 
-    /// The same after a column of its table got another name.
+    /// Returns the object with a table column renamed in its expressions.
     #[must_use]
     pub fn with_column_renamed(&self, old: &str, new: &str) -> Self {
         let expressions = self.expressions.iter().map(|text| check_text::renamed(text, old, new)).collect();
@@ -114,12 +114,12 @@ impl Statistics {
 }
 
 impl crate::Catalog {
-    /// All objects of CREATE STATISTICS with their tables, in no order.
+    /// Returns all extended statistics objects with their tables, in no particular order.
     pub fn statistics(&self) -> impl Iterator<Item = (&Arc<Table>, &Arc<Statistics>)> {
         self.tables().flat_map(|table| table.statistics.iter().map(move |own| (table, own)))
     }
 
-    /// The one of this name.
+    /// Returns the extended statistics object of this name in this schema.
     pub fn statistics_named(&self, schema: Oid, name: &str) -> Option<(&Arc<Table>, &Arc<Statistics>)> {
         self.statistics().find(|(_, own)| own.schema == schema.0 && own.name == name)
     }

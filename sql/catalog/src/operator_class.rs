@@ -1,6 +1,6 @@
-//! Operator classes: what an index method can do with a type. PostgreSQL's own, by its numbers; `pg_opclass` shows them.
+//! PostgreSQL's built-in operator classes, with their OIDs, as `pg_opclass` shows them.
 //!
-//! Text has one order here, by bytes, so `text_pattern_ops` and its kin name the same order as `text_ops`.
+//! Cairn orders all text by its bytes, so `text_pattern_ops` and similar classes have the same order as `text_ops`.
 
 use cairn_sql_types::TypeId;
 
@@ -10,46 +10,46 @@ use crate::schema::Oid;
 /// One operator class.
 #[derive(PartialEq, Eq, Debug)]
 pub struct OperatorClass {
-    /// Identity.
+    /// The OID.
     pub oid: Oid,
-    /// The index method that it is for.
+    /// The index access method.
     pub method: Method,
-    /// Name.
+    /// The name.
     pub name: &'static str,
-    /// Its operator family.
+    /// The operator family.
     pub family: Oid,
-    /// The type that it takes.
+    /// The input type.
     pub input: TypeId,
-    /// The type that its entries have in PostgreSQL, where it is another; otherwise 0.
+    /// The type that PostgreSQL stores in the index if it differs from the input type, and otherwise 0.
     pub key: u32,
-    /// Is it the one that an index has when none is named?
+    /// Whether this is the default class for its type and method.
     pub default: bool,
 }
 
 impl OperatorClass {
-    /// Does it take values of this type, as they are?
+    /// Returns whether the class accepts this type without a conversion.
     pub fn takes(&self, ty: TypeId) -> bool {
         self.input == ty || self.input == taken_as(ty)
     }
 }
 
-/// PostgreSQL's own, then those of extensions.
+/// Returns the built-in classes, followed by those of extensions.
 pub fn all() -> impl Iterator<Item = &'static OperatorClass> {
     CLASSES.iter().chain(crate::extension_classes::CLASSES)
 }
 
-/// The class of this name.
+/// Returns the class of this name for a method.
 pub fn named(method: Method, name: &str) -> Option<&'static OperatorClass> {
     all().find(|class| class.method == method && class.name == name)
 }
 
-/// The class that an index over this type has when none is named.
+/// Returns the default class for a method and type.
 pub fn default_of(method: Method, ty: TypeId) -> Option<&'static OperatorClass> {
     let of = |ty: TypeId| all().find(|class| class.default && class.method == method && class.input == ty);
     of(ty).or_else(|| of(taken_as(ty)))
 }
 
-/// The type whose classes a type without its own uses.
+/// Returns the type whose classes apply to a type that has none of its own.
 fn taken_as(ty: TypeId) -> TypeId {
     match ty {
         TypeId::VARCHAR => TypeId::TEXT,
@@ -58,13 +58,13 @@ fn taken_as(ty: TypeId) -> TypeId {
         // `anyrange`, `anymultirange`
         TypeId(3904 | 3906 | 3908 | 3910 | 3912 | 3926) => TypeId(3831),
         TypeId(4451 | 4532..=4536) => TypeId(4537),
-        // A type of the user's own is an enumeration; `anyenum`.
+        // User-defined types use the classes of `anyenum`.
         ty if ty.is_users() => TypeId(3500),
         ty => ty,
     }
 }
 
-/// The name of an operator family.
+/// Returns the name of an operator family.
 pub fn family_name(family: Oid) -> &'static str {
     let families = include_str!("system/fixed/pg_opfamily.txt").lines();
     let mut fields = families.map(|line| line.split('\t'));
@@ -87,7 +87,7 @@ pub(crate) const fn class(
     OperatorClass { oid: Oid(oid), method, name, family: Oid(family), input: TypeId(input), key, default }
 }
 
-/// All of PostgreSQL 15.
+/// The built-in classes of PostgreSQL 15.
 pub static CLASSES: &[OperatorClass] = &[
     class(1978, Btree, "int4_ops", 1976, 23, 0, true),
     class(1979, Btree, "int2_ops", 1976, 21, 0, true),

@@ -1,7 +1,7 @@
-//! Prepared transactions among the catalog's rows: who prepared them, and under which name.
+//! Catalog rows of prepared transactions.
 //!
-//! A prepared transaction is data until it is decided (see `cairn_txn`'s `prepare`): its first row describes it here, the rest is
-//! the transaction layer's. Older versions of cairn, which would not hold its locks, refuse the kind of these rows.
+//! A prepared transaction is stored as rows until it is decided. The first row is its [`PreparedTransaction`], and
+//! `cairn_txn` writes the others. Older versions of Cairn, which would not restore its locks, reject this row kind.
 
 use std::collections::BTreeMap;
 
@@ -17,24 +17,24 @@ use crate::stored;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PreparedTransaction {
-    /// The name that the client gave it.
+    /// The global transaction id.
     pub gid: String,
-    /// Who prepared it.
+    /// The role that prepared it.
     pub owner: String,
-    /// In which database.
+    /// The OID of its database.
     pub database: u32,
-    /// When, in microseconds since 2000-01-01 UTC.
+    /// The time of the prepare, in microseconds since 2000-01-01 UTC.
     pub at: i64,
     /// Advisory locks that it holds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub advisory: Vec<AdvisoryLock>,
-    /// Other clusters that prepare their parts under the same name: it has committed as soon as all of them have.
+    /// The participants, which prepare under the same id. The transaction has committed once all of them have prepared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clusters: Vec<String>,
-    /// Does it change the schema?
+    /// Whether it contains DDL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reshapes: bool,
-    /// Is its promise given? Until then its name is only taken.
+    /// Whether the prepare has completed. Until then, the entry only reserves the id.
     #[serde(skip)]
     pub promised: bool,
 }
@@ -49,24 +49,24 @@ pub struct AdvisoryLock {
     pub object: u32,
     /// `objsubid`
     pub kind: i32,
-    /// Shared with others?
+    /// Whether the lock is shared.
     pub shared: bool,
 }
 
 impl PreparedTransaction {
-    /// Its row.
+    /// Encodes the catalog row.
     pub fn to_bytes(&self) -> Result<Vec<u8>, CatalogError> {
         stored::to_bytes(self)
     }
 }
 
-/// Where the prepared transaction of this number is stored.
+/// Returns where the prepared transaction with this number is stored.
 pub fn place(number: u32) -> PreparedAt {
     PreparedAt { space: OBJECTS, key: object_key(Kind::Prepared, Oid(number)) }
 }
 
-/// Gives the prepared transactions of an earlier life their locks back, and answers what they are. Nobody else may have begun
-/// to lock.
+/// Recovers the prepared transactions after a restart, reacquires their locks and returns them. Must run before any
+/// other transaction takes locks.
 pub fn restore(shard: &mut Shard, txn: &Txn) -> Result<BTreeMap<u32, PreparedTransaction>, CatalogError> {
     let mut found: BTreeMap<u32, (Vec<u8>, Vec<u8>)> = BTreeMap::new();
     let mut cursor = shard.scan(txn, OBJECTS, KeyRange::ALL, Direction::Forward)?;

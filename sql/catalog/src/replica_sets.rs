@@ -1,12 +1,13 @@
-//! Replica sets: clusters that instances form because the database told them to, each to keep rows of one tier. All of them stand in one
-//! row of the catalog, so whoever leads the database knows them. Tiers that a command has made or changed stand in another one.
+//! Replica set membership of remote tiers. One catalog row lists all replica sets, so every leader of the primary
+//! replica set knows them. Another row lists the tiers defined with `cairn tier`.
 //!
 //! ```text
-//!   a new instance of tier hot ---> place ---> member of hot/1, which lacks a copy; or the first of hot/2
-//!   one that is to go          ---> release -> the others keep its set; or its set gives its rows away, and is forgotten
-//!   one with rows of a copy    ---> return  -> the first of its set, which has none in a copied database
+//!   new instance of tier hot  ---> place -----> joins hot/1 if that lacks a replica, or founds hot/2
+//!   expelled instance         ---> release ---> leaves its set; if it is the last, the set is drained and removed
+//!   instance from a backup    ---> take_back -> becomes the first member of its set in the restored cluster
 //! ```
-//! Older versions of cairn, which would not know where these rows are, refuse the kind of this one.
+//!
+//! Older versions of Cairn, which could not locate the rows on these replica sets, reject this row kind.
 
 use cairn_txn::{Shard, Txn};
 use serde::de::DeserializeOwned;
@@ -17,7 +18,7 @@ use crate::schema::Oid;
 use crate::spaces::{Kind, OBJECTS, object_key};
 use crate::stored;
 
-/// Some instances that keep the same rows.
+/// A group of instances that store the same rows.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplicaSet {
@@ -25,91 +26,93 @@ pub struct ReplicaSet {
     pub tier: String,
     /// Its number in the tier.
     pub number: u32,
-    /// Copies that it is to keep.
+    /// The replication factor.
     pub copies: u32,
-    /// Its instances, also those that are still to come up. None: the database is a copy, and nobody has brought the rows of the set yet.
+    /// Its instances, including those that have not started yet. Empty in a restored cluster until an instance with the
+    /// set's data has joined.
     pub instances: Vec<SetInstance>,
-    /// Its rows go to others.
+    /// The replica set is being drained.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaves: bool,
-    /// How much of its tier's rows it is to have, where a command has said so.
+    /// The rebalancing weight, if `cairn weight` has set one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<u32>,
 }
 
-/// One of them.
+/// An instance of a replica set.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetInstance {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// Where other instances reach it.
+    /// The peer address.
     pub address: String,
-    /// Where it stood when it came: `rack`, `7`.
+    /// The failure domain with which it joined, as pairs such as (`rack`, `7`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failure_domain: Vec<(String, String)>,
 }
 
-/// An instance that asks for a place.
+/// An instance that requests to join a tier.
 #[derive(Clone, Copy, Debug)]
 pub struct Applicant<'a> {
-    /// Where other instances reach it.
+    /// The peer address.
     pub address: &'a str,
-    /// Where it stands.
+    /// The failure domain.
     pub failure_domain: &'a [(String, String)],
 }
 
-/// A tier as a command has described it. That counts before the configuration.
+/// A tier defined with `cairn tier`. This definition overrides the configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NamedTier {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// Copies that each of its sets is to keep.
+    /// The replication factor of its replica sets.
     pub copies: u32,
-    /// May tables be there?
+    /// Whether the tier may store tables.
     pub keeps_rows: bool,
 }
 
-/// Where a new instance belongs.
+/// The assignment of a new instance to a replica set.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Place {
-    /// The set's name.
+    /// The name of the replica set.
     pub set: String,
-    /// The instance's.
+    /// The name of the instance.
     pub name: String,
-    /// Copies that the set is to keep.
+    /// The replication factor of the replica set.
     pub copies: u32,
-    /// Instances that were there before. None: it is the first.
+    /// The addresses of the earlier members. Empty if the instance founds the replica set.
     pub others: Vec<String>,
 }
 
-/// What becomes of an instance that is to go.
+/// The result of expelling an instance.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Release {
-    /// Others of its set have everything. They are here.
+    /// The instance was removed. These are the addresses of the remaining members.
     Member(Vec<String>),
-    /// Its set is to give its rows away first.
+    /// The instance is the last of its replica set, which must be drained first.
     Last,
 }
 
 impl ReplicaSet {
-    /// Its name: `hot/2`.
+    /// Returns the name, such as `hot/2`.
     pub fn name(&self) -> String {
         format!("{}/{}", self.tier, self.number)
     }
 
-    /// Where its instances are reached.
+    /// Returns the peer addresses of its instances.
     pub fn addresses(&self) -> Vec<String> {
         self.instances.iter().map(|instance| instance.address.clone()).collect()
     }
 
-    /// Has it as many instances as it is to have copies? Until then it gets no rows.
+    /// Returns whether the number of instances has reached the replication factor. A new replica set gets no rows
+    /// before that.
     pub fn is_complete(&self) -> bool {
         self.instances.len() >= self.copies as usize
     }
 
-    /// Does it wait for somebody to bring its rows?
+    /// Returns whether the replica set is waiting for an instance that has restored its data.
     pub fn is_awaited(&self) -> bool {
         self.instances.is_empty()
     }
@@ -121,7 +124,8 @@ impl ReplicaSet {
         Some(Place { set: self.name(), name: own.name.clone(), copies: self.copies, others })
     }
 
-    /// In how many ways the nearest of its instances fails together with a new one. `None`: in all.
+    /// Returns the largest number of failure domain levels that a member shares with the new instance, or `None` if a
+    /// member shares all of them.
     fn nearness(&self, new: Applicant<'_>) -> Option<usize> {
         let shared =
             |other: &SetInstance| other.failure_domain.iter().filter(|it| new.failure_domain.contains(it)).count();
@@ -143,14 +147,14 @@ impl ReplicaSet {
     }
 }
 
-/// Gives an instance its place in a tier: with those that are farthest from it, and never beside one that stands where it does. One that
-/// asks again, because it has not come up, gets the same.
+/// Assigns an instance to the incomplete replica set with which it shares the fewest failure domain levels, and never
+/// to one with a member in the same failure domain. A repeated request from the same address gets the same assignment.
 pub fn place(sets: &mut Vec<ReplicaSet>, tier: &str, copies: u32, new: Applicant<'_>) -> Place {
     place_replacing(sets, tier, copies, new, &[])
 }
 
-/// Like [`place`], but the instances at the addresses in `down` do not count. A replica set that needs a replacement for
-/// one of them takes precedence.
+/// Assigns an instance like [`place`], but ignores the members at the addresses in `down`. A replica set that needs a
+/// replacement for one of them takes precedence.
 pub fn place_replacing(
     sets: &mut Vec<ReplicaSet>,
     tier: &str,
@@ -183,18 +187,19 @@ pub fn place_replacing(
     sets[at].add(new)
 }
 
-/// An instance has the rows of a set, in a copy of the database. `None`: others have them already, or nobody wants them.
+/// Registers an instance that has restored the data of a replica set. Returns `None` if the set is unknown, or another
+/// instance has already restored it.
 pub fn take_back(sets: &mut [ReplicaSet], name: &str, copies: u32, new: Applicant<'_>) -> Option<Place> {
     let set = sets.iter_mut().find(|set| set.name() == name)?;
     if !set.is_awaited() {
-        // It asks again, because it has not come up.
+        // The same instance may repeat its request after a failed start.
         return set.place(new.address).filter(|place| place.others.is_empty());
     }
     set.copies = copies;
     Some(set.add(new))
 }
 
-/// Lets an instance go. `None`: there is none of this name.
+/// Expels an instance. Returns `None` if no instance has this name.
 pub fn release(sets: &mut [ReplicaSet], name: &str) -> Option<Release> {
     let has_it = |set: &&mut ReplicaSet| set.instances.iter().any(|instance| instance.name == name);
     let set = sets.iter_mut().find(has_it)?;
@@ -206,28 +211,28 @@ pub fn release(sets: &mut [ReplicaSet], name: &str) -> Option<Release> {
     Some(Release::Member(set.instances.iter().map(|instance| instance.address.clone()).collect()))
 }
 
-/// The row of sets, and that of tiers.
+/// The key of the row that lists the replica sets. [`TIERS`] is that of the tiers.
 const SETS: Oid = Oid(0);
 const TIERS: Oid = Oid(1);
 /// The row that names the tiers configured with `bucket_count: 0`. Rows 2 and 3 belong to the access rule.
 const TIERS_WITHOUT_ROWS: Oid = Oid(4);
 
-/// All of them.
+/// Reads all replica sets.
 pub fn read(shard: &Shard, txn: &Txn) -> Result<Vec<ReplicaSet>, CatalogError> {
     read_row(shard, txn, SETS)
 }
 
-/// Keeps them.
+/// Stores all replica sets.
 pub fn write(shard: &Shard, txn: &mut Txn, sets: &[ReplicaSet]) -> Result<(), CatalogError> {
     write_row(shard, txn, SETS, sets)
 }
 
-/// The tiers that commands have described.
+/// Reads the tiers defined with `cairn tier`.
 pub fn read_tiers(shard: &Shard, txn: &Txn) -> Result<Vec<NamedTier>, CatalogError> {
     read_row(shard, txn, TIERS)
 }
 
-/// Makes a tier, or changes it and its sets.
+/// Creates or changes a tier, and updates the replication factor of its replica sets.
 pub fn put_tier(shard: &Shard, txn: &mut Txn, tier: NamedTier) -> Result<(), CatalogError> {
     let mut sets = read(shard, txn)?;
     sets.iter_mut().filter(|set| set.tier == tier.name).for_each(|set| set.copies = tier.copies);
@@ -238,8 +243,8 @@ pub fn put_tier(shard: &Shard, txn: &mut Txn, tier: NamedTier) -> Result<(), Cat
     write_row(shard, txn, TIERS, &tiers)
 }
 
-/// The tiers that were configured without rows when their last instance joined. A leader whose configuration lacks such
-/// a tier must not store rows in it.
+/// Reads the tiers that were configured without rows when their last instance joined. A leader whose configuration
+/// lacks such a tier must not store rows in it.
 pub fn read_tiers_without_rows(shard: &Shard, txn: &Txn) -> Result<Vec<String>, CatalogError> {
     read_row(shard, txn, TIERS_WITHOUT_ROWS)
 }

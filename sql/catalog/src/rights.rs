@@ -1,7 +1,7 @@
-//! Whose an object is, and what others may do with it: owners and grants.
+//! Object ownership and access control lists.
 //!
-//! What has no entry here belongs to the first role, and nobody has been granted anything but what PostgreSQL gives to everybody. An
-//! entry goes with its object.
+//! An object without an entry belongs to the bootstrap superuser and has PostgreSQL's default privileges. An entry is
+//! deleted together with its object.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ use crate::stored;
 #[serde(transparent)]
 pub struct Privileges(u16);
 
-/// Letters of `aclitem` and names, in PostgreSQL's order: a privilege is the bit of its place.
+/// The `aclitem` letter and the name of each privilege, in PostgreSQL's order. A privilege's position is its bit
+/// number.
 const ALL: [(char, &str); 14] = [
     ('a', "insert"),
     ('r', "select"),
@@ -44,7 +45,7 @@ const ALL: [(char, &str); 14] = [
 ];
 
 impl Privileges {
-    /// None.
+    /// The empty set.
     pub const NONE: Self = Self(0);
     /// INSERT
     pub const INSERT: Self = Self(1);
@@ -71,41 +72,41 @@ impl Privileges {
     /// CONNECT
     pub const CONNECT: Self = Self(1 << 11);
 
-    /// The privilege of this name.
+    /// Returns the privilege of this name.
     pub fn named(name: &str) -> Option<Self> {
         let name = if name.eq_ignore_ascii_case("temp") { "temporary" } else { name };
         ALL.iter().position(|(_, own)| own.eq_ignore_ascii_case(name)).map(|at| Self(1 << at))
     }
 
-    /// Those in either.
+    /// Returns the union.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Those in both.
+    /// Returns the intersection.
     #[must_use]
     pub const fn within(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    /// Those that are not in the other.
+    /// Returns the difference.
     #[must_use]
     pub const fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
-    /// None at all?
+    /// Returns whether the set is empty.
     pub const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// Names, in PostgreSQL's order.
+    /// Returns the names of the privileges, in PostgreSQL's order.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         ALL.iter().enumerate().filter(move |(at, _)| self.0 & 1 << at != 0).map(|(_, (_, name))| *name)
     }
 
-    /// As an `aclitem` writes them: `*` behind those that may be passed on.
+    /// Formats the privileges for an `aclitem`, with `*` after those that have the grant option.
     fn letters(self, grantable: Self) -> String {
         let mut letters = String::new();
         for (at, (letter, _)) in ALL.iter().enumerate().filter(|(at, _)| self.0 & 1 << at != 0) {
@@ -118,7 +119,7 @@ impl Privileges {
     }
 }
 
-/// Kinds of objects that privileges are about.
+/// The kinds of objects that have privileges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// Tables and views.
@@ -129,14 +130,14 @@ pub enum Kind {
     Schema,
     /// Types and domains.
     Type,
-    /// Databases: a database's catalog has what was granted on it.
+    /// Databases. Each database's own catalog stores the grants on it.
     Database,
-    /// Functions: there are only those that everybody may call.
+    /// Functions.
     Function,
 }
 
 impl Kind {
-    /// PostgreSQL's catalog of such objects.
+    /// Returns the OID of the system catalog that contains such objects.
     pub const fn class(self) -> Oid {
         match self {
             Kind::Relation | Kind::Sequence => class::RELATION,
@@ -147,7 +148,7 @@ impl Kind {
         }
     }
 
-    /// `pg_default_acl.defaclobjtype`
+    /// Returns the value of `pg_default_acl.defaclobjtype`.
     pub const fn letter(self) -> char {
         match self {
             Kind::Relation => 'r',
@@ -159,7 +160,7 @@ impl Kind {
         }
     }
 
-    /// ALL PRIVILEGES: what the owner has.
+    /// Returns ALL PRIVILEGES, which the owner has by default.
     pub const fn all(self) -> Privileges {
         match self {
             Kind::Relation => Privileges(0b111_1111),
@@ -171,7 +172,7 @@ impl Kind {
         }
     }
 
-    /// What everybody has while nothing has been said.
+    /// Returns the privileges that PUBLIC has by default.
     const fn everybody(self) -> Privileges {
         match self {
             Kind::Type => Privileges::USAGE,
@@ -181,7 +182,7 @@ impl Kind {
         }
     }
 
-    /// As messages call it.
+    /// Returns the name of the kind in error messages.
     pub const fn word(self) -> &'static str {
         match self {
             Kind::Relation => "relation",
@@ -194,17 +195,17 @@ impl Kind {
     }
 }
 
-/// What one role has granted to another.
+/// The privileges that one role has granted to another, as in an `aclitem`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
-    /// To whom; 0: everybody.
+    /// The grantee, or 0 for PUBLIC.
     pub grantee: u32,
-    /// By whom.
+    /// The grantor.
     pub grantor: u32,
-    /// What.
+    /// The granted privileges.
     pub privileges: Privileges,
-    /// Those of them that may be passed on.
+    /// The privileges granted WITH GRANT OPTION.
     #[serde(default, skip_serializing_if = "no_privileges")]
     pub grantable: Privileges,
 }
@@ -213,13 +214,13 @@ fn no_privileges(privileges: &Privileges) -> bool {
     privileges.is_empty()
 }
 
-/// ALTER DEFAULT PRIVILEGES: what `owner` grants on new objects.
+/// The scope of an ALTER DEFAULT PRIVILEGES entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OnNew {
-    /// In this schema; 0: in any.
+    /// The schema, or 0 for all schemas.
     pub schema: u32,
-    /// Of this kind, see [`Kind::letter`].
+    /// The object kind; see [`Kind::letter`].
     pub kind: char,
 }
 
@@ -232,38 +233,38 @@ const DEFAULTS: Oid = Oid(826);
 pub struct Rights {
     class: u32,
     object: u32,
-    /// They are not about an object, but about all new ones of a kind.
+    /// If set, the entry holds default privileges for new objects instead of describing one object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_new: Option<OnNew>,
-    /// Whose it is.
+    /// The owner.
     pub owner: u32,
-    /// `None`: nobody has said anything.
+    /// The grants, or `None` for the default privileges.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grants: Option<Vec<Grant>>,
 }
 
-/// REVOKE without CASCADE of what has been passed on.
+/// The error for a REVOKE without CASCADE while dependent privileges exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PassedOn;
 
 impl Rights {
-    /// Grants to be changed: what goes without saying is said first.
+    /// Returns the grants for modification, after making the default privileges explicit.
     fn said(&mut self, kind: Kind) -> &mut Vec<Grant> {
         let owner = self.owner;
         self.grants.get_or_insert_with(|| default_grants(kind, owner))
     }
 
-    /// What has been granted, said or not.
+    /// Returns the explicit grants, or else the default ones.
     pub fn all_grants(&self, kind: Kind) -> Vec<Grant> {
         self.grants.clone().unwrap_or_else(|| default_grants(kind, self.owner))
     }
 
-    /// GRANT
+    /// Adds a grant.
     pub fn grant(&mut self, kind: Kind, new: Grant) {
         add(self.said(kind), new);
     }
 
-    /// REVOKE: `gone.privileges` go, and of the others the right to pass on `gone.grantable`.
+    /// Revokes `gone.privileges`, and the grant option for `gone.grantable`.
     pub fn revoke(&mut self, kind: Kind, gone: Grant, cascade: bool) -> Result<(), PassedOn> {
         let owner = self.owner;
         let grants = self.said(kind);
@@ -277,7 +278,7 @@ impl Rights {
         if gone.grantee == owner || lost.is_empty() {
             return Ok(());
         }
-        // Who still may pass them on by another's grant has lost nothing.
+        // The grantee keeps the grant options that it also has from another grantor.
         let left = grants.iter().filter(|own| own.grantee == gone.grantee);
         let lost = left.fold(lost, |lost, own| lost.without(own.grantable));
         let passed_on: Vec<Grant> = grants
@@ -291,7 +292,7 @@ impl Rights {
         passed_on.into_iter().try_for_each(|own| self.revoke(kind, own, true))
     }
 
-    /// The object gets another owner, who steps into the old one's grants.
+    /// Changes the owner. The new owner replaces the old one as grantee and grantor.
     pub fn hand_over(&mut self, owner: Oid) {
         let before = std::mem::replace(&mut self.owner, owner.0);
         let Some(grants) = &mut self.grants else { return };
@@ -307,19 +308,19 @@ impl Rights {
         *grants = changed;
     }
 
-    /// Does it speak of this role?
+    /// Returns whether this role is the owner, a grantee or a grantor.
     pub fn names(&self, role: Oid) -> bool {
         let grants = self.grants.iter().flatten();
         self.owner == role.0 || grants.into_iter().any(|own| own.grantee == role.0 || own.grantor == role.0)
     }
 
-    /// What it is about: the catalog of PostgreSQL, and the object there.
+    /// Returns the class and OID of the object.
     pub fn subject(&self) -> (Oid, Oid) {
         (Oid(self.class), Oid(self.object))
     }
 }
 
-/// One role has one grant from another.
+/// Adds a grant, merging it with an existing one of the same grantee and grantor.
 fn add(grants: &mut Vec<Grant>, new: Grant) {
     match grants.iter_mut().find(|own| (own.grantee, own.grantor) == (new.grantee, new.grantor)) {
         Some(own) => {
@@ -348,13 +349,13 @@ impl AllRights {
 }
 
 impl Catalog {
-    /// An object's owner and grants.
+    /// Returns an object's owner and grants.
     pub fn rights(&self, class: Oid, object: Oid) -> Rights {
         let known = self.rights.0.get(&(class, object)).cloned();
         known.unwrap_or_else(|| {
             let is_public = (class, object) == (class::SCHEMA, Oid::PUBLIC);
             let owner = if is_public { DATABASE_OWNER } else { OWNER }.0;
-            // What a new PostgreSQL says of its schema.
+            // The initial grants on `public` in PostgreSQL 15.
             let grant =
                 |grantee, privileges| Grant { grantee, grantor: owner, privileges, grantable: Privileges::NONE };
             let grants = || vec![grant(owner, Kind::Schema.all()), grant(0, Privileges::USAGE)];
@@ -362,12 +363,12 @@ impl Catalog {
         })
     }
 
-    /// All owners and grants that somebody has changed, those of new objects included.
+    /// Returns all stored entries, including those for default privileges.
     pub fn all_rights(&self) -> impl Iterator<Item = &Rights> {
         self.rights.0.values()
     }
 
-    /// Whose an object is.
+    /// Returns the owner of an object.
     pub fn owner(&self, class: Oid, object: Oid) -> Oid {
         match self.rights.0.get(&(class, object)) {
             Some(rights) => Oid(rights.owner),
@@ -376,19 +377,19 @@ impl Catalog {
         }
     }
 
-    /// Whose extended statistics are: the table's owner's, until somebody else gets them.
+    /// Returns the owner of an extended statistics object, which defaults to the owner of its table.
     pub fn owner_of_statistics(&self, table: &Table, own: &Statistics) -> Oid {
         let said = self.rights.0.get(&(class::STATISTICS, Oid(own.oid)));
         said.map_or_else(|| self.owner(class::RELATION, table.oid), |rights| Oid(rights.owner))
     }
 
-    /// What a role grants on its new objects of a kind, in one schema or (0) in any.
+    /// Returns a role's default privileges for one object kind, in one schema or, for schema 0, in all.
     fn defaults_of(&self, owner: Oid, kind: Kind, schema: Oid) -> Option<&Rights> {
         let on_new = Some(OnNew { schema: schema.0, kind: kind.letter() });
         self.granted_by_default().find(|own| own.owner == owner.0 && own.on_new == on_new)
     }
 
-    /// All that ALTER DEFAULT PRIVILEGES has said.
+    /// Returns all ALTER DEFAULT PRIVILEGES entries.
     pub fn granted_by_default(&self) -> impl Iterator<Item = &Rights> {
         self.rights.0.range((DEFAULTS, Oid(0))..=(DEFAULTS, Oid(u32::MAX))).map(|(_, rights)| rights)
     }
@@ -410,7 +411,7 @@ impl Catalog {
         rights.grants
     }
 
-    /// Is it `who`'s own object? The session's temporary ones are.
+    /// Returns whether `who` owns an object. A session owns all its temporary objects.
     pub fn owns(&self, who: &Identity, class: Oid, object: Oid) -> bool {
         who.has(self.owner(class, object)) || class == class::RELATION && self.is_temporary(object)
     }
@@ -419,7 +420,7 @@ impl Catalog {
         self.relation_by_oid(relation).is_some_and(|relation| relation.identity().0.is_temporary_schema())
     }
 
-    /// Which of the wanted privileges does `who` have on an object, and which of them may it pass on?
+    /// Returns which of the wanted privileges `who` has on an object, and for which of them it has the grant option.
     pub fn held(&self, who: &Identity, kind: Kind, object: Oid, wanted: Privileges) -> (Privileges, Privileges) {
         if who.superuser || kind.class() == class::RELATION && self.is_temporary(object) {
             return (wanted, wanted);
@@ -454,8 +455,8 @@ impl Catalog {
         (wanted.within(held), wanted.within(grantable))
     }
 
-    /// [`Self::held`] for this catalog's database. The stored grants name the bootstrap superuser as its owner; the
-    /// actual owner is in `shared`, and has all privileges.
+    /// Returns [`Self::held`] for this catalog's database. The stored grants name the bootstrap superuser as its owner.
+    /// The actual owner is in `shared`, and has all privileges.
     pub fn held_on_database(&self, shared: &Shared, who: &Identity, wanted: Privileges) -> (Privileges, Privileges) {
         match who.has(shared.owner_of(self.home.database)) {
             true => (wanted, wanted),
@@ -463,13 +464,13 @@ impl Catalog {
         }
     }
 
-    /// Has `who` all of these privileges?
+    /// Returns whether `who` has all of these privileges.
     pub fn may(&self, who: &Identity, kind: Kind, object: Oid, wanted: Privileges) -> bool {
         who.superuser || self.held(who, kind, object, wanted).0 == wanted
     }
 }
 
-/// Grants as `aclitem`s; `name` says how a role is written.
+/// Formats grants as `aclitem`s. `name` formats a role.
 pub fn acl_items(grants: &[Grant], name: impl Fn(u32) -> String) -> Vec<String> {
     let item = |own: &Grant| {
         let grantee = if own.grantee == 0 { String::new() } else { name(own.grantee) };
@@ -490,7 +491,7 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// A new object belongs to whoever makes it, who may have said what others may do with it.
+    /// Records the creator as the owner of a new object, and applies its default privileges.
     pub(crate) fn own(&mut self, kind: Kind, schema: Oid, object: Oid) -> Result<(), CatalogError> {
         if self.temporary {
             return Ok(());
@@ -502,13 +503,13 @@ impl Edit<'_> {
         self.put_rights(Rights { class: kind.class().0, object: object.0, on_new: None, owner, grants })
     }
 
-    /// The same for an object on which nobody has privileges.
+    /// Records the creator as the owner of a new object whose kind has no privileges.
     pub(crate) fn own_plain(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
         let rights = Rights { class: class.0, object: object.0, on_new: None, owner: self.creator.0, grants: None };
         if self.creator == OWNER { Ok(()) } else { self.put_rights(rights) }
     }
 
-    /// ALTER DEFAULT PRIVILEGES of one role: `change` gets what it has said so far.
+    /// Applies ALTER DEFAULT PRIVILEGES for one role. `change` modifies its current entry.
     pub fn change_defaults(
         &mut self,
         owner: Oid,
@@ -520,7 +521,7 @@ impl Edit<'_> {
         let known = self.catalog.defaults_of(owner, kind, schema).cloned();
         let mut rights = match known {
             Some(known) => known,
-            // Those for one schema come on top of the others.
+            // An entry for one schema starts empty, because it adds to the entry for all schemas.
             None => Rights {
                 class: DEFAULTS.0,
                 object: self.new_oid()?.0,
@@ -529,7 +530,7 @@ impl Edit<'_> {
                 grants: (schema != Oid(0)).then(Vec::new),
             },
         };
-        // Nothing has been passed on that does not exist yet.
+        // The only error is for dependent privileges, which future objects cannot have.
         let _ = change(&mut rights);
         let plain = if schema == Oid(0) { default_grants(kind, owner.0) } else { Vec::new() };
         match rights.all_grants(kind) == plain {
@@ -538,13 +539,13 @@ impl Edit<'_> {
         }
     }
 
-    /// What a role has said about its new objects goes.
+    /// Deletes an ALTER DEFAULT PRIVILEGES entry.
     pub fn forget_defaults(&mut self, defaults: &Rights) -> Result<(), CatalogError> {
         let (class, object) = defaults.subject();
         self.forget_rights(class, object)
     }
 
-    /// Owner and grants of an object that goes.
+    /// Deletes the owner and grants of a dropped object.
     pub(crate) fn forget_rights(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
         if !self.catalog.rights.0.contains_key(&(class, object)) {
             return Ok(());

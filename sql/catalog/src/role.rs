@@ -1,7 +1,7 @@
-//! Roles: who there is, what each may do, and whose member it is. All databases share them.
+//! Roles, their attributes and memberships. All databases share them.
 //!
-//! The first role, [`OWNER`], has no description of its own: it is there before everything else, may do everything, and has the name under
-//! which a client comes in that names no other role. [`PREDEFINED`] roles are those of every PostgreSQL; nobody can log in with them.
+//! The bootstrap superuser, [`OWNER`], has no catalog row and always exists. A client whose user name is not a role can
+//! be admitted as this role. PostgreSQL's [`PREDEFINED`] roles cannot log in.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(crate) use crate::system::fixed::ROLES as PREDEFINED;
 pub const READ_ALL_DATA: Oid = Oid(6181);
 /// `pg_write_all_data`
 pub const WRITE_ALL_DATA: Oid = Oid(6182);
-/// `pg_database_owner`: whoever owns the database is its only member.
+/// `pg_database_owner`, whose only member is the owner of the current database.
 pub const DATABASE_OWNER: Oid = Oid(6171);
 /// `pg_read_server_files`
 pub const READ_SERVER_FILES: Oid = Oid(4569);
@@ -35,7 +35,7 @@ pub const CHECKPOINT: Oid = Oid(4544);
 /// `pg_signal_backend`
 pub const SIGNAL_BACKEND: Oid = Oid(4200);
 
-/// The role of every PostgreSQL with this name.
+/// Returns the predefined role of this name.
 pub fn predefined(name: &str) -> Option<Oid> {
     PREDEFINED.iter().find(|(_, own)| *own == name).map(|(role, _)| *role)
 }
@@ -52,26 +52,26 @@ fn is_true(value: &bool) -> bool {
     *value
 }
 
-/// A role that somebody made.
+/// A user-defined role.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Role {
     oid: u32,
-    /// Name.
+    /// The name.
     pub name: String,
-    /// May do everything.
+    /// SUPERUSER
     #[serde(default, skip_serializing_if = "is_false")]
     pub superuser: bool,
-    /// Has the privileges of the roles that it is a member of without SET ROLE.
+    /// INHERIT: the role has the privileges of the roles that it is a member of, without SET ROLE.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub inherit: bool,
-    /// May make and change roles.
+    /// CREATEROLE
     #[serde(default, skip_serializing_if = "is_false")]
     pub create_role: bool,
-    /// May make databases.
+    /// CREATEDB
     #[serde(default, skip_serializing_if = "is_false")]
     pub create_db: bool,
-    /// Sessions may begin with it.
+    /// LOGIN
     #[serde(default, skip_serializing_if = "is_false")]
     pub login: bool,
     /// `rolreplication`
@@ -80,13 +80,13 @@ pub struct Role {
     /// `rolbypassrls`
     #[serde(default, skip_serializing_if = "is_false")]
     pub bypass_row_security: bool,
-    /// `rolconnlimit`; `None`: any number of sessions.
+    /// `rolconnlimit`, or `None` for no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sessions_max: Option<u32>,
-    /// What the server keeps of its password, in the form of `pg_authid.rolpassword`.
+    /// The stored password, in the format of `pg_authid.rolpassword`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
-    /// When the password ends to be one, in microseconds since 2000-01-01 UTC.
+    /// The expiry time of the password, in microseconds since 2000-01-01 UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_until: Option<i64>,
     /// The roles that it is a member of.
@@ -94,21 +94,21 @@ pub struct Role {
     pub member_of: Vec<Membership>,
 }
 
-/// A role is a member of another.
+/// A role's membership in another role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Membership {
-    /// The other.
+    /// The granted role.
     pub role: u32,
-    /// WITH ADMIN OPTION: may make others members.
+    /// WITH ADMIN OPTION: the member may grant the role to others.
     #[serde(default, skip_serializing_if = "is_false")]
     pub admin: bool,
-    /// Who granted it.
+    /// The grantor.
     pub grantor: u32,
 }
 
 impl Role {
-    /// A role that is going to be made.
+    /// Creates the definition of a new role, with default attributes and no OID yet.
     pub fn named(name: &str) -> Self {
         Self {
             oid: 0,
@@ -127,18 +127,18 @@ impl Role {
         }
     }
 
-    /// Identity.
+    /// Returns the OID.
     pub fn oid(&self) -> Oid {
         Oid(self.oid)
     }
 }
 
-/// Who asks: a role, with all roles whose privileges it has.
+/// The subject of a privilege check: a role, with all roles whose privileges it has.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Identity {
     /// The role.
     pub role: Oid,
-    /// May do everything.
+    /// Whether the role is a superuser.
     pub superuser: bool,
     /// The role itself and those it inherits from.
     pub roles: Arc<[Oid]>,
@@ -151,24 +151,25 @@ impl Default for Identity {
 }
 
 impl Identity {
-    /// Does it have this role's privileges?
+    /// Returns whether the identity has the privileges of this role.
     pub fn has(&self, role: Oid) -> bool {
         self.superuser || self.roles.contains(&role)
     }
 }
 
 impl Shared {
-    /// The role of this name that somebody made.
+    /// Returns the user-defined role of this name.
     pub fn role(&self, name: &str) -> Option<&Role> {
         self.roles.iter().find(|role| role.name == name)
     }
 
-    /// The role with this OID that somebody made.
+    /// Returns the user-defined role with this OID.
     pub fn role_by_oid(&self, oid: Oid) -> Option<&Role> {
         self.roles.iter().find(|role| role.oid() == oid)
     }
 
-    /// The roles that a role is a member of, itself first; `inherited`: only those whose privileges it has without SET ROLE.
+    /// Returns a role, followed by all roles that it is a member of. With `inherited`, returns only those whose
+    /// privileges it has without SET ROLE.
     pub fn roles_of(&self, role: Oid, inherited: bool) -> Vec<Oid> {
         let mut found = vec![role];
         let mut at = 0;
@@ -185,7 +186,7 @@ impl Shared {
         found
     }
 
-    /// Who a role is when it asks for something in a database.
+    /// Returns the identity of a role for privilege checks in a database.
     pub fn identity(&self, role: Oid, database: Oid) -> Identity {
         let mut roles = self.roles_of(role, true);
         if roles.contains(&self.owner_of(database)) {
@@ -194,7 +195,7 @@ impl Shared {
         Identity { role, superuser: self.is_superuser(role), roles: roles.into() }
     }
 
-    /// Whether a role is a superuser. The bootstrap superuser has no stored attributes.
+    /// Returns whether a role is a superuser. The bootstrap superuser has no stored attributes.
     pub fn is_superuser(&self, role: Oid) -> bool {
         role == OWNER || self.role_by_oid(role).is_some_and(|role| role.superuser)
     }
@@ -217,7 +218,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Removes a role, its memberships and its settings. Nothing is its own any more: the caller has checked.
+    /// Removes a role, its memberships and its settings. The caller has checked that it owns nothing.
     pub fn remove_role(&mut self, edit: &mut Edit<'_>, oid: Oid) -> Result<(), CatalogError> {
         crate::shared::put(edit.shard, edit.txn, &object_key(Kind::Role, oid), None)?;
         self.roles.retain(|role| role.oid() != oid);

@@ -1,7 +1,6 @@
-//! Functions that users have defined: texts with names and types.
+//! User-defined functions, stored as source text with their signatures.
 //!
-//! In language SQL a call is replaced by what the text says when a statement is bound, see the binder's `inline.rs`. In PL/pgSQL the session
-//! runs it.
+//! The binder inlines calls of SQL functions. PL/pgSQL functions are interpreted at run time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,27 +21,27 @@ use crate::stored;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Routine {
-    /// Identity.
+    /// The OID.
     pub oid: u32,
-    /// Where it is.
+    /// The OID of the schema.
     pub schema: u32,
-    /// Name.
+    /// The name.
     pub name: String,
-    /// Parameters, and the columns of what it returns.
+    /// The parameters, including output columns.
     pub parameters: Vec<Parameter>,
-    /// The type of what it returns, or of each row of that.
+    /// The result type, or the row type of a set-returning function.
     pub result: u32,
-    /// SETOF, TABLE
+    /// RETURNS SETOF or RETURNS TABLE
     #[serde(default)]
     pub set: bool,
-    /// Its text.
+    /// The source text.
     pub body: String,
-    /// What that is written in.
+    /// The language of the source text.
     #[serde(default, skip_serializing_if = "Language::is_sql")]
     pub language: Language,
     /// `pg_proc.provolatile`
     pub volatility: char,
-    /// NULL for any argument that is NULL.
+    /// STRICT: the result is NULL if any argument is.
     #[serde(default)]
     pub strict: bool,
     /// SECURITY DEFINER
@@ -61,19 +60,19 @@ pub struct Routine {
     pub rows: Option<String>,
 }
 
-/// What a function is written in.
+/// The language of a function.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Language {
-    /// A query.
+    /// SQL.
     #[default]
     Sql,
-    /// A block of statements.
+    /// PL/pgSQL.
     Plpgsql,
 }
 
 impl Language {
-    /// Its name in SQL.
+    /// Returns the language's SQL name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Sql => "sql",
@@ -81,7 +80,7 @@ impl Language {
         }
     }
 
-    /// `pg_language.oid`
+    /// Returns the value of `pg_language.oid`.
     pub fn oid(self) -> Oid {
         match self {
             Self::Sql => Oid(14),
@@ -94,60 +93,61 @@ impl Language {
     }
 }
 
-/// A parameter, or (`o`, `t`) a column of the result.
+/// An input parameter or an output column.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Parameter {
-    /// Name; it may be empty.
+    /// The name, which may be empty.
     pub name: String,
-    /// Type.
+    /// The type.
     pub ty: u32,
     /// `pg_proc.proargmodes`: `i`, `o`, `b`, `t`
     pub mode: char,
-    /// DEFAULT (SQL)
+    /// The DEFAULT expression as SQL text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
 }
 
 impl Parameter {
-    /// Is it given with a call?
+    /// Returns whether a call supplies the parameter.
     pub fn is_input(&self) -> bool {
         matches!(self.mode, 'i' | 'b')
     }
 
-    /// Is it a column of the result?
+    /// Returns whether the parameter is a column of the result.
     pub fn is_output(&self) -> bool {
         matches!(self.mode, 'o' | 'b' | 't')
     }
 }
 
 impl Routine {
-    /// Identity.
+    /// Returns the OID.
     pub fn oid(&self) -> Oid {
         Oid(self.oid)
     }
 
-    /// Name and number: names can be shared.
+    /// Returns the `specific_name`, which distinguishes overloads by their OID.
     pub fn specific(&self) -> String {
         format!("{}_{}", self.name, self.oid)
     }
 
-    /// What a call gives.
+    /// Returns the input parameters.
     pub fn inputs(&self) -> impl Iterator<Item = &Parameter> {
         self.parameters.iter().filter(|parameter| parameter.is_input())
     }
 
-    /// Types of that: what tells functions of one name apart.
+    /// Returns the input types, which identify an overload.
     pub fn signature(&self) -> Vec<TypeId> {
         self.inputs().map(|parameter| TypeId(parameter.ty)).collect()
     }
 
-    /// The columns that it returns by name; none: one value.
+    /// Returns the output columns. The list is empty if the function has no named results.
     pub fn outputs(&self) -> Vec<&Parameter> {
         self.parameters.iter().filter(|parameter| parameter.is_output()).collect()
     }
 
-    /// Parameters as CREATE FUNCTION names them. `defaults`: with theirs. `identity`: only what a call gives.
+    /// Formats the parameter list of CREATE FUNCTION. `defaults` includes the default values, and `identity` omits
+    /// output parameters.
     pub(crate) fn arguments(&self, defaults: bool, identity: bool, shown: impl Fn(TypeId) -> String) -> String {
         let one = |own: &Parameter| {
             let mode = match own.mode {
@@ -163,7 +163,7 @@ impl Routine {
         listed.map(one).collect::<Vec<_>>().join(", ")
     }
 
-    /// What it returns, as CREATE FUNCTION says it.
+    /// Formats the result type as in the RETURNS clause.
     pub(crate) fn returns(&self, shown: impl Fn(TypeId) -> String) -> String {
         let table: Vec<String> = { self.parameters.iter() }
             .filter(|own| own.mode == 't')
@@ -176,7 +176,7 @@ impl Routine {
         }
     }
 
-    /// `pg_get_functiondef`
+    /// Formats the definition for `pg_get_functiondef`.
     pub(crate) fn definition(&self, schema: &str, arguments: &str, shown: impl Fn(TypeId) -> String) -> String {
         let mut words = Vec::new();
         match self.volatility {
@@ -225,24 +225,24 @@ impl Routines {
 }
 
 impl Catalog {
-    /// All functions that users have defined.
+    /// Returns all user-defined functions.
     pub fn routines(&self) -> impl Iterator<Item = &Arc<Routine>> {
         self.routines.0.values()
     }
 
-    /// What it would be without some of them.
+    /// Returns a copy of the catalog without these functions.
     pub fn without_routines(&self, routines: &[Oid]) -> Self {
         let mut catalog = self.clone();
         Arc::make_mut(&mut catalog.routines.0).retain(|oid, _| !routines.contains(oid));
         catalog
     }
 
-    /// The function with this number.
+    /// Returns the function with this OID.
     pub fn routine(&self, oid: Oid) -> Option<&Arc<Routine>> {
         self.routines.0.get(&oid)
     }
 
-    /// Functions of this name in a schema.
+    /// Returns the functions of this name in a schema.
     pub fn routines_named<'a>(&'a self, schema: Oid, name: &'a str) -> impl Iterator<Item = &'a Arc<Routine>> {
         self.routines().filter(move |own| own.schema == schema.0 && own.name == name)
     }
@@ -260,7 +260,7 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Removes a function. Nothing uses it: the caller has checked.
+    /// Removes a function. The caller has checked that nothing uses it.
     pub fn remove_routine(&mut self, oid: Oid) -> Result<(), CatalogError> {
         self.delete(Kind::Routine, oid)?;
         self.forget_comments(class::FUNCTION, oid)?;

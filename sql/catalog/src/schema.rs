@@ -1,5 +1,5 @@
-//! The objects that SQL names: tables, columns, indexes, constraints, sequences. Immutable once published; shared by
-//! `Arc` between sessions, plans and analytics threads.
+//! Definitions of tables, columns, indexes, constraints, sequences and views. They are immutable once published, and
+//! sessions, plans and analytics threads share them through `Arc`.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::operator_class::OperatorClass;
 use crate::spread::Spread;
 use crate::trigger::Trigger;
 
-/// Object identifier of a relation, schema, constraint... as in PostgreSQL. User objects start at 16384.
+/// An object identifier, as in PostgreSQL. User objects start at 16384.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct Oid(pub u32);
 
@@ -31,28 +31,29 @@ impl Oid {
 /// A namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schema {
-    /// Identity.
+    /// The OID.
     pub oid: Oid,
-    /// Name.
+    /// The name.
     pub name: Arc<str>,
 }
 
-/// A table: rows in one primary space, ordered by its key, and one space per further index.
+/// A table. Its rows are stored in one space, ordered by its key, and each secondary index has another space.
 #[derive(Clone, Debug)]
 pub struct Table {
-    /// Identity.
+    /// The OID.
     pub oid: Oid,
-    /// Namespace.
+    /// The schema.
     pub schema: Oid,
-    /// Name.
+    /// The name.
     pub name: Arc<str>,
-    /// All columns ever, in attribute order; dropped ones keep their place because rows keep their bytes.
+    /// All columns in attribute order. Dropped columns keep their position, because stored rows still contain their
+    /// values.
     pub columns: Vec<Column>,
-    /// Where the rows are.
+    /// The space that stores the rows.
     pub space: SpaceId,
-    /// The form of its rows' bytes: all columns, dropped ones included.
+    /// The binary row layout, including dropped columns.
     pub layout: Arc<RowLayout>,
-    /// What the rows are ordered by.
+    /// The key by which the rows are ordered.
     pub key: TableKey,
     /// Secondary indexes (unique ones included; the primary key is not among them).
     pub indexes: Vec<Arc<Index>>,
@@ -64,41 +65,41 @@ pub struct Table {
     pub referenced_by: Vec<(Oid, Oid)>,
     /// Engine name as registered: `memtx`, `vinyl`, ...
     pub engine: Arc<str>,
-    /// How rows are spread over the cluster.
+    /// The DISTRIBUTED clause.
     pub distribution: Distribution,
     /// `IN TIER name`.
     pub tier: Option<Arc<str>>,
-    /// The other clusters that have its rows, as the configuration names them; none: they are here.
+    /// The remote replica sets that store the rows. Empty for a table on the primary replica set.
     pub clusters: Vec<Arc<str>>,
-    /// Which of them has which rows; `None`: there is one, and it has all.
+    /// The assignment of buckets to `clusters`, or `None` if the table is not sharded.
     pub spread: Option<Spread>,
-    /// Other clusters that have a copy of a table whose rows are here.
+    /// The remote replica sets that have a replica of this global table.
     pub copies: Vec<Arc<str>>,
     /// `WITH (name = value, ...)`, as given.
     pub options: Vec<(String, String)>,
-    /// The index that CLUSTER named last.
+    /// The index last used by CLUSTER.
     pub clustered_on: Option<Oid>,
     /// REPLICA IDENTITY
     pub replica_identity: ReplicaIdentity,
     /// CREATE STATISTICS
     pub statistics: Vec<Arc<Statistics>>,
-    /// CREATE TRIGGER, by name.
+    /// The triggers, sorted by name.
     pub triggers: Vec<Arc<Trigger>>,
-    /// DISABLE TRIGGER ALL: foreign keys neither look at this table's new rows nor follow those that go.
+    /// DISABLE TRIGGER ALL: changes of this table cause no foreign key checks or referential actions.
     pub references_off: bool,
-    /// A transaction whose snapshot is older than this must not read the table: its rows were rewritten since.
+    /// The timestamp of the last rewrite. A transaction with an older snapshot must not read the table.
     pub rewritten_at: Timestamp,
     /// Plain, unlogged, temporary, or a materialized view.
     pub kind: TableKind,
 }
 
-/// What kind of table it is.
+/// The kind of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum TableKind {
     /// CREATE TABLE
     #[default]
     Plain,
-    /// CREATE UNLOGGED TABLE: kept as safely as a plain one, and shown as what it was called.
+    /// CREATE UNLOGGED TABLE. It is as durable as a plain table, and only shown as unlogged.
     Unlogged,
     /// CREATE TEMPORARY TABLE
     Temporary(OnCommit),
@@ -121,14 +122,14 @@ pub enum OnCommit {
 /// The query behind a materialized view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Materialized {
-    /// Its query, with the identity of the table. (The table's own name counts.)
+    /// The query, as a view with the table's OID. The view's name is ignored in favour of the table's.
     pub view: Arc<View>,
-    /// It has been filled: `false` after WITH NO DATA.
+    /// Whether the view is populated. False after WITH NO DATA.
     pub populated: bool,
 }
 
 impl Table {
-    /// The query behind a materialized view.
+    /// Returns the query if the table is a materialized view.
     pub fn materialized(&self) -> Option<&Arc<Materialized>> {
         match &self.kind {
             TableKind::Materialized(query) => Some(query),
@@ -136,22 +137,22 @@ impl Table {
         }
     }
 
-    /// Does it belong to one session?
+    /// Returns whether the table is temporary.
     pub fn is_temporary(&self) -> bool {
         matches!(self.kind, TableKind::Temporary(_))
     }
 
-    /// Is it on either side of a foreign key?
+    /// Returns whether the table is on either side of a foreign key.
     pub fn has_foreign_keys(&self) -> bool {
         !self.foreign_keys.is_empty() || !self.referenced_by.is_empty()
     }
 
-    /// Does PostgreSQL keep triggers for it? A foreign key is some, on both tables.
+    /// Returns `pg_class.relhastriggers`. PostgreSQL implements a foreign key as triggers on both tables.
     pub fn has_triggers(&self) -> bool {
         self.has_foreign_keys() || !self.triggers.is_empty()
     }
 
-    /// The row layout of these columns.
+    /// Returns the row layout for these columns.
     pub fn layout_of(columns: &[Column]) -> Arc<RowLayout> {
         let types: Vec<Type> = columns.iter().map(|column| column.ty).collect();
         let mut layout = RowLayout::new(&types);
@@ -163,17 +164,17 @@ impl Table {
         Arc::new(layout)
     }
 
-    /// The live column of this name: its position and itself.
+    /// Returns the position and definition of the column of this name, unless it is dropped.
     pub fn column(&self, name: &str) -> Option<(usize, &Column)> {
         self.live_columns().find(|(_, column)| &*column.name == name)
     }
 
-    /// All columns that are not dropped, with their positions.
+    /// Returns all columns that are not dropped, with their positions.
     pub fn live_columns(&self) -> impl Iterator<Item = (usize, &Column)> {
         self.columns.iter().enumerate().filter(|(_, column)| !column.dropped)
     }
 
-    /// The primary key's columns; empty without one.
+    /// Returns the columns of the primary key, or an empty slice if there is none.
     pub fn primary_key(&self) -> &[usize] {
         match &self.key {
             TableKey::RowId => &[],
@@ -181,7 +182,7 @@ impl Table {
         }
     }
 
-    /// Every index, that of the primary key included.
+    /// Returns the OIDs of all indexes, including that of the primary key.
     pub fn index_oids(&self) -> impl Iterator<Item = Oid> + '_ {
         let primary = match &self.key {
             TableKey::Primary { oid, .. } => Some(*oid),
@@ -190,26 +191,26 @@ impl Table {
         self.indexes.iter().map(|index| index.oid).chain(primary)
     }
 
-    /// The index with this OID.
+    /// Returns the secondary index with this OID.
     pub fn index(&self, oid: Oid) -> Option<&Arc<Index>> {
         self.indexes.iter().find(|index| index.oid == oid)
     }
 
-    /// Every space that belongs to the table.
+    /// Returns the spaces of the table and its indexes.
     pub fn spaces(&self) -> impl Iterator<Item = SpaceId> + '_ {
         std::iter::once(self.space).chain(self.indexes.iter().map(|index| index.space))
     }
 }
 
-/// What the primary space is ordered by.
+/// The key by which a table's rows are ordered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TableKey {
-    /// A hidden row id (int8, ascending, handed out by the core), for tables without PRIMARY KEY. The key's bytes are
+    /// A hidden row id, for tables without a primary key. It is an ascending `int8` that the core assigns, encoded with
     /// `KeyWriter::put_i64`.
     RowId,
     /// PRIMARY KEY. Its columns are NOT NULL, so their keys carry no presence byte.
     Primary {
-        /// The constraint's (and index's) identity.
+        /// The OID of the index. The constraint's OID is derived from it.
         oid: Oid,
         /// The constraint's name.
         name: Arc<str>,
@@ -225,21 +226,21 @@ pub struct Column {
     pub name: Arc<str>,
     /// Type of the values, with modifier.
     pub ty: Type,
-    /// The domain (or array of one) that it was declared with; `ty` is that domain's base type.
+    /// The domain, or array of a domain, with which the column was declared. `ty` is then its base type.
     pub domain: Option<cairn_sql_types::TypeId>,
     /// NOT NULL.
     pub not_null: bool,
     /// DEFAULT as SQL text, as `pg_get_expr` shows it.
     pub default: Option<Arc<str>>,
-    /// The value of rows that were written before the column was added (text form of the type).
+    /// The value for rows that were written before the column was added, like `attmissingval`.
     pub missing: Option<cairn_sql_types::Datum>,
     /// GENERATED ... AS IDENTITY.
     pub identity: Option<Identity>,
     /// GENERATED ALWAYS AS (`default`) STORED.
     pub generated: bool,
-    /// Dropped: invisible.
+    /// Whether the column has been dropped.
     pub dropped: bool,
-    /// What changes nothing here.
+    /// Properties that are only stored and shown.
     pub notes: ColumnNotes,
 }
 
@@ -252,43 +253,47 @@ pub enum Identity {
     ByDefault,
 }
 
-/// A secondary index. Keys: every column with its presence byte and order, then (unless [`Index::is_exclusive`] and no NULL
-/// among the columns) the row's primary key bytes. Values: for unique entries the row's primary key bytes, otherwise empty.
+/// A secondary index. An entry's key contains each column with its presence byte and order. If [`Index::is_exclusive`]
+/// holds and no column is NULL, the value is the row's primary key. Otherwise the primary key is appended to the key,
+/// and the value is empty.
 ///
 /// ```text
 /// unique, no NULL:   col1 col2            -> primary key bytes
 /// otherwise:         col1 col2 pk-bytes   -> (empty)
 /// ```
-/// A partial index has no entries for rows outside its predicate; an index whose method has none ([`Method::has_entries`])
-/// keeps its space empty. The index of an EXCLUDE constraint has, whatever its method, entries of the second kind over its columns
-/// that are compared with `=`, then the one range that is compared with `&&` if there is nothing else.
+///
+/// A partial index has no entries for rows outside its predicate. If the method has no entries
+/// ([`Method::has_entries`]), the space stays empty.
+///
+/// The index of an EXCLUDE constraint has entries of the second form, whatever its method. They contain the columns
+/// that are compared with `=`, followed by the range that is compared with `&&` if that is the only other column.
 #[derive(Clone, Debug)]
 pub struct Index {
-    /// Identity.
+    /// The OID.
     pub oid: Oid,
-    /// Name.
+    /// The name.
     pub name: Arc<str>,
-    /// Where its entries are.
+    /// The space that stores the entries.
     pub space: SpaceId,
     /// USING
     pub method: Method,
-    /// What it is ordered by.
+    /// The key columns.
     pub columns: Vec<IndexColumn>,
-    /// INCLUDE: columns that are shown with it. Entries lead to the row, which has them.
+    /// The INCLUDE columns. They are not stored in the entries, but read from the row.
     pub include: Vec<usize>,
     /// No two rows with equal, non-NULL columns.
     pub unique: bool,
     /// NULLS NOT DISTINCT: NULLs count as equal.
     pub nulls_equal: bool,
-    /// WHERE: it covers only rows for which this holds (SQL text over the table's column names).
+    /// The WHERE clause of a partial index, as SQL text over the table's column names.
     pub predicate: Option<Arc<str>>,
-    /// WITH (name = value, ...): kept and shown.
+    /// The storage parameters, which are only stored and shown.
     pub options: Vec<(String, String)>,
-    /// Backs this UNIQUE constraint (same name) rather than a plain CREATE UNIQUE INDEX.
+    /// The OID of the constraint that the index implements, which has the same name. `None` for CREATE INDEX.
     pub constraint: Option<Oid>,
-    /// The constraint is a PRIMARY KEY of a kind that cannot order the rows: a deferrable one.
+    /// The constraint is a deferrable PRIMARY KEY, which cannot serve as the table's key.
     pub primary: bool,
-    /// The constraint is EXCLUDE: no two rows for which these operators, one for each column, all hold.
+    /// The operators of an EXCLUDE constraint, one per column. No two rows may satisfy all of them.
     pub exclusion: Vec<Arc<str>>,
     /// When the constraint is checked.
     pub deferral: Deferral,
@@ -299,28 +304,28 @@ pub struct Index {
 /// One column of an index.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IndexColumn {
-    /// What is indexed.
+    /// The indexed column or expression.
     pub key: IndexKey,
     /// DESC.
     pub descending: bool,
     /// NULLS FIRST.
     pub nulls_first: bool,
-    /// The operator class, where it is not the type's own.
+    /// The operator class, if it is not the type's default.
     pub class: Option<&'static OperatorClass>,
-    /// COLLATE, as the number in `pg_collation`, where it is not that of what is indexed.
+    /// The OID of the COLLATE clause, if it differs from the key's own collation.
     pub collation: Option<u32>,
 }
 
 /// CHECK (expression).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Check {
-    /// Identity.
+    /// The OID.
     pub oid: Oid,
-    /// Name.
+    /// The name.
     pub name: Arc<str>,
     /// The expression as SQL text over the table's column names.
     pub expression: Arc<str>,
-    /// Older rows were not looked at: NOT VALID.
+    /// NOT VALID: existing rows were not checked.
     pub not_valid: bool,
     /// NO INHERIT
     pub no_inherit: bool,
@@ -329,9 +334,9 @@ pub struct Check {
 /// FOREIGN KEY (columns) REFERENCES target (target_columns).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForeignKey {
-    /// Identity.
+    /// The OID.
     pub oid: Oid,
-    /// Name.
+    /// The name.
     pub name: Arc<str>,
     /// Referencing columns.
     pub columns: Vec<usize>,
@@ -343,51 +348,52 @@ pub struct ForeignKey {
     pub on_delete: ForeignAction,
     /// ON UPDATE
     pub on_update: ForeignAction,
-    /// ON DELETE SET NULL | SET DEFAULT (columns); empty: all.
+    /// The column list of ON DELETE SET NULL or SET DEFAULT. Empty means all referencing columns.
     pub set_on_delete: Vec<usize>,
     /// MATCH FULL: either all columns are NULL or none.
     pub match_full: bool,
     /// When it is checked.
     pub deferral: Deferral,
-    /// Older rows were not looked at: NOT VALID.
+    /// NOT VALID: existing rows were not checked.
     pub not_valid: bool,
-    /// Rows and those that they refer to may be on different clusters: whoever keeps them does not know of it.
+    /// The key is cross-shard: referencing and referenced rows can be on different replica sets. Only the coordinator
+    /// has the constraint.
     pub apart: bool,
 }
 
-/// What happens to referencing rows.
+/// A referential action.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ForeignAction {
-    /// Refuse (checked at the end of the statement).
+    /// NO ACTION: raises an error, checked at the end of the statement.
     #[default]
     NoAction,
-    /// Refuse.
+    /// RESTRICT: raises an error.
     Restrict,
-    /// Do the same to them.
+    /// CASCADE: deletes or updates the referencing rows.
     Cascade,
-    /// Set their columns to NULL.
+    /// SET NULL
     SetNull,
-    /// Set their columns to their defaults.
+    /// SET DEFAULT
     SetDefault,
 }
 
 /// DISTRIBUTED BY (...) or GLOBALLY.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Distribution {
-    /// By the hash of these columns; without DISTRIBUTED BY: the primary key.
+    /// Sharded by the hash of these columns, which default to the primary key.
     By(Vec<usize>),
-    /// On every instance.
+    /// A global table, replicated to every replica set.
     Globally,
 }
 
 /// A sequence's definition; its position is data in the catalog's sequence space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sequence {
-    /// Identity.
+    /// The OID.
     pub oid: Oid,
-    /// Namespace.
+    /// The schema.
     pub schema: Oid,
-    /// Name.
+    /// The name.
     pub name: Arc<str>,
     /// int2, int4 or int8.
     pub ty: cairn_sql_types::TypeId,
@@ -405,13 +411,13 @@ pub struct Sequence {
     pub cycle: bool,
     /// OWNED BY: table and column.
     pub owned_by: Option<(Oid, usize)>,
-    /// The key of its position. A RESTART takes a new one: so it is undone with its transaction, and others go on counting
-    /// until it commits.
+    /// The key under which the position is stored. RESTART allocates a new key, so that it rolls back with its
+    /// transaction and other sessions use the old position until it commits.
     pub place: Oid,
 }
 
 impl Sequence {
-    /// The name by which [`cairn_sql_types::kernel::Host::session_rows`] knows its one row.
+    /// Returns the name under which [`cairn_sql_types::kernel::Host::session_rows`] provides the sequence's single row.
     pub fn rows_name(&self) -> String {
         format!("sequence {}", self.place.0)
     }
@@ -420,28 +426,28 @@ impl Sequence {
 /// A view: its text is bound again at every use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// Identity.
+    /// The OID.
     pub oid: Oid,
-    /// Namespace.
+    /// The schema.
     pub schema: Oid,
-    /// Name.
+    /// The name.
     pub name: Arc<str>,
     /// Column names and types.
     pub columns: Vec<(Arc<str>, Type)>,
-    /// The SELECT as text, with the names that hold now: to be shown, and bound where there is no `source`.
+    /// The query text with the current names. It is used for display, and for binding if there is no `source`.
     pub query: Arc<str>,
-    /// The SELECT as it was written, and what its names meant then.
+    /// The query as it was written, with the resolution of its names at that time.
     pub source: Option<ViewSource>,
     /// `WITH (security_barrier, check_option = local)`, as given.
     pub options: Vec<(String, String)>,
-    /// What an INSERT into the view puts where it says nothing, instead of the table's own default: (column, SQL).
+    /// The view's own column defaults, as positions and SQL text. They override those of the base table.
     pub defaults: Vec<(usize, Arc<str>)>,
-    /// The columns that an UPDATE can change, if rows can be written through the view at all.
+    /// The updatable columns, or `None` if the view is not updatable.
     pub writable: Option<Vec<usize>>,
 }
 
-/// A view's text with the meaning of its names. A view follows what it reads by identity: relations and columns may be
-/// renamed, and columns added, without a change of what the text says.
+/// A view's text with the resolution of its names. A view tracks its dependencies by OID, so renaming relations or
+/// columns and adding columns do not change its meaning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewSource {
     /// The SELECT.
@@ -453,25 +459,25 @@ pub struct ViewSource {
 /// One relation that a view's text names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewRead {
-    /// Its schema's name in the text.
+    /// The name of the relation's schema in the text.
     pub schema: Arc<str>,
-    /// Its name in the text.
+    /// The name of the relation in the text.
     pub name: Arc<str>,
-    /// What it is.
+    /// The OID of the relation.
     pub oid: Oid,
-    /// The columns that there were, with their names in the text.
+    /// The columns that existed when the view was created, with their names in the text.
     pub columns: Vec<(usize, Arc<str>)>,
-    /// GROUP BY names its primary key, and that is why other columns may be shown.
+    /// The query groups by the relation's primary key, and relies on that to select other columns.
     pub by_key: bool,
 }
 
 impl View {
-    /// The view's own default of a column.
+    /// Returns the view's own default for a column.
     pub fn default_of(&self, column: usize) -> Option<&Arc<str>> {
         self.defaults.iter().find_map(|(at, text)| (*at == column).then_some(text))
     }
 
-    /// Does its text name this relation? `None`: it keeps no list.
+    /// Returns whether the view's text names this relation, or `None` if it has no recorded dependencies.
     pub fn reads(&self, relation: Oid) -> Option<bool> {
         self.source.as_ref().map(|source| source.reads.iter().any(|read| read.oid == relation))
     }
@@ -484,28 +490,28 @@ pub struct SystemRelation {
     pub oid: Oid,
     /// `pg_catalog` or `information_schema`.
     pub schema: Oid,
-    /// Name.
+    /// The name.
     pub name: &'static str,
     /// Column names and types.
     pub columns: &'static [(&'static str, cairn_sql_types::TypeId)],
-    /// Is it a view in PostgreSQL?
+    /// Whether it is a view in PostgreSQL.
     pub view: bool,
-    /// Its rows now.
+    /// The source of its rows.
     pub rows: SystemRows,
 }
 
-/// Who computes the rows of a system relation.
+/// How the rows of a system relation are computed.
 #[derive(Clone, Copy, Debug)]
 pub enum SystemRows {
-    /// The catalog.
+    /// From the catalog alone.
     Catalog(fn(&crate::Catalog) -> Vec<Vec<cairn_sql_types::Datum>>),
-    /// The catalog, for whoever asks: their name, their database.
+    /// From the catalog and the session's state, such as its role and database.
     Facts(fn(&crate::Catalog, &crate::functions::Facts) -> Vec<Vec<cairn_sql_types::Datum>>),
-    /// The session, by [`cairn_sql_types::kernel::Host::session_rows`].
+    /// By the session, through [`cairn_sql_types::kernel::Host::session_rows`].
     Session,
 }
 
-/// Anything that a name in FROM can mean.
+/// Any object in the namespace of relations.
 #[derive(Clone, Debug)]
 pub enum Relation {
     /// A table.
@@ -514,16 +520,16 @@ pub enum Relation {
     View(Arc<View>),
     /// A sequence (readable as a one-row table: last_value, log_cnt, is_called).
     Sequence(Arc<Sequence>),
-    /// An index (only for DDL and `regclass`): its table and itself.
+    /// A secondary index with its table. Only DDL and `regclass` can name it.
     Index(Arc<Table>, Arc<Index>),
-    /// The index of a primary key, which is the table's own order.
+    /// The index of a primary key, which has no storage apart from its table.
     PrimaryKey(Arc<Table>),
     /// A relation of pg_catalog or information_schema.
     System(&'static SystemRelation),
 }
 
 impl Relation {
-    /// Schema, name and OID.
+    /// Returns the schema, name and OID.
     pub fn identity(&self) -> (Oid, Arc<str>, Oid) {
         match self {
             Relation::Table(table) => (table.schema, table.name.clone(), table.oid),

@@ -1,9 +1,9 @@
-//! Positions of sequences: handed out of memory, reserved on disk in blocks.
+//! Sequence positions. Values are allocated in memory, from blocks that are reserved in the WAL.
 //!
-//! As in PostgreSQL a sequence does not roll back. Values come out of memory; before the first value of a block of
-//! `RESERVE` is answered to anybody, a small transaction of its own stores the position at the block's end ([`Sequences::flush`]).
-//! That record stands in the log before the record of any transaction that used one of the values, so whenever such a
-//! transaction is durable, the reservation is. After a crash the rest of a block is skipped.
+//! As in PostgreSQL, sequences do not roll back. Before the first value of a block of `RESERVE` values reaches a
+//! client, a separate transaction stores the position at the block's end ([`Sequences::flush`]). That record precedes
+//! the commit record of any transaction that used one of the values, so the reservation is durable whenever such a
+//! transaction is. After a crash, the rest of the block is skipped.
 
 use cairn_txn::{Access, Commit, Direction, EngineError, Isolation, KeyRange, Shard, Txn, TxnError};
 use rustc_hash::FxHashMap;
@@ -12,7 +12,7 @@ use crate::error::CatalogError;
 use crate::schema::{Oid, Sequence};
 use crate::spaces::{SEQUENCES, sequence_key};
 
-/// Values reserved at a time: as in PostgreSQL 32 (SEQ_LOG_VALS) besides the one that is handed out.
+/// Number of values per reservation: the requested one and, like PostgreSQL's `SEQ_LOG_VALS`, 32 more.
 const RESERVE: i64 = 33;
 
 /// A sequence's position.
@@ -20,33 +20,33 @@ const RESERVE: i64 = 33;
 pub struct Position {
     /// `last_value`
     pub last: i64,
-    /// `is_called`: `last` has been handed out.
+    /// `is_called`: `last` has already been returned.
     pub called: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Live {
     position: Position,
-    /// Values that may still be handed out without a new reservation.
+    /// Number of reserved values that are still available.
     left: i64,
 }
 
-/// The positions of all sequences by their places ([`Sequence::place`]). One per core.
+/// The positions of all sequences, by position key ([`Sequence::place`]). Each core has one.
 #[derive(Debug, Default)]
 pub struct Sequences {
     live: FxHashMap<Oid, Live>,
-    /// To be stored before anybody is answered.
+    /// Positions that must be stored before the next response to a client.
     unsaved: FxHashMap<Oid, Position>,
-    /// Places of sequences that are gone, to be removed when something is stored.
+    /// The position keys of dropped sequences, which the next flush deletes.
     gone: Vec<Oid>,
 }
 
-/// `nextval` ran into the end.
+/// The error for a `nextval` that has reached the limit of its sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Exhausted {
     /// The bound that was reached.
     pub bound: i64,
-    /// It is the maximum.
+    /// Whether the bound is the maximum.
     pub maximum: bool,
 }
 
@@ -66,7 +66,7 @@ impl Sequences {
         Ok(sequences)
     }
 
-    /// The next value.
+    /// Allocates the next value.
     pub fn next(&mut self, sequence: &Sequence) -> Result<i64, Exhausted> {
         let mut live = self.live(sequence);
         let value = following(sequence, live.position)?;
@@ -81,62 +81,63 @@ impl Sequences {
         Ok(value)
     }
 
-    /// Takes a value back that nobody has seen, as if it had never been handed out; not if others came after it.
+    /// Undoes an allocation whose value was never visible, unless later values have been allocated.
     pub fn take_back(&mut self, place: Oid, before: Position, after: Position) {
         if let Some(live) = self.live.get_mut(&place)
             && live.position == after
         {
-            // What is reserved on disk stays reserved.
+            // The stored reservation stays in effect.
             live.position = before;
             live.left += 1;
         }
     }
 
-    /// `setval`, and the beginning of a sequence. Not rolled back.
+    /// Sets a position, for `setval` or a new sequence. This does not roll back.
     pub fn set(&mut self, place: Oid, position: Position) {
         self.live.insert(place, Live { position, left: 0 });
         self.unsaved.insert(place, position);
     }
 
-    /// The sequence at `to` goes on from where the one at `from` stands.
+    /// Copies the position with the key `from` to the key `to`.
     pub fn copy(&mut self, from: Oid, to: Oid) {
         if let Some(live) = self.live.get(&from) {
             self.set(to, live.position);
         }
     }
 
-    /// The definition has changed: what was reserved by the old one does not count.
+    /// Discards the current reservation after the sequence's definition has changed.
     pub fn reserve_anew(&mut self, place: Oid) {
         if let Some(live) = self.live.get_mut(&place) {
             live.left = 0;
         }
     }
 
-    /// The position now.
+    /// Returns the current position.
     pub fn position(&self, sequence: &Sequence) -> Position {
         self.live(sequence).position
     }
 
-    /// All positions by their places, with the values that are still reserved (`log_cnt`).
+    /// Returns all positions by key, each with its number of reserved values (`log_cnt`).
     pub fn counts(&self) -> FxHashMap<Oid, (Position, i64)> {
         self.live.iter().map(|(place, live)| (*place, (live.position, live.left))).collect()
     }
 
-    /// Forgets the place of a sequence that was dropped or restarted. Only when that has committed: a rollback brings the
-    /// sequence back, and it must not give a value twice.
+    /// Discards the position of a dropped or restarted sequence. Call this only after the commit, because a rollback
+    /// restores the sequence, which must not repeat values.
     pub fn forget(&mut self, place: Oid) {
         self.live.remove(&place);
         self.unsaved.remove(&place);
         self.gone.push(place);
     }
 
-    /// Would [`Self::flush`] store anything?
+    /// Returns whether [`Self::flush`] would store anything.
     pub fn has_unsaved(&self) -> bool {
         !self.unsaved.is_empty()
     }
 
-    /// Stores what was reserved or set since the last call, in a transaction of its own. Called after every statement,
-    /// before its transaction commits and before its answer is sent; costs nothing when there is nothing to store.
+    /// Stores the reservations and positions changed since the last call, in a transaction of its own. Must be called
+    /// after every statement, before its transaction commits or its response is sent. Does nothing if there is no
+    /// change.
     pub fn flush(&mut self, shard: &mut Shard) -> Result<Option<Commit>, CatalogError> {
         if self.unsaved.is_empty() {
             return Ok(None);
@@ -146,7 +147,7 @@ impl Sequences {
         for (oid, position) in &self.unsaved {
             let mut row = position.last.to_be_bytes().to_vec();
             row.push(u8::from(position.called));
-            // No lock: positions are written nowhere else while the sequence exists.
+            // No lock is needed, because nothing else writes the position while the sequence exists.
             shard.put_fresh(&mut txn, SEQUENCES, &sequence_key(*oid), &row)?;
         }
         for place in self.gone.drain(..) {
@@ -163,7 +164,7 @@ impl Sequences {
     }
 }
 
-/// The value after `position`, around the end for a cycling sequence.
+/// Returns the value after `position`, wrapping around for a cycling sequence.
 fn following(sequence: &Sequence, position: Position) -> Result<i64, Exhausted> {
     if !position.called {
         return Ok(position.last);
@@ -180,7 +181,7 @@ fn following(sequence: &Sequence, position: Position) -> Result<i64, Exhausted> 
     }
 }
 
-/// The position to store before `value` and the rest of its block are handed out: as if all of them had been.
+/// Returns the position to store for a block that starts at `value`, which is the block's last value.
 fn reserved(sequence: &Sequence, value: i64) -> Position {
     let ahead = sequence.increment.saturating_mul(RESERVE - 1);
     Position { last: value.saturating_add(ahead).clamp(sequence.min, sequence.max), called: true }

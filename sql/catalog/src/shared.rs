@@ -1,13 +1,14 @@
-//! What all databases share: which there are, and the settings that sessions begin with. Everything else belongs to one
-//! database, which has a catalog of its own.
+//! The shared catalog: databases, roles and their default settings. All other objects belong to one database, which has
+//! its own catalog.
 //!
 //! ```text
 //!   objects 1.1 ---- schemas, tables, ... of the first database
-//!        |---------- databases ----> a space each, with the same kinds of rows
-//!        '---------- settings of databases and roles
+//!        |---------- databases ----> one space each, with the same kinds of rows
+//!        '---------- roles, and the settings of databases and roles
 //! ```
-//! Space numbers and places of sequences are given out once for all databases. OIDs are too, but a database that was copied from
-//! another has the same ones in it, so whatever is kept by OID is kept for each database.
+//!
+//! Space numbers and sequence position keys are unique across databases. OIDs come from a shared counter too, but a
+//! database created from a template has the template's OIDs. Any state keyed by OID must therefore be per database.
 
 use cairn_base::SpaceId;
 use cairn_txn::{Direction, KeyRange, Lock, LockMode, Shard, SpaceOptions, Txn, Wait};
@@ -23,15 +24,15 @@ use crate::snapshot::Catalog;
 use crate::spaces::{Kind, OBJECTS, SYSTEM_ENGINE, engine_options, object_key, parse_object_key};
 use crate::stored::{self, StoredSchema, StoredSequence, StoredTable};
 
-/// The first database: it was there before others could be made, and answers to several names.
+/// The OID of the first database, which always exists and has several names.
 pub const FIRST_DATABASE: Oid = Oid(5);
 
-/// Which database a catalog is of, and where its rows are.
+/// The database that a catalog belongs to, and the space that stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Home {
     /// The database.
     pub database: Oid,
-    /// The space of its descriptions.
+    /// The space of its object definitions.
     pub objects: SpaceId,
     /// Its `LC_CTYPE` is `C`.
     pub ascii_ctype: bool,
@@ -43,7 +44,7 @@ impl Default for Home {
     }
 }
 
-/// The name of an `LC_CTYPE`, as `datctype` shows it.
+/// Returns the name of an `LC_CTYPE`, as `datctype` shows it.
 pub fn ctype_name(ascii: bool) -> &'static str {
     if ascii { "C" } else { "C.UTF-8" }
 }
@@ -52,27 +53,27 @@ fn is_false(value: &bool) -> bool {
     !value
 }
 
-/// A database that somebody made.
+/// The definition of a database.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Database {
     oid: u32,
-    /// Name.
+    /// The name.
     pub name: String,
     objects: u32,
     /// `datistemplate`
     #[serde(default, skip_serializing_if = "is_false")]
     pub template: bool,
-    /// Nobody may connect to it: not `datallowconn`.
+    /// Connections are not allowed: the negation of `datallowconn`.
     #[serde(default, skip_serializing_if = "is_false")]
     pub closed: bool,
-    /// `datdba`; `None`: the first role.
+    /// `datdba`, or `None` for the bootstrap superuser.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<u32>,
-    /// `datconnlimit`; `None`: any number of sessions.
+    /// `datconnlimit`, or `None` for no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sessions_max: Option<u32>,
-    /// What it is called on other clusters that keep its tables; `None`: as here.
+    /// The database's name on remote replica sets, or `None` if it equals `name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_as: Option<String>,
     /// `datctype` is `C`; otherwise it is `C.UTF-8`. It never changes, because indexes on `lower(...)` depend on it.
@@ -81,7 +82,7 @@ pub struct Database {
 }
 
 impl Database {
-    /// A database that is going to be made.
+    /// Creates the definition of a new database, with default attributes and no OID yet.
     pub fn named(name: &str) -> Self {
         Self {
             oid: 0,
@@ -96,31 +97,32 @@ impl Database {
         }
     }
 
-    /// Identity.
+    /// Returns the OID.
     pub fn oid(&self) -> Oid {
         Oid(self.oid)
     }
 
-    /// Where its catalog is.
+    /// Returns the location of the database's catalog.
     pub fn home(&self) -> Home {
         Home { database: self.oid(), objects: SpaceId(self.objects), ascii_ctype: self.ascii_ctype }
     }
 }
 
-/// Settings that sessions begin with: `ALTER DATABASE ... SET`, `ALTER ROLE ... [IN DATABASE ...] SET`.
+/// Default settings for new sessions: `ALTER DATABASE ... SET` and `ALTER ROLE ... [IN DATABASE ...] SET`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Defaults {
-    /// The database; 0: any.
+    /// The database, or 0 for all.
     pub database: u32,
-    /// The role; 0: any.
+    /// The role, or 0 for all.
     pub role: u32,
     /// Names and values.
     pub settings: Vec<(String, String)>,
 }
 
 impl Defaults {
-    /// Numbers of databases and roles never have the top bit. Both in one key: the database, marked, and the role unless it is the first.
+    /// Builds the row key. For a database and a role, it is the database OID with the top bit set, which no real OID
+    /// has. The role follows, unless it is the bootstrap superuser.
     fn key(database: u32, role: u32) -> Vec<u8> {
         let number = match (database, role) {
             (0, role) => role,
@@ -135,30 +137,30 @@ impl Defaults {
     }
 }
 
-/// Everything that databases share, at one moment.
+/// A snapshot of the shared catalog.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Shared {
     /// All databases but the first.
     pub databases: Vec<Database>,
-    /// What somebody has changed about the first. Its name is empty until it gets another.
+    /// The attributes of the first database, if they have been altered. Its name is empty unless it was renamed.
     pub first: Option<Database>,
     /// Settings of databases and roles.
     pub defaults: Vec<Defaults>,
-    /// All roles that somebody made.
+    /// All user-defined roles.
     pub roles: Vec<Role>,
 }
 
-/// What a copy of a database begins with.
+/// The data that remains to be copied from a template to a new database.
 #[derive(Debug, Default)]
 pub struct Copied {
-    /// Spaces whose rows are to be copied: from, to.
+    /// The source and destination of each space.
     pub spaces: Vec<(SpaceId, SpaceId)>,
-    /// Places of sequences whose positions are to be copied: from, to.
+    /// The source and destination key of each sequence position.
     pub places: Vec<(Oid, Oid)>,
 }
 
 impl Shared {
-    /// Reads what is stored.
+    /// Loads the shared catalog.
     pub fn load(shard: &Shard, txn: &Txn) -> Result<Self, CatalogError> {
         let mut shared = Self::default();
         let mut cursor = shard.scan(txn, OBJECTS, KeyRange::ALL, Direction::Forward)?;
@@ -174,24 +176,25 @@ impl Shared {
         Ok(shared)
     }
 
-    /// The database of this name; the first one only by a name that it was given.
+    /// Returns the database of this name. The first database matches only if it was renamed.
     pub fn database(&self, name: &str) -> Option<&Database> {
         self.databases.iter().chain(&self.first).find(|database| database.name == name)
     }
 
-    /// Whose a database is.
+    /// Returns the owner of a database.
     pub fn owner_of(&self, database: Oid) -> Oid {
         let found = self.databases.iter().chain(&self.first).find(|own| own.oid() == database);
         found.and_then(|own| own.owner).map_or(OWNER, Oid)
     }
 
-    /// The name that the first database was given.
+    /// Returns the name of the first database, if it was renamed.
     pub fn name_of_first(&self) -> Option<&str> {
         self.first.as_ref().map(|first| first.name.as_str()).filter(|name| !name.is_empty())
     }
 
-    /// Makes a database: a copy of the one whose descriptions are in `source`, or one with an empty schema `public`. Rows and
-    /// positions are left to be copied. The transaction holds the catalog lock, as for all that follow.
+    /// Creates a database, either from the template whose definitions are in `source` or with an empty schema `public`.
+    /// The caller copies the rows and sequence positions. As for all changes below, the transaction must hold the
+    /// catalog lock.
     pub fn create(
         &mut self,
         edit: &mut Edit<'_>,
@@ -216,7 +219,7 @@ impl Shared {
         Ok((catalog, copied))
     }
 
-    /// Removes a database and everything in it; `catalog` is its own. Positions of its sequences are the caller's to forget.
+    /// Removes the database of `catalog` and all its objects. The caller must discard its sequence positions.
     pub fn remove(&mut self, edit: &mut Edit<'_>, catalog: &Catalog) -> Result<(), CatalogError> {
         let home = catalog.home;
         let tables = catalog.tables().flat_map(|table| table.spaces().collect::<Vec<_>>());
@@ -232,7 +235,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Changes what is said about a database.
+    /// Changes the attributes of a database.
     pub fn alter(
         &mut self,
         shard: &mut Shard,
@@ -252,13 +255,13 @@ impl Shared {
         Ok(())
     }
 
-    /// Settings of a database, a role or both.
+    /// Returns the default settings of a database, a role or both.
     pub fn defaults_of(&self, database: Oid, role: Oid) -> &[(String, String)] {
         let found = self.defaults.iter().find(|own| own.database == database.0 && own.role == role.0);
         found.map_or(&[], |own| &own.settings)
     }
 
-    /// Replaces such settings; none: they are gone.
+    /// Replaces default settings. An empty list deletes the row.
     pub fn set_defaults(&mut self, shard: &mut Shard, txn: &mut Txn, new: Defaults) -> Result<(), CatalogError> {
         let row = if new.settings.is_empty() { None } else { Some(stored::to_bytes(&new)?) };
         put(shard, txn, &Defaults::key(new.database, new.role), row.as_deref())?;
@@ -270,8 +273,8 @@ impl Shared {
     }
 }
 
-/// Copies descriptions. Objects keep their OIDs, because SQL in descriptions names them; rows and positions get places of their
-/// own.
+/// Copies object definitions from a template. Objects keep their OIDs, because stored SQL refers to them. Tables get
+/// new spaces, and sequences get new position keys.
 fn copy_descriptions(
     edit: &mut Edit<'_>,
     source: SpaceId,
@@ -316,7 +319,7 @@ fn copy_descriptions(
     Ok(())
 }
 
-/// The same table with new spaces.
+/// Returns the table with new spaces, and records them in `copied`.
 fn elsewhere(edit: &mut Edit<'_>, mut table: Table, copied: &mut Copied) -> Result<Table, CatalogError> {
     let options = engine_options(&table.engine, &table.options);
     let mut moved = |space: SpaceId| {
@@ -333,7 +336,7 @@ fn elsewhere(edit: &mut Edit<'_>, mut table: Table, copied: &mut Copied) -> Resu
     Ok(table)
 }
 
-/// Writes or deletes a row. Under the catalog lock nobody else does.
+/// Writes or deletes a row of the shared catalog. The catalog lock prevents concurrent writes.
 pub(crate) fn put(shard: &mut Shard, txn: &mut Txn, key: &[u8], row: Option<&[u8]>) -> Result<(), CatalogError> {
     if let Lock::Queued(ticket) = shard.lock(txn, OBJECTS, key, LockMode::Update, Wait::Wait)? {
         return Err(CatalogError::Queued(ticket));
@@ -345,7 +348,7 @@ pub(crate) fn put(shard: &mut Shard, txn: &mut Txn, key: &[u8], row: Option<&[u8
 }
 
 impl Catalog {
-    /// Places of all its sequences.
+    /// Returns the position keys of all sequences.
     pub fn places(&self) -> impl Iterator<Item = Oid> {
         self.relations().filter_map(|relation| match relation {
             Relation::Sequence(sequence) => Some(sequence.place),

@@ -1,12 +1,13 @@
-//! A map whose copies share what they have in common.
+//! A copy-on-write hash map with structural sharing.
 //!
 //! ```text
 //!   before ---> [ 0 | 1 | 2 | ... | 255 ]      shards: plain hash maps behind `Arc`
 //!                 |   |   |
 //!   after  ---> [ 0 | 1'| 2 | ... | 255 ]      a change copies the list and one shard
 //! ```
-//! The catalog is copied by every statement that changes it. With this a change costs the entries of one shard and not all of
-//! them, and a look-up costs one more hash of a short key.
+//!
+//! Every DDL statement copies the catalog. With this map a change copies only one shard's entries, and a lookup costs
+//! one additional hash of a short key.
 
 use std::borrow::Borrow;
 use std::hash::{BuildHasher, Hash};
@@ -14,10 +15,10 @@ use std::sync::Arc;
 
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-/// Parts of a map. Ten thousand tables have some thirty thousand names: a hundred a shard.
+/// Number of shards. Ten thousand tables have about thirty thousand names, or about a hundred per shard.
 const SHARDS: usize = 256;
 
-/// See the module's documentation.
+/// A hash map whose clones share their unchanged shards.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedMap<K, V> {
     shards: Arc<Vec<Arc<FxHashMap<K, V>>>>,
@@ -30,7 +31,7 @@ impl<K, V> Default for SharedMap<K, V> {
 }
 
 fn shard_of<Q: Hash + ?Sized>(key: &Q) -> usize {
-    // The lowest bits choose the place within the shard.
+    // Skip the lowest bits, which select the bucket within a shard.
     (FxBuildHasher.hash_one(key) >> 12) as usize % SHARDS
 }
 
@@ -47,7 +48,7 @@ impl<K: Hash + Eq + Clone, V: Clone> SharedMap<K, V> {
         Arc::make_mut(&mut shards[shard_of(&key)]).insert(key, value)
     }
 
-    /// Removes an entry; a map without it is not copied.
+    /// Removes an entry. Copies nothing if the key is absent.
     pub(crate) fn remove<Q: Hash + Eq + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -57,7 +58,7 @@ impl<K: Hash + Eq + Clone, V: Clone> SharedMap<K, V> {
         Arc::make_mut(&mut shards[shard_of(key)]).remove(key)
     }
 
-    /// The value of a key, to be changed; made by default where there is none.
+    /// Returns the value of a key for modification, inserting the default if it is absent.
     pub(crate) fn entry(&mut self, key: K) -> &mut V
     where
         V: Default,
@@ -66,7 +67,7 @@ impl<K: Hash + Eq + Clone, V: Clone> SharedMap<K, V> {
         Arc::make_mut(&mut shards[shard_of(&key)]).entry(key).or_default()
     }
 
-    /// All values, in no order.
+    /// Returns all values, in no particular order.
     pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
         self.shards.iter().flat_map(|shard| shard.values())
     }

@@ -1,4 +1,5 @@
-//! The catalog as one statement sees it: an immutable value, shared by `Arc`, replaced as a whole when DDL commits.
+//! The catalog snapshot: an immutable value that statements share through `Arc`, and that is replaced as a whole when
+//! DDL commits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,13 +16,13 @@ use crate::shared::Home;
 use crate::shared_map::SharedMap;
 use crate::temporary::VERSIONS_BITS;
 
-/// Everything that names can mean, at one moment. Copies share all that they have in common, so a transaction with DDL
-/// works on its own copy.
+/// A snapshot of all objects in one database. Clones share their unchanged parts, so a transaction with DDL can cheaply
+/// work on its own.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
-    /// Rises with every committed change; cached plans are tied to it.
+    /// Increases with every committed change. Cached plans are valid for one version.
     pub version: u64,
-    /// Whose it is.
+    /// The database that the catalog belongs to.
     pub home: Home,
     schemas: SharedMap<Oid, Arc<Schema>>,
     schema_names: SharedMap<Arc<str>, Oid>,
@@ -32,57 +33,57 @@ pub struct Catalog {
     owned: SharedMap<Oid, Vec<(usize, Oid)>>,
     /// For each sequence the tables whose defaults name it.
     used_by_defaults: SharedMap<Oid, Vec<Oid>>,
-    /// Tables that have to do with users' types: most have not, and whoever changes a type looks at no others.
+    /// The tables that depend on user-defined types, so that changing a type need not scan all tables.
     typed: SharedMap<Oid, Oid>,
     /// Stored queries: views, and those of materialized views.
     views: SharedMap<Oid, Arc<View>>,
-    /// Tables marked by [`crate::Edit::mark_rewritten`] whose time is not known yet.
+    /// Tables marked by [`crate::Edit::mark_rewritten`] whose commit timestamp is not known yet.
     rewritten: Vec<Oid>,
     /// For tables that were last rewritten by the rebalancer: their `rewritten_at` before it began.
     pub(crate) before_rebalancing: SharedMap<Oid, Timestamp>,
     pub(crate) extensions: Vec<Arc<Extension>>,
-    /// Those that users have made.
+    /// The user-defined collations.
     pub(crate) own_collations: Vec<Arc<Collation>>,
     pub(crate) types: Arc<crate::user_types::UserTypes>,
     pub(crate) comments: Comments,
     pub(crate) rights: AllRights,
     pub(crate) routines: Routines,
-    /// Only these are listed; everything can be looked up.
+    /// If set, iteration returns only these relations. Lookups still find all.
     listed: Option<Arc<[Oid]>>,
 }
 
 impl Catalog {
-    /// The schema of this name.
+    /// Returns the schema of this name.
     pub fn schema(&self, name: &str) -> Option<&Arc<Schema>> {
         self.schema_names.get(name).and_then(|oid| self.schemas.get(oid))
     }
 
-    /// The schema with this OID.
+    /// Returns the schema with this OID.
     pub fn schema_by_oid(&self, oid: Oid) -> Option<&Arc<Schema>> {
         self.schemas.get(&oid)
     }
 
-    /// All schemas, in no order.
+    /// Returns all schemas, in no particular order.
     pub fn schemas(&self) -> impl Iterator<Item = &Arc<Schema>> {
         self.schemas.values()
     }
 
-    /// All extensions that were created.
+    /// Returns all created extensions.
     pub fn extensions(&self) -> impl Iterator<Item = &Arc<Extension>> {
         self.extensions.iter()
     }
 
-    /// The relation of this name in this schema.
+    /// Returns the relation of this name in this schema.
     pub fn relation(&self, schema: Oid, name: &str) -> Option<&Relation> {
         self.names.get(&schema)?.get(name).and_then(|oid| self.relations.get(oid))
     }
 
-    /// The relation with this OID (table, view, sequence, index, system relation).
+    /// Returns the table, view, sequence, index or system relation with this OID.
     pub fn relation_by_oid(&self, oid: Oid) -> Option<&Relation> {
         self.relations.get(&oid)
     }
 
-    /// The table with this OID.
+    /// Returns the table with this OID.
     pub fn table(&self, oid: Oid) -> Option<&Arc<Table>> {
         match self.relations.get(&oid) {
             Some(Relation::Table(table)) => Some(table),
@@ -90,7 +91,7 @@ impl Catalog {
         }
     }
 
-    /// The sequence with this OID.
+    /// Returns the sequence with this OID.
     pub fn sequence(&self, oid: Oid) -> Option<&Arc<Sequence>> {
         match self.relations.get(&oid) {
             Some(Relation::Sequence(sequence)) => Some(sequence),
@@ -98,7 +99,7 @@ impl Catalog {
         }
     }
 
-    /// The view with this OID.
+    /// Returns the view with this OID.
     pub fn view(&self, oid: Oid) -> Option<&Arc<View>> {
         match self.relations.get(&oid) {
             Some(Relation::View(view)) => Some(view),
@@ -106,22 +107,22 @@ impl Catalog {
         }
     }
 
-    /// Every stored query, in no order: of views and of materialized views.
+    /// Returns the queries of all views and materialized views, in no particular order.
     pub fn stored_queries(&self) -> impl Iterator<Item = &Arc<View>> {
         self.views.values()
     }
 
-    /// Sequences that belong to a table's columns: (column, sequence).
+    /// Returns the sequences that a table's columns own, each with its column.
     pub fn owned_sequences(&self, table: Oid) -> &[(usize, Oid)] {
         self.owned.get(&table).map_or(&[], Vec::as_slice)
     }
 
-    /// Tables with a default that names this sequence.
+    /// Returns the tables with a default that names this sequence.
     pub fn tables_using(&self, sequence: Oid) -> &[Oid] {
         self.used_by_defaults.get(&sequence).map_or(&[], Vec::as_slice)
     }
 
-    /// An empty database: the system schemas and their relations.
+    /// Creates a catalog that contains only the system schemas and their relations.
     pub fn with_system_relations() -> Self {
         let mut catalog = Self::default();
         catalog.extensions.push(Arc::new(crate::extension::built_in()));
@@ -134,28 +135,29 @@ impl Catalog {
         catalog
     }
 
-    /// The same catalog with one more schema, for tests and tools that have no shard: nothing is stored.
+    /// Adds a schema without storing it, for tests and tools that have no shard.
     #[must_use]
     pub fn with_schema(mut self, schema: Schema) -> Self {
         self.add_schema(schema);
         self
     }
 
-    /// The same catalog with one relation added or replaced, for tests and tools that have no shard: nothing is stored.
+    /// Adds or replaces a relation without storing it, for tests and tools that have no shard.
     #[must_use]
     pub fn with_relation(mut self, relation: Relation) -> Self {
         self.add(relation);
         self
     }
 
-    /// The same catalog with one user's type added or replaced, for tests and tools that have no shard: nothing is stored.
+    /// Adds or replaces a user-defined type without storing it, for tests and tools that have no shard.
     #[must_use]
     pub fn with_type(mut self, ty: cairn_sql_types::user::UserType) -> Self {
         self.add_type(Arc::new(ty));
         self
     }
 
-    /// Gives every table marked by [`crate::Edit::mark_rewritten`] its time. Called once, when the change commits at `at`.
+    /// Sets `rewritten_at` of every table marked by [`crate::Edit::mark_rewritten`]. Called once, when the change
+    /// commits at `at`.
     pub fn stamp_rewrites(&mut self, at: Timestamp) {
         for oid in std::mem::take(&mut self.rewritten) {
             if let Some(table) = self.table(oid).filter(|table| table.rewritten_at == Timestamp::MAX) {
@@ -165,7 +167,7 @@ impl Catalog {
         }
     }
 
-    /// Like [`Table::rewritten_at`], but not counting the rebalancer, which moves rows without changing them.
+    /// Returns [`Table::rewritten_at`] without counting the rebalancer, which moves rows but does not change them.
     pub fn rewritten_by_ddl_at(&self, table: &Table) -> Timestamp {
         self.before_rebalancing.get(&table.oid).copied().unwrap_or(table.rewritten_at)
     }
@@ -182,8 +184,8 @@ impl Catalog {
         }
     }
 
-    /// Adds a relation that is new or has the names of the one before; a table brings its indexes and its primary key's
-    /// index along.
+    /// Adds a relation, or replaces one without changing its names. For a table, also adds its indexes, including that
+    /// of its primary key.
     pub(crate) fn add(&mut self, relation: Relation) {
         match &relation {
             Relation::Table(table) => self.add_parts(table),
@@ -228,7 +230,7 @@ impl Catalog {
         }
     }
 
-    /// Removes a relation; a table takes its indexes along.
+    /// Removes a relation and, for a table, its indexes.
     pub(crate) fn remove(&mut self, oid: Oid) {
         let Some(relation) = self.relations.remove(&oid) else { return };
         let (schema, name, _) = relation.identity();
@@ -260,14 +262,14 @@ impl Catalog {
         }
     }
 
-    /// Adds or replaces a table, and tells the tables that its foreign keys point at.
+    /// Adds or replaces a table, and updates `referenced_by` in the tables that it references.
     pub fn put_table(&mut self, mut table: Table) {
         let before = self.table(table.oid).cloned();
         let references =
             |table: &Table| -> Vec<(Oid, Oid)> { table.foreign_keys.iter().map(|key| (key.target, key.oid)).collect() };
         let old = before.as_deref().map(references).unwrap_or_default();
         let new = references(&table);
-        // What points here is known to the catalog alone: the caller's copy may be older.
+        // Take `referenced_by` from the catalog, because the caller's copy may be stale.
         table.referenced_by = before.map(|before| before.referenced_by.clone()).unwrap_or_default();
         let oid = table.oid;
         self.remove(oid);
@@ -280,7 +282,7 @@ impl Catalog {
         }
     }
 
-    /// Removes a table that other tables do not refer to any more.
+    /// Removes a table that no other table references any more.
     pub(crate) fn remove_table(&mut self, table: &Table) {
         self.remove(table.oid);
         self.before_rebalancing.remove(&table.oid);
@@ -298,7 +300,7 @@ impl Catalog {
         self.add(Relation::Table(Arc::new(table)));
     }
 
-    /// Tells every table which foreign keys point at it, once all are there.
+    /// Computes `referenced_by` for all tables after they have been loaded.
     pub(crate) fn link_references(&mut self) {
         let keys = |table: &Arc<Table>| {
             table.foreign_keys.iter().map(|key| (key.target, (table.oid, key.oid))).collect::<Vec<_>>()
@@ -314,7 +316,7 @@ impl Catalog {
         self.names.entry(schema).insert(name, oid);
     }
 
-    /// All tables, in no order.
+    /// Returns all tables, in no particular order.
     pub fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.relations().filter_map(|relation| match relation {
             Relation::Table(table) => Some(table),
@@ -322,57 +324,57 @@ impl Catalog {
         })
     }
 
-    /// Does another cluster have rows of any table?
+    /// Returns whether a remote replica set stores rows or replicas of any table.
     pub fn has_rows_on(&self, cluster: &str) -> bool {
         let is_it = |name: &Arc<str>| **name == *cluster;
         self.tables().any(|table| table.clusters.iter().chain(&table.copies).any(is_it))
     }
 
-    /// The tables with columns, defaults or checks that may name a user's type, oldest first.
+    /// Returns the tables whose columns, defaults or checks may use a user-defined type, oldest first.
     pub fn tables_with_types(&self) -> Vec<&Arc<Table>> {
         let mut tables: Vec<&Arc<Table>> = self.typed.values().filter_map(|oid| self.table(*oid)).collect();
         tables.sort_by_key(|table| table.oid);
         tables
     }
 
-    /// The first relation of this name along a search path of schemas.
+    /// Returns the first relation of this name on a search path.
     pub fn resolve<'a>(&'a self, path: &[Oid], name: &str) -> Option<&'a Relation> {
         path.iter().find_map(|schema| self.relation(*schema, name))
     }
 
-    /// All relations, in no order.
+    /// Returns all listed relations, in no particular order.
     pub fn relations(&self) -> impl Iterator<Item = &Relation> {
         let all = self.listed.is_none().then(|| self.relations.values());
         let some = self.listed.iter().flat_map(|listed| listed.iter());
         all.into_iter().flatten().chain(some.filter_map(|oid| self.relations.get(oid)))
     }
 
-    /// All relations, also those that are not listed.
+    /// Returns all relations, including those that [`Self::only`] has excluded.
     pub(crate) fn every_relation(&self) -> impl Iterator<Item = &Relation> {
         self.relations.values()
     }
 
-    /// The same catalog, of which only some relations are listed: for queries that are about no others.
+    /// Returns a copy that lists only these relations, for system queries that are restricted to them.
     #[must_use]
     pub fn only(&self, relations: Vec<Oid>) -> Self {
         Self { listed: Some(relations.into()), ..self.clone() }
     }
 
-    /// Gives it a version that no other catalog has had. The next number would not do: a change that was taken back may have had that,
-    /// and a statement that was prepared meanwhile would count as fresh.
+    /// Assigns a version that no other catalog in this process has had. Incrementing would be wrong: an aborted change
+    /// may have used the next version, and plans bound to it would appear valid.
     pub fn renew_version(&mut self) {
         static NEXT: AtomicU64 = AtomicU64::new(2);
         let own = (1 << VERSIONS_BITS) - 1;
         self.version = self.version & !own | NEXT.fetch_add(1, Ordering::Relaxed) & own;
     }
 
-    /// The relations of this name, in any schema.
+    /// Returns the relations of this name in all schemas.
     pub fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = Oid> + 'a {
         let found = self.schemas().filter_map(|schema| self.relation(schema.oid, name));
         found.map(|relation| relation.identity().2)
     }
 
-    /// The relations of one schema, in no order; without indexes.
+    /// Returns the relations of one schema except indexes, in no particular order.
     pub fn relations_of(&self, schema: Oid) -> impl Iterator<Item = &Relation> {
         let names = self.names.get(&schema);
         let oids = names.into_iter().flat_map(|names| names.values());
@@ -381,7 +383,7 @@ impl Catalog {
     }
 }
 
-/// The sequences that a table's defaults name: `nextval('16385'::regclass)`.
+/// Returns the sequences that a table's defaults name, as in `nextval('16385'::regclass)`.
 fn sequences_in_defaults(table: &Table) -> Vec<Oid> {
     let mut found = Vec::new();
     for text in table.columns.iter().filter_map(|column| column.default.as_deref()) {

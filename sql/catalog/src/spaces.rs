@@ -1,10 +1,11 @@
-//! The catalog's own spaces. They live in memtx, exist from the first start, and hold everything else's description.
+//! The system spaces and their keys. They are stored in memtx, exist from the first start, and describe all other
+//! objects.
 //!
 //! | space | key | row |
 //! |---|---|---|
-//! | objects 1.1 | kind (i16), oid (u32) | the object's description as JSON, see `stored.rs`; other databases have such a space each, see `shared.rs` |
-//! | sequences 1.2 | oid (u32) | the sequence's position, see `sequence.rs` |
-//! | counters 1.3 | name (bytes) | the next number (i64): oids, and space numbers per engine |
+//! | objects 1.1 | kind (i16), oid (u32) | an object's definition as JSON; each further database has such a space |
+//! | sequences 1.2 | oid (u32) | a sequence's position |
+//! | counters 1.3 | name (bytes) | the next number (i64): OIDs, and space numbers per engine |
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use cairn_base::{EngineCode, SpaceId};
@@ -14,13 +15,13 @@ use crate::schema::Oid;
 
 /// The engine of the system spaces (memtx).
 pub const SYSTEM_ENGINE: EngineCode = EngineCode(1);
-/// Descriptions of schemas, tables, sequences, views, types and extensions.
+/// Definitions of schemas, tables, sequences, views, types and other objects.
 pub const OBJECTS: SpaceId = SpaceId::new(SYSTEM_ENGINE, 1);
 /// Positions of sequences.
 pub const SEQUENCES: SpaceId = SpaceId::new(SYSTEM_ENGINE, 2);
-/// Counters that hand out OIDs and space numbers.
+/// Counters that allocate OIDs and space numbers.
 pub const COUNTERS: SpaceId = SpaceId::new(SYSTEM_ENGINE, 3);
-/// The first space number of a user's space; those below are the system's.
+/// The first number of a user space. Lower ones are reserved for system spaces.
 pub const FIRST_USER_SPACE: u32 = 1024;
 
 /// What a row of [`OBJECTS`] describes.
@@ -32,27 +33,27 @@ pub(crate) enum Kind {
     View = 4,
     Type = 5,
     Extension = 20,
-    /// Another database. Only in the first one's catalog, as the next.
+    /// A database. Stored only in the first database's space.
     Database = 30,
-    /// Settings that sessions of a database or role begin with.
+    /// The default settings of a database or role. Stored only in the first database's space.
     Defaults = 31,
-    /// A role that somebody made. Only in the first database's catalog, too.
+    /// A user-defined role. Stored only in the first database's space.
     Role = 32,
     /// Owner and grants of one object.
     Rights = 25,
-    /// A function that a user has defined.
+    /// A user-defined function.
     Routine = 26,
-    /// A temporary table: only its spaces, for the start after a crash.
+    /// The spaces of a temporary table or an uncommitted bulk load, for cleanup after a crash.
     Temporary = 100,
-    /// A collation that a user has made.
+    /// A user-defined collation.
     Collation = 23,
     /// All comments of one object.
     Comments = 21,
     /// A prepared transaction that awaits its decision.
     Prepared = 22,
-    /// A transaction over several tiers that has committed.
+    /// The decision record of a committed distributed transaction, or the cluster id.
     Decided = 24,
-    /// Clusters that keep tiers of this one's tables. Only in the first database's catalog.
+    /// The replica sets, tiers and access rules. Stored only in the first database's space.
     ReplicaSets = 33,
 }
 
@@ -81,7 +82,7 @@ impl Kind {
     }
 }
 
-/// Key of an object's description.
+/// Returns the key of an object's definition.
 pub(crate) fn object_key(kind: Kind, oid: Oid) -> Vec<u8> {
     let mut key = Vec::with_capacity(6);
     let mut writer = KeyWriter::new(&mut key);
@@ -90,12 +91,13 @@ pub(crate) fn object_key(kind: Kind, oid: Oid) -> Vec<u8> {
     key
 }
 
-/// Key of an object's comments: OIDs are unique only within one of PostgreSQL's catalogs.
+/// Returns the key of an object's comments. It includes the class, because OIDs are unique only within one system
+/// catalog.
 pub(crate) fn comment_key(class: Oid, object: Oid) -> Vec<u8> {
     key_of_class(Kind::Comments, class, object)
 }
 
-/// Key of an object's owner and grants.
+/// Returns the key of an object's owner and grants.
 pub(crate) fn rights_key(class: Oid, object: Oid) -> Vec<u8> {
     key_of_class(Kind::Rights, class, object)
 }
@@ -106,33 +108,33 @@ fn key_of_class(kind: Kind, class: Oid, object: Oid) -> Vec<u8> {
     key
 }
 
-/// What a key of [`OBJECTS`] names; `None`: no key of ours.
+/// Parses a key of [`OBJECTS`]. Returns `None` if it is malformed or has an unknown kind.
 pub(crate) fn parse_object_key(key: &[u8]) -> Option<(Kind, Oid)> {
     let mut reader = KeyReader::new(key);
     let kind = Kind::from_code(reader.take_i16(KeyOrder::ASC).ok()?)?;
     Some((kind, Oid(reader.take_u32(KeyOrder::ASC).ok()?)))
 }
 
-/// Key of a sequence's position.
+/// Returns the row key of a sequence's position.
 pub(crate) fn sequence_key(oid: Oid) -> [u8; 4] {
     oid.0.to_be_bytes()
 }
 
-/// The key whose row lock stands for a whole table: statements take it shared, DDL takes it exclusively.
-/// It is the key of the table's own description, so that a lock is also a claim on the catalog row.
+/// Returns the key whose row lock serves as a table's lock. Statements take it shared, and DDL takes it exclusively. It
+/// is the key of the table's definition, so the lock also protects that catalog row.
 pub fn table_lock_key(table: Oid) -> [u8; 6] {
-    // Every statement asks for it: no allocation.
+    // Every statement calls this, so it must not allocate.
     let [a, b, c, d] = table.0.to_be_bytes();
     [0x80, Kind::Table as u8, a, b, c, d]
 }
 
-/// The table that a key of a catalog's descriptions stands for as a lock; `None`: another object's.
+/// Returns the table whose lock has this key, or `None` for the key of another object.
 pub fn locked_table(key: &[u8]) -> Option<Oid> {
     parse_object_key(key).filter(|(kind, _)| *kind == Kind::Table).map(|(_, oid)| oid)
 }
 
-/// The settings of a table that are for its engine: `WITH (vinyl.bloom_bits = 12)`. The others are PostgreSQL's storage
-/// parameters, kept and shown.
+/// Extracts the storage parameters of a table's engine, such as `vinyl.bloom_bits = 12`. The other parameters are
+/// PostgreSQL's, which are only stored and shown.
 pub fn engine_options(engine: &str, options: &[(String, String)]) -> SpaceOptions {
     let own = |(name, value): &(String, String)| {
         let setting = name.strip_prefix(engine)?.strip_prefix('.')?;
@@ -141,7 +143,7 @@ pub fn engine_options(engine: &str, options: &[(String, String)]) -> SpaceOption
     SpaceOptions { settings: options.iter().filter_map(own).collect() }
 }
 
-/// The key whose row lock lets one transaction at a time change the catalog.
+/// The key of the catalog lock, which serializes DDL.
 pub const DDL_LOCK_KEY: &[u8] = b"ddl";
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Which cluster has which rows of a table that several clusters keep.
+//! Bucket placement of sharded tables.
 //!
-//! Rows fall into buckets by the hash of their distribution key, and each cluster has some of the buckets. When other clusters are to have
-//! them, rows move in the order of the first column of that key: those that have been passed are at their new places, the others at their
-//! old ones.
+//! The hash of a row's distribution key selects a bucket, and each bucket belongs to one replica set. Rebalancing moves
+//! rows in the order of the key's first column. Rows up to the stored position follow the new assignment, and the
+//! others follow the old one.
 
 use std::sync::Arc;
 
@@ -10,17 +10,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema::{Deferral, Distribution, ForeignAction, ForeignKey, Index, Table};
 
-/// Shares that a table is cut into.
+/// Number of buckets per table.
 pub const BUCKETS: u16 = 3_000;
 
-/// Can a row be on another cluster than the one that it refers to by this key? Otherwise the cluster that has both looks after it.
+/// Returns whether a foreign key is cross-shard, so that the coordinator must enforce it. Otherwise the replica set
+/// that stores both rows does.
 pub fn is_apart(own: &Table, key: &ForeignKey, target: &Table) -> bool {
     let by = |table: &Table| match &table.distribution {
         Distribution::By(columns) => columns.clone(),
         Distribution::Globally => Vec::new(),
     };
     if target.clusters.is_empty() && !target.copies.is_empty() && !own.clusters.is_empty() {
-        // Its copies can only refuse.
+        // Replicas of a global table can enforce only NO ACTION and RESTRICT.
         let refuses = |action| matches!(action, ForeignAction::NoAction | ForeignAction::Restrict);
         let has_copy = |cluster: &Arc<str>| target.copies.contains(cluster);
         return !(refuses(key.on_delete) && refuses(key.on_update) && own.clusters.iter().all(has_copy));
@@ -38,13 +39,13 @@ pub fn is_apart(own: &Table, key: &ForeignKey, target: &Table) -> bool {
     own.spread.is_some() && !(by_own.len() == by_target.len() && by_own.iter().zip(&by_target).all(refers))
 }
 
-/// Can rows be spread by these columns, where they have these indexes?
+/// Returns whether a table with these indexes can be sharded by these columns.
 pub fn can_spread_by<'a>(columns: &[usize], indexes: impl IntoIterator<Item = &'a Index>) -> bool {
     !columns.is_empty() && indexes.into_iter().all(|index| holds_apart(index, columns))
 }
 
-/// Can an index keep what it promises of rows that are spread by these columns? Either each cluster does for its own rows, or it is a
-/// unique one that is looked at after each statement.
+/// Returns whether an index's constraint can be enforced on a table sharded by these columns. Either each replica set
+/// enforces it locally, or it is a non-deferrable unique key, which a global index can enforce.
 pub fn holds_apart(index: &Index, by: &[usize]) -> bool {
     let compares = |column: &usize| {
         let is_equal = |at: usize| index.exclusion.get(at).is_none_or(|operator| &**operator == "=");
@@ -53,36 +54,38 @@ pub fn holds_apart(index: &Index, by: &[usize]) -> bool {
     !index.is_exclusion() && index.deferral == Deferral::Never || by.iter().all(compares)
 }
 
-/// The schema of tables that the database keeps for itself, as PostgreSQL's `pg_toast`: dumps leave it out.
+/// The schema of the tables that store global unique indexes. Like PostgreSQL's `pg_toast`, it is internal and not
+/// dumped.
 pub const LISTS: &str = "pg_cairn";
 
-/// How a table's rows are spread over its clusters.
+/// The bucket placement of a sharded table.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Spread {
-    /// Where rows are.
+    /// The current bucket assignment.
     pub shares: Shares,
-    /// Where they are going.
+    /// The move in progress, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Moving>,
 }
 
-/// Rows on their way.
+/// The state of a rebalancing move.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Moving {
-    /// Where they will be.
+    /// The target bucket assignment.
     pub shares: Shares,
-    /// Those up to this one are there: the first column of the distribution key, in the form of keys. Empty: none is.
+    /// The greatest value of the first distribution column that has moved, in key encoding. Empty if no row has moved.
     pub upto: Vec<u8>,
 }
 
-/// Which of the buckets each cluster has: up to which one, and the cluster's place in the table's list.
+/// An assignment of buckets to replica sets. Each pair is the exclusive end of a bucket range, and its owner's position
+/// in the table's list.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Shares(Vec<(u16, u16)>);
 
 impl Shares {
-    /// New shares, as large as the clusters' weights say.
+    /// Assigns the buckets in proportion to the weights of the replica sets.
     pub fn new(weights: &[u32]) -> Self {
         let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum::<u64>().max(1);
         let (mut sum, mut runs) = (0, Vec::new());
@@ -96,13 +99,13 @@ impl Shares {
         Self(runs)
     }
 
-    /// The cluster that has a bucket.
+    /// Returns the position of the replica set that owns a bucket.
     pub fn cluster(&self, bucket: u16) -> usize {
         let run = self.0.partition_point(|(end, _)| *end <= bucket);
         self.0.get(run).map_or(0, |(_, cluster)| (*cluster).into())
     }
 
-    /// How many buckets each of so many clusters has.
+    /// Returns the number of buckets of each of the first `clusters` replica sets.
     pub fn sizes(&self, clusters: usize) -> Vec<u16> {
         let mut sizes = vec![0; clusters];
         let mut begin = 0;
@@ -115,7 +118,8 @@ impl Shares {
         sizes
     }
 
-    /// Shares of the right sizes for these weights, with as few buckets as possible at other places. The same if the sizes are right.
+    /// Returns an assignment that matches these weights and moves as few buckets as possible. It is unchanged if it
+    /// already matches.
     pub fn toward(&self, weights: &[u32]) -> Self {
         let wanted = Self::new(weights).sizes(weights.len());
         let sizes = self.sizes(weights.len());
@@ -139,14 +143,15 @@ impl Shares {
         Self::of(&owners)
     }
 
-    /// The same after one of the clusters, which has none of the buckets, has left the list.
+    /// Returns the assignment after the replica set at position `gone`, which owns no buckets, was removed from the
+    /// list.
     #[must_use]
     pub fn without(&self, gone: usize) -> Self {
         let moved = |cluster: u16| cluster - u16::from(usize::from(cluster) > gone);
         Self(self.0.iter().map(|(end, cluster)| (*end, moved(*cluster))).collect())
     }
 
-    /// The same where so many other clusters stand in front of the list.
+    /// Returns the assignment after `others` replica sets were inserted at the front of the list.
     #[must_use]
     pub fn behind(&self, others: usize) -> Self {
         Self(self.0.iter().map(|(end, cluster)| (*end, cluster + others as u16)).collect())
@@ -166,12 +171,13 @@ impl Shares {
 }
 
 impl Spread {
-    /// Rows that stay where they are.
+    /// Creates a placement with no move in progress.
     pub fn at_rest(shares: Shares) -> Self {
         Self { shares, moving: None }
     }
 
-    /// The cluster that has a row. `first`: the first column of its distribution key, in the form of keys.
+    /// Returns the position of the replica set that stores a row. `first` is the row's first distribution column, in
+    /// key encoding.
     pub fn cluster(&self, bucket: u16, first: &[u8]) -> usize {
         match &self.moving {
             Some(moving) if !moving.upto.is_empty() && first <= moving.upto.as_slice() => moving.shares.cluster(bucket),

@@ -1,5 +1,5 @@
-//! The form of catalog objects on disk: JSON, because it is small, rarely read, and a person can look at it. Every
-//! description carries the format version that wrote it; unknown fields and newer versions are refused.
+//! The stored format of catalog objects. It is JSON, because the data is small, rarely read, and useful to inspect.
+//! Every row carries its format version. Unknown fields and newer versions are rejected.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::spread::{Shares, Spread};
 use crate::stored_index::{StoredIndex, deferral_from, deferral_word};
 use crate::trigger::Trigger;
 
-/// Version of the description format.
+/// The current format version.
 pub(crate) const FORMAT: u32 = 2;
 
 #[derive(Serialize, Deserialize)]
@@ -28,12 +28,12 @@ struct Envelope<T> {
     object: T,
 }
 
-/// Writes one description.
+/// Encodes one catalog row.
 pub(crate) fn to_bytes<T: Serialize>(object: &T) -> Result<Vec<u8>, CatalogError> {
     serde_json::to_vec(&Envelope { format: FORMAT, object }).map_err(|error| CatalogError::Corrupt(error.to_string()))
 }
 
-/// Reads one description.
+/// Decodes one catalog row.
 pub(crate) fn from_bytes<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Result<T, CatalogError> {
     #[derive(Deserialize)]
     struct Version {
@@ -148,14 +148,14 @@ pub(crate) struct StoredTable {
     checks: Vec<StoredCheck>,
     foreign_keys: Vec<StoredForeignKey>,
     engine: String,
-    /// Absent: globally.
+    /// Absent for a global table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     distributed_by: Option<Vec<usize>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tier: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     clusters: Vec<Arc<str>>,
-    /// Absent where there are several clusters: all have the same share.
+    /// If absent for a table with several replica sets, they have equal shares.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     spread: Option<Spread>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -221,7 +221,7 @@ pub(crate) struct StoredView {
     defaults: Vec<(usize, String)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     writable: Option<Vec<usize>>,
-    /// What else is known of columns.
+    /// The domains and collations of columns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     said: Vec<StoredSaid>,
 }
@@ -271,7 +271,7 @@ struct StoredRead {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct StoredComments {
-    /// The catalog of PostgreSQL that has the object.
+    /// The system catalog that contains the object.
     class: u32,
     oid: u32,
     /// (column number or 0, text)
@@ -284,14 +284,14 @@ impl StoredComments {
         Self { class: class.0, oid: object.0, comments }
     }
 
-    /// Class, object and texts.
+    /// Returns the class, the object and its comments.
     pub(crate) fn load(self) -> (Oid, Oid, Vec<(i32, Arc<str>)>) {
         let texts = self.comments.into_iter().map(|(part, text)| (part, Arc::from(text))).collect();
         (Oid(self.class), Oid(self.oid), texts)
     }
 }
 
-/// PostgreSQL's letters in `pg_constraint.confdeltype`.
+/// Returns PostgreSQL's letter for an action, as in `pg_constraint.confdeltype`.
 pub(crate) fn action_letter(action: ForeignAction) -> char {
     match action {
         ForeignAction::NoAction => 'a',

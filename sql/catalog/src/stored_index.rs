@@ -1,4 +1,4 @@
-//! An index as it is stored: a part of its table's description.
+//! The stored format of an index, which is part of its table's catalog row.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(crate) struct StoredIndex {
     oid: u32,
     name: String,
     space: u32,
-    /// (column, descending, nulls first); the column's position means nothing where `expressions` says more.
+    /// (column, descending, nulls first). The column is ignored for keys listed in `expressions`.
     columns: Vec<(usize, bool, bool)>,
     unique: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -24,10 +24,10 @@ pub(crate) struct StoredIndex {
     /// Which of `columns` are expressions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     expressions: Vec<StoredExpression>,
-    /// (position in `columns`, name of its operator class), where it is not the default one.
+    /// (position in `columns`, operator class), for keys that do not use the default class.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     classes: Vec<(usize, String)>,
-    /// (position in `columns`, number of its collation), where it is not the column's own.
+    /// (position in `columns`, collation OID), for keys that do not use their own collation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     collations: Vec<(usize, u32)>,
     /// Absent: `btree`.

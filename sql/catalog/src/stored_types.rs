@@ -1,4 +1,4 @@
-//! The form of users' types on disk, as in [`crate::stored`].
+//! The stored format of user-defined types. See [`crate::stored`].
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 
-/// Exactly one of `labels`, `domain` and `attributes` is there.
+/// A stored type. Exactly one of `labels`, `domain` and `attributes` is present.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct StoredType {

@@ -1,16 +1,16 @@
-//! Temporary objects: they belong to one session, and only its catalog has them.
+//! Temporary objects. They belong to one session, and exist only in its view of the catalog.
 //!
 //! ```text
-//!   everybody's catalog      (schemas, relations)  --+
+//!   the published catalog    (schemas, relations)  --+
 //!                                                    +--> the session's catalog
-//!   the session's own        pg_temp_7: t, t_pkey  --+
+//!   the session's objects    pg_temp_7: t, t_pkey  --+
 //! ```
-//! A transaction that makes one does not take the catalog lock, because nothing that others see changes. Therefore numbers of
-//! temporary objects come from counters of their own, each taken in a small transaction of its own, and are used again after
-//! very many.
 //!
-//! Rows of temporary tables are rows like all others. What a crash leaves of them is named by rows of kind `Temporary`, and
-//! removed at the next start. So is what has gone ahead of a transaction that never committed.
+//! Creating one does not take the catalog lock, because no other session can see it. OIDs and space numbers of
+//! temporary objects therefore come from separate, non-transactional counters, which eventually wrap around.
+//!
+//! The rows of temporary tables are stored like all others. Catalog rows of kind `Temporary` list their spaces, so that
+//! the next start can drop them after a crash. The same applies to the spaces of a bulk load that never committed.
 
 use std::sync::Arc;
 
@@ -23,20 +23,20 @@ use crate::schema::{Oid, Relation, Schema, Table};
 use crate::snapshot::Catalog;
 use crate::spaces::{Kind, OBJECTS, SEQUENCES, object_key, parse_object_key, sequence_key};
 
-/// OIDs of temporary objects begin here, far behind those of all others.
+/// The first OID of a temporary object, far above all permanent ones.
 const FIRST_OID: u32 = 0x4000_0000;
-/// OIDs of the sessions' schemas begin here.
+/// The first OID of a temporary schema.
 const FIRST_SCHEMA: u32 = 0x6000_0000;
-/// Space numbers of temporary tables: the upper half.
+/// The first space number of a temporary table. They use the upper half of the range.
 const FIRST_SPACE: u32 = SpaceId::NUMBER_MAX.div_ceil(2);
 
 impl Oid {
-    /// The schema of a session's temporary objects.
+    /// Returns the OID of a session's temporary schema.
     pub fn temporary_schema(process: i32) -> Self {
         Oid(FIRST_SCHEMA + process.unsigned_abs() % (1 << 28))
     }
 
-    /// Is it a schema of temporary objects?
+    /// Returns whether this is the OID of a temporary schema.
     pub fn is_temporary_schema(self) -> bool {
         self.0 >= FIRST_SCHEMA
     }
@@ -49,12 +49,12 @@ pub struct Temporary {
     pub schema: Arc<Schema>,
     /// Tables, views and sequences.
     pub relations: Vec<Relation>,
-    /// No two states of temporary objects on a core have the same: tells cached plans apart.
+    /// Unique among all states of temporary objects on a core, so that cached plans are not confused.
     pub stamp: u64,
 }
 
 impl Temporary {
-    /// The tables among them.
+    /// Returns the temporary tables.
     pub fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.relations.iter().filter_map(|relation| match relation {
             Relation::Table(table) => Some(table),
@@ -63,11 +63,11 @@ impl Temporary {
     }
 }
 
-/// Catalog versions count from here on for every stamp.
+/// Number of low bits of a catalog version that count changes. The high bits hold the [`Temporary::stamp`].
 pub(crate) const VERSIONS_BITS: u32 = 40;
 
 impl Catalog {
-    /// This catalog with a session's temporary objects.
+    /// Returns a copy of the catalog that includes a session's temporary objects.
     pub fn with_temporary(&self, own: &Temporary) -> Catalog {
         let mut catalog = self.clone();
         catalog.version |= own.stamp << VERSIONS_BITS;
@@ -78,14 +78,14 @@ impl Catalog {
         catalog
     }
 
-    /// The schema of a session's temporary objects begins to exist.
+    /// Adds a session's temporary schema, unless it exists.
     pub fn add_temporary_schema(&mut self, oid: Oid) {
         if self.schema_by_oid(oid).is_none() {
             self.add_schema(Schema { oid, name: format!("pg_temp_{}", oid.0 - FIRST_SCHEMA).into() });
         }
     }
 
-    /// Takes a session's temporary objects out again; `None`: it has none.
+    /// Removes and returns a session's temporary objects, or `None` if it has no temporary schema.
     pub fn take_temporary(&mut self, schema: Oid, stamp: u64) -> Option<Temporary> {
         self.version &= (1 << VERSIONS_BITS) - 1;
         let own = self.schema_by_oid(schema)?.clone();
@@ -108,7 +108,7 @@ pub(crate) fn new_space(shard: &mut Shard, engine: EngineCode) -> Result<SpaceId
     Ok(SpaceId::new(engine, number))
 }
 
-/// The row that names a temporary table's spaces.
+/// Encodes the cleanup record that lists a temporary table's spaces.
 pub(crate) fn spaces_row(table: &Table) -> Vec<u8> {
     row_of(table.spaces())
 }
@@ -117,8 +117,8 @@ fn row_of(spaces: impl Iterator<Item = SpaceId>) -> Vec<u8> {
     spaces.flat_map(|space| space.0.to_be_bytes()).collect()
 }
 
-/// Takes out the rows that a transaction has written to spaces of its own, if they have so many bytes: they can go
-/// [ahead](Shard::draft_ahead). Until it commits these spaces are as temporary as its session.
+/// Extracts a [bulk load](Shard::draft_ahead) batch from a transaction's writes to the spaces that it has created, if
+/// they have at least `bytes_min` bytes. Until the transaction commits, a cleanup record lists those spaces.
 pub fn draft_ahead(shard: &mut Shard, txn: &mut Txn, bytes_min: usize) -> Result<Option<AheadDraft>, CatalogError> {
     let Some(going) = shard.to_go_ahead(txn, bytes_min) else { return Ok(None) };
     let key = match txn.ahead_note() {
@@ -130,7 +130,7 @@ pub fn draft_ahead(shard: &mut Shard, txn: &mut Txn, bytes_min: usize) -> Result
     Ok(shard.draft_ahead(txn, (OBJECTS, key), &named))
 }
 
-/// Removes a session's temporary tables. Nobody else can have locked them. The caller commits.
+/// Removes a session's temporary tables, which no other session can have locked. The caller commits.
 pub fn remove(shard: &mut Shard, txn: &mut Txn, own: &Temporary) -> Result<(), TxnError> {
     for table in own.tables() {
         for space in table.spaces() {
@@ -141,8 +141,8 @@ pub fn remove(shard: &mut Shard, txn: &mut Txn, own: &Temporary) -> Result<(), T
     Ok(())
 }
 
-/// Removes what a crash has left of temporary tables, and of transactions that did not commit. The caller commits. To be called when
-/// prepared transactions [are back](crate::prepared::restore): theirs stay.
+/// Drops the spaces of temporary tables and uncommitted bulk loads after a crash. Must be called after prepared
+/// transactions have been [restored](crate::prepared::restore), whose spaces stay. The caller commits.
 pub fn sweep(shard: &mut Shard, txn: &mut Txn) -> Result<(), CatalogError> {
     let mut left: Vec<(Oid, Vec<SpaceId>)> = Vec::new();
     let mut cursor = shard.scan(txn, OBJECTS, KeyRange::ALL, Direction::Forward)?;
@@ -164,7 +164,7 @@ pub fn sweep(shard: &mut Shard, txn: &mut Txn) -> Result<(), CatalogError> {
     Ok(())
 }
 
-/// Removes what a crash has left of temporary sequences. To be called before sequences are loaded.
+/// Deletes the positions of temporary sequences after a crash. Must be called before sequences are loaded.
 pub fn sweep_sequences(shard: &mut Shard, txn: &mut Txn) -> Result<(), CatalogError> {
     let mut places = Vec::new();
     let mut cursor = shard.scan(txn, SEQUENCES, KeyRange::ALL, Direction::Forward)?;

@@ -1,4 +1,4 @@
-//! Triggers: functions that a table calls when its rows change.
+//! Trigger definitions, and the analysis of which referential actions can fire triggers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,32 +15,32 @@ use crate::snapshot::Catalog;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Trigger {
-    /// Identity.
+    /// The OID.
     pub oid: u32,
-    /// Name. Triggers of one time run in the order of their names.
+    /// The name. Triggers with the same timing fire in the order of their names.
     pub name: String,
-    /// BEFORE, or AFTER
+    /// True for BEFORE, false for AFTER.
     pub before: bool,
-    /// FOR EACH ROW, or for each statement
+    /// True for FOR EACH ROW, false for FOR EACH STATEMENT.
     pub row: bool,
-    /// What it is called for.
+    /// The events that fire it.
     pub events: Events,
-    /// UPDATE OF: only where one of these columns is assigned. Empty: any.
+    /// The columns of UPDATE OF. If empty, any UPDATE fires the trigger.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<usize>,
-    /// WHEN, over the rows `old` and `new` (SQL).
+    /// The WHEN condition, as SQL text over `old` and `new`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
     /// The function.
     pub routine: u32,
-    /// What it finds in TG_ARGV.
+    /// The arguments, passed in `TG_ARGV`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub args: Vec<String>,
     /// `pg_trigger.tgenabled`
     pub enabled: char,
 }
 
-/// Kinds of changes.
+/// A set of trigger events.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Events {
@@ -55,7 +55,7 @@ pub struct Events {
     pub delete: bool,
 }
 
-/// One kind of change.
+/// A trigger event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Event {
     /// INSERT
@@ -67,10 +67,10 @@ pub enum Event {
 }
 
 impl Event {
-    /// All of them, in PostgreSQL's order.
+    /// All events, in PostgreSQL's order.
     pub const ALL: [Self; 3] = [Self::Insert, Self::Delete, Self::Update];
 
-    /// Its word in SQL.
+    /// Returns the event's SQL keyword.
     pub fn word(self) -> &'static str {
         match self {
             Self::Insert => "INSERT",
@@ -81,7 +81,7 @@ impl Event {
 }
 
 impl Events {
-    /// Is this one of them?
+    /// Returns whether the set contains this event.
     pub fn has(self, event: Event) -> bool {
         match event {
             Event::Insert => self.insert,
@@ -92,12 +92,12 @@ impl Events {
 }
 
 impl Trigger {
-    /// Identity.
+    /// Returns the OID.
     pub fn oid(&self) -> Oid {
         Oid(self.oid)
     }
 
-    /// Is it called for such changes, by a session whose `session_replication_role` is `replica` or not?
+    /// Returns whether the trigger fires for an event. `as_replica` is true if `session_replication_role` is `replica`.
     pub fn fires(&self, event: Event, as_replica: bool) -> bool {
         let enabled = match self.enabled {
             'D' => false,
@@ -108,44 +108,44 @@ impl Trigger {
         enabled && self.events.has(event)
     }
 
-    /// `pg_trigger.tgtype`
+    /// Returns the value of `pg_trigger.tgtype`.
     pub fn bits(&self) -> i32 {
         let events = self.events;
         let bits = [self.row, self.before, events.insert, events.delete, events.update];
         bits.iter().enumerate().map(|(at, bit)| i32::from(*bit) << at).sum()
     }
 
-    /// BEFORE or AFTER
+    /// Returns `BEFORE` or `AFTER`.
     pub fn timing(&self) -> &'static str {
         if self.before { "BEFORE" } else { "AFTER" }
     }
 
-    /// ROW or STATEMENT
+    /// Returns `ROW` or `STATEMENT`.
     pub fn level(&self) -> &'static str {
         if self.row { "ROW" } else { "STATEMENT" }
     }
 
-    /// Does it name this column?
+    /// Returns whether the trigger depends on this column.
     pub fn uses(&self, table: &Table, column: usize) -> bool {
         let name = &table.columns[column].name;
         let in_condition = |text: &String| crate::check_text::uses(text, name);
         self.columns.contains(&column) || self.condition.as_ref().is_some_and(in_condition)
     }
 
-    /// The trigger after a column of its table got another name.
+    /// Returns the trigger with a table column renamed in its condition.
     #[must_use]
     pub fn with_column_renamed(&self, old: &str, new: &str) -> Self {
         let condition = self.condition.as_ref().map(|text| renamed(text, old, new));
         Self { condition, ..self.clone() }
     }
 
-    /// What it executes: `f('a', 'b')`.
+    /// Formats the function call: `f('a', 'b')`.
     pub(crate) fn call(&self, function: &str) -> String {
         let args: Vec<String> = self.args.iter().map(|arg| format!("'{}'", arg.replace('\'', "''"))).collect();
         format!("{function}({})", args.join(", "))
     }
 
-    /// CREATE TRIGGER, with the names that the table and the function have.
+    /// Formats the CREATE TRIGGER statement with these names for the table and the function.
     pub(crate) fn definition(&self, table: &Table, (table_name, function): (&str, &str), is_pretty: bool) -> String {
         let event = |event: &Event| match event {
             Event::Update if !self.columns.is_empty() => {
@@ -168,20 +168,20 @@ impl Trigger {
     }
 }
 
-/// One pair is enough where it shall be easy to read.
+/// Puts an expression in parentheses. In pretty mode, an existing pair is not doubled.
 fn in_parentheses(text: &str, is_pretty: bool) -> String {
     if is_pretty && is_wrapped(text) { text.to_owned() } else { format!("({text})") }
 }
 
 impl Table {
-    /// Has it triggers for such changes that are not disabled?
+    /// Returns whether the table has a trigger for this event that is not disabled.
     pub fn calls_triggers(&self, event: Event) -> bool {
         self.triggers.iter().any(|own| own.enabled != 'D' && own.events.has(event))
     }
 }
 
 impl Catalog {
-    /// The trigger with this number, and its table.
+    /// Returns the trigger with this OID, and its table.
     pub fn trigger(&self, oid: Oid) -> Option<(&Arc<Table>, &Arc<Trigger>)> {
         let of = |table| move |own| (table, own);
         { self.tables() }
@@ -189,8 +189,9 @@ impl Catalog {
             .find(|(_, own): &(_, &Arc<Trigger>)| own.oid() == oid)
     }
 
-    /// Foreign keys that change rows when rows of `table` go, or get other values in the columns `changed`; of those the ones that lead to
-    /// triggers: referencing table, key, and what it does there.
+    /// Returns the foreign keys whose referential actions can fire triggers, directly or through a cascade, when rows
+    /// of `table` are deleted or updated in the columns `changed`. Each comes with its referencing table and the event
+    /// that it causes there.
     pub fn keys_to_triggers(
         &self,
         table: &Table,
@@ -203,7 +204,8 @@ impl Catalog {
             .collect()
     }
 
-    /// Tables whose rows foreign keys look at or change when values go away in those columns of `table` that `changes` names.
+    /// Returns the tables that foreign keys read or change when the columns of `table` that satisfy `changes` lose
+    /// values.
     pub fn followers(&self, table: &Table, changes: impl Fn(usize) -> bool) -> Vec<Oid> {
         let acts = |action| !matches!(action, ForeignAction::NoAction | ForeignAction::Restrict);
         let mut keys: Vec<_> = self.keys_into(table).collect();
@@ -218,7 +220,7 @@ impl Catalog {
         reached.into_iter().collect()
     }
 
-    /// The foreign keys that refer to a table, each with its own.
+    /// Returns the foreign keys that reference a table, each with its referencing table.
     fn keys_into(&self, table: &Table) -> impl Iterator<Item = (&Arc<Table>, &ForeignKey)> {
         table.referenced_by.iter().filter_map(|(child, key)| {
             let child = self.table(*child)?;

@@ -1,5 +1,5 @@
-//! The types that users have defined, as part of the catalog: found by number and by name. Row types of tables and views are not kept: they
-//! are made from the relation when somebody asks.
+//! Lookup of user-defined types by OID and by name. Row types of tables and views are not stored, but derived from the
+//! relation on demand.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use rustc_hash::FxHashMap;
 use crate::schema::{Column, Oid, Relation, Table};
 use crate::snapshot::Catalog;
 
-/// All types of a catalog. Shared between its versions until one of them changes a type.
+/// All user-defined types of a catalog. Catalog versions share it until one of them changes a type.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UserTypes {
     by_object: FxHashMap<Oid, Arc<UserType>>,
     names: FxHashMap<(Oid, Arc<str>), Oid>,
 }
 
-/// The object that a type of the catalog is kept under.
+/// Returns the OID under which the catalog stores a type.
 fn object_of(ty: &UserType) -> Oid {
     Oid(ty.id.object().expect("a user's type belongs to an object"))
 }
 
 impl Catalog {
-    /// The type of this number, if a user has defined it; tables and views have row types.
+    /// Returns a user-defined type, or the row type of a table or view.
     pub fn user_type(&self, ty: TypeId) -> Option<Arc<UserType>> {
         let kind = ty.user_kind()?;
         let object = Oid(ty.object()?);
@@ -37,12 +37,12 @@ impl Catalog {
         }
     }
 
-    /// Every type made by CREATE TYPE and CREATE DOMAIN, in no order.
+    /// Returns all types created by CREATE TYPE and CREATE DOMAIN, in no particular order.
     pub fn user_types(&self) -> impl Iterator<Item = &Arc<UserType>> {
         self.types.by_object.values()
     }
 
-    /// The change that this catalog came with has committed: labels that it added can be used.
+    /// Makes newly added enum labels usable, after the transaction that added them has committed.
     pub fn settle_labels(&mut self) {
         let is_fresh = |ty: &&Arc<UserType>| ty.labels().is_some_and(|labels| labels.iter().any(|label| label.fresh));
         let changed: Vec<UserType> = self.user_types().filter(is_fresh).map(|ty| (**ty).clone()).collect();
@@ -54,7 +54,7 @@ impl Catalog {
         }
     }
 
-    /// Is this a type that is called by its number in stored texts, and is it there?
+    /// Returns whether a user-defined or extension type exists. Stored SQL refers to such types by OID.
     pub fn has_named_type(&self, ty: TypeId) -> bool {
         let element = ty.element().unwrap_or(ty);
         match element.extension() {
@@ -63,7 +63,7 @@ impl Catalog {
         }
     }
 
-    /// The type of this name in a schema that is not built in: a user's or an extension's type, a relation's row type, or `_name` for an
+    /// Looks up a type that is not built in: a user-defined type, an extension type or a row type. `_name` denotes the
     /// array type.
     pub fn type_by_name(&self, schema: Oid, name: &str) -> Option<TypeId> {
         let own = |name: &str| {
@@ -79,7 +79,7 @@ impl Catalog {
         own(name).or_else(|| own(name.strip_prefix('_')?)?.array())
     }
 
-    /// The name of a user's type, quoted, with its schema where this path does not lead to it.
+    /// Returns the quoted name of a user-defined type, schema-qualified if it is not visible on this search path.
     pub fn type_name(&self, ty: TypeId, path: &[Oid]) -> Option<String> {
         let element = ty.element().unwrap_or(ty);
         let plain = match element.extension() {
@@ -95,7 +95,8 @@ impl Catalog {
         Some(if element == ty { name } else { format!("{name}[]") })
     }
 
-    /// A message or a stored definition with the names of users' types and labels in it, see [`cairn_sql_types::user::MARK`].
+    /// Replaces the type and label references in a message or stored definition by their names. See
+    /// [`cairn_sql_types::user::MARK`].
     pub fn with_type_names<'t>(&self, text: &'t str, path: &[Oid]) -> Cow<'t, str> {
         with_names(text, &|ty, rank| match rank {
             None => self.type_name(ty, path),
@@ -106,7 +107,7 @@ impl Catalog {
         })
     }
 
-    /// Can a value of type `outer` have one of type `inner` in it?
+    /// Returns whether a value of type `outer` can contain one of type `inner`.
     pub fn holds(&self, outer: TypeId, inner: TypeId) -> bool {
         let outer = outer.element().unwrap_or(outer);
         outer == inner
@@ -116,7 +117,7 @@ impl Catalog {
                 })
     }
 
-    /// The first table column with values that have one of this type in them.
+    /// Returns the first table column whose values can contain this type.
     pub fn holder_of(&self, ty: TypeId) -> Option<(&Arc<Table>, &Column)> {
         let holding = |table| {
             let table: &Arc<Table> = table;
@@ -126,7 +127,7 @@ impl Catalog {
         self.tables_with_types().into_iter().find_map(holding)
     }
 
-    /// The type's name in `pg_type`: `mood`, `_mood`.
+    /// Returns a type's name in `pg_type`, such as `mood` or `_mood`.
     pub fn internal_type_name(&self, ty: TypeId) -> Option<String> {
         if !ty.is_users() {
             return ty.internal_name();
@@ -137,7 +138,7 @@ impl Catalog {
         }
     }
 
-    /// The schema that a type is in.
+    /// Returns the schema of a type.
     pub fn type_schema(&self, ty: TypeId) -> Oid {
         let element = ty.element().unwrap_or(ty);
         if let Some(schema) = self.extension_schema(element.extension()).filter(|_| element.extension().is_some()) {
@@ -165,12 +166,12 @@ impl Catalog {
     }
 }
 
-/// Do rows of this relation have a type of their own?
+/// Returns whether a relation has a row type.
 pub fn has_row_type(relation: &Relation) -> bool {
     matches!(relation, Relation::Table(_) | Relation::View(_))
 }
 
-/// The type of a relation's rows.
+/// Builds the row type of a relation.
 fn row_type(relation: &Relation) -> Option<UserType> {
     let attribute = |name: &Arc<str>, ty: Type, domain| Attribute { name: name.clone(), ty, domain };
     let attributes = match relation {
@@ -186,7 +187,7 @@ fn row_type(relation: &Relation) -> Option<UserType> {
 }
 
 impl Table {
-    /// Does a column, a default or a check have to do with a user's type?
+    /// Returns whether a column, default or check of the table uses a user-defined or extension type.
     pub(crate) fn names_user_types(&self) -> bool {
         let named = |text: &str| text.contains(MARK);
         let in_column = |column: &Column| {
@@ -198,20 +199,20 @@ impl Table {
         self.columns.iter().any(in_column) || self.checks.iter().any(|check| named(&check.expression))
     }
 
-    /// The type of the table's rows; `record` where its number leaves no room for one.
+    /// Returns the table's row type, or `record` if its OID is too large to derive one.
     pub fn row_type(&self) -> TypeId {
         TypeId::user(UserKind::Composite, self.oid.0).unwrap_or(TypeId::RECORD)
     }
 }
 
 impl Column {
-    /// The type of an expression that is this column.
+    /// Returns the type of a reference to this column, including its domain and collation.
     pub fn value(&self) -> Type {
         let collation = self.notes.collation.map_or(Collated::Derived, Collated::Implicit);
         self.ty.of_domain(self.domain).collated(collation)
     }
 
-    /// The type that the column was declared with: its domain, or the type of its values.
+    /// Returns the declared type of the column: its domain, or else the type of its values.
     pub fn declared(&self) -> Type {
         match self.domain {
             Some(domain) => Type::plain(domain),

@@ -1,4 +1,4 @@
-//! `obj_description` and its kin: what COMMENT ON has said.
+//! `obj_description`, `shobj_description` and `col_description`.
 
 use cairn_sql_types::Datum;
 

@@ -1,11 +1,12 @@
-//! Defaults as users see them: stored texts name relations by their numbers (`nextval('16390'::regclass)`), so that they survive a
-//! rename; here the numbers become names again.
+//! Display of `regclass` constants. Stored SQL refers to relations by OID, as in `nextval('16390'::regclass)`, so that
+//! it survives a rename. This module converts the OIDs back to names.
 
 use crate::schema::Oid;
 
 const MARK: &str = "'::regclass";
 
-/// The text with every `'number'::regclass` replaced by the relation's name; what `name` does not know stays.
+/// Replaces the OID in every `'oid'::regclass` by the relation's name. An OID that `name` does not resolve is left
+/// unchanged.
 pub(crate) fn shown(text: &str, name: impl Fn(Oid) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

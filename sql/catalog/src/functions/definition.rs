@@ -1,4 +1,4 @@
-//! Definitions of objects as text: what `pg_get_...def` and psql's `\d` show.
+//! Object definitions as SQL text, for the `pg_get_...def` functions and psql's `\d`.
 
 use cairn_sql_types::functions::{self, quote_ident};
 use cairn_sql_types::user::MARK;
@@ -13,7 +13,7 @@ use crate::check_text;
 use crate::schema::{Check, Deferral, ForeignAction, ForeignKey, Index, Oid, Relation, Table, TableKey};
 
 impl Call<'_> {
-    /// A type as definitions name it.
+    /// Returns a type's name as definitions show it.
     pub(super) fn type_shown(&self, ty: TypeId) -> String {
         let own = || self.catalog.type_name(ty, &self.facts.search_path);
         if ty.is_users() { own().unwrap_or_else(|| ty.sql_name()) } else { ty.sql_name() }
@@ -39,7 +39,7 @@ impl Call<'_> {
                 Datum::text(name.unwrap_or_else(|| format!("unknown (OID={})", role.0)))
             }
             "pg_relation_is_updatable" => {
-                // INSERT, UPDATE and DELETE, as bits.
+                // The bit mask for INSERT, UPDATE and DELETE.
                 let writable = self.writable(self.oid(0));
                 Datum::Int4(if writable.is_some() { 8 + 4 + 16 } else { 0 })
             }
@@ -110,12 +110,12 @@ impl Call<'_> {
         }
     }
 
-    /// A stored text under the session's search path.
+    /// Formats stored SQL for the session's search path.
     pub(super) fn shown_text(&self, text: &str) -> String {
         self.catalog.shown_text(text, &self.facts.search_path)
     }
 
-    /// Is it the first type of its name along the search path?
+    /// Returns whether a type is the first of its name on the search path.
     fn is_visible_type(&self, ty: TypeId) -> Datum {
         if !ty.is_users() && ty.extension().is_none() {
             return visible(ty.internal_name().is_some());
@@ -125,7 +125,7 @@ impl Call<'_> {
         Datum::Bool(found == Some(ty))
     }
 
-    /// The index behind an OID: itself or a primary key.
+    /// Implements `pg_get_indexdef` for a secondary index or a primary key.
     fn index_definition(&self) -> Option<String> {
         let column = match self.args.get(1) {
             Some(Datum::Int4(column)) => *column,
@@ -144,7 +144,7 @@ impl Call<'_> {
             }
             Relation::Index(table, index) if self.boolean(2) => {
                 let text = index_definition(self.catalog, &self.facts.search_path, table, index, true);
-                // Without the schema where the search path leads to the table.
+                // Omit the schema if the table is visible on the search path.
                 let whole = relation_name(self.catalog, self.facts, table.oid)?;
                 let schema = self.catalog.schema_by_oid(table.schema)?;
                 let qualified = format!("{}.{}", quote_ident(&schema.name), quote_ident(&table.name));
@@ -200,10 +200,10 @@ impl Call<'_> {
         Some(foreign_definition(table, key, target, &relation_name(self.catalog, self.facts, target.oid)?))
     }
 
-    /// A stored query; relations have their schemas where the search path does not lead to them.
+    /// Formats a stored query. Relations are schema-qualified only if they are not visible on the search path.
     pub(super) fn query_text(&self, query: &str) -> String {
         let text = self.shown_text(query);
-        // A WITH item may have the name of a relation.
+        // Keep all qualifications, because a CTE may have the name of a relation.
         if check_text::uses(&text, "with") {
             return text;
         }
@@ -214,7 +214,7 @@ impl Call<'_> {
         })
     }
 
-    /// The columns of a relation that an UPDATE can change; `None`: nobody can write to it.
+    /// Returns the updatable columns of a relation, or `None` if it is not writable.
     fn writable(&self, relation: Oid) -> Option<Vec<usize>> {
         match self.catalog.relation_by_oid(relation)? {
             Relation::Table(table) if table.materialized().is_none() => {
@@ -275,12 +275,12 @@ fn text(answer: Option<String>) -> Datum {
     answer.map_or(Datum::Null, Datum::text)
 }
 
-/// Everything of pg_catalog is in the search path.
+/// Returns the result of a visibility function for an object in `pg_catalog`, which is always on the search path.
 fn visible(exists: bool) -> Datum {
     if exists { Datum::Bool(true) } else { Datum::Null }
 }
 
-/// `CHECK (...)`. The stored expression has its own parentheses, which a pretty print leaves out.
+/// Formats `CHECK (...)`. The stored expression has its own parentheses, which are not doubled in pretty mode.
 fn check_text_definition(expression: &str, pretty: bool) -> String {
     let expression = expression.trim();
     if pretty && is_wrapped(expression) { format!("CHECK {expression}") } else { format!("CHECK ({expression})") }
@@ -296,7 +296,7 @@ pub(crate) fn check_definition(check: &Check, pretty: bool) -> String {
     }
 }
 
-/// FOREIGN KEY, for who calls its target by this name.
+/// Formats a FOREIGN KEY constraint that refers to its target as `target_name`.
 pub(crate) fn foreign_definition(table: &Table, key: &ForeignKey, target: &Table, target_name: &str) -> String {
     let mut text = format!(
         "FOREIGN KEY ({}) REFERENCES {}({})",
@@ -327,7 +327,7 @@ pub(crate) fn foreign_definition(table: &Table, key: &ForeignKey, target: &Table
     text
 }
 
-/// UNIQUE or PRIMARY KEY, by the index behind it.
+/// Formats the UNIQUE or PRIMARY KEY constraint that an index implements.
 pub(crate) fn key_definition(table: &Table, index: &Index) -> String {
     let kind = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
     let nulls = if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" };

@@ -6,7 +6,7 @@ use crate::operator_class;
 use crate::schema::{Index, IndexColumn, IndexKey, Method, Oid, Table, TableKey};
 use crate::snapshot::Catalog;
 
-/// The statement that makes an index, for who looks names up along this path.
+/// Formats the CREATE INDEX statement of an index for this search path.
 pub(crate) fn index_definition(catalog: &Catalog, path: &[Oid], table: &Table, index: &Index, pretty: bool) -> String {
     let columns: Vec<String> =
         index.columns.iter().map(|column| ordered(catalog, path, table, index.method, column, pretty)).collect();
@@ -18,7 +18,7 @@ pub(crate) fn index_definition(catalog: &Catalog, path: &[Oid], table: &Table, i
     text
 }
 
-/// `EXCLUDE USING gist (room WITH =, during WITH &&) WHERE (NOT cancelled)`
+/// Formats an exclusion constraint: `EXCLUDE USING gist (room WITH =, during WITH &&) WHERE (NOT cancelled)`.
 pub(crate) fn exclusion_definition(
     catalog: &Catalog,
     path: &[Oid],
@@ -42,7 +42,7 @@ pub(crate) fn exclusion_definition(
     text
 }
 
-/// INCLUDE, NULLS NOT DISTINCT, WITH
+/// Formats the clauses that follow the column list: INCLUDE, NULLS NOT DISTINCT and WITH.
 fn behind_columns(table: &Table, index: &Index) -> String {
     let mut text = String::new();
     if !index.include.is_empty() {
@@ -57,7 +57,7 @@ fn behind_columns(table: &Table, index: &Index) -> String {
     text
 }
 
-/// The same for a primary key; `None`: the table has none.
+/// Formats the CREATE INDEX statement of a table's primary key, if it has one.
 pub(crate) fn primary_definition(catalog: &Catalog, table: &Table) -> Option<String> {
     match &table.key {
         TableKey::Primary { name, columns, .. } => {
@@ -84,7 +84,7 @@ fn create_index(
     )
 }
 
-/// `a text_pattern_ops DESC`
+/// Formats an index column with its options: `a text_pattern_ops DESC`.
 fn ordered(
     catalog: &Catalog,
     path: &[Oid],
@@ -114,7 +114,7 @@ fn ordered(
     text
 }
 
-/// `a`, `lower(a)`, `(a + b)`: what stands between the parentheses of CREATE INDEX, without order.
+/// Formats an index key without its options: `a`, `lower(a)` or `(a + b)`.
 pub(crate) fn key(table: &Table, key: &IndexKey, pretty: bool) -> String {
     match key {
         IndexKey::Column(column) => quote_ident(&table.columns[*column].name),
@@ -125,13 +125,13 @@ pub(crate) fn key(table: &Table, key: &IndexKey, pretty: bool) -> String {
     }
 }
 
-/// An expression as a list of columns has it: in parentheses unless it is a call.
+/// Formats an expression for a column list, in parentheses unless it is a function call.
 pub(crate) fn in_parentheses(expression: &str) -> String {
     let text = shown(expression, true);
     if is_call(&text) { text } else { format!("({text})") }
 }
 
-/// A stored expression; `pretty` leaves out parentheses that nobody needs.
+/// Formats a stored expression. `pretty` removes redundant parentheses.
 pub(crate) fn shown(expression: &str, pretty: bool) -> String {
     if !pretty {
         return expression.to_owned();
@@ -143,7 +143,7 @@ pub(crate) fn shown(expression: &str, pretty: bool) -> String {
     without_cast_parentheses(text)
 }
 
-/// `(name)::text` as `name::text`.
+/// Rewrites `(name)::text` as `name::text`.
 fn without_cast_parentheses(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -167,14 +167,14 @@ fn without_cast_parentheses(text: &str) -> String {
     out
 }
 
-/// Is the whole text one function call?
+/// Returns whether the whole text is one function call.
 fn is_call(text: &str) -> bool {
     let name = text.find('(').unwrap_or(0);
     let is_name = name > 0 && text[..name].chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '.' | '"'));
     is_name && is_wrapped(&text[name..])
 }
 
-/// Does one pair of parentheses enclose the whole text?
+/// Returns whether one pair of parentheses encloses the whole text.
 pub(crate) fn is_wrapped(text: &str) -> bool {
     let mut depth = 0usize;
     let mut quoted = None;
@@ -197,7 +197,7 @@ pub(crate) fn is_wrapped(text: &str) -> bool {
     text.starts_with('(')
 }
 
-/// `fillfactor='70', fastupdate=off`
+/// Formats storage parameters: `fillfactor='70', fastupdate=off`.
 fn options(options: &[(String, String)]) -> String {
     let option = |(name, value): &(String, String)| match quote_ident(value) == *value {
         true => format!("{}={value}", quote_ident(name)),
@@ -206,7 +206,7 @@ fn options(options: &[(String, String)]) -> String {
     options.iter().map(option).collect::<Vec<_>>().join(", ")
 }
 
-/// `a, b`
+/// Formats a list of quoted column names: `a, b`.
 pub(crate) fn column_list(table: &Table, columns: &[usize]) -> String {
     columns.iter().map(|column| quote_ident(&table.columns[*column].name)).collect::<Vec<_>>().join(", ")
 }

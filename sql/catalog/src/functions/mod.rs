@@ -1,5 +1,5 @@
-//! Functions about the catalog and the session ([`cairn_sql_types::kernel::Body::Host`]), and names behind OIDs. They read a
-//! catalog and the session's facts, and change nothing, so they run on any thread.
+//! System information functions ([`cairn_sql_types::kernel::Body::Host`]) and the I/O of OID alias types. They only
+//! read a catalog and a copy of the session's state, so they can run on any thread.
 
 mod comment;
 pub(crate) mod default;
@@ -32,56 +32,56 @@ use crate::system::DatabaseNow;
 pub use names::{reg_in, reg_out};
 pub use privilege::FOR_SUPERUSERS;
 
-/// What one column of an index is over, as messages name it: `a`, `lower(a)`.
+/// Formats an index key as error messages show it: `a`, `lower(a)`.
 pub fn index_key_text(table: &crate::schema::Table, column: &crate::schema::IndexColumn) -> String {
     index_definition::key(table, &column.key, true)
 }
 
-/// What these functions may know about the session.
+/// A copy of the session and server state that system functions and views read.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     /// `current_user`
     pub user: String,
     /// `session_user`
     pub login: String,
-    /// The name of the first role.
+    /// The name of the bootstrap superuser.
     pub owner: String,
-    /// Who asks.
+    /// The current role, for privilege checks.
     pub identity: Identity,
-    /// The database.
+    /// The name of the current database.
     pub database: String,
-    /// The session's "process id".
+    /// The session's process id, as in `pg_backend_pid()`.
     pub process: i32,
     /// When the server started, microseconds since 2000-01-01 UTC.
     pub started_at: i64,
-    /// Schemas that names are looked up in, in order.
+    /// The effective search path.
     pub search_path: Vec<Oid>,
-    /// Settings by name, where they are not the built-in defaults.
+    /// The settings that differ from their built-in defaults, by name.
     pub settings: FxHashMap<String, String>,
-    /// Where the data is, for sizes and counts.
+    /// The storage engines, for sizes and row counts.
     pub engines: Engines,
-    /// What other clusters have of it, for queries that ask.
+    /// The sizes of remote tables and indexes, for queries that read sizes.
     pub sizes_there: Arc<size::SizesThere>,
-    /// Positions of sequences by their places, for queries that read them.
+    /// The position and `log_cnt` of each sequence by its position key, for queries that read them.
     pub positions: FxHashMap<Oid, (Position, i64)>,
-    /// What all databases share.
+    /// The shared catalog: databases, roles and their settings.
     pub shared: Arc<Shared>,
-    /// All databases as they are now.
+    /// The current state of all databases.
     pub databases: Vec<DatabaseNow>,
-    /// The client's address and port, and the server's; `None`: a Unix socket.
+    /// The addresses of the client and the server. `None` for a Unix socket.
     pub addresses: [Option<SocketAddr>; 2],
-    /// How far the log is.
+    /// The current WAL position.
     pub log: u64,
-    /// The text that the client sent, where all of it is known.
+    /// The query text that the client sent, if it is known in full.
     pub query: Option<String>,
-    /// Triggers at work, each called by what the one before did.
+    /// The nesting depth of triggers.
     pub trigger_depth: i32,
-    /// Answers the built-in default of a setting.
+    /// Looks up the built-in default of a setting.
     pub built_in: Option<fn(&str) -> Option<&'static str>>,
 }
 
 impl Facts {
-    /// The name of a role.
+    /// Returns the name of a role.
     pub fn role_name(&self, role: Oid) -> Option<String> {
         if role == OWNER {
             return Some(self.owner.clone());
@@ -90,35 +90,36 @@ impl Facts {
         made.or_else(|| PREDEFINED.iter().find(|(own, _)| *own == role).map(|(_, name)| *name)).map(str::to_owned)
     }
 
-    /// The role of a name.
+    /// Returns the role of this name.
     pub fn role_named(&self, name: &str) -> Option<Oid> {
         let made = self.shared.role(name).map(crate::role::Role::oid);
         let first = || (name == self.owner).then_some(OWNER);
         made.or_else(first).or_else(|| PREDEFINED.iter().find(|(_, own)| *own == name).map(|(role, _)| *role))
     }
 
-    /// A role as `aclitem`s write it.
+    /// Formats a role name for an `aclitem`.
     pub(crate) fn role_in_acl(&self, role: Oid) -> String {
         let name = self.role_name(role).unwrap_or_else(|| role.0.to_string());
         let plain = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         if plain { name } else { format!("\"{}\"", name.replace('"', "\"\"")) }
     }
 
-    /// Is it `pg_dump` that asks? It is told of tables what a dump needs to make them again.
+    /// Returns whether the client is `pg_dump`, which gets the storage clauses that it needs to recreate tables.
     pub(crate) fn is_dump(&self) -> bool {
         self.settings.get("application_name").is_some_and(|name| name == "pg_dump")
     }
 }
 
-/// The OID of the one role.
+/// The OID of the bootstrap superuser.
 pub const OWNER: Oid = Oid(10);
 
-/// The schema that a built-in function lives in: those that only `information_schema` needs are kept there, by PostgreSQL too.
+/// Returns the schema of a built-in function. As in PostgreSQL, the helper functions of `information_schema` are in
+/// that schema.
 pub fn function_schema(name: &str) -> Oid {
     if name.starts_with("_pg_") { Oid::INFORMATION_SCHEMA } else { Oid::PG_CATALOG }
 }
 
-/// The number of a table's constraint.
+/// Returns the OID of a table's constraint.
 pub fn constraint_by_name(table: &Table, name: &str) -> Option<Oid> {
     if let TableKey::Primary { oid, name: own, .. } = &table.key
         && **own == *name
@@ -131,14 +132,14 @@ pub fn constraint_by_name(table: &Table, name: &str) -> Option<Oid> {
     uniques.or_else(check).or_else(foreign)
 }
 
-/// What `txid_current()` answers: the same all through a transaction, another one in the next and in every other session, and greater the
-/// later the transaction began. Rows are not marked with it.
+/// Returns the value of `txid_current()`. It is constant within a transaction, differs between transactions and
+/// sessions, and increases with the start time. It is not stored in rows.
 fn transaction_number(start: i64, process: i32) -> i64 {
     const SESSION_BITS: u32 = 12;
     start.max(0) << SESSION_BITS | i64::from(process) & ((1 << SESSION_BITS) - 1)
 }
 
-/// Calls a host function. Those that this version does not have answer 0A000.
+/// Calls a system information function. Those that are not implemented fail with 0A000.
 pub fn call(
     catalog: &Catalog,
     facts: &Facts,
@@ -164,7 +165,7 @@ pub fn call(
     match function.name {
         name if name.starts_with("has_") || name == "pg_has_role" => call.privilege(name),
         "row_security_active" => Ok(Datum::Bool(false)),
-        // No partitions exist.
+        // Cairn has none of the objects that these functions describe.
         "pg_get_partkeydef"
         | "pg_get_partition_constraintdef"
         | "pg_get_function_sqlbody"
@@ -177,7 +178,7 @@ pub fn call(
     }
 }
 
-/// One call at work.
+/// The context and arguments of one function call.
 struct Call<'a> {
     catalog: &'a Catalog,
     facts: &'a Facts,
@@ -187,7 +188,7 @@ struct Call<'a> {
 type Answer = Option<Result<Datum, SqlError>>;
 
 impl Call<'_> {
-    /// An argument that is an OID of any kind.
+    /// Returns an argument of type `oid` or of an OID alias type.
     fn oid(&self, index: usize) -> Oid {
         match self.args.get(index) {
             Some(Datum::Oid(oid)) => Oid(*oid),
@@ -207,14 +208,14 @@ impl Call<'_> {
         matches!(self.args.get(index), Some(Datum::Bool(true)))
     }
 
-    /// Is this the first collation of its name along the search path?
+    /// Returns whether a collation is the first of its name on the search path.
     fn is_visible_collation(&self, oid: Oid) -> bool {
         let Some(own) = self.catalog.collation(oid.0) else { return false };
         let mut path = self.facts.search_path.iter();
         path.find_map(|schema| self.catalog.collation_named(*schema, &own.name)).is_some_and(|found| found.oid == oid.0)
     }
 
-    /// Is this the first relation of its name along the search path?
+    /// Returns whether a relation is the first of its name on the search path.
     fn is_visible(&self, oid: Oid) -> Option<bool> {
         let (_, name, _) = self.catalog.relation_by_oid(oid)?.identity();
         let found = self.catalog.resolve(&self.facts.search_path, &name).map(Relation::identity);

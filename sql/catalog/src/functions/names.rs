@@ -1,4 +1,4 @@
-//! Names behind OIDs: the `reg*` types.
+//! Input and output of the OID alias types (`regclass`, `regtype` and others).
 
 use cairn_sql_types::extension::UNACCENT;
 use cairn_sql_types::functions::{self, quote_ident};
@@ -9,7 +9,7 @@ use super::{Facts, signatures};
 use crate::schema::{Oid, Relation};
 use crate::snapshot::Catalog;
 
-/// The text of a `reg*` value; `None`: print the number.
+/// Returns the text of a `reg*` value, or `None` if the OID should be printed as a number.
 pub fn reg_out(catalog: &Catalog, facts: &Facts, ty: TypeId, oid: u32) -> Option<String> {
     match ty {
         TypeId::REGCLASS => relation_name(catalog, facts, Oid(oid)),
@@ -42,12 +42,12 @@ pub fn reg_out(catalog: &Catalog, facts: &Facts, ty: TypeId, oid: u32) -> Option
     }
 }
 
-/// A relation's name, with its schema where the search path does not lead to it.
+/// Returns a relation's name, schema-qualified if it is not visible on the session's search path.
 pub(super) fn relation_name(catalog: &Catalog, facts: &Facts, oid: Oid) -> Option<String> {
     relation_name_on(catalog, &facts.search_path, oid)
 }
 
-/// The same for any search path.
+/// Returns a relation's name, schema-qualified if it is not visible on `path`.
 pub(super) fn relation_name_on(catalog: &Catalog, path: &[Oid], oid: Oid) -> Option<String> {
     let Some(relation) = catalog.relation_by_oid(oid) else {
         // Composite types are relations, too.
@@ -63,7 +63,7 @@ pub(super) fn relation_name_on(catalog: &Catalog, path: &[Oid], oid: Oid) -> Opt
     Some(format!("{}.{quoted}", quote_ident(&schema.name)))
 }
 
-/// The OID behind a name of a `reg*` type.
+/// Parses a value of a `reg*` type.
 pub fn reg_in(catalog: &Catalog, facts: &Facts, ty: TypeId, name: &str) -> Result<u32, SqlError> {
     if let Ok(oid) = name.trim().parse::<u32>() {
         return Ok(oid);
@@ -126,7 +126,7 @@ pub fn reg_in(catalog: &Catalog, facts: &Facts, ty: TypeId, name: &str) -> Resul
     }
 }
 
-/// A function that a user has defined, by name or with its argument types.
+/// Looks up a user-defined function by its name or its signature.
 fn find_routine(catalog: &Catalog, facts: &Facts, text: &str) -> Result<Option<u32>, SqlError> {
     let (name, wanted) = match text.contains('(') {
         true => signatures::split(catalog, facts, text).map(|(name, types)| (name, Some(types)))?,
@@ -154,7 +154,7 @@ fn find_collation(catalog: &Catalog, facts: &Facts, parts: &[String]) -> Option<
     found.map(|collation| collation.oid)
 }
 
-/// 3F000 where `schema.name` or `schema.name(types)` names a schema that does not exist.
+/// Fails with 3F000 if `schema.name` or `schema.name(types)` names a schema that does not exist.
 fn check_schema(catalog: &Catalog, name: &str) -> Result<(), SqlError> {
     let called = name.split('(').next().unwrap_or(name);
     let Some((schema, _)) = called.split_once('.') else { return Ok(()) };
@@ -167,7 +167,7 @@ fn check_schema(catalog: &Catalog, name: &str) -> Result<(), SqlError> {
     }
 }
 
-/// Can PostgreSQL's own functions, or those of an extension, be in the schema of `schema.name`?
+/// Returns whether the schema in `schema.name` can contain built-in or extension functions.
 fn may_hold_functions(catalog: &Catalog, name: &str) -> bool {
     let called = name.split('(').next().unwrap_or(name);
     match split_name(called).as_deref() {
@@ -179,12 +179,12 @@ fn may_hold_functions(catalog: &Catalog, name: &str) -> bool {
     }
 }
 
-/// Any type by its name.
+/// Looks up a built-in or user-defined type by name.
 pub(super) fn type_named(catalog: &Catalog, facts: &Facts, name: &str) -> Result<TypeId, SqlError> {
     type_name::parse_type_name(name).map(|ty| ty.id).or_else(|error| find_type(catalog, facts, name).ok_or(error))
 }
 
-/// A user's type by its name, arrays as `mood[]` or `_mood`.
+/// Looks up a user-defined type by name. An array type can be written as `mood[]` or `_mood`.
 fn find_type(catalog: &Catalog, facts: &Facts, name: &str) -> Option<TypeId> {
     let element = name.trim_end().strip_suffix("[]");
     let parts = split_name(element.unwrap_or(name)).ok()?;
@@ -208,11 +208,11 @@ fn find_function(function: &str, name: &str) -> Result<u32, SqlError> {
     }
 }
 
-/// A relation by its name parts: `relation`, `schema.relation`, `database.schema.relation`.
+/// Looks up a relation by the parts of its name: `relation`, `schema.relation` or `database.schema.relation`.
 pub(super) fn find_relation(catalog: &Catalog, facts: &Facts, parts: &[String]) -> Option<Oid> {
     let relation = match parts {
         [name] => catalog.resolve(&facts.search_path, name),
-        // The session's own schema is the first of its path.
+        // The session's temporary schema is on its effective search path.
         [schema, name] if schema == "pg_temp" => {
             let own = facts.search_path.iter().find(|schema| schema.is_temporary_schema())?;
             catalog.relation(*own, name)
@@ -224,7 +224,7 @@ pub(super) fn find_relation(catalog: &Catalog, facts: &Facts, parts: &[String]) 
     relation.map(|relation| relation.identity().2).or_else(|| composite_type(catalog, facts, parts))
 }
 
-/// The object of a composite type, which is a relation without rows.
+/// Returns the OID of a composite type's entry in `pg_class`.
 fn composite_type(catalog: &Catalog, facts: &Facts, parts: &[String]) -> Option<Oid> {
     let found = match parts {
         [name] => facts.search_path.iter().find_map(|schema| catalog.type_by_name(*schema, name)),
@@ -234,7 +234,7 @@ fn composite_type(catalog: &Catalog, facts: &Facts, parts: &[String]) -> Option<
     found.filter(|ty| ty.user_kind() == Some(UserKind::Composite)).and_then(|ty| ty.object().map(Oid))
 }
 
-/// Splits `a."B c".d` into its parts, folding what is not quoted.
+/// Splits `a."B c".d` into its parts, and folds unquoted ones to lower case.
 pub(super) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
     let invalid = || SqlError::new(SqlState::INVALID_NAME, "invalid name syntax");
     let mut parts = Vec::new();
@@ -259,7 +259,7 @@ pub(super) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
     }
 }
 
-/// A quoted part behind its opening quote, and what follows its closing one.
+/// Parses a quoted identifier after its opening quote. Returns it and the text after its closing quote.
 fn quoted_part(text: &str) -> Option<(String, &str)> {
     let mut part = String::new();
     let mut rest = text;

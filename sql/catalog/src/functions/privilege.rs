@@ -1,4 +1,4 @@
-//! `has_table_privilege` and its kin, `pg_has_role`.
+//! The `has_..._privilege` functions and `pg_has_role`.
 
 use cairn_sql_types::{Datum, SqlError, SqlState, aggregates, functions};
 
@@ -10,14 +10,16 @@ use crate::shared::FIRST_DATABASE;
 use crate::snapshot::Catalog;
 use crate::system::database_names;
 
-/// What has no owner of its own here: PostgreSQL lets everybody use these.
+/// The privileges that PostgreSQL grants to PUBLIC by default. They apply to object kinds whose grants Cairn does not
+/// store.
 const FOR_EVERYBODY: [&str; 3] = ["execute", "connect", "temporary"];
 
-/// Functions that PostgreSQL lets only superusers call, until somebody grants them.
+/// Functions that PostgreSQL restricts to superusers by default.
 pub const FOR_SUPERUSERS: [&str; 3] = ["pg_reload_conf", "pg_stat_reset", "pg_switch_wal"];
 
 impl Call<'_> {
-    /// `(role,) object, (column,) privileges`: does the role have one of them?
+    /// Returns whether a role has any of the listed privileges. The arguments are `[role,] object, [column,]
+    /// privileges`.
     pub(super) fn privilege(&self, function: &str) -> Result<Datum, SqlError> {
         if function == "pg_has_role" {
             return self.has_role();
@@ -65,7 +67,7 @@ impl Call<'_> {
         Ok(Datum::Bool(wanted.iter().any(holds)))
     }
 
-    /// May a role call one of PostgreSQL's functions? NULL: there is no such function.
+    /// Returns whether a role may call a built-in function, or NULL if there is no such function.
     fn may_call_own(&self, who: &Identity, function: Oid) -> Datum {
         let scalar = functions::all().find(|own| own.oid == function.0).map(|own| own.name);
         match scalar.or_else(|| aggregates::all().find(|own| own.oid == function.0).map(|own| own.name)) {
@@ -74,7 +76,8 @@ impl Call<'_> {
         }
     }
 
-    /// Is there such a column? 42703 for a name that is none; a number may be that of a dropped one.
+    /// Returns whether a column exists. An unknown name fails with 42703, while an unknown or dropped column number
+    /// returns false.
     fn has_column(&self, relation: Oid, column: Option<&Datum>) -> Result<bool, SqlError> {
         let Some(found) = self.catalog.relation_by_oid(relation) else { return Ok(false) };
         let names: Vec<Option<String>> = match found {
@@ -101,7 +104,7 @@ impl Call<'_> {
         }
     }
 
-    /// The catalog of a database given by name or OID. `None`: no database has this OID.
+    /// Returns the catalog of a database given by name or OID, or `None` for an unknown OID.
     fn database(&self, database: Option<&Datum>) -> Result<Option<&Catalog>, SqlError> {
         let oid = match database {
             Some(Datum::Oid(oid)) => Oid(*oid),
@@ -119,7 +122,7 @@ impl Call<'_> {
         Ok(std::iter::once(self.catalog).chain(others).find(|catalog| catalog.home.database == oid))
     }
 
-    /// Who is meant: whoever asks, or the role that the first argument names.
+    /// Returns the role to check: the first argument if `named` is set, and otherwise the current role.
     fn asked_for(&self, named: bool) -> Result<Identity, SqlError> {
         let role = match self.args.first().filter(|_| named) {
             None => return Ok(self.facts.identity.clone()),
@@ -136,7 +139,7 @@ impl Call<'_> {
             .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")))
     }
 
-    /// The object, by name or number. `None`: there is none of this number.
+    /// Resolves an object given by name or OID. Returns `None` for an unknown OID.
     fn object(&self, kind: Kind, object: Option<&Datum>) -> Result<Option<Oid>, SqlError> {
         let found = match object {
             Some(Datum::Text(name)) => match kind {
@@ -173,7 +176,7 @@ impl Call<'_> {
         Ok(exists.then_some(found))
     }
 
-    /// `pg_has_role((role,) of, 'USAGE' | 'MEMBER')`
+    /// Implements `pg_has_role([role,] of, 'USAGE' | 'MEMBER')`.
     fn has_role(&self) -> Result<Datum, SqlError> {
         let named = usize::from(self.args.len() > 2);
         let who = self.asked_for(named == 1)?;
@@ -209,7 +212,7 @@ fn unrecognized(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-/// `SELECT, INSERT WITH GRANT OPTION`
+/// Parses a list such as `SELECT, INSERT WITH GRANT OPTION`.
 fn asked_privileges(text: &str) -> Result<Vec<(Privileges, bool)>, SqlError> {
     let one = |name: &str| {
         let lower = name.trim().to_lowercase();

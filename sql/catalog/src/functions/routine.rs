@@ -1,4 +1,4 @@
-//! Definitions of what is built in: functions, and views that no text defines.
+//! Definitions of functions, rules, triggers and system views as SQL text.
 
 use cairn_sql_types::functions::{self, quote_ident};
 use cairn_sql_types::kernel::{Body, Function, Volatility};
@@ -26,7 +26,7 @@ impl Call<'_> {
         })
     }
 
-    /// The table has its schema, unless the definition shall be easy to read.
+    /// Implements `pg_get_triggerdef`. The table is always schema-qualified, except in pretty mode.
     fn trigger_definition(&self) -> Option<String> {
         let (table, trigger) = self.catalog.trigger(self.oid(0))?;
         let routine = self.catalog.routine(Oid(trigger.routine))?;
@@ -48,7 +48,7 @@ impl Call<'_> {
         Some(self.shown_text(&trigger.definition(table, (&name, &function), is_pretty)))
     }
 
-    /// The rule of a view: what it returns.
+    /// Implements `pg_get_ruledef` for the `_RETURN` rule of a view.
     fn rule_definition(&self) -> Datum {
         let view = self.catalog.view(view_of(self.oid(0)));
         let Some((view, schema)) = view.and_then(|view| Some((view, self.catalog.schema_by_oid(view.schema)?))) else {
@@ -113,7 +113,7 @@ fn text_of(name: &str, args: &str, result: &str, properties: &str) -> String {
     )
 }
 
-/// A view of the system has no text: its columns say what it is.
+/// Returns a placeholder definition that lists the columns of a system view, which has no SQL text.
 pub(super) fn system_view(view: &SystemRelation) -> String {
     let schema = if view.schema == Oid::PG_CATALOG { "pg_catalog" } else { "information_schema" };
     let columns: Vec<String> = view.columns.iter().map(|(name, _)| quote_ident(name)).collect();

@@ -1,4 +1,4 @@
-//! The session: identity, settings, waiting that never waits.
+//! Session information functions: identity, settings and server status.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::schema::Oid;
 use crate::system::DatabaseNow;
 use crate::system::activity::inet;
 
-/// What `version()` says. Clients parse its beginning.
+/// The result of `version()`. Clients parse its beginning.
 pub(crate) const VERSION: &str = concat!("PostgreSQL 15.18 (Cairn ", env!("CARGO_PKG_VERSION"), ")");
 
 impl Call<'_> {
@@ -39,7 +39,7 @@ impl Call<'_> {
             "pg_current_wal_lsn" | "pg_current_wal_insert_lsn" | "pg_current_wal_flush_lsn" => {
                 Datum::Packed(TypeId::PG_LSN, self.facts.log.to_be_bytes().into())
             }
-            // Who answers leads, and follows nobody.
+            // Cairn does not track these, and returns what a PostgreSQL primary would.
             "pg_last_wal_receive_lsn" | "pg_last_wal_replay_lsn" | "pg_last_xact_replay_timestamp" => Datum::Null,
             "pg_postmaster_start_time" | "pg_conf_load_time" => Datum::Timestamptz(self.facts.started_at),
             "pg_my_temp_schema" => {
@@ -47,13 +47,13 @@ impl Call<'_> {
                 Datum::Oid(self.catalog.schema_by_oid(own).map_or(0, |schema| schema.oid.0))
             }
             "pg_trigger_depth" => Datum::Int4(self.facts.trigger_depth),
-            // Nobody can take one, so all are unlocked: pools ask for it between their clients.
+            // Has no effect in this crate. Connection pools call it between clients.
             "pg_advisory_unlock_all" => Datum::text(""),
             "inet_client_addr" => self.facts.addresses[0].map_or(Datum::Null, |own| inet(own.ip())),
             "inet_client_port" => self.facts.addresses[0].map_or(Datum::Null, |own| Datum::Int4(own.port().into())),
             "inet_server_addr" => self.facts.addresses[1].map_or(Datum::Null, |own| inet(own.ip())),
             "inet_server_port" => self.facts.addresses[1].map_or(Datum::Null, |own| Datum::Int4(own.port().into())),
-            // Counts are read when they are asked for.
+            // Statistics are never cached or buffered, so these have no effect.
             "pg_stat_clear_snapshot" | "pg_stat_force_next_flush" => Datum::text(""),
             "pg_stat_get_db_numbackends" => self.counted(|now| Datum::Int4(now.sessions), Datum::Int4(0)),
             "pg_stat_get_db_xact_commit" => self.counted(|now| Datum::Int8(now.commits), Datum::Int8(0)),
@@ -68,13 +68,14 @@ impl Call<'_> {
         }))
     }
 
-    /// What has been counted in the database that the first argument names.
+    /// Returns a statistic of the database that the first argument identifies.
     fn counted(&self, count: impl Fn(&DatabaseNow) -> Datum, none: Datum) -> Datum {
         let wanted = self.oid(0);
         self.facts.databases.iter().find(|now| now.catalog.home.database == wanted).map_or(none, count)
     }
 
-    /// Names of the search path's schemas; `implicit`: those that nobody named, too.
+    /// Returns the names of the schemas on the search path. With `implicit`, includes those that are searched
+    /// implicitly.
     fn schemas(&self, implicit: bool) -> Vec<Arc<str>> {
         let written = self.facts.settings.get("search_path").and_then(|path| names(path)).unwrap_or_default();
         let named = |wanted: &str| written.iter().any(|name| name == wanted);

@@ -1,4 +1,4 @@
-//! Functions and operators by their arguments: `regprocedure`, `regoper` and `regoperator`.
+//! Input and output of `regprocedure`, `regoper` and `regoperator`.
 
 use cairn_sql_types::extension::UNACCENT;
 use cairn_sql_types::functions::{self, quote_ident};
@@ -8,7 +8,7 @@ use super::Facts;
 use super::names::{split_name, type_named};
 use crate::snapshot::Catalog;
 
-/// Name and argument types of anything that can be called.
+/// Returns the name and argument types of a built-in function or aggregate.
 fn signature(oid: u32) -> Option<(String, Vec<TypeId>)> {
     if let Some(function) = functions::by_oid(oid) {
         return Some((function.name.to_owned(), function.args.to_vec()));
@@ -25,7 +25,7 @@ fn type_list(types: &[TypeId]) -> String {
     names.join(",")
 }
 
-/// The text of such a value; `None`: print the number.
+/// Returns the text of a value, or `None` if the OID should be printed as a number.
 pub(super) fn show(ty: TypeId, oid: u32) -> Option<String> {
     match ty {
         TypeId::REGPROCEDURE => {
@@ -43,7 +43,7 @@ pub(super) fn show(ty: TypeId, oid: u32) -> Option<String> {
     }
 }
 
-/// The OID behind the name of such a type.
+/// Parses a value of type `ty`.
 pub(super) fn find(catalog: &Catalog, facts: &Facts, ty: TypeId, text: &str) -> Result<u32, SqlError> {
     let missing = |what: &str| {
         let state = if ty == TypeId::REGPROCEDURE { SqlState::UNDEFINED_FUNCTION } else { SqlState::UNDEFINED_OBJECT };
@@ -64,16 +64,16 @@ pub(super) fn find(catalog: &Catalog, facts: &Facts, ty: TypeId, text: &str) -> 
     }
 }
 
-/// `pg_catalog.+` without its schema.
+/// Strips the prefix `pg_catalog.` from an operator name.
 fn unqualified(name: &str) -> &str {
     let name = name.trim();
     name.strip_prefix("pg_catalog.").unwrap_or(name)
 }
 
-/// A name and the types of arguments; `None` stands for NONE.
+/// A name and its argument types, where `None` represents NONE.
 type Signature<'t> = (&'t str, Vec<Option<TypeId>>);
 
-/// Reads `name(type, ...)`.
+/// Parses `name(type, ...)`.
 pub(super) fn split<'t>(catalog: &Catalog, facts: &Facts, text: &'t str) -> Result<Signature<'t>, SqlError> {
     let refuse = |what: &str| SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, what);
     let (name, rest) = text.split_once('(').ok_or_else(|| refuse("expected a left parenthesis"))?;
@@ -84,7 +84,7 @@ pub(super) fn split<'t>(catalog: &Catalog, facts: &Facts, text: &'t str) -> Resu
         match c {
             '(' => depth += 1,
             ')' => depth -= 1,
-            // `numeric(10,2)` has a comma of its own.
+            // Split only at the top level, because `numeric(10,2)` contains a comma.
             ',' if depth == 0 => {
                 let ty = inside[start..at].trim();
                 start = at + 1;

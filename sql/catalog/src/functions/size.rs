@@ -1,6 +1,6 @@
-//! How much is stored, as the engines count it: `pg_relation_size` and its kin.
+//! Object size functions such as `pg_relation_size`, computed from engine statistics.
 //!
-//! The index of a primary key is the table's own order, so it takes nothing.
+//! The index of a primary key has size 0, because the table itself is ordered by that key.
 
 use cairn_base::SpaceId;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -12,24 +12,24 @@ use crate::schema::{Relation, Table};
 use crate::shared::FIRST_DATABASE;
 use crate::system::databases::names;
 
-/// What the engine of a space has in it.
+/// Returns the engine's statistics for a space.
 pub(crate) fn space_stats(engines: &Engines, space: SpaceId) -> EngineStats {
     engines.get(space.engine()).map(|engine| engine.stats(Some(space))).unwrap_or_default()
 }
 
-/// What other clusters have of tables and indexes, by their spaces here.
+/// The sizes of remote tables and indexes, by their space ids in the coordinator's catalog.
 pub type SizesThere = FxHashMap<SpaceId, Size>;
 
-/// How much a table or an index has.
+/// The size of a table or index.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Size {
-    /// Rows, about.
+    /// The estimated number of rows.
     pub rows: i64,
-    /// Bytes.
+    /// The number of bytes.
     pub bytes: i64,
 }
 
-/// Does a function or a relation of this name tell how much tables have?
+/// Returns whether the function or relation of this name reports table sizes.
 pub fn tells_sizes(name: &str) -> bool {
     let functions =
         ["pg_relation_size", "pg_table_size", "pg_indexes_size", "pg_total_relation_size", "pg_database_size"];
@@ -37,7 +37,7 @@ pub fn tells_sizes(name: &str) -> bool {
         || ["pg_stat_get_live_tuples", "pg_stat_all_tables", "pg_stat_user_tables"].contains(&name)
 }
 
-/// What a space has, here and on other clusters.
+/// Returns the total size of a space, locally and on other replica sets.
 fn size_of(facts: &Facts, space: SpaceId) -> Size {
     let (here, there) =
         (space_stats(&facts.engines, space), facts.sizes_there.get(&space).copied().unwrap_or_default());
@@ -45,7 +45,7 @@ fn size_of(facts: &Facts, space: SpaceId) -> Size {
     Size { rows: rows.saturating_add(there.rows), bytes: bytes(here).saturating_add(there.bytes) }
 }
 
-/// What is in memory is on disk, too, or will be: the larger of both counts.
+/// Returns the larger of the memory and disk sizes. Adding them would count checkpointed data twice.
 fn bytes(stats: EngineStats) -> i64 {
     i64::try_from(stats.memory_bytes.max(stats.disk_bytes)).unwrap_or(i64::MAX)
 }
@@ -69,7 +69,7 @@ impl Call<'_> {
         })
     }
 
-    /// Is the main fork of a relation meant? There are no others, though PostgreSQL's names are known.
+    /// Returns whether the call asks for the main fork. PostgreSQL's other forks are accepted, and are empty.
     fn fork(&self) -> Result<bool, SqlError> {
         match self.args.get(1) {
             None => Ok(true),
@@ -82,7 +82,8 @@ impl Call<'_> {
         }
     }
 
-    /// Bytes of these spaces of a table; an index is a space of its own where `own`. NULL for what does not exist.
+    /// Returns the size of the spaces that `of_table` selects from a table. An index reports its own space if `own` is
+    /// set. Returns NULL for an unknown relation.
     fn relation_size(&self, of_table: impl Fn(&Table) -> Vec<SpaceId>, own: bool) -> Datum {
         let spaces = match self.catalog.relation_by_oid(self.oid(0)) {
             None => return Datum::Null,
@@ -123,12 +124,12 @@ fn index_spaces(table: &Table) -> Vec<SpaceId> {
     table.indexes.iter().map(|index| index.space).collect()
 }
 
-/// Bytes of everything.
+/// Returns the total size of all engines.
 fn whole_size(facts: &Facts) -> i64 {
     facts.engines.iter().map(|(_, engine)| bytes(engine.stats(None))).fold(0, i64::saturating_add)
 }
 
-/// About how many rows a table has.
+/// Returns the estimated number of rows in a table.
 pub(crate) fn rows(facts: &Facts, table: &Table) -> i64 {
     size_of(facts, table.space).rows
 }

@@ -1,4 +1,4 @@
-//! CREATE STATISTICS as `pg_get_statisticsobjdef` and its kin show it.
+//! `pg_get_statisticsobjdef` and related functions for extended statistics.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ impl Call<'_> {
             _ => "mcv",
         };
         let kinds: Vec<&str> = own.kinds.chars().map(kind).collect();
-        // All kinds, or the only one that one expression has, go without saying.
+        // The list is omitted for all kinds, and for statistics on a single expression.
         let kinds = if matches!(kinds.len(), 0 | 3) { String::new() } else { format!(" ({})", kinds.join(", ")) };
         let of = relation_name(self.catalog, self.facts, table.oid).unwrap_or_default();
         let name = format!("{}.{}", quote_ident(&schema), quote_ident(&own.name));

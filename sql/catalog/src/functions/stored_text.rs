@@ -25,8 +25,8 @@ use crate::check_text::with_schemas;
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
-/// The comment that a stored text has before the operator or function with this OID. It is empty unless the object
-/// belongs to an extension, and its name alone does not show that.
+/// Returns the SQL comment that precedes the operator or function with this OID in stored text. It is empty unless the
+/// object belongs to an extension and its name alone does not reveal that.
 pub fn extension_tag(oid: u32, name: &str) -> String {
     match home_of(oid).is_some() && extension_of_name(name).is_none() {
         true => format!("/*{MARK}{oid}{MARK}*/"),
@@ -34,20 +34,20 @@ pub fn extension_tag(oid: u32, name: &str) -> String {
     }
 }
 
-/// The extension that has functions of this name, if `pg_catalog` has none.
+/// Returns the extension that has functions of this name, if `pg_catalog` has none.
 fn extension_of_name(name: &str) -> Option<&'static str> {
     let mut homes = functions::by_name(name).iter().map(|function| home_of(function.oid));
     homes.next()?.filter(|_| homes.all(|home| home.is_some()))
 }
 
 impl Catalog {
-    /// A stored expression, query or definition as SQL that means the same under this search path.
+    /// Formats a stored expression, query or definition as SQL that has the same meaning under this search path.
     pub fn shown_text(&self, text: &str, path: &[Oid]) -> String {
         let text = default::shown(text, |oid| relation_name_on(self, path, oid));
         self.with_all_names(&text, path).into_owned()
     }
 
-    /// [`Self::shown_text`], except that `regclass` constants keep their numbers.
+    /// Formats like [`Self::shown_text`], except that `regclass` constants keep their OIDs.
     pub fn with_all_names<'t>(&self, text: &'t str, path: &[Oid]) -> Cow<'t, str> {
         let text = match text.contains(MARK) {
             true => {
@@ -62,7 +62,7 @@ impl Catalog {
         Cow::Owned(with_schemas(&text, &|name| self.hidden_schema(extension_of_name(name), path)))
     }
 
-    /// The name of an extension's schema, if objects in it need qualification under this search path.
+    /// Returns the name of an extension's schema, if objects in it need qualification under this search path.
     pub(crate) fn hidden_schema(&self, extension: Option<&str>, path: &[Oid]) -> Option<String> {
         let schema = self.extension_schema(extension).filter(|schema| !is_visible(*schema, path))?;
         self.schema_by_oid(schema).map(|schema| schema.name.to_string())
@@ -109,7 +109,8 @@ impl Catalog {
         out + rest
     }
 
-    /// `written` is the content of a literal, and `cast` begins with the number of its type.
+    /// Formats one constant with enum labels. `written` is the content of the literal, and `cast` begins with the OID
+    /// of its type.
     fn constant_with_labels(&self, written: &str, cast: &str) -> Option<String> {
         if written.starts_with(MARK) || !written.contains(MARK) {
             return None;
@@ -130,7 +131,7 @@ fn is_visible(schema: Oid, path: &[Oid]) -> bool {
     schema == Oid::PG_CATALOG || path.contains(&schema)
 }
 
-/// The position of the quote that opens the literal in which `text` ends.
+/// Returns the position of the quote that opens the literal in which `text` ends.
 fn opening_quote(mut text: &str) -> Option<usize> {
     loop {
         let at = text.rfind('\'')?;

@@ -1,5 +1,5 @@
-//! What lets a cluster follow the catalog. Definitions are compared, so it does not matter which statement has changed them, or by
-//! how many steps of CASCADE.
+//! Schema diff: generates the DDL that updates a replica set from one catalog to the next. It compares definitions, so
+//! it works for any statement and any depth of CASCADE.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,25 +11,25 @@ use super::{Outline, Part, PartKind, assignments, engine_options, stays_here};
 use crate::functions::definition::deferral_words;
 use crate::schema::{Column, Deferral, Oid, Table, TableKind};
 
-/// What a statement gives to rows that are there. No definition says it afterwards.
+/// The values that an ALTER TABLE assigns to existing rows, which cannot be derived from the new definition.
 #[derive(Clone, Debug)]
 pub enum FirstValue {
-    /// A stored text: the default that a new column came with, or USING of a new type.
+    /// Stored SQL text: the default of an added column, or the USING expression of a type change.
     Text(String),
-    /// The rows get the new column's values from here, between the two halves of [`Changes`].
+    /// The coordinator fills the new column, between the two phases of [`Changes`].
     FromHere,
 }
 
-/// Commands for one cluster.
+/// The DDL commands for one replica set, in two phases.
 #[derive(Default, Debug)]
 pub struct Changes {
-    /// What goes, and all about names and columns.
+    /// Drops, renames and column changes.
     pub columns: Vec<String>,
-    /// What must hold for the values of the columns.
+    /// New constraints and indexes, which need the final column values.
     pub rules: Vec<String>,
 }
 
-/// One table, before and after.
+/// The old and new definition of one table.
 struct Changed<'a> {
     was: &'a Table,
     is: &'a Table,
@@ -38,8 +38,8 @@ struct Changed<'a> {
 }
 
 impl Outline<'_> {
-    /// What makes this outline of an earlier one. Tables that are new on the cluster are not made, and `remade` is as it must be.
-    /// `values`: by table and column.
+    /// Returns the commands that update the replica set from the catalog `before`. They do not create tables that are
+    /// new on it, and they skip the table `remade`. `values` is keyed by table and column.
     pub fn changes_since(
         self,
         before: Self,
@@ -89,7 +89,7 @@ impl Outline<'_> {
 }
 
 impl Changed<'_> {
-    /// Parts of one kind that are no more.
+    /// Returns the commands that drop the removed constraints or indexes of one kind.
     fn drops(&self, before: Outline<'_>, kind: PartKind) -> Vec<String> {
         let is_gone = |part: &&Part| part.kind == kind && !self.new_parts.iter().any(|new| new.oid == part.oid);
         let table = before.name(self.was);
@@ -100,7 +100,7 @@ impl Changed<'_> {
         self.old_parts.iter().filter(is_gone).map(drop).collect()
     }
 
-    /// Of the table and of its parts.
+    /// Returns the commands that rename the table, its constraints and its indexes.
     fn renames(&self, before: Outline<'_>, after: Outline<'_>) -> Vec<String> {
         let (was, is, mut commands) = (self.was, self.is, Vec::new());
         if before.schema(was.schema) != after.schema(is.schema) {
@@ -135,7 +135,7 @@ impl Changed<'_> {
                 Some(FirstValue::Text(text)) => Some(text.as_str()),
                 Some(FirstValue::FromHere) | None => None,
             };
-            // The default and NOT NULL that the column has there when it has its name and type.
+            // The remote column's default and NOT NULL state after it has been added, renamed or retyped.
             let (default, not_null) = match was {
                 Some(was) if is.dropped && !was.dropped => {
                     first.push(format!("DROP COLUMN IF EXISTS {} CASCADE", quote_ident(&was.name)));
@@ -167,17 +167,17 @@ impl Changed<'_> {
                 _ => {}
             }
         }
-        // Each new value may use the old ones of all.
+        // Change all types in one command, because each USING expression may read the old values of any column.
         let types = (!types.is_empty()).then(|| types.join(", "));
         changes.columns.extend(first.into_iter().chain(types).chain(last).map(alter));
     }
 
-    /// What a column that stays loses, and its new name.
+    /// Returns the actions that rename a column and drop its expression, identity or default before a type change.
     fn before_new_type(was: &Column, is: &Column, is_retyped: bool) -> Vec<String> {
         let name = quote_ident(&is.name);
         let loses = [
             (was.generated && !is.generated, "EXPRESSION"),
-            // Earlier versions have made identities there.
+            // Earlier versions created identity columns on replica sets.
             (was.identity.is_some() && is.identity.is_none(), "IDENTITY IF EXISTS"),
             (is_retyped && default_there(was).is_some(), "DEFAULT"),
         ];
@@ -186,7 +186,7 @@ impl Changed<'_> {
         rename.into_iter().chain(loses).collect()
     }
 
-    /// Engine, its parameters, and the like.
+    /// Returns the commands that change the engine, its parameters, persistence and foreign key enforcement.
     fn storage(&self, after: Outline<'_>) -> Vec<String> {
         let (was, is, mut actions) = (self.was, self.is, Vec::new());
         let (old, new) = (engine_options(was), engine_options(is));
@@ -209,14 +209,15 @@ impl Changed<'_> {
         actions.into_iter().map(|action| format!("ALTER TABLE {} {action}", after.name(is))).collect()
     }
 
-    /// Parts that are new or stricter: foreign keys, or all others.
+    /// Returns the commands that add, alter or validate constraints and indexes: foreign keys if `references` is set,
+    /// and otherwise all others.
     fn additions(&self, after: Outline<'_>, references: bool) -> Vec<String> {
         let (table, mut commands) = (after.name(self.is), Vec::new());
         for new in self.new_parts.iter().filter(|part| (part.kind == PartKind::Reference) == references) {
             let name = quote_ident(&new.name);
             let Some(old) = self.old_parts.iter().find(|old| old.oid == new.oid) else {
                 if new.kind == PartKind::Index {
-                    // A try of an older release may have left it.
+                    // A failed attempt by an older release may have left the index behind.
                     commands.push(format!("DROP INDEX IF EXISTS {}", after.name_in(self.is.schema, &new.name)));
                 }
                 commands.push(new.add(&table));

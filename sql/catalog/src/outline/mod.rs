@@ -1,11 +1,14 @@
-//! Tables as other clusters have them, in SQL: what makes one there, and what lets it follow a change here.
+//! Remote table DDL: generates the SQL that creates a table on a replica set and keeps it in step with the
+//! coordinator's catalog.
 //!
 //! ```text
-//!   here    CREATE TABLE t (id serial PRIMARY KEY, mood mood, author int REFERENCES person); triggers, owner, comments
-//!   there   CREATE TYPE public.mood AS ENUM (...); CREATE TABLE public.t (id integer NOT NULL, ...); ALTER TABLE ... ADD CONSTRAINT
+//!   coordinator   CREATE TABLE t (id serial PRIMARY KEY, mood mood, author int REFERENCES person);
+//!   replica set   CREATE TYPE public.mood AS ENUM (...); CREATE TABLE public.t (id integer NOT NULL, ...);
+//!                 ALTER TABLE public.t ADD CONSTRAINT ...
 //! ```
-//! A cluster gets what it needs to keep rows and to run statements about them. Sequences, triggers, privileges and foreign keys to rows of
-//! other clusters stay here. All names have their schemas.
+//!
+//! A replica set receives only what it needs to store rows and run statements on them. Sequences, triggers, privileges,
+//! comments and cross-shard foreign keys exist only on the coordinator. All generated names are schema-qualified.
 
 mod changes;
 mod vocabulary;
@@ -22,15 +25,15 @@ use crate::functions::index_definition::{column_list, exclusion_definition, inde
 use crate::schema::{Column, Deferral, Oid, Table, TableKey, TableKind};
 use crate::snapshot::Catalog;
 
-/// Names are looked up nowhere.
+/// The empty search path, under which all names are qualified.
 const NO_PATH: &[Oid] = &[];
 
-/// The tables of a catalog as one cluster has them.
+/// The part of a catalog that one replica set has, with methods that generate its DDL.
 #[derive(Clone, Copy)]
 pub struct Outline<'a> {
-    /// The whole definitions.
+    /// The coordinator's catalog.
     pub catalog: &'a Catalog,
-    /// The cluster's name.
+    /// The name of the replica set.
     pub cluster: &'a str,
 }
 
@@ -39,7 +42,7 @@ struct Part {
     oid: Oid,
     name: Arc<str>,
     kind: PartKind,
-    /// What stands behind ADD CONSTRAINT and the name; of an index, the whole statement.
+    /// The constraint's definition after ADD CONSTRAINT and its name, or the whole CREATE INDEX statement.
     text: String,
     not_valid: bool,
     deferral: Deferral,
@@ -48,20 +51,20 @@ struct Part {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PartKind {
     Constraint,
-    /// A foreign key: it comes when all tables are there, and goes first.
+    /// A foreign key. It is added after all tables exist, and dropped first.
     Reference,
     Index,
 }
 
 impl Table {
-    /// Does this other cluster have rows of it, or a copy?
+    /// Returns whether this remote replica set stores rows or a replica of the table.
     pub fn is_on(&self, cluster: &str) -> bool {
         self.clusters.iter().chain(&self.copies).any(|own| **own == *cluster)
     }
 }
 
 impl Column {
-    /// Is its default one that only this catalog can compute, as one from a sequence?
+    /// Returns whether only the coordinator can compute the column's default, for example because it uses a sequence.
     pub fn draws(&self) -> bool {
         self.identity.is_some() || self.default.as_deref().is_some_and(stays_here)
     }
@@ -72,12 +75,12 @@ fn stays_here(default: &str) -> bool {
 }
 
 impl<'a> Outline<'a> {
-    /// The tables that the cluster has.
+    /// Returns the tables that the replica set has.
     pub fn tables(self) -> impl Iterator<Item = &'a Arc<Table>> {
         self.catalog.tables().filter(move |table| table.is_on(self.cluster))
     }
 
-    /// CREATE TABLE, with columns alone.
+    /// Builds a CREATE TABLE statement with the columns only.
     pub fn create(self, table: &Table) -> String {
         let column = |(_, column): (usize, &Column)| {
             let not_null = if column.not_null { " NOT NULL" } else { "" };
@@ -93,8 +96,9 @@ impl<'a> Outline<'a> {
         format!("CREATE {unlogged}TABLE {name} ({}) USING {engine}{options}", columns.join(", "))
     }
 
-    /// What a new table gets next: its constraints and indexes; and its foreign keys, which need the tables that they refer to.
-    /// `comes`: a table that is made there together with it.
+    /// Builds the commands that follow CREATE TABLE: first those for constraints and indexes, and second those for
+    /// foreign keys, which need their referenced tables. `comes` returns whether a table is being created in the same
+    /// batch.
     pub fn completion(self, table: &Table, comes: &dyn Fn(Oid) -> bool) -> (Vec<String>, Vec<String>) {
         let (references, own): (Vec<Part>, Vec<Part>) =
             self.parts(table, comes).into_iter().partition(|part| part.kind == PartKind::Reference);
@@ -104,7 +108,7 @@ impl<'a> Outline<'a> {
         (own.iter().map(|part| part.add(&name)).collect(), references)
     }
 
-    /// Schema and name.
+    /// Returns the quoted, schema-qualified name of a table.
     pub fn name(self, table: &Table) -> String {
         self.name_in(table.schema, &table.name)
     }
@@ -117,12 +121,12 @@ impl<'a> Outline<'a> {
         quote_ident(self.catalog.schema_by_oid(schema).map_or("", |schema| &schema.name))
     }
 
-    /// What makes a schema, unless it is there.
+    /// Builds the command that creates a schema if it does not exist.
     pub fn provide_schema(self, schema: Oid) -> String {
         format!("CREATE SCHEMA IF NOT EXISTS {}", self.schema(schema))
     }
 
-    /// A stored text with names for its types, and with the schemas of extensions' functions.
+    /// Formats stored SQL with type names and schema-qualified extension functions.
     fn text(self, stored: &str) -> String {
         self.catalog.with_all_names(stored, NO_PATH).into_owned()
     }
@@ -135,7 +139,7 @@ impl<'a> Outline<'a> {
         }
     }
 
-    /// Name, type and this default.
+    /// Formats a column definition with this default.
     fn column(self, column: &Column, default: Option<&str>) -> String {
         let value = match default.filter(|default| !stays_here(default)).map(|default| self.text(default)) {
             Some(value) if column.generated => format!(" GENERATED ALWAYS AS ({value}) STORED"),
@@ -145,7 +149,7 @@ impl<'a> Outline<'a> {
         format!("{} {}{value}", quote_ident(&column.name), self.type_text(column.declared(), column.notes.collation))
     }
 
-    /// Keys first.
+    /// Returns the constraints and indexes of a table that the replica set has, starting with its keys.
     fn parts(self, table: &Table, comes: &dyn Fn(Oid) -> bool) -> Vec<Part> {
         let part = |oid: Oid, name: &Arc<str>, kind: PartKind, text: String| Part {
             oid,
@@ -201,7 +205,7 @@ impl Part {
     }
 }
 
-/// Those of a table's parameters that change anything.
+/// Returns the storage parameters that apply to a table's engine.
 fn engine_options(table: &Table) -> Vec<&(String, String)> {
     table.options.iter().filter(|(name, _)| crate::system::storage::is_own(table, name)).collect()
 }

@@ -1,6 +1,6 @@
-//! What definitions of tables speak of: types, extensions and collations.
+//! Remote DDL for the objects that table definitions depend on: types, extensions and collations.
 //!
-//! A cluster has a user's type as long as one of its tables needs it. Its numbers are that cluster's own.
+//! A replica set has a user-defined type for as long as one of its tables needs it. It assigns its own OIDs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::schema::{IndexKey, Oid, Table};
 use crate::snapshot::Catalog;
 
 impl Catalog {
-    /// The users' types that these tables need, each behind those that it needs itself.
+    /// Returns the user-defined types that these tables need, in dependency order.
     pub fn types_needed<'a>(&self, tables: impl IntoIterator<Item = &'a Arc<Table>>) -> Vec<Arc<UserType>> {
         let mut found = Vec::new();
         if self.user_types().next().is_none() {
@@ -36,7 +36,8 @@ impl Catalog {
         found
     }
 
-    /// Is it the type of a table's or a view's rows, or made of one? No other cluster can have it.
+    /// Returns whether a type is or contains the row type of a table or view. Such a type cannot be created on other
+    /// replica sets.
     pub fn needs_relation(&self, ty: TypeId) -> bool {
         let ty = ty.element().unwrap_or(ty);
         let Some(known) = self.user_type(ty) else { return false };
@@ -56,7 +57,7 @@ impl Catalog {
         found.push(known);
     }
 
-    /// Types that a stored text names, but for the one that it belongs to.
+    /// Adds the types that stored SQL mentions, except the type `own` to which the text belongs.
     fn add_named(&self, text: &str, own: Option<TypeId>, found: &mut Vec<Arc<UserType>>) {
         let named = self.user_types().map(|ty| ty.id).filter(|ty| is_named(text, *ty) && Some(*ty) != own);
         let mut named: Vec<TypeId> = named.collect();
@@ -78,13 +79,13 @@ fn declared(attribute: &Attribute) -> Type {
 }
 
 impl Outline<'_> {
-    /// What makes all extensions and users' collations, unless they are there.
+    /// Builds the commands that create all missing extensions and user-defined collations.
     pub fn extensions_and_collations(self) -> Vec<String> {
         let mut commands = Vec::new();
         for extension in self.catalog.extensions().filter(|extension| &*extension.name != "plpgsql") {
             let (name, schema) = (quote_ident(&extension.name), self.schema(extension.schema));
             commands.extend((extension.schema != Oid::PG_CATALOG).then(|| self.provide_schema(extension.schema)));
-            // It may have been in another schema before.
+            // Drop the extension first if it exists in another schema.
             let is_elsewhere = format!(
                 "extname = {} AND extnamespace <> {}::regnamespace",
                 literal(&extension.name),
@@ -106,19 +107,20 @@ impl Outline<'_> {
         commands
     }
 
-    /// The types that the cluster lacks for these tables. Whatever it has under their names, no other table needs.
+    /// Returns the types that these tables need and that no other table on the replica set does. Existing types of
+    /// those names can therefore be replaced.
     pub fn types_lacking(self, tables: &[Arc<Table>]) -> Vec<Arc<UserType>> {
         let others = self.tables().filter(|other| tables.iter().all(|table| table.oid != other.oid));
         let there = ids(&self.catalog.types_needed(others));
         self.catalog.types_needed(tables).into_iter().filter(|ty| !there.contains(&ty.id)).collect()
     }
 
-    /// Schema and name of a type.
+    /// Returns the quoted, schema-qualified name of a type.
     pub fn type_name(self, ty: &UserType) -> String {
         self.name_in(Oid(ty.schema), &ty.name)
     }
 
-    /// What makes a type in the place of any that was left there.
+    /// Builds the commands that create a type, replacing any leftover type of the same name.
     pub fn make_type(self, ty: &UserType) -> Vec<String> {
         let name = self.type_name(ty);
         let mut commands = vec![self.provide_schema(Oid(ty.schema)), format!("DROP TYPE IF EXISTS {name} CASCADE")];
@@ -144,7 +146,7 @@ impl Outline<'_> {
         commands
     }
 
-    /// The types that tables which stay on the cluster need now and did not need before.
+    /// Returns the types that the replica set's existing tables need now and did not need before.
     pub fn types_new_since(self, before: Self, remade: Option<Oid>) -> Vec<Arc<UserType>> {
         let there = ids(&before.catalog.types_needed(before.tables()));
         let stays = |table: &&Arc<Table>| {
@@ -155,7 +157,7 @@ impl Outline<'_> {
         needed
     }
 
-    /// What makes those, and changes the others that the tables need.
+    /// Builds the commands that create or alter the types that these tables need.
     pub(super) fn types_since(self, before: Self, tables: &[&Arc<Table>]) -> Result<Vec<String>, SqlError> {
         let there = before.catalog.types_needed(before.tables());
         let mut commands = Vec::new();
@@ -168,7 +170,7 @@ impl Outline<'_> {
         Ok(commands)
     }
 
-    /// What takes types away that no table on the cluster needs any more.
+    /// Builds the commands that drop the types that no table on the replica set needs any more.
     pub(super) fn unneeded_types(self, before: Self) -> Vec<String> {
         let needed = ids(&self.catalog.types_needed(self.tables()));
         let there = before.catalog.types_needed(before.tables());
@@ -207,7 +209,7 @@ impl Outline<'_> {
         Ok(commands)
     }
 
-    /// Actions of ALTER DOMAIN.
+    /// Returns the ALTER DOMAIN actions that turn `was` into `is`.
     fn new_rules(self, was: &Domain, is: &Domain) -> Vec<String> {
         let mut actions = Vec::new();
         match is.default.as_deref().filter(|default| !stays_here(default)) {
@@ -238,7 +240,7 @@ impl Outline<'_> {
     }
 }
 
-/// Actions of ALTER TYPE. A statement changes one label.
+/// Returns the ALTER TYPE actions for added or renamed enum labels. One statement changes at most one label.
 fn new_labels(was: &Labels, is: &Labels) -> Vec<String> {
     let labels: Vec<_> = is.iter().collect();
     let action = |at: usize| {

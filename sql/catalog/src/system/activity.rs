@@ -1,4 +1,5 @@
-//! Relations that show what sessions do just now. The sessions know it; the form of the rows is defined here.
+//! Activity views: sessions, locks, cursors and prepared statements. The session layer supplies the data, and this
+//! module builds the rows.
 
 use std::net::IpAddr;
 
@@ -13,26 +14,26 @@ use super::row::{Row, array};
 use super::{cluster, made_by, none, relation};
 use crate::schema::{Oid, SystemRelation, SystemRows};
 
-/// Name of the relation of sessions.
+/// The name of `pg_stat_activity`.
 pub const ACTIVITY: &str = PG_STAT_ACTIVITY.name;
-/// Name of the relation of sessions' encryption.
+/// The name of `pg_stat_ssl`.
 pub const TLS: &str = PG_STAT_SSL.name;
-/// Name of the relation of sessions' Kerberos tickets.
+/// The name of `pg_stat_gssapi`.
 pub const GSS: &str = PG_STAT_GSSAPI.name;
-/// Name of the relation of locks.
+/// The name of `pg_locks`.
 pub const LOCKS: &str = PG_LOCKS.name;
-/// Name of the relation of the session's cursors.
+/// The name of `pg_cursors`.
 pub const CURSORS: &str = PG_CURSORS.name;
-/// Name of the relation of the session's prepared statements.
+/// The name of `pg_prepared_statements`.
 pub const STATEMENTS: &str = PG_PREPARED_STATEMENTS.name;
 
-/// Name of the relation of large queries under way.
+/// The name of `cairn_progress`.
 pub const PROGRESS: &str = CAIRN_PROGRESS.name;
 
 /// Replaces the text of a query that the reader may not see.
 pub const HIDDEN_QUERY: &str = "<insufficient privilege>";
 
-/// All of them.
+/// The relations of this module.
 pub(super) static RELATIONS: &[SystemRelation] = &[
     made_by(CAIRN_PROGRESS, SystemRows::Session),
     made_by(PG_STAT_ACTIVITY, SystemRows::Session),
@@ -44,7 +45,7 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     relation(PG_FILE_SETTINGS, none),
 ];
 
-/// Does a relation show what sessions, or instances, do just now?
+/// Returns whether a relation shows the current activity of sessions or instances.
 pub fn shows_sessions(relation: &SystemRelation) -> bool {
     let sessions = [ACTIVITY, TLS, GSS, LOCKS, CURSORS, STATEMENTS, PROGRESS].contains(&relation.name);
     sessions || cluster::RELATIONS.iter().any(|shown| shown.name == relation.name)
@@ -58,7 +59,7 @@ fn time(at: Option<i64>) -> Datum {
     at.map_or(Datum::Null, Datum::Timestamptz)
 }
 
-/// A value of type `inet`.
+/// Converts an address to an `inet` value.
 pub fn inet(address: IpAddr) -> Datum {
     let address = match address.to_canonical() {
         IpAddr::V4(address) => Address { v6: false, address: u128::from(u32::from(address)), bits: 32 },
@@ -67,10 +68,10 @@ pub fn inet(address: IpAddr) -> Datum {
     Datum::Packed(TypeId::INET, address.to_bytes().into())
 }
 
-/// One row of `cairn_progress`: a large query that has read so many of the rows that it will read from tables as a whole.
+/// Builds a row of `cairn_progress` for a large query whose full table scans have read `read` of `expected` rows.
 pub fn progress(process: i32, read: u64, expected: u64, query: &str) -> Vec<Datum> {
     let count = |rows: u64| i64::try_from(rows).unwrap_or(i64::MAX);
-    // A table may have grown since they were counted.
+    // A table may have grown since the estimate was made.
     let percent = (read.saturating_mul(100) / expected.max(1)).min(100);
     Row::of(&CAIRN_PROGRESS)
         .set("pid", process)
@@ -110,14 +111,14 @@ pub struct Activity {
     pub waits_for: Option<(&'static str, &'static str)>,
     /// `state`
     pub state: &'static str,
-    /// `backend_xid`: it has locked rows, most likely to write them.
+    /// `backend_xid`, which is set once the transaction has locked rows.
     pub writes_as: Option<u32>,
     /// `query`
     pub query: String,
 }
 
 impl Activity {
-    /// The row for a reader who may not see what the session does.
+    /// Builds the row for a role that may not see the session's activity.
     pub fn restricted_row(&self) -> Vec<Datum> {
         let nulls = PG_STAT_ACTIVITY.columns.iter().map(|(name, _)| name);
         let row = nulls.fold(Row::of(&PG_STAT_ACTIVITY), |row, name| row.set(name, Datum::Null));
@@ -135,7 +136,7 @@ impl Activity {
             .set("application_name", self.application.as_str())
     }
 
-    /// The row.
+    /// Builds the full row.
     pub fn row(&self) -> Vec<Datum> {
         self.identified(Row::of(&PG_STAT_ACTIVITY))
             .set("client_addr", self.address.map_or(Datum::Null, inet))
@@ -156,7 +157,7 @@ impl Activity {
     }
 }
 
-/// A row of `pg_stat_ssl`; `tls`: version, cipher, bits.
+/// Builds a row of `pg_stat_ssl`. `tls` holds the version, the cipher and its key size.
 pub fn tls(process: i32, tls: Option<&(String, String, i32)>) -> Vec<Datum> {
     Row::of(&PG_STAT_SSL)
         .set("pid", process)
@@ -167,7 +168,7 @@ pub fn tls(process: i32, tls: Option<&(String, String, i32)>) -> Vec<Datum> {
         .done()
 }
 
-/// A row of `pg_stat_gssapi`: nobody comes that way.
+/// Builds a row of `pg_stat_gssapi`. GSSAPI is not supported, so it is always off.
 pub fn gss(process: i32) -> Vec<Datum> {
     Row::of(&PG_STAT_GSSAPI).set("pid", process).done()
 }
@@ -181,7 +182,7 @@ pub fn show_lock_wait(row: &mut [Datum], process: i32, event: &str) {
     }
 }
 
-/// Is this row of `pg_locks` the lock that a process holds on its own transaction?
+/// Returns whether a row of `pg_locks` is the lock that a process holds on its own transaction.
 pub fn is_own_transaction_lock(row: &[Datum], process: i32) -> bool {
     let value = |name: &str| &row[position(&PG_LOCKS, name)];
     matches!((value("pid"), value("granted")), (Datum::Int4(own), Datum::Bool(true)) if *own == process)
@@ -192,14 +193,14 @@ fn position(relation: &super::columns::Definition, column: &str) -> usize {
     relation.columns.iter().position(|(own, _)| *own == column).expect("a column of this relation")
 }
 
-/// What one row of `pg_locks` is about.
+/// The object of a lock in `pg_locks`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Locked {
     /// A table.
     Relation(Oid),
-    /// A transaction, by whoever waits for a row of it and by itself.
+    /// A transaction id. The transaction holds this lock, and those that wait for its rows request it.
     Transaction(u32),
-    /// A session's transaction, by itself.
+    /// A virtual transaction id, locked by its own session.
     Virtual,
     /// An advisory lock: `classid`, `objid`, `objsubid`.
     Advisory(u32, u32, i32),
@@ -216,12 +217,12 @@ pub struct HeldLock {
     pub process: i32,
     /// `mode`
     pub mode: &'static str,
-    /// Since when it is waited for; `None`: it is held.
+    /// The start of the wait, or `None` if the lock is granted.
     pub waits_since: Option<i64>,
 }
 
 impl HeldLock {
-    /// The row.
+    /// Builds the row.
     pub fn row(&self) -> Vec<Datum> {
         let transaction = format!("{}/1", self.process);
         let none = ["database", "relation", "page", "tuple", "transactionid", "classid", "objid", "objsubid"];
@@ -250,7 +251,7 @@ impl HeldLock {
 /// A cursor in `pg_cursors`.
 #[derive(Clone, Copy, Debug)]
 pub struct CursorNow<'a> {
-    /// Its name.
+    /// The name.
     pub name: &'a str,
     /// The statement that declared it.
     pub statement: &'a str,
@@ -258,14 +259,14 @@ pub struct CursorNow<'a> {
     pub hold: bool,
     /// BINARY
     pub binary: bool,
-    /// It goes backward, too.
+    /// SCROLL
     pub scroll: bool,
     /// When it was declared.
     pub declared: i64,
 }
 
 impl CursorNow<'_> {
-    /// The row.
+    /// Builds the row.
     pub fn row(&self) -> Vec<Datum> {
         Row::of(&PG_CURSORS)
             .set("name", self.name)
@@ -278,7 +279,7 @@ impl CursorNow<'_> {
     }
 }
 
-/// A row of `pg_prepared_statements`; `from_sql`: by PREPARE.
+/// Builds a row of `pg_prepared_statements`. `from_sql` is true for a statement created by PREPARE.
 pub fn statement(name: &str, text: &str, prepared: i64, types: &[TypeId], from_sql: bool) -> Vec<Datum> {
     let types = types.iter().map(|ty| Datum::Oid(ty.0)).collect();
     Row::of(&PG_PREPARED_STATEMENTS)

@@ -22,7 +22,7 @@ pub(super) fn classes(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let methods = Methods::new(catalog, facts);
     let relations = catalog.relations().map(|relation| {
         let row = described(catalog, relation, &methods, facts);
-        // An index is its table's owner's.
+        // An index has the owner of its table.
         let (grants, owned) = match relation {
             Relation::Index(table, _) | Relation::PrimaryKey(table) => (false, table.oid),
             relation => (true, relation.identity().2),
@@ -57,7 +57,7 @@ fn described(catalog: &Catalog, relation: &Relation, methods: &Methods, facts: &
             .set("relam", methods.of(table))
             .set("relnatts", table.columns.len() as i32)
             .set("relchecks", table.checks.len() as i32)
-            // psql looks for foreign keys only where there are some.
+            // psql lists foreign keys only if this flag is set.
             .set("relhastriggers", table.has_triggers())
             .set("relhasindex", !table.indexes.is_empty() || !table.primary_key().is_empty())
             .set("relreplident", table.replica_identity.letter())
@@ -102,7 +102,7 @@ fn persistence(table: &Table) -> &'static str {
     }
 }
 
-/// A dump has the engine's own parameters with the engine.
+/// Returns `reloptions`. For `pg_dump` it omits the engine's parameters, which are dumped with the access method.
 fn table_options(table: &Table, facts: &Facts) -> Datum {
     let shown = table.options.iter().filter(|(name, _)| !(facts.is_dump() && is_own(table, name)));
     options(&shown.cloned().collect::<Vec<_>>())
@@ -150,7 +150,7 @@ pub(super) fn attributes(catalog: &Catalog) -> Vec<Vec<Datum>> {
     rows
 }
 
-/// In tables of the system only values of variable length can be NULL, vectors excepted.
+/// Returns whether a system column is NOT NULL. In system tables, that holds for fixed-length types and vectors.
 pub(super) fn is_never_null(relation: &SystemRelation, ty: TypeId) -> bool {
     let fixed = TypeInfo::of(ty).is_some_and(|info| info.length > 0);
     !relation.view && (fixed || matches!(ty, TypeId::INT2VECTOR | TypeId::OIDVECTOR))
@@ -222,7 +222,7 @@ pub(super) fn attribute(relation: Oid, at: usize, name: &str, ty: Type) -> Row {
         .set("attcollation", Oid(collation))
 }
 
-/// All secondary indexes with their tables.
+/// Returns all secondary indexes with their tables.
 pub(super) fn secondary(catalog: &Catalog) -> impl Iterator<Item = (&Table, &Index)> {
     catalog.relations().filter_map(|relation| match relation {
         Relation::Index(table, index) => Some((&**table, &**index)),

@@ -1,4 +1,5 @@
-//! The instances that keep the data, and how far each of them is. The server knows them; the form of the rows is defined here.
+//! Cluster views: instances, replica sets, replication lag, table placement and rebalancing. The server supplies the
+//! data, and this module builds the rows.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,22 +21,22 @@ use crate::schema::{Distribution, Oid, SystemRelation, SystemRows, Table};
 use crate::snapshot::Catalog;
 use crate::spread::LISTS;
 
-/// Name of the relation of instances.
+/// The name of `cairn_instance`.
 pub const INSTANCES: &str = CAIRN_INSTANCE.name;
-/// Name of the relation of instances that keep the same data.
+/// The name of `cairn_replicaset`.
 pub const REPLICASETS: &str = CAIRN_REPLICASET.name;
-/// Name of the relation that shows how far each instance is.
+/// The name of `cairn_raft`.
 pub const RAFT: &str = CAIRN_RAFT.name;
-/// The same as PostgreSQL's tools know it.
+/// The name of `pg_stat_replication`.
 pub const REPLICATION: &str = PG_STAT_REPLICATION.name;
-/// Name of the relation of transactions that any cluster has promised to commit.
+/// The name of `cairn_prepared`, which lists the prepared transactions of all replica sets.
 pub const PREPARED: &str = CAIRN_PREPARED.name;
-/// Name of the relation that shows buckets and rebalancing.
+/// The name of `cairn_share`, which shows buckets and rebalancing.
 pub const SHARES: &str = CAIRN_SHARE.name;
-/// Those for which other clusters are asked.
+/// The views whose rows require querying the other replica sets.
 pub const ASKED: [&str; 4] = [INSTANCES, REPLICASETS, RAFT, PREPARED];
 
-/// All of them.
+/// The relations of this module.
 pub(super) static RELATIONS: &[SystemRelation] = &[
     made_by(CAIRN_INSTANCE, SystemRows::Session),
     made_by(CAIRN_REPLICASET, SystemRows::Session),
@@ -46,7 +47,7 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     made_by(CAIRN_SHARE, SystemRows::Session),
 ];
 
-/// Where each table is.
+/// Builds the rows of `cairn_table`, which shows where each table is stored.
 fn tables(catalog: &Catalog) -> Vec<Vec<Datum>> {
     let names = |names: &mut dyn Iterator<Item = &str>| array(TypeId::TEXT, 1, names.map(Datum::text).collect());
     let row = |table: &Arc<Table>| {
@@ -80,7 +81,7 @@ pub enum MoveState {
 }
 
 impl MoveState {
-    /// Its name in `cairn_share` and `cairn status --json`.
+    /// Returns the state's name in `cairn_share` and `cairn status --json`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Pending => "pending",
@@ -109,7 +110,7 @@ pub struct TableMove {
 }
 
 impl TableMove {
-    /// Its state.
+    /// Returns the state of the move.
     pub fn state(&self) -> MoveState {
         match self.has_started {
             _ if self.error.is_some() => MoveState::Failed,
@@ -119,7 +120,7 @@ impl TableMove {
         }
     }
 
-    /// How far it is. Only a finished move is at 100.
+    /// Returns the progress in percent. It stays below 100 until the move has finished.
     pub fn percent(&self) -> u8 {
         match self.rows {
             _ if self.has_moved_all_rows => 99,
@@ -139,7 +140,7 @@ pub struct Rebalancing {
     pub state: String,
     /// The tables that are not finished.
     pub tables: usize,
-    /// How far the tables in progress are.
+    /// The progress of the tables that are moving.
     pub percent: u8,
     /// The sessions that the move waits for.
     pub blocking_pids: Vec<i32>,
@@ -147,7 +148,7 @@ pub struct Rebalancing {
     pub error: Option<String>,
 }
 
-/// The rows of `cairn_share`: the buckets of each table on each replica set, now and after the table's move.
+/// Builds the rows of `cairn_share`: the buckets of each table on each replica set, now and after the table's move.
 pub fn shares(catalog: &Catalog, moves: &BTreeMap<Oid, TableMove>) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     for table in catalog.tables() {
@@ -178,73 +179,74 @@ pub fn shares(catalog: &Catalog, moves: &BTreeMap<Oid, TableMove>) -> Vec<Vec<Da
     rows
 }
 
-/// More entries than these are caught up with, not streamed.
+/// The lag, in log entries, above which a follower is shown as `catchup` instead of `streaming`.
 const NEAR: u64 = 1_000;
 
-/// The instances that keep the data, as the one that leads sees them.
+/// The status of a replica set, as its leader sees it.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterNow {
-    /// What the database calls it, where it keeps a tier.
+    /// The name of the replica set, if it belongs to a remote tier.
     pub name: Option<String>,
-    /// How much of that tier's rows it is to have.
+    /// The rebalancing weight.
     pub weight: Option<u32>,
-    /// What it has, if it answers.
+    /// The row count and prepared transactions, if the replica set has responded.
     pub holdings: Option<Holdings>,
-    /// The leader's term; `None`: there is nobody to agree with.
+    /// The leader's Raft term, or `None` without replication.
     pub term: Option<u64>,
-    /// So many copies are wanted.
+    /// The replication factor.
     pub copies_wanted: usize,
-    /// The last entry of the history.
+    /// The index of the last log entry.
     pub last: u64,
     /// All instances.
     pub instances: Vec<InstanceNow>,
 }
 
-/// What a cluster has.
+/// The contents of a replica set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Holdings {
-    /// Rows of all tables, as engines count them.
+    /// The rows of all tables, according to engine statistics.
     pub rows: u64,
-    /// Transactions that it has promised to commit, and since when.
+    /// The id and prepare time of each prepared transaction.
     pub prepared: Vec<(String, i64)>,
 }
 
-/// The rows that this replica set stores for a database, not counting the entries of global unique indexes.
+/// Returns the number of rows that this replica set stores for a database, not counting the entries of global unique
+/// indexes.
 pub fn rows_stored(catalog: &Catalog, engines: &Engines) -> u64 {
     let hidden = [Some(Oid::PG_CATALOG), catalog.schema(LISTS).map(|schema| schema.oid)];
     let is_here = |table: &&Arc<Table>| !hidden.contains(&Some(table.schema)) && table.clusters.is_empty();
     catalog.tables().filter(is_here).map(|table| space_stats(engines, table.space).rows).sum()
 }
 
-/// One instance.
+/// The status of an instance.
 #[derive(Clone, Debug, Default)]
 pub struct InstanceNow {
-    /// Its number.
+    /// The member id.
     pub number: u64,
-    /// Its name.
+    /// The name.
     pub name: String,
     /// leader, follower, spare, joining, arbiter or spare arbiter
     pub role: String,
-    /// Does it count?
+    /// Whether it is a voter.
     pub votes: bool,
-    /// Has it no rows?
+    /// Whether it is an arbiter, which stores no rows.
     pub arbiter: bool,
-    /// Does it answer?
+    /// Whether it responds.
     pub online: bool,
-    /// Where other instances reach it.
+    /// The peer address.
     pub peer: String,
-    /// Where clients reach it.
+    /// The address for PostgreSQL clients.
     pub clients: String,
-    /// Its tier.
+    /// The tier.
     pub tier: String,
-    /// Where it stands: `key=value,...`
+    /// The failure domain, as `key=value,...`.
     pub failure_domain: String,
-    /// It has everything up to here, if that is known.
+    /// The index up to which its log matches the leader's, if known.
     pub matched: Option<u64>,
 }
 
 impl ClusterNow {
-    /// The rows of each relation, with those of the clusters that keep this one's tiers.
+    /// Builds the rows of each cluster view, for this replica set and the remote ones in `others`.
     pub fn rows(&self, others: &[Self]) -> [(&'static str, Vec<Vec<Datum>>); 5] {
         let all = || std::iter::once(self).chain(others);
         let each = |row: fn(&Self, &InstanceNow) -> Vec<Datum>| {

@@ -1,5 +1,5 @@
-//! The columns of the system relations, as PostgreSQL 15 has them (generated from its `pg_attribute`; columns of types that
-//! Cairn does not have are `text`).
+//! The columns of the system relations, generated from PostgreSQL 15's `pg_attribute`. Columns of types that Cairn
+//! lacks are `text`.
 
 use cairn_sql_types::TypeId;
 
@@ -22,7 +22,7 @@ const OID_ARRAY: TypeId = TypeId(1028);
 const INT2_ARRAY: TypeId = TypeId(1005);
 const INT4_ARRAY: TypeId = TypeId(1007);
 
-/// Identity and columns of one system relation.
+/// The OID, name and columns of one system relation.
 pub(crate) struct Definition {
     pub(crate) oid: Oid,
     pub(crate) schema: Oid,

@@ -13,7 +13,7 @@ use crate::stored::action_letter;
 /// pg_constraint
 pub(super) fn constraints(catalog: &Catalog) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
-    // Keys of system tables are indexes only.
+    // As in PostgreSQL, the keys of system tables are shown only as indexes.
     for table in catalog.tables().filter(|table| table.schema != Oid::PG_CATALOG) {
         if let TableKey::Primary { oid, name, columns } = &table.key {
             let row = constraint(table, primary_constraint(*oid), name, "p").set("conindid", *oid);
@@ -65,7 +65,7 @@ fn constraint(table: &Table, oid: Oid, name: &str, kind: &str) -> Row {
         .set("connoinherit", kind != "c")
 }
 
-/// The numbers of the operators of an EXCLUDE constraint.
+/// Returns the operator OIDs of an EXCLUDE constraint.
 fn exclusion_operators(table: &Table, index: &Index) -> Datum {
     let operator = |(column, name): (&IndexColumn, &std::sync::Arc<str>)| {
         let ty = column.ty(table).id;
@@ -95,7 +95,7 @@ fn foreign(catalog: &Catalog, table: &Table, key: &ForeignKey) -> Row {
         .set("confkey", attribute_numbers(key.target_columns.iter().copied()))
 }
 
-/// The index that a foreign key leads to.
+/// Returns the unique index that a foreign key references.
 pub(super) fn target_index(catalog: &Catalog, key: &ForeignKey) -> Oid {
     let Some(target) = catalog.table(key.target) else { return Oid(0) };
     match &target.key {
@@ -109,7 +109,7 @@ pub(super) fn target_index(catalog: &Catalog, key: &ForeignKey) -> Oid {
     }
 }
 
-/// A default's number: none is kept, table and column tell defaults apart.
+/// Derives the OID of a column default from its table and column, because none is stored.
 pub(super) fn default_oid(table: Oid, column: usize) -> Oid {
     Oid(table.0.wrapping_mul(2048).wrapping_add(column as u32))
 }

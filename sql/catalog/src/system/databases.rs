@@ -1,4 +1,4 @@
-//! The server's databases, and the settings that their sessions begin with.
+//! pg_database, pg_db_role_setting and pg_stat_database.
 
 use std::sync::Arc;
 
@@ -13,32 +13,32 @@ use crate::schema::{Oid, SystemRelation};
 use crate::shared::{Database, FIRST_DATABASE, ctype_name};
 use crate::snapshot::Catalog;
 
-/// All of them.
+/// The relations of this module.
 pub(super) static RELATIONS: &[SystemRelation] =
     &[told(PG_DATABASE, databases), told(PG_DB_ROLE_SETTING, defaults), told(PG_STAT_DATABASE, statistics)];
 
-/// A database as it is when a statement asks.
+/// The current state and statistics of a database.
 #[derive(Clone, Debug)]
 pub struct DatabaseNow {
     /// Its newest catalog.
     pub catalog: Arc<Catalog>,
-    /// How many sessions are in it.
+    /// Number of connected sessions.
     pub sessions: i32,
-    /// How many there have been since the server started.
+    /// Number of sessions since the server started.
     pub visits: i64,
-    /// Transactions that committed since then.
+    /// Number of transactions committed since the server started.
     pub commits: i64,
-    /// Transactions that did not.
+    /// Number of transactions rolled back since the server started.
     pub rollbacks: i64,
 }
 
-/// The name that a session knows the first database by: it answers to several until it is given one.
+/// Returns the name under which this session sees the first database, which has several names until it is renamed.
 pub(crate) fn name_of_first<'a>(catalog: &Catalog, facts: &'a Facts) -> &'a str {
     let session = if catalog.home.database == FIRST_DATABASE { &facts.database } else { "postgres" };
     facts.shared.name_of_first().unwrap_or(session)
 }
 
-/// Numbers and names of all databases.
+/// Returns the OIDs and names of all databases.
 pub fn names<'a>(catalog: &Catalog, facts: &'a Facts) -> impl Iterator<Item = (Oid, &'a str)> {
     let made = facts.shared.databases.iter().map(|database| (database.oid(), database.name.as_str()));
     std::iter::once((FIRST_DATABASE, name_of_first(catalog, facts))).chain(made)
@@ -80,7 +80,7 @@ fn defaults(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     rows.collect()
 }
 
-/// pg_stat_database: nobody counts blocks and rows.
+/// pg_stat_database. Block and row counters are not tracked.
 fn statistics(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let row = || zeros(&PG_STAT_DATABASE).set("checksum_failures", Datum::Null);
     let rows = names(catalog, facts).map(|(oid, name)| {
@@ -95,6 +95,6 @@ fn statistics(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             None => row.done(),
         }
     });
-    // What belongs to no database has a row of its own.
+    // Shared objects have a row of their own, without a database name.
     std::iter::once(row().set("datname", Datum::Null).done()).chain(rows).collect()
 }

@@ -1,10 +1,15 @@
-//! pg_depend and pg_rewrite: what needs what. `pg_dump` puts its statements in this order, and tools find sequences by it.
+//! pg_depend and pg_rewrite. `pg_dump` orders its output by these dependencies, and tools use them to find owned
+//! sequences.
 //!
 //! ```text
-//! default    -> its column (a), the sequences it names (n)      index       -> its columns (a), or its constraint (i)
-//! sequence   -> the column it belongs to (a; identity: i)       constraint  -> its columns (a), referenced key and columns (n)
-//! everything -> its schema (n)                                  view's rule -> the view (i), what the view reads (n)
-//! column, type, function -> the user-defined types it uses (n)  row type    -> its table or view (i)
+//! default     -> its column (a), the sequences it names (n)
+//! index       -> its columns (a), or its constraint (i)
+//! sequence    -> the column that owns it (a; identity: i)
+//! constraint  -> its columns (a), the referenced key and columns (n)
+//! view's rule -> the view (i), the relations and columns that the view reads (n)
+//! row type    -> its table or view (i)
+//! relation    -> its schema (n)
+//! column, type, function -> the user-defined types it uses (n)
 //! ```
 
 use std::collections::BTreeSet;
@@ -21,17 +26,18 @@ use crate::comment::class;
 use crate::schema::{Oid, Relation, Sequence, Table, TableKey, View};
 use crate::snapshot::Catalog;
 
-/// The rule `_RETURN` of a view. PostgreSQL keeps a view's query as one; here it has the view's number with the top bit set.
+/// Returns the OID of a view's `_RETURN` rule, in which PostgreSQL stores its query. It is the view's OID with the top
+/// bit set.
 fn rule_of(view: Oid) -> Oid {
     Oid(view.0 | 0x8000_0000)
 }
 
-/// The view behind such a rule.
+/// Returns the view of a `_RETURN` rule.
 pub(crate) fn view_of(rule: Oid) -> Oid {
     Oid(rule.0 & 0x7fff_ffff)
 }
 
-/// An object or one of its columns: class, object, column or 0.
+/// An object address: the class, the object, and a column number or 0.
 type Thing = (Oid, Oid, i32);
 
 fn relation(oid: Oid) -> Thing {
@@ -58,7 +64,7 @@ impl Rows {
         self.0.push(row.done());
     }
 
-    /// `thing` uses these types. A dependency on an array type is recorded as one on its element type.
+    /// Records that `thing` uses these types. A dependency on an array type is recorded as one on its element type.
     fn types(&mut self, thing: Thing, types: impl IntoIterator<Item = TypeId>) {
         let used = types.into_iter().filter(|ty| ty.is_users()).map(|ty| Oid(ty.element().unwrap_or(ty).0));
         for ty in used.collect::<BTreeSet<Oid>>() {
@@ -66,7 +72,7 @@ impl Rows {
         }
     }
 
-    /// Domains, composite types and functions: a dump must create the types that they use first.
+    /// Records the types that domains, composite types and functions use, which a dump must create first.
     fn types_and_functions(&mut self, catalog: &Catalog) {
         for ty in catalog.user_types() {
             let attributes = ty.attributes().unwrap_or_default().iter();
@@ -121,7 +127,7 @@ impl Rows {
         for key in &table.foreign_keys {
             constraint(key.oid, &key.columns);
         }
-        // A check needs its columns twice: as its own, and for its expression.
+        // As in PostgreSQL, a check depends on its columns twice: automatically, and through its expression.
         for check in &table.checks {
             for at in check_text::columns(table, check) {
                 self.add((class::CONSTRAINT, check.oid, 0), column(table.oid, at), "n");
@@ -222,7 +228,7 @@ pub(super) fn rules(catalog: &Catalog) -> Vec<Vec<Datum>> {
     catalog.stored_queries().map(|view| rule(view)).collect()
 }
 
-/// All views.
+/// Returns all views.
 pub(super) fn views(catalog: &Catalog) -> impl Iterator<Item = &View> {
     catalog.relations().filter_map(|relation| match relation {
         Relation::View(view) => Some(&**view),
@@ -230,14 +236,14 @@ pub(super) fn views(catalog: &Catalog) -> impl Iterator<Item = &View> {
     })
 }
 
-/// Relations that a stored default or check names by their numbers: `nextval('16390'::regclass)`.
+/// Returns the relations that stored SQL names in `regclass` constants, as in `nextval('16390'::regclass)`.
 fn relations_in(default: &str) -> Vec<Oid> {
     let before = default.split("'::regclass");
     let number = |text: &str| text.rsplit_once('\'').and_then(|(_, digits)| digits.parse().ok()).map(Oid);
     before.filter_map(number).collect()
 }
 
-/// What a view reads: its text writes users' relations with their schemas.
+/// Returns the relations that a view reads. Its stored text qualifies all user relations with their schemas.
 pub(super) fn read_by(catalog: &Catalog, view: &View) -> Vec<Relation> {
     let mut found: Vec<Relation> = Vec::new();
     for (schema, name) in check_text::qualified_names(&view.query) {
@@ -253,7 +259,7 @@ pub(super) fn read_by(catalog: &Catalog, view: &View) -> Vec<Relation> {
     found
 }
 
-/// The columns of a relation whose names stand in the view's text: position and name.
+/// Returns the position and name of each column of a relation whose name occurs in the view's text.
 pub(super) fn columns_read(read: &Relation, view: &View) -> Vec<(usize, String)> {
     let columns: Vec<(usize, String)> = match read {
         Relation::Table(table) => table.live_columns().map(|(at, column)| (at, column.name.to_string())).collect(),

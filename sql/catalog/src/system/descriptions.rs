@@ -1,4 +1,4 @@
-//! pg_description and pg_shdescription: what COMMENT ON has said.
+//! pg_description and pg_shdescription.
 
 use cairn_sql_types::Datum;
 
@@ -8,7 +8,7 @@ use crate::comment::{built_in, class};
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
-/// Objects that all databases of a server share have a relation of their own for their comments.
+/// Returns whether objects of this class are shared by all databases. Their comments are in `pg_shdescription`.
 fn is_shared(class: Oid) -> bool {
     [class::ROLE, class::DATABASE, class::TABLESPACE].contains(&class)
 }

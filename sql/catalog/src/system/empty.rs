@@ -1,4 +1,4 @@
-//! Relations about things that Cairn does not have: they exist and are empty, because clients join them.
+//! System relations for features that Cairn does not have. They exist and are empty, because clients join them.
 
 use cairn_sql_types::TypeId;
 
@@ -24,7 +24,7 @@ const FLOAT8_ARRAY: TypeId = TypeId(1022);
 
 macro_rules! empty {
     ($($oid:literal, $schema:ident, $name:literal, $view:literal => [$($column:tt,)*];)*) => {
-        /// All of them.
+        /// The relations of this module.
         pub(super) static RELATIONS: &[SystemRelation] = &[$(SystemRelation {
             oid: Oid($oid),
             schema: $schema,

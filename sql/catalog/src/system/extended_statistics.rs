@@ -1,4 +1,4 @@
-//! pg_statistic_ext: what CREATE STATISTICS has defined.
+//! pg_statistic_ext.
 
 use cairn_sql_types::{Datum, TypeId};
 

@@ -41,7 +41,8 @@ pub(super) fn available(catalog: &Catalog) -> Vec<Vec<Datum>> {
     AVAILABLE.iter().map(row).collect()
 }
 
-/// What extensions have brought: (class, object, extension). `pg_dump` leaves these objects to CREATE EXTENSION.
+/// Returns the class, OID and extension of each extension member. `pg_dump` omits these objects, because CREATE
+/// EXTENSION creates them.
 pub(super) fn members(catalog: &Catalog) -> Vec<(Oid, Oid, Oid)> {
     let types = TYPES.into_iter().map(|ty| (class::TYPE, ty.0, ty.extension()));
     let functions = functions::all().map(|function| function.oid).chain(aggregates::all().map(|own| own.oid));

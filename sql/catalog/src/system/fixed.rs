@@ -1,4 +1,4 @@
-//! Rows that are the same in every database: PostgreSQL 15's own, kept as its COPY prints them.
+//! System catalogs with constant contents, stored as COPY output from PostgreSQL 15.
 
 use cairn_sql_types::{Datum, TypeId};
 
@@ -6,7 +6,7 @@ use super::columns as c;
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
-/// Rows of a text with one line a row and a tab between columns; `\N` is NULL.
+/// Parses COPY text format: one row per line, tab-separated columns, and `\N` for NULL.
 fn read(definition: &c::Definition, text: &str) -> Vec<Vec<Datum>> {
     let value = |(ty, field): (TypeId, &str)| match ty {
         _ if field == "\\N" => Datum::Null,
@@ -39,7 +39,7 @@ pub(super) fn languages(_: &Catalog) -> Vec<Vec<Datum>> {
     read(&c::PG_LANGUAGE, include_str!("fixed/pg_language.txt"))
 }
 
-/// The roles that every PostgreSQL has besides the first one. Nobody is a member, and nobody needs them here.
+/// PostgreSQL's predefined roles.
 pub(crate) const ROLES: &[(Oid, &str)] = &[
     (Oid(6171), "pg_database_owner"),
     (Oid(6181), "pg_read_all_data"),

@@ -66,7 +66,7 @@ fn expression(column: &IndexColumn) -> Option<&str> {
     }
 }
 
-/// Names and types of an index's own columns, as pg_attribute shows them.
+/// Returns the names and types of an index's columns, as pg_attribute shows them.
 pub(super) fn index_columns(table: &Table, index: &Index) -> impl Iterator<Item = (String, Type)> {
     let included = index.include.iter().map(|column| table.columns[*column].ty);
     let types = index.columns.iter().map(|column| column.ty(table)).chain(included);
@@ -92,7 +92,7 @@ pub(super) fn operator_classes(catalog: &Catalog) -> Vec<Vec<Datum>> {
     operator_class::all().filter(there).map(row).collect()
 }
 
-/// Storage parameters as `pg_class.reloptions` has them.
+/// Formats storage parameters for `pg_class.reloptions`.
 pub(super) fn options(options: &[(String, String)]) -> Datum {
     if options.is_empty() {
         return Datum::Null;

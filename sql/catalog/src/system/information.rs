@@ -1,4 +1,4 @@
-//! information_schema: the standard's views of the same objects.
+//! information_schema: schemas, tables, columns, constraints, sequences and views.
 
 use cairn_sql_types::{Datum, Type, TypeId};
 use rustc_hash::FxHashMap;
@@ -29,7 +29,7 @@ fn generation(identity: Option<Identity>) -> Datum {
     }
 }
 
-/// Does the sequence belong to an identity column? The standard's views show that column, not the sequence.
+/// Returns whether a sequence belongs to an identity column. `information_schema` does not list such sequences.
 fn is_identity(catalog: &Catalog, sequence: &Sequence) -> bool {
     let owner = sequence.owned_by.and_then(|(table, column)| Some((catalog.table(table)?, column)));
     owner.is_some_and(|(table, column)| table.columns[column].identity.is_some())
@@ -138,7 +138,7 @@ pub(super) fn columns(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     rows
 }
 
-/// Sequences that belong to columns, by table and column.
+/// Returns the owned sequences, by table and column.
 fn identity_sequences(catalog: &Catalog) -> FxHashMap<(Oid, usize), &Sequence> {
     let mut owned = FxHashMap::default();
     for relation in catalog.every_relation() {
@@ -159,7 +159,7 @@ fn identity(row: Row, sequence: &Sequence) -> Row {
         .set("identity_cycle", yes(sequence.cycle))
 }
 
-/// Does the domain forbid NULL, itself or by one that it was made of?
+/// Returns whether a domain, or any domain that it is based on, is NOT NULL.
 fn refuses_null(catalog: &Catalog, domain: TypeId) -> bool {
     catalog.user_type(domain).and_then(|ty| {
         let domain = ty.domain()?;
@@ -167,7 +167,7 @@ fn refuses_null(catalog: &Catalog, domain: TypeId) -> bool {
     }) == Some(true)
 }
 
-/// A column that was declared with a domain, or with an array of one.
+/// Fills in the type information of a column declared with a domain or an array of a domain.
 fn declared(catalog: &Catalog, database: &str, row: Row, domain: TypeId) -> Row {
     let schema = schema_name(catalog, catalog.type_schema(domain));
     let name = catalog.internal_type_name(domain).unwrap_or_default();
@@ -218,12 +218,12 @@ fn column_row(
         .set("is_identity", "NO")
         .set("identity_cycle", "NO")
         .set("is_updatable", yes(updatable));
-    // Among types with a collation only `name` has another than the default one.
+    // `name` is the only built-in type whose collation is not the default one.
     let row = collated(catalog, row, database, (ty.id == TypeId::NAME).then_some(950));
     precision(row, ty)
 }
 
-/// COLLATE, where it is not the default one.
+/// Fills in the collation of a column, unless it is the default one.
 fn collated(catalog: &Catalog, row: Row, database: &str, collation: Option<u32>) -> Row {
     match collation.filter(|number| *number != DEFAULT).and_then(|number| catalog.collation(number)) {
         Some(found) => row
@@ -267,7 +267,7 @@ pub(super) fn precision(row: Row, ty: Type) -> Row {
 /// One constraint of a table, whatever its kind.
 enum Constraint<'a> {
     Primary(&'a str, &'a [usize]),
-    /// UNIQUE, or a PRIMARY KEY that is an index of its own.
+    /// A UNIQUE constraint, or a PRIMARY KEY implemented by a secondary index.
     Unique(&'a Index),
     Check(&'a Check),
     Foreign(&'a ForeignKey),
@@ -354,7 +354,8 @@ pub(super) fn table_constraints(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Dat
     rows
 }
 
-/// The standard's views show NOT NULL as a constraint. PostgreSQL 15 keeps none and makes up its name.
+/// Returns all NOT NULL columns. `information_schema` shows them as constraints, whose names are generated as in
+/// PostgreSQL 15.
 fn not_null_columns(catalog: &Catalog) -> impl Iterator<Item = (&Table, usize)> {
     let columns = |table: &'_ std::sync::Arc<Table>| {
         let found = table.live_columns().filter(|(_, column)| column.not_null);
@@ -534,7 +535,7 @@ pub(super) fn views(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     rows.collect()
 }
 
-/// Can rows be written to it?
+/// Returns whether rows can be inserted into a relation.
 fn is_writable(relation: &Relation) -> bool {
     match relation {
         Relation::View(view) => view.writable.is_some(),

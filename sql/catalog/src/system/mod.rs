@@ -1,7 +1,8 @@
-//! pg_catalog and information_schema: relations whose rows are computed from the catalog when they are read.
+//! pg_catalog and information_schema. Their rows are computed from the catalog when they are read.
 //!
-//! OIDs are stable: user objects carry theirs in the catalog, PostgreSQL's own objects keep PostgreSQL's numbers. Relations
-//! about things that Cairn does not have (rules of one's own, publications...) exist and are empty, because clients join them.
+//! OIDs are stable: user objects store theirs in the catalog, and built-in objects have PostgreSQL's. Relations for
+//! features that Cairn does not have, such as user-defined rules and publications, exist and are empty, because clients
+//! join them.
 
 pub mod activity;
 mod classes;
@@ -42,13 +43,14 @@ use crate::functions::Facts;
 use crate::schema::{Oid, SystemRelation, SystemRows};
 use crate::snapshot::Catalog;
 
-/// A primary key's index and its constraint are one object in Cairn and two in PostgreSQL. The constraint's number is the
-/// index's with the top bit set: user OIDs never get that high.
+/// Returns the OID of a primary key's constraint, which PostgreSQL distinguishes from its index. It is the index's OID
+/// with the top bit set, which no user OID has.
 pub(crate) fn primary_constraint(index: Oid) -> Oid {
     Oid(index.0 | 0x8000_0000)
 }
 
-/// Is this a relation of PostgreSQL 15's system schemas that Cairn does not have? Such a name answers 0A000 instead of 42P01.
+/// Returns whether a name is a system relation of PostgreSQL 15 that Cairn lacks. Using it fails with 0A000 instead of
+/// 42P01.
 pub fn is_unsupported(schema: Option<&str>, name: &str) -> bool {
     let known = || include_str!("unsupported.txt").lines().any(|line| line == name);
     match schema {
@@ -66,7 +68,7 @@ const fn relation(definition: c::Definition, rows: fn(&Catalog) -> Vec<Vec<Datum
     made_by(definition, SystemRows::Catalog(rows))
 }
 
-/// A relation that shows the name of the role or of the database.
+/// Defines a relation whose rows depend on the session, for example on its role or database.
 const fn told(definition: c::Definition, rows: fn(&Catalog, &Facts) -> Vec<Vec<Datum>>) -> SystemRelation {
     made_by(definition, SystemRows::Facts(rows))
 }
@@ -82,13 +84,13 @@ const fn made_by(definition: c::Definition, rows: SystemRows) -> SystemRelation 
     }
 }
 
-/// Every relation of pg_catalog and information_schema.
+/// Returns every relation of pg_catalog and information_schema.
 pub fn relations() -> impl Iterator<Item = &'static SystemRelation> {
     let more = [activity::RELATIONS, cluster::RELATIONS, databases::RELATIONS, statistics::RELATIONS, empty::RELATIONS];
     [RELATIONS, FURTHER].into_iter().chain(more).flatten()
 }
 
-/// What most clients ask for.
+/// The commonly used relations.
 static RELATIONS: &[SystemRelation] = &[
     relation(c::PG_AGGREGATE, types::aggregates),
     told(c::PG_AM, storage::access_methods),
@@ -162,7 +164,7 @@ static RELATIONS: &[SystemRelation] = &[
     told(c::INFO_VIEWS, information::views),
 ];
 
-/// The rest of what has rows.
+/// The remaining non-empty relations.
 static FURTHER: &[SystemRelation] = &[
     relation(c::PG_AMOP, fixed::family_operators),
     relation(c::PG_AMPROC, fixed::family_functions),

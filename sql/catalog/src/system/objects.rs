@@ -1,4 +1,4 @@
-//! Schemas, roles, databases, engines, sequences, and the views over tables, indexes and views.
+//! Schemas, collations, tablespaces and sequences, and the views pg_tables, pg_views, pg_matviews and pg_indexes.
 
 use std::sync::Arc;
 
@@ -28,14 +28,14 @@ pub(super) fn namespaces(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     catalog.schemas().map(row).collect()
 }
 
-/// What has been granted on an object; NULL: nobody has said anything.
+/// Returns an object's ACL, or NULL if it has the default privileges.
 pub(super) fn acl(rights: &Rights, facts: &Facts) -> Datum {
     let Some(grants) = &rights.grants else { return Datum::Null };
     let items = acl_items(grants, |role| facts.role_in_acl(Oid(role)));
     array(TypeId::ACLITEM, 1, items.into_iter().map(Datum::text).collect())
 }
 
-/// The name of a relation's owner.
+/// Returns the name of a relation's owner.
 pub(super) fn owner_name(catalog: &Catalog, facts: &Facts, relation: Oid) -> String {
     facts.role_name(catalog.owner(class::RELATION, relation)).unwrap_or_default()
 }
@@ -73,7 +73,7 @@ fn schema_name(catalog: &Catalog, oid: Oid) -> String {
     catalog.schema_by_oid(oid).map(|schema| schema.name.to_string()).unwrap_or_default()
 }
 
-/// All sequences.
+/// Returns all sequences.
 pub(super) fn all_sequences(catalog: &Catalog) -> impl Iterator<Item = &Sequence> {
     catalog.relations().filter_map(|relation| match relation {
         Relation::Sequence(sequence) => Some(&**sequence),
@@ -98,7 +98,7 @@ pub(super) fn sequences(catalog: &Catalog) -> Vec<Vec<Datum>> {
     all_sequences(catalog).map(row).collect()
 }
 
-/// The last value that was handed out; NULL before the first.
+/// Returns a sequence's last value, or NULL if it is unused or the role may not read it.
 fn last_value(catalog: &Catalog, facts: &Facts, sequence: &Sequence) -> Datum {
     let wanted = Privileges::SELECT.and(Privileges::USAGE);
     if catalog.held(&facts.identity, Kind::Sequence, sequence.oid, wanted).0.is_empty() {
@@ -208,7 +208,7 @@ pub(super) fn index_view(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     rows
 }
 
-/// A type as SQL names it.
+/// Returns the SQL name of a type.
 pub(super) fn sql_type(ty: TypeId) -> String {
     type_name::format_type(ty, None)
 }

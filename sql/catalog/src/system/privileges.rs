@@ -1,4 +1,4 @@
-//! information_schema: privileges. Everybody may read the system's relations and call its functions.
+//! information_schema: privileges. PUBLIC may read system relations and call built-in functions.
 
 use cairn_sql_types::Datum;
 
@@ -15,7 +15,7 @@ use crate::snapshot::Catalog;
 const ON_COLUMNS: Privileges =
     Privileges::INSERT.and(Privileges::SELECT).and(Privileges::UPDATE).and(Privileges::REFERENCES);
 
-/// One privilege that somebody has.
+/// One granted privilege.
 struct Held {
     grantor: String,
     grantee: String,
@@ -23,7 +23,7 @@ struct Held {
     grantable: bool,
 }
 
-/// What has been granted on a relation, as far as it concerns whoever asks. `everybody`: what PUBLIC has, too.
+/// Returns the grants on a relation whose grantor or grantee is an enabled role. `everybody` adds the grants to PUBLIC.
 fn held(catalog: &Catalog, facts: &Facts, relation: &Relation, of: Privileges, everybody: bool) -> Vec<Held> {
     let oid = relation.identity().2;
     let rights = catalog.rights(class::RELATION, oid);

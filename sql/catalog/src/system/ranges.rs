@@ -1,4 +1,4 @@
-//! pg_range: what each range type is made of.
+//! pg_range.
 
 use cairn_sql_types::{Datum, range};
 
@@ -7,8 +7,8 @@ use super::row::Row;
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
-/// PostgreSQL's operator classes of the subtypes, and its functions that bring ranges to one form and measure them: (range type,
-/// class, canonical, difference).
+/// PostgreSQL's OIDs for each range type: the type, the subtype's operator class, the canonical function and the
+/// difference function.
 const DETAILS: &[(u32, u32, u32, u32)] = &[
     (3904, 1978, 3914, 3922),
     (3906, 3125, 0, 3924),

@@ -1,4 +1,4 @@
-//! Roles as PostgreSQL shows them: pg_authid with its views, pg_auth_members, and the standard's.
+//! pg_authid with its views, pg_auth_members, pg_default_acl, and the role views of information_schema.
 
 use cairn_sql_types::{Datum, TypeId};
 
@@ -10,11 +10,11 @@ use crate::role::{DATABASE_OWNER, PREDEFINED, Role};
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
-/// One role, whoever made it.
+/// A built-in or user-defined role.
 struct Shown<'a> {
     oid: Oid,
     name: &'a str,
-    /// `None`: the first role, or one of every PostgreSQL's.
+    /// `None` for the bootstrap superuser and the predefined roles.
     made: Option<&'a Role>,
 }
 

@@ -12,11 +12,11 @@ use crate::routine::{Language, Routine as Own};
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
-/// A function in the standard's words.
+/// A built-in function, as information_schema describes it.
 pub(super) struct Routine {
     pub(super) schema: &'static str,
     pub(super) name: &'static str,
-    /// Name and number: names can be shared.
+    /// The `specific_name`, which distinguishes overloads by their OID.
     pub(super) specific: String,
     args: &'static [TypeId],
     result: TypeId,
@@ -31,7 +31,7 @@ fn routine(oid: u32, name: &'static str, args: &'static [TypeId], result: TypeId
     Routine { schema, name, specific, args, result, strict: false, immutable: true, aggregate: true }
 }
 
-/// All functions and aggregates.
+/// Returns all built-in functions and aggregates.
 pub(super) fn all_routines() -> impl Iterator<Item = Routine> {
     let scalar = functions::all().map(|function| {
         let immutable = function.volatility == cairn_sql_types::kernel::Volatility::Immutable;
@@ -177,7 +177,7 @@ fn schema_name(catalog: &Catalog, own: &Own) -> String {
     catalog.schema_by_oid(Oid(own.schema)).map(|schema| schema.name.to_string()).unwrap_or_default()
 }
 
-/// Its schema's name and its own.
+/// Returns the schema name and the name of a type.
 fn type_identity(catalog: &Catalog, ty: TypeId) -> (String, String) {
     let schema = catalog.schema_by_oid(catalog.type_schema(ty)).map(|schema| schema.name.to_string());
     (schema.unwrap_or_default(), catalog.internal_type_name(ty).unwrap_or_default().to_string())

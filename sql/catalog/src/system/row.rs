@@ -1,5 +1,5 @@
-//! Building rows by column name: what is not said has PostgreSQL's empty value, NULL for types of variable length and zero,
-//! false or an empty name for the others.
+//! A builder that fills rows of system relations by column name. Unset columns are NULL for variable-length types, and
+//! zero, false or an empty name for the others.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(super) struct Row {
 
 impl Row {
     pub(super) fn of(definition: &Definition) -> Self {
-        // The standard's views have expressions in their columns: what does not apply is NULL there.
+        // In information_schema, every column that does not apply is NULL.
         let value = |ty| if definition.schema == Oid::INFORMATION_SCHEMA { Datum::Null } else { empty(ty) };
         let values = definition.columns.iter().map(|(_, ty)| value(*ty)).collect();
         Self { columns: definition.columns, values }
@@ -40,7 +40,7 @@ impl Row {
     }
 }
 
-/// Something that can stand in a row.
+/// A value that converts to a `Datum`.
 pub(super) struct Value(Datum);
 
 impl From<Datum> for Value {
@@ -91,13 +91,13 @@ impl From<String> for Value {
     }
 }
 
-/// A one-dimensional array; vectors count from 0.
+/// Builds a one-dimensional array. Vector types have the lower bound 0.
 pub(super) fn array(element: TypeId, lower: i32, elements: Vec<Datum>) -> Datum {
     let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as i32, lower)] };
     Datum::Array(Arc::new(Array { element, dimensions, elements }))
 }
 
-/// Column positions as attribute numbers.
+/// Converts column positions to an array of attribute numbers.
 pub(super) fn attribute_numbers(columns: impl Iterator<Item = usize>) -> Datum {
     array(TypeId::INT2, 1, columns.map(|column| Datum::Int2((column as i16).wrapping_add(1))).collect())
 }

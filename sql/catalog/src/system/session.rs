@@ -1,4 +1,4 @@
-//! Relations that show the session and not the catalog: the session gives the rows, their form is defined here.
+//! pg_settings and pg_timezone_names. The session supplies the data, and this module builds the rows.
 
 use std::sync::Arc;
 
@@ -9,13 +9,13 @@ use cairn_sql_types::{Array, Datum, Interval, TypeId};
 use super::columns::{PG_SETTINGS, PG_TIMEZONE_NAMES};
 use super::row::Row;
 
-/// Name of the relation of settings.
+/// The name of `pg_settings`.
 pub const SETTINGS: &str = PG_SETTINGS.name;
 
-/// Name of the relation of time zones.
+/// The name of `pg_timezone_names`.
 pub const TIME_ZONES: &str = PG_TIMEZONE_NAMES.name;
 
-/// Rows of `pg_timezone_names`: what holds in each zone at an instant.
+/// Builds the rows of `pg_timezone_names` for the instant `now`.
 pub fn time_zones(now: i64) -> Vec<Vec<Datum>> {
     let row = |(name, zone): (&str, Zone)| {
         let offset = Interval { months: 0, days: 0, micros: i64::from(zone.offset_at(now)) * SECOND };
@@ -34,7 +34,7 @@ pub fn time_zones(now: i64) -> Vec<Vec<Datum>> {
 pub struct Setting<'a> {
     /// `name`
     pub name: &'a str,
-    /// `setting`: its value now.
+    /// `setting`: the current value.
     pub value: &'a str,
     /// `boot_val` and `reset_val`
     pub default: &'a str,
@@ -42,20 +42,20 @@ pub struct Setting<'a> {
     pub description: &'a str,
     /// `vartype`: bool, integer, string or enum.
     pub kind: &'a str,
-    /// `enumvals`: the words that an enum takes.
+    /// `enumvals`: the allowed values of an enum.
     pub words: &'a [&'a str],
     /// `category`
     pub category: &'a str,
     /// `context`: who may change it, and when.
     pub context: &'a str,
-    /// `unit`: what the value is counted in.
+    /// `unit`
     pub unit: Option<&'a str>,
     /// `min_val` and `max_val`
     pub range: Option<(String, String)>,
 }
 
 impl Setting<'_> {
-    /// The row.
+    /// Builds the row.
     pub fn row(&self) -> Vec<Datum> {
         let words: Vec<Datum> = self.words.iter().map(|word| Datum::text(*word)).collect();
         let words = match words.len() {

@@ -1,5 +1,5 @@
-//! What has been counted. Engines know how many rows there are; nobody counts scans, blocks and writes, so those are 0, as
-//! after a reset of PostgreSQL's statistics.
+//! Cumulative statistics views. Row counts come from the engines. Scans, blocks and writes are not tracked and are 0,
+//! as after a statistics reset in PostgreSQL.
 
 use cairn_sql_types::{Datum, Numeric, TypeId};
 
@@ -11,12 +11,12 @@ use crate::functions::size::rows;
 use crate::schema::{Oid, Relation, SystemRelation};
 use crate::snapshot::Catalog;
 
-/// The same columns under another name.
+/// Defines a view with the columns of another one.
 const fn like(definition: &c::Definition, oid: u32, name: &'static str) -> c::Definition {
     c::Definition { oid: Oid(oid), schema: definition.schema, name, view: true, columns: definition.columns }
 }
 
-/// All of them. The relations of users' tables and of the system's have the columns of those of all tables.
+/// The relations of this module. The `user` and `sys` views have the columns of the corresponding `all` view.
 pub(super) static RELATIONS: &[SystemRelation] = &[
     told(c::PG_STAT_ALL_TABLES, |catalog, facts| tables(catalog, facts, Whose::All)),
     told(like(&c::PG_STAT_ALL_TABLES, 12151, "pg_stat_sys_tables"), |catalog, facts| {
@@ -69,13 +69,13 @@ enum Whose {
 }
 
 impl Whose {
-    /// Is a table of this schema among them?
+    /// Returns whether the scope includes the tables of this schema.
     fn has(self, schema: Oid) -> bool {
         self == Whose::All || (self == Whose::System) == (schema == Oid::PG_CATALOG)
     }
 }
 
-/// A row of zeros: nothing has been counted.
+/// Builds a row in which all counters are 0.
 pub(super) fn zeros(definition: &c::Definition) -> Row {
     definition.columns.iter().fold(Row::of(definition), |row, (name, ty)| match *ty {
         TypeId::FLOAT8 => row.set(name, Datum::Float8(0.0)),
@@ -89,7 +89,7 @@ fn named(catalog: &Catalog, definition: &c::Definition, schema: Oid, name: &str,
     zeros(definition).set("relid", oid).set("schemaname", schema).set("relname", name)
 }
 
-/// Users' tables, then the system's.
+/// Returns the tables in a scope.
 fn tables_of(catalog: &Catalog, whose: Whose) -> impl Iterator<Item = &Relation> {
     catalog.relations().filter(move |relation| match relation {
         Relation::Table(table) => whose.has(table.schema),

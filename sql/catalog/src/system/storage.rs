@@ -1,11 +1,11 @@
-//! Engines as PostgreSQL's access methods, and all of a table's storage as the name of one.
+//! Storage engines as table access methods in `pg_am`.
 //!
-//! `pg_dump` writes one thing down about how a table is kept: the name of its access method, for
-//! `SET default_table_access_method`. So it is told everything there, in the words that follow USING, and Cairn's setting takes
-//! them back. PostgreSQL refuses that one setting and makes the table all the same (`pg_dump --no-table-access-method` leaves it
-//! out). Tables of the usual kind are `heap` in a dump, so that it loads anywhere.
+//! The only storage property that `pg_dump` preserves is the access method's name, through `SET
+//! default_table_access_method`. For `pg_dump`, that name therefore contains all clauses that follow USING, and Cairn's
+//! setting parses them again. PostgreSQL rejects that setting but still creates the table, and `pg_dump
+//! --no-table-access-method` omits it. A plain memtx table is dumped as `heap`, so that it loads anywhere.
 //!
-//! psql's `\d+` prints the access method, too. Its query gets the same clauses for a table that is really distributed.
+//! psql's `\d+` also prints the access method. Its query gets the same clauses if the table is distributed.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +19,12 @@ use crate::index::Method;
 use crate::schema::{Distribution, Oid, Relation, Table};
 use crate::snapshot::Catalog;
 
-/// PostgreSQL's number of `heap`.
+/// PostgreSQL's OID of `heap`.
 const HEAP: Oid = Oid(2);
-/// Numbers of engines: above PostgreSQL's own, below users' objects.
+/// The first OID of an engine, above PostgreSQL's access methods and below user objects.
 const FIRST: u32 = 12001;
 
-/// Access methods by name with their numbers.
+/// The OIDs of the table access methods, by name.
 pub(super) struct Methods {
     by_name: BTreeMap<String, Oid>,
     audience: Audience,
@@ -33,7 +33,7 @@ pub(super) struct Methods {
 /// The start of the query with which psql describes a table.
 const DESCRIBE: &str = "SELECT c.relchecks, c.relkind, c.relhasindex,";
 
-/// Who reads the names of access methods.
+/// The client that reads the names of access methods.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Audience {
     /// `pg_dump`.
@@ -45,7 +45,7 @@ enum Audience {
 }
 
 impl Methods {
-    /// Those of tables, as this session is to see them.
+    /// Collects the table access methods as this session must see them.
     pub(super) fn new(catalog: &Catalog, facts: &Facts) -> Self {
         let audience = match &facts.query {
             _ if facts.is_dump() => Audience::Dump,
@@ -56,7 +56,7 @@ impl Methods {
             Relation::Table(table) => Some(name(table, audience)),
             _ => None,
         };
-        // The numbers must be the same in pg_class and pg_am, whatever a query is about.
+        // Use all relations, so that pg_class and pg_am agree on the OIDs even if a query lists only some.
         let mut names: Vec<String> = catalog.every_relation().filter_map(table).collect();
         names.sort_unstable();
         names.dedup();
@@ -70,13 +70,13 @@ impl Methods {
         Self { by_name, audience }
     }
 
-    /// `pg_class.relam` of a table.
+    /// Returns `pg_class.relam` of a table.
     pub(super) fn of(&self, table: &Table) -> Oid {
         self.by_name.get(&name(table, self.audience)).copied().unwrap_or_default()
     }
 }
 
-/// The engine, followed by the clauses that the audience needs.
+/// Returns the engine's name, followed by the clauses that the audience needs.
 fn name(table: &Table, audience: Audience) -> String {
     let is_distributed = !table.clusters.is_empty() || table.distribution == Distribution::Globally;
     let clauses = match audience {
@@ -90,7 +90,7 @@ fn name(table: &Table, audience: Audience) -> String {
     }
 }
 
-/// Everything about a table's storage that its engine and primary key do not say already.
+/// Formats the storage clauses of a table that its engine and primary key do not imply.
 fn clauses(table: &Table) -> String {
     let mut text = String::new();
     match &table.distribution {
@@ -113,12 +113,12 @@ fn clauses(table: &Table) -> String {
     text
 }
 
-/// Storage parameters of the engine: `vinyl.bloom_bits`. PostgreSQL does not know them.
+/// Returns the engine's storage parameters, such as `vinyl.bloom_bits`, which PostgreSQL does not accept.
 fn own_options(table: &Table) -> impl Iterator<Item = &(String, String)> {
     table.options.iter().filter(|(name, _)| is_own(table, name))
 }
 
-/// Is this a parameter of the table's engine?
+/// Returns whether a storage parameter belongs to the table's engine.
 pub(crate) fn is_own(table: &Table, option: &str) -> bool {
     option.strip_prefix(&*table.engine).is_some_and(|rest| rest.starts_with('.'))
 }

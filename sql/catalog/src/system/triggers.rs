@@ -1,4 +1,4 @@
-//! pg_trigger, and triggers in the standard's words.
+//! pg_trigger, and the trigger views of information_schema.
 
 use cairn_sql_types::Datum;
 
@@ -12,7 +12,7 @@ use crate::trigger::{Event, Trigger};
 /// pg_trigger
 pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
     let row = |table: &Table, own: &Trigger| {
-        // Texts, each with a zero behind it.
+        // `tgargs` is a sequence of NUL-terminated strings.
         let args: Vec<u8> = own.args.iter().flat_map(|arg| arg.bytes().chain([0])).collect();
         Row::of(&c::PG_TRIGGER)
             .set("oid", own.oid())

@@ -1,4 +1,4 @@
-//! pg_type, pg_proc, pg_operator, pg_cast, pg_aggregate: what kernels and types there are.
+//! pg_type, pg_proc, pg_operator, pg_cast and pg_aggregate.
 
 use cairn_sql_types::info::{TypeInfo, scalar_types};
 use cairn_sql_types::io::functions as io_functions;
@@ -21,7 +21,7 @@ use crate::snapshot::Catalog;
 pub(super) fn types(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     for info in scalar_types() {
-        // A type of an extension that nobody has created is not there.
+        // Skip the types of extensions that have not been created.
         let Some(schema) = catalog.extension_schema(info.id.extension()) else { continue };
         let row = |ty| type_row(ty).set("typnamespace", schema).done();
         rows.push(row(info.id));
@@ -94,7 +94,7 @@ pub(super) fn functions(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     scalar.chain(aggregate).chain(io).chain(catalog.routines().map(|own| routine_row(catalog, facts, own))).collect()
 }
 
-/// A function that a user has defined.
+/// Builds the row of a user-defined function.
 fn routine_row(catalog: &Catalog, facts: &Facts, own: &Routine) -> Vec<Datum> {
     let rights = catalog.rights(class::FUNCTION, own.oid());
     let number = |text: &Option<String>, default: f32| {

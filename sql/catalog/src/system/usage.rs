@@ -1,4 +1,4 @@
-//! information_schema: what uses what, and the small views about the database itself.
+//! information_schema: the usage views, character sets and collations.
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ pub(super) fn collation_character_sets(catalog: &Catalog, facts: &Facts) -> Vec<
     catalog.collations().map(row).collect()
 }
 
-/// Every column of tables and views: schema, relation, position, name, type.
+/// Calls `out` for every column of every table and view, with its schema, relation, position, name and type.
 pub(super) fn all_columns(catalog: &Catalog, out: &mut dyn FnMut(&str, &Relation, usize, &str, Type)) {
     for relation in catalog.relations() {
         let schema = schema_name(catalog, relation.identity().0);
@@ -128,7 +128,7 @@ pub(super) fn element_types(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>>
     rows
 }
 
-/// information_schema.constraint_table_usage: the table that a key is of; for a foreign key the one that it leads to.
+/// information_schema.constraint_table_usage: the table of each key, or the referenced table of a foreign key.
 pub(super) fn constraint_tables(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let row = |used: &Table, owner: &Table, name: &str| {
         Row::of(&c::INFO_CONSTRAINT_TABLE_USAGE)

@@ -1,4 +1,4 @@
-//! Users' types in pg_type, pg_enum, pg_class, pg_attribute and pg_constraint, and the standard's views of domains.
+//! User-defined types in pg_type, pg_enum, pg_class, pg_attribute, pg_constraint and information_schema.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::schema::{Oid, Relation};
 use crate::snapshot::Catalog;
 use crate::user_types::has_row_type;
 
-/// pg_type: the types themselves, row types of tables and views, and array types of all.
+/// Adds the pg_type rows of user-defined types, of row types, and of their array types.
 pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>) {
     let relations =
         catalog.relations().filter(|relation| has_row_type(relation) && !matches!(relation, Relation::System(_)));
@@ -41,13 +41,13 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
         let row = row.set("typowner", Oid(rights.owner)).set("typacl", acl(&rights, facts));
         rows.push(named(row, &ty.name, schema).done());
         let like = ty.domain().map_or(ty.id, |domain| domain.base.id);
-        // A domain over an array has arrays as well; they look like those of text.
+        // A domain over an array also has an array type, which takes its properties from `text[]`.
         let array = like.array().or_else(|| TypeId::TEXT.array()).map(type_row);
         rows.extend(array.map(|array| array_row(ty.id, array, &ty.name, schema)));
     }
 }
 
-/// The row of pg_class that stands for a composite type: its object.
+/// Returns the OID of a composite type's entry in pg_class.
 fn relation_of(ty: TypeId) -> Oid {
     Oid(ty.object().unwrap_or_default())
 }
@@ -90,7 +90,8 @@ fn domain_row(catalog: &Catalog, facts: &Facts, ty: &UserType, domain: &Domain) 
         .set("typdefault", default.map_or(Datum::Null, Datum::text))
 }
 
-/// `enumsortorder` of each label: 1, 2, 3 ... for those of CREATE TYPE; one that came later is halfway between the neighbours it found.
+/// Returns `enumsortorder` for each label. The original labels get 1, 2, 3 and so on. A label added later gets the
+/// midpoint of the adjacent labels that existed then.
 fn sort_orders(labels: &Labels) -> impl Iterator<Item = f32> {
     let mut by_age: Vec<(u32, usize)> = labels.iter().enumerate().map(|(at, label)| (label.oid, at)).collect();
     by_age.sort_unstable();
@@ -184,7 +185,7 @@ fn all_domains(catalog: &Catalog) -> impl Iterator<Item = (&UserType, &Domain)> 
     catalog.user_types().filter_map(|ty| ty.domain().map(|domain| (&**ty, domain)))
 }
 
-/// What the standard's views call a type.
+/// Returns the `data_type` of a type in information_schema.
 pub(super) fn data_type(ty: TypeId) -> String {
     match ty.element() {
         Some(_) => "ARRAY".to_owned(),
@@ -219,7 +220,7 @@ pub(super) fn standard_attributes(catalog: &Catalog, facts: &Facts) -> Vec<Vec<D
                     .set("collation_name", "C"),
                 _ => row,
             };
-            // PostgreSQL looks through one domain, not through one over another.
+            // PostgreSQL reports precision through one level of domain, but not through nested domains.
             let domain = catalog.user_type(declared);
             let is_deep = domain.as_ref().and_then(|ty| ty.domain()).is_some_and(|domain| domain.parent.is_some());
             rows.push(if is_deep { row.done() } else { precision(row, own.ty).done() });
@@ -249,7 +250,7 @@ pub(super) fn column_domains(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>
     rows
 }
 
-/// information_schema.domain_udt_usage: what domains were made of.
+/// information_schema.domain_udt_usage: the base type of each domain.
 pub(super) fn domain_bases(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let row = |(ty, domain): (&UserType, &Domain)| {
         let base = domain.parent.unwrap_or(domain.base.id);
@@ -274,7 +275,7 @@ pub(super) fn domains(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("domain_catalog", &*facts.database)
             .set("domain_schema", schema_name(catalog, Oid(ty.schema)))
             .set("domain_name", &*ty.name)
-            // An array is called by its name here, unlike in the views of columns.
+            // Unlike the views of columns, this view names an array type instead of showing `ARRAY`.
             .set("data_type", if base.is_users() { "USER-DEFINED".to_owned() } else { sql_type(base) })
             .set("udt_catalog", &*facts.database)
             .set("udt_schema", schema_name(catalog, catalog.type_schema(base)))

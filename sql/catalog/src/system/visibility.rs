@@ -54,12 +54,12 @@ fn filter_of(view: &str) -> Option<Filter> {
     Some(Filter { kind, prefix, any_of, owner_column })
 }
 
-/// Whether `who` owns an object or holds any of these privileges on it.
+/// Returns whether `who` owns an object or holds any of these privileges on it.
 fn is_visible(catalog: &Catalog, who: &Identity, kind: Kind, object: Oid, any_of: Privileges) -> bool {
     catalog.owns(who, kind.class(), object) || !catalog.held(who, kind, object, any_of).0.is_empty()
 }
 
-/// Whether the current user owns a table or holds any of these privileges on it.
+/// Returns whether the current user owns a table or holds any of these privileges on it.
 pub(super) fn is_table_visible(catalog: &Catalog, facts: &Facts, table: &Table, any_of: Privileges) -> bool {
     is_visible(catalog, &facts.identity, Kind::Relation, table.oid, any_of)
 }

@@ -1,4 +1,7 @@
-//! What sessions do, and what they hold.
+//! Columns of the activity and cluster views.
+//!
+//! Cairn's own views are a released interface: new columns are appended, and a renamed column keeps its old name as
+//! well.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Operator families, extensions, roles, time zones, and what a session has open.
+//! Columns of the operator family catalogs, `pg_shadow` and `pg_group`.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! More of information_schema.
+//! Columns of further `information_schema` views.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What has been counted, and locks.
+//! Columns of the cumulative statistics views.
 
 use super::*;
 
