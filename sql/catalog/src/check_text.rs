@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn schemas_go_where_nobody_needs_them() {
+    fn redundant_schema_qualifiers_are_removed() {
         let text = "SELECT s.t.x, t.y, 's.t' FROM s.t, \"S\".t u";
         let found = without_schemas(text, &|schema, name| (schema, name) == ("s", "t"));
         assert_eq!(found, "SELECT t.x, t.y, 's.t' FROM t, \"S\".t u");

@@ -60,7 +60,7 @@ fn built_in() -> &'static [Arc<Collation>] {
 impl Catalog {
     /// Returns all collations, the built-in ones first.
     pub fn collations(&self) -> impl Iterator<Item = &Arc<Collation>> {
-        built_in().iter().chain(self.own_collations.iter())
+        built_in().iter().chain(self.user_collations.iter())
     }
 
     /// Returns the collation with this OID.
@@ -93,18 +93,18 @@ impl Edit<'_> {
         let row = stored::to_bytes(&collation)?;
         self.put(Kind::Collation, Oid(collation.oid), &row)?;
         if self.catalog.collation(collation.oid).is_none() {
-            self.own_plain(class::COLLATION, Oid(collation.oid))?;
+            self.record_plain_owner(class::COLLATION, Oid(collation.oid))?;
         }
-        self.catalog.own_collations.retain(|own| own.oid != collation.oid);
-        self.catalog.own_collations.push(Arc::new(collation));
+        self.catalog.user_collations.retain(|own| own.oid != collation.oid);
+        self.catalog.user_collations.push(Arc::new(collation));
         Ok(())
     }
 
     /// Removes a collation. The caller has checked that nothing uses it.
     pub fn remove_collation(&mut self, oid: Oid) -> Result<(), CatalogError> {
         self.delete(Kind::Collation, oid)?;
-        self.forget_comments(class::COLLATION, oid)?;
-        self.catalog.own_collations.retain(|own| own.oid != oid.0);
+        self.delete_object_metadata(class::COLLATION, oid)?;
+        self.catalog.user_collations.retain(|own| own.oid != oid.0);
         Ok(())
     }
 }

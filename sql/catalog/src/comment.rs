@@ -148,8 +148,8 @@ impl Edit<'_> {
     }
 
     /// Deletes the comments, the owner and the grants of a dropped object.
-    pub(crate) fn forget_comments(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
-        self.forget_rights(class, object)?;
+    pub(crate) fn delete_object_metadata(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
+        self.delete_acl(class, object)?;
         if !self.catalog.comments.by_object.contains_key(&(class, object)) {
             return Ok(());
         }
@@ -163,10 +163,14 @@ impl Edit<'_> {
 
     /// Deletes the comments on the columns, indexes and constraints that a table has lost. `after` is `None` if the
     /// table was dropped.
-    pub(crate) fn forget_lost_parts(&mut self, before: &Table, after: Option<&Table>) -> Result<(), CatalogError> {
+    pub(crate) fn delete_metadata_of_dropped_parts(
+        &mut self,
+        before: &Table,
+        after: Option<&Table>,
+    ) -> Result<(), CatalogError> {
         let left: Vec<(Oid, Oid)> = after.map(parts).unwrap_or_default();
         for (class, object) in parts(before).into_iter().filter(|part| !left.contains(part)) {
-            self.forget_comments(class, object)?;
+            self.delete_object_metadata(class, object)?;
         }
         let Some(after) = after else { return Ok(()) };
         let is_left = |part: i32| {

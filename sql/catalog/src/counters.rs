@@ -10,18 +10,22 @@ use crate::spaces::COUNTERS;
 pub(crate) fn take(shard: &mut Shard, txn: &mut Txn, name: &[u8], first: i64) -> Result<i64, CatalogError> {
     match txn.created(COUNTERS) {
         true => change(shard, txn, name, |next| next.unwrap_or(first)),
-        false => alone(shard, name, |next| next.unwrap_or(first)),
+        false => in_own_transaction(shard, name, |next| next.unwrap_or(first)),
     }
 }
 
 /// Allocates the next number of a counter that cycles through `first..end`.
-pub(crate) fn take_round(shard: &mut Shard, name: &[u8], first: u32, end: u32) -> Result<u32, CatalogError> {
+pub(crate) fn take_cyclic(shard: &mut Shard, name: &[u8], first: u32, end: u32) -> Result<u32, CatalogError> {
     let usable = |next: i64| u32::try_from(next).ok().filter(|next| (first..end).contains(next));
-    let number = alone(shard, name, |next| i64::from(next.and_then(usable).unwrap_or(first)))?;
+    let number = in_own_transaction(shard, name, |next| i64::from(next.and_then(usable).unwrap_or(first)))?;
     Ok(usable(number).unwrap_or(first))
 }
 
-fn alone(shard: &mut Shard, name: &[u8], choose: impl Fn(Option<i64>) -> i64) -> Result<i64, CatalogError> {
+fn in_own_transaction(
+    shard: &mut Shard,
+    name: &[u8],
+    choose: impl Fn(Option<i64>) -> i64,
+) -> Result<i64, CatalogError> {
     let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
     shard.begin_statement(&mut txn)?;
     let number = change(shard, &mut txn, name, choose)?;

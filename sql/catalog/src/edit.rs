@@ -8,12 +8,12 @@ use cairn_sql_types::TypeId;
 use cairn_sql_types::user::UserType;
 use cairn_txn::{Lock, LockMode, Shard, SpaceOptions, Txn, Wait};
 
+use crate::acl::Kind as AclKind;
 use crate::comment::class;
 use crate::counters;
 use crate::error::CatalogError;
 use crate::extension::{Extension, StoredExtension};
 use crate::functions::OWNER;
-use crate::rights::Kind as Rights;
 use crate::schema::{Oid, Relation, Schema, Sequence, Table, View};
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, DDL_LOCK_KEY, FIRST_USER_SPACE, Kind, OBJECTS, engine_options, object_key};
@@ -161,8 +161,8 @@ impl<'a> Edit<'a> {
         }
         let oid = table.oid;
         match self.catalog.table(oid).cloned() {
-            Some(before) => self.forget_lost_parts(&before, Some(&table))?,
-            None => self.own(Rights::Relation, table.schema, oid)?,
+            Some(before) => self.delete_metadata_of_dropped_parts(&before, Some(&table))?,
+            None => self.record_owner(AclKind::Relation, table.schema, oid)?,
         }
         self.catalog.put_table(table);
         Ok(self.catalog.table(oid).cloned().expect("the table was added above"))
@@ -179,7 +179,7 @@ impl<'a> Edit<'a> {
             let table = sequence.owned_by.and_then(|(table, _)| self.catalog.table(table));
             let owner = table.map_or(self.creator, |table| self.catalog.owner(class::RELATION, table.oid));
             let creator = std::mem::replace(&mut self.creator, owner);
-            let owned = self.own(Rights::Sequence, sequence.schema, sequence.oid);
+            let owned = self.record_owner(AclKind::Sequence, sequence.schema, sequence.oid);
             self.creator = creator;
             owned?;
         }
@@ -196,7 +196,7 @@ impl<'a> Edit<'a> {
             self.put(Kind::View, view.oid, &row)?;
         }
         if self.catalog.relation_by_oid(view.oid).is_none() {
-            self.own(Rights::Relation, view.schema, view.oid)?;
+            self.record_owner(AclKind::Relation, view.schema, view.oid)?;
         }
         let view = Arc::new(view);
         self.catalog.remove(view.oid);
@@ -208,7 +208,7 @@ impl<'a> Edit<'a> {
     pub fn put_extension(&mut self, extension: Extension) -> Result<(), CatalogError> {
         let row = stored::to_bytes(&StoredExtension::from(&extension))?;
         self.put(Kind::Extension, extension.oid, &row)?;
-        self.own_plain(class::EXTENSION, extension.oid)?;
+        self.record_plain_owner(class::EXTENSION, extension.oid)?;
         self.catalog.extensions.push(Arc::new(extension));
         Ok(())
     }
@@ -216,7 +216,7 @@ impl<'a> Edit<'a> {
     /// Removes an extension.
     pub fn remove_extension(&mut self, oid: Oid) -> Result<(), CatalogError> {
         self.delete(Kind::Extension, oid)?;
-        self.forget_comments(class::EXTENSION, oid)?;
+        self.delete_object_metadata(class::EXTENSION, oid)?;
         self.catalog.extensions.retain(|extension| extension.oid != oid);
         Ok(())
     }
@@ -228,7 +228,7 @@ impl<'a> Edit<'a> {
         self.put(Kind::Type, object, &row)?;
         match self.catalog.user_type(ty.id) {
             Some(before) => self.move_attribute_comments(object, &before, &ty)?,
-            None => self.own(Rights::Type, Oid(ty.schema), Oid(ty.id.0))?,
+            None => self.record_owner(AclKind::Type, Oid(ty.schema), Oid(ty.id.0))?,
         }
         let ty = Arc::new(ty);
         self.catalog.add_type(ty.clone());
@@ -239,11 +239,11 @@ impl<'a> Edit<'a> {
     pub fn remove_type(&mut self, ty: TypeId) -> Result<(), CatalogError> {
         let Some(object) = ty.object().map(Oid) else { return Ok(()) };
         self.delete(Kind::Type, object)?;
-        self.forget_comments(class::TYPE, Oid(ty.0))?;
-        self.forget_comments(class::RELATION, object)?;
+        self.delete_object_metadata(class::TYPE, Oid(ty.0))?;
+        self.delete_object_metadata(class::RELATION, object)?;
         let known = self.catalog.user_type(ty);
         for check in known.iter().filter_map(|known| known.domain()).flat_map(|domain| &domain.checks) {
-            self.forget_comments(class::CONSTRAINT, Oid(check.oid))?;
+            self.delete_object_metadata(class::CONSTRAINT, Oid(check.oid))?;
         }
         self.catalog.remove_type(object);
         Ok(())
@@ -254,7 +254,7 @@ impl<'a> Edit<'a> {
         let row = stored::to_bytes(&StoredSchema::from(&schema))?;
         self.put(Kind::Schema, schema.oid, &row)?;
         if self.catalog.schema_by_oid(schema.oid).is_none() {
-            self.own(Rights::Schema, Oid(0), schema.oid)?;
+            self.record_owner(AclKind::Schema, Oid(0), schema.oid)?;
         }
         self.catalog.add_schema(schema);
         Ok(())
@@ -263,8 +263,8 @@ impl<'a> Edit<'a> {
     /// Removes a schema. The caller has checked that it is empty.
     pub fn remove_schema(&mut self, oid: Oid) -> Result<(), CatalogError> {
         self.delete(Kind::Schema, oid)?;
-        self.forget_comments(class::SCHEMA, oid)?;
-        let inside = |own: &&crate::rights::Rights| own.on_new.is_some_and(|on_new| on_new.schema == oid.0);
+        self.delete_object_metadata(class::SCHEMA, oid)?;
+        let inside = |own: &&crate::acl::ObjectAcl| own.on_new.is_some_and(|on_new| on_new.schema == oid.0);
         for own in self.catalog.granted_by_default().filter(inside).cloned().collect::<Vec<_>>() {
             self.forget_defaults(&own)?;
         }
@@ -276,8 +276,8 @@ impl<'a> Edit<'a> {
     /// must remove sequence positions after the commit.
     pub fn remove(&mut self, oid: Oid) -> Result<(), CatalogError> {
         match self.catalog.table(oid).cloned() {
-            Some(table) => self.forget_lost_parts(&table, None)?,
-            None => self.forget_comments(class::RELATION, oid)?,
+            Some(table) => self.delete_metadata_of_dropped_parts(&table, None)?,
+            None => self.delete_object_metadata(class::RELATION, oid)?,
         }
         match self.catalog.relation_by_oid(oid).cloned() {
             Some(Relation::Table(table)) => {

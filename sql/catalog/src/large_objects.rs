@@ -88,5 +88,5 @@ fn columns_of(definition: &Definition) -> Vec<Column> {
 
 /// Allocates an OID for a new large object. It may already be in use, because clients can choose OIDs.
 pub fn new_number(shard: &mut Shard) -> Result<u32, CatalogError> {
-    counters::take_round(shard, b"largeobject.oid", FIRST, u32::MAX)
+    counters::take_cyclic(shard, b"largeobject.oid", FIRST, u32::MAX)
 }

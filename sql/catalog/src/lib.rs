@@ -37,12 +37,13 @@
 //!    [`access`].
 
 pub mod access;
+pub mod acl;
 pub mod check_text;
 pub mod collation;
 pub mod comment;
-pub mod copied;
+mod compat;
 mod counters;
-pub mod decided;
+pub mod decision_log;
 pub mod edit;
 pub mod error;
 pub mod extension;
@@ -54,19 +55,19 @@ pub mod load;
 pub mod name_list;
 pub mod notes;
 pub mod operator_class;
-pub mod outline;
 pub mod prepared;
+pub mod remote_ddl;
 pub mod replica_sets;
-pub mod rights;
+pub mod restore;
 pub mod role;
 pub mod routine;
 pub mod schema;
 pub mod sequence;
+pub mod sharding;
 pub mod shared;
 mod shared_map;
 mod snapshot;
 pub mod spaces;
-pub mod spread;
 mod stored;
 mod stored_index;
 mod stored_types;
@@ -75,6 +76,7 @@ pub mod temporary;
 pub mod trigger;
 mod user_types;
 
+pub use compat::*;
 pub use edit::Edit;
 pub use error::CatalogError;
 pub use schema::Oid;

@@ -8,7 +8,7 @@ use crate::collation::Collation;
 use crate::error::CatalogError;
 use crate::extension::StoredExtension;
 use crate::schema::{Oid, Relation, Schema};
-use crate::shared::Home;
+use crate::shared::CatalogLocation;
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, Kind, OBJECTS, SEQUENCES, object_key, parse_object_key};
 use crate::stored::{self, StoredComments, StoredSchema, StoredSequence, StoredTable, StoredView};
@@ -33,11 +33,11 @@ pub fn bootstrap(shard: &mut Shard, txn: &mut Txn) -> Result<bool, CatalogError>
 
 /// Loads the catalog of the first database.
 pub fn load(shard: &Shard, txn: &Txn) -> Result<Catalog, CatalogError> {
-    load_from(shard, txn, Home::default())
+    load_from(shard, txn, CatalogLocation::default())
 }
 
 /// Loads the catalog of any database.
-pub fn load_from(shard: &Shard, txn: &Txn, home: Home) -> Result<Catalog, CatalogError> {
+pub fn load_from(shard: &Shard, txn: &Txn, home: CatalogLocation) -> Result<Catalog, CatalogError> {
     let mut catalog = Catalog::with_system_relations();
     (catalog.home, catalog.version) = (home, 1);
     let mut cursor = shard.scan(txn, home.objects, KeyRange::ALL, Direction::Forward)?;
@@ -60,7 +60,7 @@ pub fn load_from(shard: &Shard, txn: &Txn, home: Home) -> Result<Catalog, Catalo
             }
             Kind::Collation => {
                 let collation = stored::from_bytes::<Collation>(entry.value)?;
-                catalog.own_collations.push(Arc::new(collation));
+                catalog.user_collations.push(Arc::new(collation));
             }
             Kind::Type => catalog.add_type(Arc::new(stored::from_bytes::<StoredType>(entry.value)?.load()?)),
             Kind::View => {
@@ -73,7 +73,7 @@ pub fn load_from(shard: &Shard, txn: &Txn, home: Home) -> Result<Catalog, Catalo
             Kind::ReplicaSets => {}
             Kind::Database | Kind::Defaults | Kind::Role => {}
             Kind::Routine => catalog.routines.load(stored::from_bytes(entry.value)?),
-            Kind::Rights => catalog.rights.load(stored::from_bytes(entry.value)?),
+            Kind::Acl => catalog.acls.load(stored::from_bytes(entry.value)?),
             Kind::Comments => {
                 let (class, object, texts) = stored::from_bytes::<StoredComments>(entry.value)?.load();
                 catalog.comments.load(class, object, texts);

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_is_refused() {
+    fn invalid_lists_are_rejected() {
         for text in ["a,", ",a", "a,,b", "a b", "\"a", "\"a\"b"] {
             assert_eq!(names(text), None, "{text}");
         }

@@ -13,6 +13,7 @@ use cairn_txn::{Shard, Txn};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::replica_sets::*;
 use crate::error::CatalogError;
 use crate::schema::Oid;
 use crate::spaces::{Kind, OBJECTS, object_key};
@@ -54,7 +55,7 @@ pub struct SetInstance {
 
 /// An instance that requests to join a tier.
 #[derive(Clone, Copy, Debug)]
-pub struct Applicant<'a> {
+pub struct JoiningInstance<'a> {
     /// The peer address.
     pub address: &'a str,
     /// The failure domain.
@@ -75,7 +76,7 @@ pub struct NamedTier {
 
 /// The assignment of a new instance to a replica set.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Place {
+pub struct SetAssignment {
     /// The name of the replica set.
     pub set: String,
     /// The name of the instance.
@@ -117,23 +118,23 @@ impl ReplicaSet {
         self.instances.is_empty()
     }
 
-    fn place(&self, address: &str) -> Option<Place> {
+    fn place(&self, address: &str) -> Option<SetAssignment> {
         let own = self.instances.iter().find(|instance| instance.address == address)?;
         let others = self.instances.iter().take_while(|instance| instance.address != address);
         let others = others.map(|instance| instance.address.clone()).collect();
-        Some(Place { set: self.name(), name: own.name.clone(), copies: self.copies, others })
+        Some(SetAssignment { set: self.name(), name: own.name.clone(), copies: self.copies, others })
     }
 
     /// Returns the largest number of failure domain levels that a member shares with the new instance, or `None` if a
     /// member shares all of them.
-    fn nearness(&self, new: Applicant<'_>) -> Option<usize> {
+    fn shared_failure_domains(&self, new: JoiningInstance<'_>) -> Option<usize> {
         let shared =
             |other: &SetInstance| other.failure_domain.iter().filter(|it| new.failure_domain.contains(it)).count();
         let most = self.instances.iter().map(shared).max().unwrap_or(0);
         (most == 0 || most < new.failure_domain.len()).then_some(most)
     }
 
-    fn add(&mut self, new: Applicant<'_>) -> Place {
+    fn add(&mut self, new: JoiningInstance<'_>) -> SetAssignment {
         let names = |number: usize| format!("{}_{}_{number}", self.tier, self.number);
         let free = (1..).map(names).find(|name| self.instances.iter().all(|other| other.name != *name));
         let name = free.unwrap_or_default();
@@ -143,13 +144,13 @@ impl ReplicaSet {
             address: new.address.to_owned(),
             failure_domain: new.failure_domain.to_vec(),
         });
-        Place { set: self.name(), name, copies: self.copies, others }
+        SetAssignment { set: self.name(), name, copies: self.copies, others }
     }
 }
 
 /// Assigns an instance to the incomplete replica set with which it shares the fewest failure domain levels, and never
 /// to one with a member in the same failure domain. A repeated request from the same address gets the same assignment.
-pub fn place(sets: &mut Vec<ReplicaSet>, tier: &str, copies: u32, new: Applicant<'_>) -> Place {
+pub fn place(sets: &mut Vec<ReplicaSet>, tier: &str, copies: u32, new: JoiningInstance<'_>) -> SetAssignment {
     place_replacing(sets, tier, copies, new, &[])
 }
 
@@ -159,9 +160,9 @@ pub fn place_replacing(
     sets: &mut Vec<ReplicaSet>,
     tier: &str,
     copies: u32,
-    new: Applicant<'_>,
+    new: JoiningInstance<'_>,
     down: &[String],
-) -> Place {
+) -> SetAssignment {
     if let Some(place) = sets.iter().filter(|set| set.tier == tier).find_map(|set| set.place(new.address)) {
         return place;
     }
@@ -170,7 +171,7 @@ pub fn place_replacing(
         let mut running = set.clone();
         running.instances.retain(|instance| !down.contains(&instance.address));
         let all_run = running.instances.len() == set.instances.len();
-        (!running.is_complete()).then_some((all_run, running.nearness(new)?, at))
+        (!running.is_complete()).then_some((all_run, running.shared_failure_domains(new)?, at))
     });
     let at = ranked.min().map(|(_, _, at)| at).unwrap_or_else(|| {
         let number = sets.iter().filter(|set| set.tier == tier).map(|set| set.number).max().unwrap_or(0) + 1;
@@ -189,7 +190,7 @@ pub fn place_replacing(
 
 /// Registers an instance that has restored the data of a replica set. Returns `None` if the set is unknown, or another
 /// instance has already restored it.
-pub fn take_back(sets: &mut [ReplicaSet], name: &str, copies: u32, new: Applicant<'_>) -> Option<Place> {
+pub fn take_back(sets: &mut [ReplicaSet], name: &str, copies: u32, new: JoiningInstance<'_>) -> Option<SetAssignment> {
     let set = sets.iter_mut().find(|set| set.name() == name)?;
     if !set.is_awaited() {
         // The same instance may repeat its request after a failed start.
@@ -276,8 +277,8 @@ fn write_row(shard: &Shard, txn: &mut Txn, which: Oid, all: &[impl Serialize]) -
 mod tests {
     use super::*;
 
-    fn at(address: &str) -> Applicant<'_> {
-        Applicant { address, failure_domain: &[] }
+    fn at(address: &str) -> JoiningInstance<'_> {
+        JoiningInstance { address, failure_domain: &[] }
     }
 
     fn placed(sets: &mut Vec<ReplicaSet>, copies: u32, address: &str) -> (String, String, usize) {
@@ -293,19 +294,19 @@ mod tests {
             [("hot/1", "hot_1_1", 0), ("hot/1", "hot_1_2", 1), ("hot/2", "hot_2_1", 0), ("hot/1", "hot_1_2", 1)];
         assert_eq!(found, expected.map(|(set, name, others)| (set.to_owned(), name.to_owned(), others)));
         assert_eq!(sets.iter().map(ReplicaSet::is_complete).collect::<Vec<_>>(), [true, false]);
-        assert_eq!(place(&mut sets, "cold", 1, at("a:1")).set, "cold/1", "tiers have nothing to do with each other");
+        assert_eq!(place(&mut sets, "cold", 1, at("a:1")).set, "cold/1", "tiers are independent");
     }
 
     #[test]
-    fn copies_stand_as_far_apart_as_they_can() {
+    fn replicas_are_spread_across_failure_domains() {
         let mut sets = Vec::new();
         let mut set_of = |address: &str, site: &str, rack: &str| {
             let failure_domain = &[("site".to_owned(), site.to_owned()), ("rack".to_owned(), rack.to_owned())];
-            place(&mut sets, "hot", 2, Applicant { address, failure_domain }).set
+            place(&mut sets, "hot", 2, JoiningInstance { address, failure_domain }).set
         };
         assert_eq!(set_of("a:1", "north", "n1"), "hot/1");
-        assert_eq!(set_of("b:1", "north", "n1"), "hot/2", "both would fail at once");
-        assert_eq!(set_of("c:1", "north", "n2"), "hot/1", "another rack is better than nothing");
+        assert_eq!(set_of("b:1", "north", "n1"), "hot/2", "members must not share a failure domain");
+        assert_eq!(set_of("c:1", "north", "n2"), "hot/1", "a different rack suffices");
         assert_eq!(set_of("d:1", "south", "s1"), "hot/2");
         assert_eq!([set_of("e:1", "north", "n1"), set_of("f:1", "north", "n1")], ["hot/3", "hot/4"]);
     }
@@ -320,26 +321,30 @@ mod tests {
     }
 
     #[test]
-    fn the_last_instance_of_a_set_takes_its_rows_away_first() {
+    fn expelling_the_last_instance_drains_its_set() {
         let mut sets = Vec::new();
         ["a:1", "b:1", "c:1"].iter().for_each(|address| drop(placed(&mut sets, 2, address)));
         assert_eq!(release(&mut sets, "hot_1_1"), Some(Release::Member(vec!["b:1".to_owned()])));
-        assert_eq!(placed(&mut sets, 2, "d:1").1, "hot_1_1", "its place is free");
+        assert_eq!(placed(&mut sets, 2, "d:1").1, "hot_1_1", "the name is free again");
         assert_eq!((release(&mut sets, "hot_2_1"), sets[1].leaves), (Some(Release::Last), true));
-        assert_eq!(placed(&mut sets, 2, "e:1").0, "hot/3", "nobody comes to a set that leaves");
+        assert_eq!(placed(&mut sets, 2, "e:1").0, "hot/3", "a draining set gets no new instance");
         assert_eq!(release(&mut sets, "hot_7_1"), None);
     }
 
     #[test]
-    fn only_who_has_the_rows_of_a_set_begins_it_anew() {
+    fn only_a_restored_instance_can_refound_its_set() {
         let mut sets = Vec::new();
         ["a:1", "b:1"].iter().for_each(|address| drop(placed(&mut sets, 1, address)));
         sets.iter_mut().for_each(|set| set.instances.clear());
-        assert_eq!(placed(&mut sets, 2, "new:1").0, "hot/3", "it has nothing");
-        let back = take_back(&mut sets, "hot/2", 2, at("d:1")).expect("nobody else has them");
+        assert_eq!(placed(&mut sets, 2, "new:1").0, "hot/3", "a new instance has no restored data");
+        let back = take_back(&mut sets, "hot/2", 2, at("d:1")).expect("no other instance has restored the set");
         assert_eq!((back.name.as_str(), back.copies, back.others.len()), ("hot_2_1", 2, 0));
-        assert_eq!(take_back(&mut sets, "hot/2", 2, at("d:1")), Some(back), "it asks again");
-        assert_eq!(take_back(&mut sets, "hot/2", 2, at("e:1")), None, "there is one already");
+        assert_eq!(
+            take_back(&mut sets, "hot/2", 2, at("d:1")),
+            Some(back),
+            "a repeated request gets the same assignment"
+        );
+        assert_eq!(take_back(&mut sets, "hot/2", 2, at("e:1")), None, "the set is already restored");
         assert_eq!(take_back(&mut sets, "hot/4", 2, at("e:1")), None);
         assert_eq!(placed(&mut sets, 2, "f:1"), ("hot/2".to_owned(), "hot_2_2".to_owned(), 1));
         assert_eq!(placed(&mut sets, 2, "g:1"), ("hot/3".to_owned(), "hot_3_2".to_owned(), 1));

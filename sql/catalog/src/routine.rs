@@ -8,10 +8,10 @@ use std::sync::Arc;
 use cairn_sql_types::{TypeId, functions::quote_ident};
 use serde::{Deserialize, Serialize};
 
+use crate::acl::Kind as AclKind;
 use crate::comment::class;
 use crate::edit::Edit;
 use crate::error::CatalogError;
-use crate::rights::Kind as Rights;
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 use crate::spaces::Kind;
@@ -254,7 +254,7 @@ impl Edit<'_> {
         let row = stored::to_bytes(&routine)?;
         self.put(Kind::Routine, routine.oid(), &row)?;
         if self.catalog.routine(routine.oid()).is_none() {
-            self.own(Rights::Function, Oid(routine.schema), routine.oid())?;
+            self.record_owner(AclKind::Function, Oid(routine.schema), routine.oid())?;
         }
         self.catalog.routines.load(routine);
         Ok(())
@@ -263,7 +263,7 @@ impl Edit<'_> {
     /// Removes a function. The caller has checked that nothing uses it.
     pub fn remove_routine(&mut self, oid: Oid) -> Result<(), CatalogError> {
         self.delete(Kind::Routine, oid)?;
-        self.forget_comments(class::FUNCTION, oid)?;
+        self.delete_object_metadata(class::FUNCTION, oid)?;
         Arc::make_mut(&mut self.catalog.routines.0).remove(&oid);
         Ok(())
     }

@@ -10,7 +10,7 @@ use cairn_sql_types::row::RowLayout;
 pub use crate::index::{Deferral, IndexExpression, IndexKey, Method};
 use crate::notes::{ColumnNotes, ReplicaIdentity, Statistics};
 use crate::operator_class::OperatorClass;
-use crate::spread::Spread;
+use crate::sharding::BucketPlacement;
 use crate::trigger::Trigger;
 
 /// An object identifier, as in PostgreSQL. User objects start at 16384.
@@ -72,7 +72,7 @@ pub struct Table {
     /// The remote replica sets that store the rows. Empty for a table on the primary replica set.
     pub clusters: Vec<Arc<str>>,
     /// The assignment of buckets to `clusters`, or `None` if the table is not sharded.
-    pub spread: Option<Spread>,
+    pub spread: Option<BucketPlacement>,
     /// The remote replica sets that have a replica of this global table.
     pub copies: Vec<Arc<str>>,
     /// `WITH (name = value, ...)`, as given.

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_nobody_saw_comes_again() {
+    fn an_undone_allocation_is_reused() {
         let sequence = sequence(1, 1, 100, false);
         let mut sequences = Sequences::default();
         let before = sequences.position(&sequence);

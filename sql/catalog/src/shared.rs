@@ -14,6 +14,7 @@ use cairn_base::SpaceId;
 use cairn_txn::{Direction, KeyRange, Lock, LockMode, Shard, SpaceOptions, Txn, Wait};
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::shared::*;
 use crate::edit::Edit;
 use crate::error::CatalogError;
 use crate::functions::OWNER;
@@ -29,7 +30,7 @@ pub const FIRST_DATABASE: Oid = Oid(5);
 
 /// The database that a catalog belongs to, and the space that stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Home {
+pub struct CatalogLocation {
     /// The database.
     pub database: Oid,
     /// The space of its object definitions.
@@ -38,7 +39,7 @@ pub struct Home {
     pub ascii_ctype: bool,
 }
 
-impl Default for Home {
+impl Default for CatalogLocation {
     fn default() -> Self {
         Self { database: FIRST_DATABASE, objects: OBJECTS, ascii_ctype: false }
     }
@@ -103,8 +104,8 @@ impl Database {
     }
 
     /// Returns the location of the database's catalog.
-    pub fn home(&self) -> Home {
-        Home { database: self.oid(), objects: SpaceId(self.objects), ascii_ctype: self.ascii_ctype }
+    pub fn home(&self) -> CatalogLocation {
+        CatalogLocation { database: self.oid(), objects: SpaceId(self.objects), ascii_ctype: self.ascii_ctype }
     }
 }
 
@@ -152,7 +153,7 @@ pub struct Shared {
 
 /// The data that remains to be copied from a template to a new database.
 #[derive(Debug, Default)]
-pub struct Copied {
+pub struct TemplateCopy {
     /// The source and destination of each space.
     pub spaces: Vec<(SpaceId, SpaceId)>,
     /// The source and destination key of each sequence position.
@@ -200,12 +201,12 @@ impl Shared {
         edit: &mut Edit<'_>,
         new: &Database,
         source: Option<SpaceId>,
-    ) -> Result<(Catalog, Copied), CatalogError> {
+    ) -> Result<(Catalog, TemplateCopy), CatalogError> {
         let oid = edit.new_oid()?;
         let objects = edit.new_space(SYSTEM_ENGINE, &SpaceOptions::default())?;
-        let mut copied = Copied::default();
+        let mut copied = TemplateCopy::default();
         match source {
-            Some(source) => copy_descriptions(edit, source, objects, &mut copied)?,
+            Some(source) => copy_definitions(edit, source, objects, &mut copied)?,
             None => {
                 let public = Schema { oid: Oid::PUBLIC, name: "public".into() };
                 let row = stored::to_bytes(&StoredSchema::from(&public))?;
@@ -275,11 +276,11 @@ impl Shared {
 
 /// Copies object definitions from a template. Objects keep their OIDs, because stored SQL refers to them. Tables get
 /// new spaces, and sequences get new position keys.
-fn copy_descriptions(
+fn copy_definitions(
     edit: &mut Edit<'_>,
     source: SpaceId,
     objects: SpaceId,
-    copied: &mut Copied,
+    copied: &mut TemplateCopy,
 ) -> Result<(), CatalogError> {
     let mut rows: Vec<(Kind, Vec<u8>, Vec<u8>)> = Vec::new();
     let mut cursor = edit.shard.scan(edit.txn, source, KeyRange::ALL, Direction::Forward)?;
@@ -304,7 +305,7 @@ fn copy_descriptions(
         match kind {
             Kind::Table => {
                 let table = stored::from_bytes::<StoredTable>(&row)?.load()?;
-                row = stored::to_bytes(&StoredTable::of(&elsewhere(edit, table, copied)?)?)?;
+                row = stored::to_bytes(&StoredTable::of(&with_new_spaces(edit, table, copied)?)?)?;
             }
             Kind::Sequence => {
                 let sequence: Sequence = stored::from_bytes::<StoredSequence>(&row)?.into();
@@ -320,7 +321,7 @@ fn copy_descriptions(
 }
 
 /// Returns the table with new spaces, and records them in `copied`.
-fn elsewhere(edit: &mut Edit<'_>, mut table: Table, copied: &mut Copied) -> Result<Table, CatalogError> {
+fn with_new_spaces(edit: &mut Edit<'_>, mut table: Table, copied: &mut TemplateCopy) -> Result<Table, CatalogError> {
     let options = engine_options(&table.engine, &table.options);
     let mut moved = |space: SpaceId| {
         let new = edit.new_space(space.engine(), &options)?;

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use cairn_base::Timestamp;
 
+use crate::acl::Acls;
 use crate::collation::Collation;
 use crate::comment::Comments;
 use crate::extension::Extension;
-use crate::rights::AllRights;
 use crate::routine::Routines;
 use crate::schema::{Oid, Relation, Schema, Sequence, Table, TableKey, TableKind, View};
-use crate::shared::Home;
+use crate::shared::CatalogLocation;
 use crate::shared_map::SharedMap;
 use crate::temporary::VERSIONS_BITS;
 
@@ -23,7 +23,7 @@ pub struct Catalog {
     /// Increases with every committed change. Cached plans are valid for one version.
     pub version: u64,
     /// The database that the catalog belongs to.
-    pub home: Home,
+    pub home: CatalogLocation,
     schemas: SharedMap<Oid, Arc<Schema>>,
     schema_names: SharedMap<Arc<str>, Oid>,
     relations: SharedMap<Oid, Relation>,
@@ -43,10 +43,10 @@ pub struct Catalog {
     pub(crate) before_rebalancing: SharedMap<Oid, Timestamp>,
     pub(crate) extensions: Vec<Arc<Extension>>,
     /// The user-defined collations.
-    pub(crate) own_collations: Vec<Arc<Collation>>,
+    pub(crate) user_collations: Vec<Arc<Collation>>,
     pub(crate) types: Arc<crate::user_types::UserTypes>,
     pub(crate) comments: Comments,
-    pub(crate) rights: AllRights,
+    pub(crate) acls: Acls,
     pub(crate) routines: Routines,
     /// If set, iteration returns only these relations. Lookups still find all.
     listed: Option<Arc<[Oid]>>,

@@ -40,7 +40,7 @@ pub(crate) enum Kind {
     /// A user-defined role. Stored only in the first database's space.
     Role = 32,
     /// Owner and grants of one object.
-    Rights = 25,
+    Acl = 25,
     /// A user-defined function.
     Routine = 26,
     /// The spaces of a temporary table or an uncommitted bulk load, for cleanup after a crash.
@@ -75,7 +75,7 @@ impl Kind {
             Kind::Database,
             Kind::Defaults,
             Kind::Role,
-            Kind::Rights,
+            Kind::Acl,
             Kind::Routine,
         ];
         { kinds }.into_iter().find(|kind| *kind as i16 == code)
@@ -98,8 +98,8 @@ pub(crate) fn comment_key(class: Oid, object: Oid) -> Vec<u8> {
 }
 
 /// Returns the key of an object's owner and grants.
-pub(crate) fn rights_key(class: Oid, object: Oid) -> Vec<u8> {
-    key_of_class(Kind::Rights, class, object)
+pub(crate) fn acl_key(class: Oid, object: Oid) -> Vec<u8> {
+    key_of_class(Kind::Acl, class, object)
 }
 
 fn key_of_class(kind: Kind, class: Oid, object: Oid) -> Vec<u8> {
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_locked_by_the_key_of_its_description() {
+    fn the_table_lock_key_is_the_key_of_its_definition() {
         for table in [0, 16_384, 0x0102_0304, u32::MAX].map(Oid) {
             assert_eq!(table_lock_key(table)[..], object_key(Kind::Table, table));
         }

@@ -15,7 +15,7 @@ use crate::schema::{
     Check, Column, Distribution, ForeignAction, ForeignKey, Identity, Index, Materialized, Oid, Schema, Sequence,
     Table, TableKey, TableKind, View, ViewRead, ViewSource,
 };
-use crate::spread::{Shares, Spread};
+use crate::sharding::{BucketMap, BucketPlacement};
 use crate::stored_index::{StoredIndex, deferral_from, deferral_word};
 use crate::trigger::Trigger;
 
@@ -157,7 +157,7 @@ pub(crate) struct StoredTable {
     clusters: Vec<Arc<str>>,
     /// If absent for a table with several replica sets, they have equal shares.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    spread: Option<Spread>,
+    spread: Option<BucketPlacement>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     copies: Vec<Arc<str>>,
     options: Vec<(String, String)>,
@@ -223,13 +223,13 @@ pub(crate) struct StoredView {
     writable: Option<Vec<usize>>,
     /// The domains and collations of columns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    said: Vec<StoredSaid>,
+    said: Vec<StoredAnnotations>,
 }
 
 /// The domain and the collation of a view's column.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct StoredSaid {
+struct StoredAnnotations {
     column: usize,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     domain: Option<u32>,
@@ -237,7 +237,7 @@ struct StoredSaid {
     collation: Option<u32>,
 }
 
-impl StoredSaid {
+impl StoredAnnotations {
     fn of(column: usize, said: Said) -> Option<Self> {
         let collation = match said.collation {
             Collated::Implicit(collation) | Collated::Explicit(collation) => Some(collation),
@@ -494,7 +494,7 @@ impl StoredTable {
             distribution: self.distributed_by.map_or(Distribution::Globally, Distribution::By),
             tier: self.tier.map(Arc::from),
             spread: self.spread.or_else(|| {
-                let evenly = || Spread::at_rest(Shares::new(&vec![1; self.clusters.len()]));
+                let evenly = || BucketPlacement::at_rest(BucketMap::new(&vec![1; self.clusters.len()]));
                 (self.clusters.len() > 1).then(evenly)
             }),
             clusters: self.clusters,
@@ -570,7 +570,12 @@ impl From<&View> for StoredView {
             options: view.options.clone(),
             defaults: view.defaults.iter().map(|(column, text)| (*column, text.to_string())).collect(),
             writable: view.writable.clone(),
-            said: view.columns.iter().enumerate().filter_map(|(at, (_, ty))| StoredSaid::of(at, ty.said)).collect(),
+            said: view
+                .columns
+                .iter()
+                .enumerate()
+                .filter_map(|(at, (_, ty))| StoredAnnotations::of(at, ty.said))
+                .collect(),
         }
     }
 }
@@ -603,7 +608,7 @@ impl From<StoredView> for View {
     fn from(stored: StoredView) -> Self {
         let column = |(name, ty, modifier): (String, u32, i32)| (name.into(), Type::new(TypeId(ty), modifier));
         let mut columns: Vec<(Arc<str>, Type)> = stored.columns.into_iter().map(column).collect();
-        for StoredSaid { column, domain, collation } in stored.said {
+        for StoredAnnotations { column, domain, collation } in stored.said {
             if let Some((_, ty)) = columns.get_mut(column) {
                 let collation = collation.map_or(Collated::Derived, Collated::Implicit);
                 ty.said = Said { domain: domain.map(TypeId), collation };

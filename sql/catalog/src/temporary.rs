@@ -99,12 +99,12 @@ impl Catalog {
 }
 
 pub(crate) fn new_oid(shard: &mut Shard) -> Result<Oid, CatalogError> {
-    counters::take_round(shard, b"temporary.oid", FIRST_OID, FIRST_SCHEMA).map(Oid)
+    counters::take_cyclic(shard, b"temporary.oid", FIRST_OID, FIRST_SCHEMA).map(Oid)
 }
 
 pub(crate) fn new_space(shard: &mut Shard, engine: EngineCode) -> Result<SpaceId, CatalogError> {
     let name = [b"temporary.space.".as_slice(), &[engine.0]].concat();
-    let number = counters::take_round(shard, &name, FIRST_SPACE, SpaceId::NUMBER_MAX + 1)?;
+    let number = counters::take_cyclic(shard, &name, FIRST_SPACE, SpaceId::NUMBER_MAX + 1)?;
     Ok(SpaceId::new(engine, number))
 }
 

@@ -43,7 +43,7 @@ impl Catalog {
     }
 
     /// Makes newly added enum labels usable, after the transaction that added them has committed.
-    pub fn settle_labels(&mut self) {
+    pub fn commit_labels(&mut self) {
         let is_fresh = |ty: &&Arc<UserType>| ty.labels().is_some_and(|labels| labels.iter().any(|label| label.fresh));
         let changed: Vec<UserType> = self.user_types().filter(is_fresh).map(|ty| (**ty).clone()).collect();
         for mut ty in changed {

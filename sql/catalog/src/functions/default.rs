@@ -34,7 +34,7 @@ mod tests {
     use crate::schema::Oid;
 
     #[test]
-    fn numbers_become_names() {
+    fn oids_are_replaced_by_names() {
         let name = |oid: Oid| (oid == Oid(7)).then(|| "\"it's\"".to_owned());
         assert_eq!(shown("nextval('7'::regclass)", name), "nextval('\"it''s\"'::regclass)");
         assert_eq!(shown("nextval('8'::regclass) + 7", name), "nextval('8'::regclass) + 7");

@@ -27,7 +27,7 @@ use crate::schema::{Oid, Relation, Table, TableKey};
 use crate::sequence::Position;
 use crate::shared::Shared;
 use crate::snapshot::Catalog;
-use crate::system::DatabaseNow;
+use crate::system::DatabaseActivity;
 
 pub use names::{reg_in, reg_out};
 pub use privilege::FOR_SUPERUSERS;
@@ -67,7 +67,7 @@ pub struct Facts {
     /// The shared catalog: databases, roles and their settings.
     pub shared: Arc<Shared>,
     /// The current state of all databases.
-    pub databases: Vec<DatabaseNow>,
+    pub databases: Vec<DatabaseActivity>,
     /// The addresses of the client and the server. `None` for a Unix socket.
     pub addresses: [Option<SocketAddr>; 2],
     /// The current WAL position.

@@ -3,7 +3,7 @@
 use cairn_sql_types::{Datum, SqlError, SqlState, aggregates, functions};
 
 use super::{Call, names};
-use crate::rights::{Kind, Privileges};
+use crate::acl::{Kind, Privileges};
 use crate::role::Identity;
 use crate::schema::{Oid, Relation};
 use crate::shared::FIRST_DATABASE;
@@ -12,7 +12,7 @@ use crate::system::database_names;
 
 /// The privileges that PostgreSQL grants to PUBLIC by default. They apply to object kinds whose grants Cairn does not
 /// store.
-const FOR_EVERYBODY: [&str; 3] = ["execute", "connect", "temporary"];
+const GRANTED_TO_PUBLIC: [&str; 3] = ["execute", "connect", "temporary"];
 
 /// Functions that PostgreSQL restricts to superusers by default.
 pub const FOR_SUPERUSERS: [&str; 3] = ["pg_reload_conf", "pg_stat_reset", "pg_switch_wal"];
@@ -26,9 +26,9 @@ impl Call<'_> {
         }
         let least = if function == "has_column_privilege" { 3 } else { 2 };
         let named = usize::from(self.args.len() > least);
-        let who = self.asked_for(named == 1)?;
+        let who = self.role_to_check(named == 1)?;
         let (object, wanted) = (self.args.get(named), self.text(self.args.len() - 1));
-        let wanted = asked_privileges(wanted)?;
+        let wanted = parse_privileges(wanted)?;
         let kind = match function {
             "has_table_privilege" | "has_column_privilege" | "has_any_column_privilege" => Kind::Relation,
             "has_sequence_privilege" => Kind::Sequence,
@@ -37,9 +37,10 @@ impl Call<'_> {
             "has_database_privilege" => Kind::Database,
             "has_function_privilege" => Kind::Function,
             _ => {
-                let everybody = |(own, _): &(Privileges, bool)| own.names().any(|name| FOR_EVERYBODY.contains(&name));
+                let is_public =
+                    |(own, _): &(Privileges, bool)| own.names().any(|name| GRANTED_TO_PUBLIC.contains(&name));
                 let language = function == "has_language_privilege";
-                return Ok(Datum::Bool(who.superuser || language || wanted.iter().any(everybody)));
+                return Ok(Datum::Bool(who.superuser || language || wanted.iter().any(is_public)));
             }
         };
         if let Some((wrong, _)) = wanted.iter().find(|(own, _)| own.within(kind.all()).is_empty()) {
@@ -55,7 +56,7 @@ impl Call<'_> {
         }
         let Some(object) = self.object(kind, object)? else { return Ok(Datum::Null) };
         if kind == Kind::Function && self.catalog.routine(object).is_none() {
-            return Ok(self.may_call_own(&who, object));
+            return Ok(self.may_call_built_in(&who, object));
         }
         if function == "has_column_privilege" && !self.has_column(object, self.args.get(named + 1))? {
             return Ok(Datum::Null);
@@ -68,7 +69,7 @@ impl Call<'_> {
     }
 
     /// Returns whether a role may call a built-in function, or NULL if there is no such function.
-    fn may_call_own(&self, who: &Identity, function: Oid) -> Datum {
+    fn may_call_built_in(&self, who: &Identity, function: Oid) -> Datum {
         let scalar = functions::all().find(|own| own.oid == function.0).map(|own| own.name);
         match scalar.or_else(|| aggregates::all().find(|own| own.oid == function.0).map(|own| own.name)) {
             Some(name) => Datum::Bool(who.superuser || !FOR_SUPERUSERS.contains(&name)),
@@ -123,7 +124,7 @@ impl Call<'_> {
     }
 
     /// Returns the role to check: the first argument if `named` is set, and otherwise the current role.
-    fn asked_for(&self, named: bool) -> Result<Identity, SqlError> {
+    fn role_to_check(&self, named: bool) -> Result<Identity, SqlError> {
         let role = match self.args.first().filter(|_| named) {
             None => return Ok(self.facts.identity.clone()),
             Some(Datum::Text(name)) if **name == *"public" => return Ok(self.facts.shared.identity(Oid(0), Oid(0))),
@@ -179,7 +180,7 @@ impl Call<'_> {
     /// Implements `pg_has_role([role,] of, 'USAGE' | 'MEMBER')`.
     fn has_role(&self) -> Result<Datum, SqlError> {
         let named = usize::from(self.args.len() > 2);
-        let who = self.asked_for(named == 1)?;
+        let who = self.role_to_check(named == 1)?;
         let of = match self.args.get(named) {
             Some(Datum::Text(name)) => self.role(name)?,
             Some(_) => self.oid(named),
@@ -213,7 +214,7 @@ fn unrecognized(name: &str) -> SqlError {
 }
 
 /// Parses a list such as `SELECT, INSERT WITH GRANT OPTION`.
-fn asked_privileges(text: &str) -> Result<Vec<(Privileges, bool)>, SqlError> {
+fn parse_privileges(text: &str) -> Result<Vec<(Privileges, bool)>, SqlError> {
     let one = |name: &str| {
         let lower = name.trim().to_lowercase();
         let plain = lower.strip_suffix(" with grant option");

@@ -8,7 +8,7 @@ use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId};
 use super::{Answer, Call};
 use crate::name_list::names;
 use crate::schema::Oid;
-use crate::system::DatabaseNow;
+use crate::system::DatabaseActivity;
 use crate::system::activity::inet;
 
 /// The result of `version()`. Clients parse its beginning.
@@ -69,7 +69,7 @@ impl Call<'_> {
     }
 
     /// Returns a statistic of the database that the first argument identifies.
-    fn counted(&self, count: impl Fn(&DatabaseNow) -> Datum, none: Datum) -> Datum {
+    fn counted(&self, count: impl Fn(&DatabaseActivity) -> Datum, none: Datum) -> Datum {
         let wanted = self.oid(0);
         self.facts.databases.iter().find(|now| now.catalog.home.database == wanted).map_or(none, count)
     }

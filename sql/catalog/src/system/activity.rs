@@ -11,7 +11,7 @@ use super::columns::{
     PG_STAT_SSL,
 };
 use super::row::{Row, array};
-use super::{cluster, made_by, none, relation};
+use super::{cluster, none, relation, with_rows};
 use crate::schema::{Oid, SystemRelation, SystemRows};
 
 /// The name of `pg_stat_activity`.
@@ -35,13 +35,13 @@ pub const HIDDEN_QUERY: &str = "<insufficient privilege>";
 
 /// The relations of this module.
 pub(super) static RELATIONS: &[SystemRelation] = &[
-    made_by(CAIRN_PROGRESS, SystemRows::Session),
-    made_by(PG_STAT_ACTIVITY, SystemRows::Session),
-    made_by(PG_STAT_SSL, SystemRows::Session),
-    made_by(PG_STAT_GSSAPI, SystemRows::Session),
-    made_by(PG_LOCKS, SystemRows::Session),
-    made_by(PG_CURSORS, SystemRows::Session),
-    made_by(PG_PREPARED_STATEMENTS, SystemRows::Session),
+    with_rows(CAIRN_PROGRESS, SystemRows::Session),
+    with_rows(PG_STAT_ACTIVITY, SystemRows::Session),
+    with_rows(PG_STAT_SSL, SystemRows::Session),
+    with_rows(PG_STAT_GSSAPI, SystemRows::Session),
+    with_rows(PG_LOCKS, SystemRows::Session),
+    with_rows(PG_CURSORS, SystemRows::Session),
+    with_rows(PG_PREPARED_STATEMENTS, SystemRows::Session),
     relation(PG_FILE_SETTINGS, none),
 ];
 

@@ -27,9 +27,9 @@ pub(super) fn classes(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             Relation::Index(table, _) | Relation::PrimaryKey(table) => (false, table.oid),
             relation => (true, relation.identity().2),
         };
-        let rights = catalog.rights(class::RELATION, owned);
-        let row = row.set("relowner", Oid(rights.owner));
-        if grants { row.set("relacl", acl(&rights, facts)).done() } else { row.done() }
+        let entry = catalog.acl(class::RELATION, owned);
+        let row = row.set("relowner", Oid(entry.owner));
+        if grants { row.set("relacl", acl(&entry, facts)).done() } else { row.done() }
     });
     relations.chain(super::user_types::classes(catalog)).collect()
 }

@@ -13,13 +13,14 @@ use super::activity::inet;
 use super::columns::{
     CAIRN_INSTANCE, CAIRN_PREPARED, CAIRN_RAFT, CAIRN_REPLICASET, CAIRN_SHARE, CAIRN_TABLE, PG_STAT_REPLICATION,
 };
-use super::made_by;
 use super::row::{Row, array};
+use super::with_rows;
+pub use crate::compat::cluster::*;
 use crate::functions::OWNER;
 use crate::functions::size::space_stats;
 use crate::schema::{Distribution, Oid, SystemRelation, SystemRows, Table};
+use crate::sharding::GLOBAL_INDEX_SCHEMA;
 use crate::snapshot::Catalog;
-use crate::spread::LISTS;
 
 /// The name of `cairn_instance`.
 pub const INSTANCES: &str = CAIRN_INSTANCE.name;
@@ -38,13 +39,13 @@ pub const ASKED: [&str; 4] = [INSTANCES, REPLICASETS, RAFT, PREPARED];
 
 /// The relations of this module.
 pub(super) static RELATIONS: &[SystemRelation] = &[
-    made_by(CAIRN_INSTANCE, SystemRows::Session),
-    made_by(CAIRN_REPLICASET, SystemRows::Session),
-    made_by(CAIRN_RAFT, SystemRows::Session),
-    made_by(CAIRN_PREPARED, SystemRows::Session),
-    made_by(PG_STAT_REPLICATION, SystemRows::Session),
-    made_by(CAIRN_TABLE, SystemRows::Catalog(tables)),
-    made_by(CAIRN_SHARE, SystemRows::Session),
+    with_rows(CAIRN_INSTANCE, SystemRows::Session),
+    with_rows(CAIRN_REPLICASET, SystemRows::Session),
+    with_rows(CAIRN_RAFT, SystemRows::Session),
+    with_rows(CAIRN_PREPARED, SystemRows::Session),
+    with_rows(PG_STAT_REPLICATION, SystemRows::Session),
+    with_rows(CAIRN_TABLE, SystemRows::Catalog(tables)),
+    with_rows(CAIRN_SHARE, SystemRows::Session),
 ];
 
 /// Builds the rows of `cairn_table`, which shows where each table is stored.
@@ -180,17 +181,17 @@ pub fn shares(catalog: &Catalog, moves: &BTreeMap<Oid, TableMove>) -> Vec<Vec<Da
 }
 
 /// The lag, in log entries, above which a follower is shown as `catchup` instead of `streaming`.
-const NEAR: u64 = 1_000;
+const STREAMING_LAG_MAX: u64 = 1_000;
 
 /// The status of a replica set, as its leader sees it.
 #[derive(Clone, Debug, Default)]
-pub struct ClusterNow {
+pub struct ReplicaSetOverview {
     /// The name of the replica set, if it belongs to a remote tier.
     pub name: Option<String>,
     /// The rebalancing weight.
     pub weight: Option<u32>,
     /// The row count and prepared transactions, if the replica set has responded.
-    pub holdings: Option<Holdings>,
+    pub holdings: Option<ReplicaSetContents>,
     /// The leader's Raft term, or `None` without replication.
     pub term: Option<u64>,
     /// The replication factor.
@@ -198,12 +199,12 @@ pub struct ClusterNow {
     /// The index of the last log entry.
     pub last: u64,
     /// All instances.
-    pub instances: Vec<InstanceNow>,
+    pub instances: Vec<InstanceOverview>,
 }
 
 /// The contents of a replica set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Holdings {
+pub struct ReplicaSetContents {
     /// The rows of all tables, according to engine statistics.
     pub rows: u64,
     /// The id and prepare time of each prepared transaction.
@@ -213,14 +214,14 @@ pub struct Holdings {
 /// Returns the number of rows that this replica set stores for a database, not counting the entries of global unique
 /// indexes.
 pub fn rows_stored(catalog: &Catalog, engines: &Engines) -> u64 {
-    let hidden = [Some(Oid::PG_CATALOG), catalog.schema(LISTS).map(|schema| schema.oid)];
+    let hidden = [Some(Oid::PG_CATALOG), catalog.schema(GLOBAL_INDEX_SCHEMA).map(|schema| schema.oid)];
     let is_here = |table: &&Arc<Table>| !hidden.contains(&Some(table.schema)) && table.clusters.is_empty();
     catalog.tables().filter(is_here).map(|table| space_stats(engines, table.space).rows).sum()
 }
 
 /// The status of an instance.
 #[derive(Clone, Debug, Default)]
-pub struct InstanceNow {
+pub struct InstanceOverview {
     /// The member id.
     pub number: u64,
     /// The name.
@@ -245,11 +246,11 @@ pub struct InstanceNow {
     pub matched: Option<u64>,
 }
 
-impl ClusterNow {
+impl ReplicaSetOverview {
     /// Builds the rows of each cluster view, for this replica set and the remote ones in `others`.
     pub fn rows(&self, others: &[Self]) -> [(&'static str, Vec<Vec<Datum>>); 5] {
         let all = || std::iter::once(self).chain(others);
-        let each = |row: fn(&Self, &InstanceNow) -> Vec<Datum>| {
+        let each = |row: fn(&Self, &InstanceOverview) -> Vec<Datum>| {
             all().flat_map(|set| set.instances.iter().map(move |it| row(set, it))).collect()
         };
         let copies = self.instances.iter().filter(|instance| instance.role != "leader" && instance.online);
@@ -265,7 +266,7 @@ impl ClusterNow {
         ]
     }
 
-    fn leader(&self) -> Option<&InstanceNow> {
+    fn leader(&self) -> Option<&InstanceOverview> {
         self.instances.iter().find(|instance| instance.role == "leader")
     }
 
@@ -302,7 +303,7 @@ impl ClusterNow {
         })
     }
 
-    fn raft(&self, instance: &InstanceNow) -> Vec<Datum> {
+    fn raft(&self, instance: &InstanceOverview) -> Vec<Datum> {
         Row::of(&CAIRN_RAFT)
             .set("instance", instance.name.as_str())
             .set("term", self.term.map_or(Datum::Null, |term| Datum::Int8(term as i64)))
@@ -312,16 +313,16 @@ impl ClusterNow {
             .done()
     }
 
-    fn behind(&self, instance: &InstanceNow) -> Option<u64> {
+    fn behind(&self, instance: &InstanceOverview) -> Option<u64> {
         instance.matched.map(|matched| self.last.saturating_sub(matched))
     }
 
-    fn replication(&self, instance: &InstanceNow) -> Vec<Datum> {
+    fn replication(&self, instance: &InstanceOverview) -> Vec<Datum> {
         let (host, port) = instance.peer.rsplit_once(':').unwrap_or((&instance.peer, ""));
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
         let place =
             || instance.matched.map_or(Datum::Null, |last| Datum::Packed(TypeId::PG_LSN, last.to_be_bytes().into()));
-        let streams = self.behind(instance).is_some_and(|behind| behind <= NEAR);
+        let streams = self.behind(instance).is_some_and(|behind| behind <= STREAMING_LAG_MAX);
         Row::of(&PG_STAT_REPLICATION)
             .set("pid", instance.number as i32)
             .set("usesysid", OWNER)
@@ -342,7 +343,7 @@ impl ClusterNow {
     }
 }
 
-impl InstanceNow {
+impl InstanceOverview {
     fn row(&self, set: &str) -> Vec<Datum> {
         Row::of(&CAIRN_INSTANCE)
             .set("name", self.name.as_str())

@@ -6,20 +6,23 @@ use cairn_sql_types::{Datum, TypeId};
 
 use super::columns::{PG_DATABASE, PG_DB_ROLE_SETTING, PG_STAT_DATABASE};
 use super::row::{Row, array};
+use super::session_dependent;
 use super::statistics::zeros;
-use super::told;
 use crate::functions::Facts;
 use crate::schema::{Oid, SystemRelation};
 use crate::shared::{Database, FIRST_DATABASE, ctype_name};
 use crate::snapshot::Catalog;
 
 /// The relations of this module.
-pub(super) static RELATIONS: &[SystemRelation] =
-    &[told(PG_DATABASE, databases), told(PG_DB_ROLE_SETTING, defaults), told(PG_STAT_DATABASE, statistics)];
+pub(super) static RELATIONS: &[SystemRelation] = &[
+    session_dependent(PG_DATABASE, databases),
+    session_dependent(PG_DB_ROLE_SETTING, defaults),
+    session_dependent(PG_STAT_DATABASE, statistics),
+];
 
 /// The current state and statistics of a database.
 #[derive(Clone, Debug)]
-pub struct DatabaseNow {
+pub struct DatabaseActivity {
     /// Its newest catalog.
     pub catalog: Arc<Catalog>,
     /// Number of connected sessions.

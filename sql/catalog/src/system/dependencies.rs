@@ -38,13 +38,13 @@ pub(crate) fn view_of(rule: Oid) -> Oid {
 }
 
 /// An object address: the class, the object, and a column number or 0.
-type Thing = (Oid, Oid, i32);
+type ObjectAddress = (Oid, Oid, i32);
 
-fn relation(oid: Oid) -> Thing {
+fn relation(oid: Oid) -> ObjectAddress {
     (class::RELATION, oid, 0)
 }
 
-fn column(table: Oid, at: usize) -> Thing {
+fn column(table: Oid, at: usize) -> ObjectAddress {
     (class::RELATION, table, at as i32 + 1)
 }
 
@@ -52,11 +52,11 @@ fn column(table: Oid, at: usize) -> Thing {
 struct Rows(Vec<Vec<Datum>>);
 
 impl Rows {
-    fn add(&mut self, thing: Thing, needed: Thing, kind: &str) {
+    fn add(&mut self, dependent: ObjectAddress, needed: ObjectAddress, kind: &str) {
         let row = Row::of(&PG_DEPEND)
-            .set("classid", thing.0)
-            .set("objid", thing.1)
-            .set("objsubid", thing.2)
+            .set("classid", dependent.0)
+            .set("objid", dependent.1)
+            .set("objsubid", dependent.2)
             .set("refclassid", needed.0)
             .set("refobjid", needed.1)
             .set("refobjsubid", needed.2)
@@ -64,11 +64,11 @@ impl Rows {
         self.0.push(row.done());
     }
 
-    /// Records that `thing` uses these types. A dependency on an array type is recorded as one on its element type.
-    fn types(&mut self, thing: Thing, types: impl IntoIterator<Item = TypeId>) {
+    /// Records that `dependent` uses these types. A dependency on an array type is recorded as one on its element type.
+    fn types(&mut self, dependent: ObjectAddress, types: impl IntoIterator<Item = TypeId>) {
         let used = types.into_iter().filter(|ty| ty.is_users()).map(|ty| Oid(ty.element().unwrap_or(ty).0));
         for ty in used.collect::<BTreeSet<Oid>>() {
-            self.add(thing, (class::TYPE, ty, 0), "n");
+            self.add(dependent, (class::TYPE, ty, 0), "n");
         }
     }
 
@@ -107,10 +107,10 @@ impl Rows {
         }
         for (at, own) in table.columns.iter().enumerate() {
             let Some(default) = own.default.as_ref().filter(|_| own.identity.is_none()) else { continue };
-            let default_thing = (class::DEFAULT, default_oid(table.oid, at), 0);
-            self.add(default_thing, column(table.oid, at), "a");
+            let default_address = (class::DEFAULT, default_oid(table.oid, at), 0);
+            self.add(default_address, column(table.oid, at), "a");
             for sequence in relations_in(default) {
-                self.add(default_thing, relation(sequence), "n");
+                self.add(default_address, relation(sequence), "n");
             }
         }
         let mut constraint = |oid: Oid, columns: &[usize]| {
@@ -141,19 +141,19 @@ impl Rows {
         }
         for index in &table.indexes {
             let columns = index.columns.iter().filter_map(|column| column.column());
-            let (thing, kind) = match index.constraint {
+            let (dependent, kind) = match index.constraint {
                 Some(constraint) => {
                     self.add(relation(index.oid), (class::CONSTRAINT, constraint, 0), "i");
                     ((class::CONSTRAINT, constraint, 0), "a")
                 }
                 None => (relation(index.oid), "a"),
             };
-            columns.for_each(|at| self.add(thing, column(table.oid, at), kind));
+            columns.for_each(|at| self.add(dependent, column(table.oid, at), kind));
         }
         for key in &table.foreign_keys {
-            let thing = (class::CONSTRAINT, key.oid, 0);
-            key.target_columns.iter().for_each(|at| self.add(thing, column(key.target, *at), "n"));
-            self.add(thing, relation(target_index(catalog, key)), "n");
+            let dependent = (class::CONSTRAINT, key.oid, 0);
+            key.target_columns.iter().for_each(|at| self.add(dependent, column(key.target, *at), "n"));
+            self.add(dependent, relation(target_index(catalog, key)), "n");
         }
     }
 

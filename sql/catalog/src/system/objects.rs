@@ -7,11 +7,11 @@ use cairn_sql_types::{Datum, TypeId, type_name};
 use super::classes::secondary;
 use super::columns as c;
 use super::row::{Row, array};
+use crate::acl::{Kind, ObjectAcl, Privileges, acl_items};
 use crate::collation::{Collation, DEFAULT};
 use crate::comment::class;
 use crate::functions::index_definition::{index_definition, primary_definition};
 use crate::functions::{Facts, OWNER};
-use crate::rights::{Kind, Privileges, Rights, acl_items};
 use crate::schema::{Oid, Relation, Sequence, Table, TableKey};
 use crate::snapshot::Catalog;
 
@@ -22,15 +22,15 @@ pub(super) fn namespaces(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("oid", schema.oid)
             .set("nspname", &*schema.name)
             .set("nspowner", catalog.owner(class::SCHEMA, schema.oid))
-            .set("nspacl", acl(&catalog.rights(class::SCHEMA, schema.oid), facts))
+            .set("nspacl", acl(&catalog.acl(class::SCHEMA, schema.oid), facts))
             .done()
     };
     catalog.schemas().map(row).collect()
 }
 
 /// Returns an object's ACL, or NULL if it has the default privileges.
-pub(super) fn acl(rights: &Rights, facts: &Facts) -> Datum {
-    let Some(grants) = &rights.grants else { return Datum::Null };
+pub(super) fn acl(entry: &ObjectAcl, facts: &Facts) -> Datum {
+    let Some(grants) = &entry.grants else { return Datum::Null };
     let items = acl_items(grants, |role| facts.role_in_acl(Oid(role)));
     array(TypeId::ACLITEM, 1, items.into_iter().map(Datum::text).collect())
 }

@@ -6,9 +6,9 @@ use super::columns as c;
 use super::routines::{Routine, all_routines};
 use super::row::Row;
 use super::usage::all_columns;
+use crate::acl::{Grant, Kind, Privileges};
 use crate::comment::class;
 use crate::functions::Facts;
-use crate::rights::{Grant, Kind, Privileges};
 use crate::schema::{Oid, Relation};
 use crate::snapshot::Catalog;
 
@@ -23,24 +23,24 @@ struct Held {
     grantable: bool,
 }
 
-/// Returns the grants on a relation whose grantor or grantee is an enabled role. `everybody` adds the grants to PUBLIC.
-fn held(catalog: &Catalog, facts: &Facts, relation: &Relation, of: Privileges, everybody: bool) -> Vec<Held> {
+/// Returns the grants on a relation whose grantor or grantee is an enabled role. `with_public` adds the grants to PUBLIC.
+fn held(catalog: &Catalog, facts: &Facts, relation: &Relation, of: Privileges, with_public: bool) -> Vec<Held> {
     let oid = relation.identity().2;
-    let rights = catalog.rights(class::RELATION, oid);
-    let mut grants = rights.all_grants(Kind::Relation);
+    let entry = catalog.acl(class::RELATION, oid);
+    let mut grants = entry.all_grants(Kind::Relation);
     if matches!(relation, Relation::System(_)) {
         let privileges = Privileges::SELECT;
-        grants.push(Grant { grantee: 0, grantor: rights.owner, privileges, grantable: Privileges::NONE });
+        grants.push(Grant { grantee: 0, grantor: entry.owner, privileges, grantable: Privileges::NONE });
     }
-    shown(facts, rights.owner, grants, of, everybody)
+    shown(facts, entry.owner, grants, of, with_public)
 }
 
-fn shown(facts: &Facts, owner: u32, grants: Vec<Grant>, of: Privileges, everybody: bool) -> Vec<Held> {
+fn shown(facts: &Facts, owner: u32, grants: Vec<Grant>, of: Privileges, with_public: bool) -> Vec<Held> {
     let name = |role: u32| facts.role_name(Oid(role)).unwrap_or_default();
     let mut all = Vec::new();
     for own in grants {
         let concerns = |role: u32| role != 0 && facts.identity.has(Oid(role));
-        if !(concerns(own.grantee) || concerns(own.grantor) || everybody && own.grantee == 0) {
+        if !(concerns(own.grantee) || concerns(own.grantor) || with_public && own.grantee == 0) {
             continue;
         }
         for privilege in own.privileges.within(of).names() {
@@ -59,7 +59,7 @@ fn yes(yes: bool) -> &'static str {
     if yes { "YES" } else { "NO" }
 }
 
-fn of_tables(catalog: &Catalog, facts: &Facts, definition: &c::Definition, everybody: bool) -> Vec<Vec<Datum>> {
+fn of_tables(catalog: &Catalog, facts: &Facts, definition: &c::Definition, with_public: bool) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     for relation in catalog.relations() {
         if !matches!(relation, Relation::Table(_) | Relation::View(_) | Relation::System(_)) {
@@ -67,7 +67,7 @@ fn of_tables(catalog: &Catalog, facts: &Facts, definition: &c::Definition, every
         }
         let (schema, name, _) = relation.identity();
         let schema = catalog.schema_by_oid(schema).map(|schema| schema.name.clone()).unwrap_or_default();
-        for held in held(catalog, facts, relation, Kind::Relation.all(), everybody) {
+        for held in held(catalog, facts, relation, Kind::Relation.all(), with_public) {
             let row = Row::of(definition)
                 .set("grantor", held.grantor)
                 .set("grantee", held.grantee)
@@ -93,10 +93,10 @@ pub(super) fn table_grants(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> 
     of_tables(catalog, facts, &c::INFO_ROLE_TABLE_GRANTS, false)
 }
 
-fn of_columns(catalog: &Catalog, facts: &Facts, definition: &c::Definition, everybody: bool) -> Vec<Vec<Datum>> {
+fn of_columns(catalog: &Catalog, facts: &Facts, definition: &c::Definition, with_public: bool) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     all_columns(catalog, &mut |schema, relation, _, column, _| {
-        for held in held(catalog, facts, relation, ON_COLUMNS, everybody) {
+        for held in held(catalog, facts, relation, ON_COLUMNS, with_public) {
             let row = Row::of(definition)
                 .set("grantor", held.grantor)
                 .set("grantee", held.grantee)
@@ -122,7 +122,7 @@ pub(super) fn column_grants(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>>
     of_columns(catalog, facts, &c::INFO_ROLE_COLUMN_GRANTS, false)
 }
 
-fn of_routines(catalog: &Catalog, facts: &Facts, definition: &c::Definition, everybody: bool) -> Vec<Vec<Datum>> {
+fn of_routines(catalog: &Catalog, facts: &Facts, definition: &c::Definition, with_public: bool) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     for Routine { schema, name, specific, .. } in all_routines() {
         for (grantee, grantable) in [("PUBLIC", "NO"), (&*facts.owner, "YES")] {
@@ -141,9 +141,9 @@ fn of_routines(catalog: &Catalog, facts: &Facts, definition: &c::Definition, eve
         }
     }
     for own in catalog.routines() {
-        let rights = catalog.rights(class::FUNCTION, own.oid());
+        let entry = catalog.acl(class::FUNCTION, own.oid());
         let schema = catalog.schema_by_oid(Oid(own.schema)).map(|schema| schema.name.clone()).unwrap_or_default();
-        for held in shown(facts, rights.owner, rights.all_grants(Kind::Function), Privileges::EXECUTE, everybody) {
+        for held in shown(facts, entry.owner, entry.all_grants(Kind::Function), Privileges::EXECUTE, with_public) {
             let row = Row::of(definition)
                 .set("grantor", held.grantor)
                 .set("grantee", held.grantee)

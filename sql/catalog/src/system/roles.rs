@@ -11,14 +11,14 @@ use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
 /// A built-in or user-defined role.
-struct Shown<'a> {
+struct RoleEntry<'a> {
     oid: Oid,
     name: &'a str,
     /// `None` for the bootstrap superuser and the predefined roles.
     made: Option<&'a Role>,
 }
 
-impl Shown<'_> {
+impl RoleEntry<'_> {
     fn has(&self, right: impl Fn(&Role) -> bool) -> bool {
         self.made.map_or(self.oid == OWNER, right)
     }
@@ -62,10 +62,10 @@ fn limit(made: Option<&Role>) -> i32 {
     made.and_then(|role| role.sessions_max).map_or(-1, |most| i32::try_from(most).unwrap_or(i32::MAX))
 }
 
-fn all(facts: &Facts) -> impl Iterator<Item = Shown<'_>> {
-    let first = Shown { oid: OWNER, name: &facts.owner, made: None };
-    let predefined = PREDEFINED.iter().map(|(oid, name)| Shown { oid: *oid, name, made: None });
-    let made = facts.shared.roles.iter().map(|role| Shown { oid: role.oid(), name: &role.name, made: Some(role) });
+fn all(facts: &Facts) -> impl Iterator<Item = RoleEntry<'_>> {
+    let first = RoleEntry { oid: OWNER, name: &facts.owner, made: None };
+    let predefined = PREDEFINED.iter().map(|(oid, name)| RoleEntry { oid: *oid, name, made: None });
+    let made = facts.shared.roles.iter().map(|role| RoleEntry { oid: role.oid(), name: &role.name, made: Some(role) });
     std::iter::once(first).chain(predefined).chain(made)
 }
 
@@ -76,17 +76,18 @@ pub(super) fn authids(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 
 /// pg_roles
 pub(super) fn roles(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
-    let config = |role: &Shown<'_>| {
+    let config = |role: &RoleEntry<'_>| {
         let settings = facts.shared.defaults_of(Oid(0), role.oid).iter();
         let texts: Vec<Datum> = settings.map(|(name, value)| Datum::text(format!("{name}={value}"))).collect();
         if texts.is_empty() { Datum::Null } else { array(TypeId::TEXT, 1, texts) }
     };
-    let row =
-        |role: Shown<'_>| role.row(&c::PG_ROLES).set("rolpassword", "********").set("rolconfig", config(&role)).done();
+    let row = |role: RoleEntry<'_>| {
+        role.row(&c::PG_ROLES).set("rolpassword", "********").set("rolconfig", config(&role)).done()
+    };
     all(facts).map(row).collect()
 }
 
-fn may_log_in(role: &Shown<'_>) -> bool {
+fn may_log_in(role: &RoleEntry<'_>) -> bool {
     role.has(|role| role.login)
 }
 
@@ -106,7 +107,7 @@ pub(super) fn groups(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
         let roles = facts.shared.roles.iter().filter(|role| role.member_of.iter().any(|of| of.role == group.0));
         array(TypeId::OID, 1, roles.map(|role| Datum::Oid(role.oid().0)).collect())
     };
-    let row = |role: Shown<'_>| {
+    let row = |role: RoleEntry<'_>| {
         Row::of(&c::PG_GROUP)
             .set("groname", role.name)
             .set("grosysid", role.oid)

@@ -5,7 +5,7 @@ use cairn_sql_types::{Datum, Numeric, TypeId};
 
 use super::columns as c;
 use super::row::Row;
-use super::{relation, told};
+use super::{relation, session_dependent};
 use crate::functions::Facts;
 use crate::functions::size::rows;
 use crate::schema::{Oid, Relation, SystemRelation};
@@ -18,40 +18,40 @@ const fn like(definition: &c::Definition, oid: u32, name: &'static str) -> c::De
 
 /// The relations of this module. The `user` and `sys` views have the columns of the corresponding `all` view.
 pub(super) static RELATIONS: &[SystemRelation] = &[
-    told(c::PG_STAT_ALL_TABLES, |catalog, facts| tables(catalog, facts, Whose::All)),
-    told(like(&c::PG_STAT_ALL_TABLES, 12151, "pg_stat_sys_tables"), |catalog, facts| {
-        tables(catalog, facts, Whose::System)
+    session_dependent(c::PG_STAT_ALL_TABLES, |catalog, facts| tables(catalog, facts, Scope::All)),
+    session_dependent(like(&c::PG_STAT_ALL_TABLES, 12151, "pg_stat_sys_tables"), |catalog, facts| {
+        tables(catalog, facts, Scope::System)
     }),
-    told(like(&c::PG_STAT_ALL_TABLES, 12160, "pg_stat_user_tables"), |catalog, facts| {
-        tables(catalog, facts, Whose::User)
+    session_dependent(like(&c::PG_STAT_ALL_TABLES, 12160, "pg_stat_user_tables"), |catalog, facts| {
+        tables(catalog, facts, Scope::User)
     }),
-    relation(c::PG_STAT_XACT_ALL_TABLES, |catalog| plain_tables(catalog, &c::PG_STAT_XACT_ALL_TABLES, Whose::All)),
+    relation(c::PG_STAT_XACT_ALL_TABLES, |catalog| plain_tables(catalog, &c::PG_STAT_XACT_ALL_TABLES, Scope::All)),
     relation(like(&c::PG_STAT_XACT_ALL_TABLES, 12156, "pg_stat_xact_sys_tables"), |catalog| {
-        plain_tables(catalog, &c::PG_STAT_XACT_ALL_TABLES, Whose::System)
+        plain_tables(catalog, &c::PG_STAT_XACT_ALL_TABLES, Scope::System)
     }),
     relation(like(&c::PG_STAT_XACT_ALL_TABLES, 12165, "pg_stat_xact_user_tables"), |catalog| {
-        plain_tables(catalog, &c::PG_STAT_XACT_ALL_TABLES, Whose::User)
+        plain_tables(catalog, &c::PG_STAT_XACT_ALL_TABLES, Scope::User)
     }),
-    relation(c::PG_STATIO_ALL_TABLES, |catalog| plain_tables(catalog, &c::PG_STATIO_ALL_TABLES, Whose::All)),
+    relation(c::PG_STATIO_ALL_TABLES, |catalog| plain_tables(catalog, &c::PG_STATIO_ALL_TABLES, Scope::All)),
     relation(like(&c::PG_STATIO_ALL_TABLES, 12175, "pg_statio_sys_tables"), |catalog| {
-        plain_tables(catalog, &c::PG_STATIO_ALL_TABLES, Whose::System)
+        plain_tables(catalog, &c::PG_STATIO_ALL_TABLES, Scope::System)
     }),
     relation(like(&c::PG_STATIO_ALL_TABLES, 12179, "pg_statio_user_tables"), |catalog| {
-        plain_tables(catalog, &c::PG_STATIO_ALL_TABLES, Whose::User)
+        plain_tables(catalog, &c::PG_STATIO_ALL_TABLES, Scope::User)
     }),
-    relation(c::PG_STAT_ALL_INDEXES, |catalog| indexes(catalog, &c::PG_STAT_ALL_INDEXES, Whose::All)),
+    relation(c::PG_STAT_ALL_INDEXES, |catalog| indexes(catalog, &c::PG_STAT_ALL_INDEXES, Scope::All)),
     relation(like(&c::PG_STAT_ALL_INDEXES, 12188, "pg_stat_sys_indexes"), |catalog| {
-        indexes(catalog, &c::PG_STAT_ALL_INDEXES, Whose::System)
+        indexes(catalog, &c::PG_STAT_ALL_INDEXES, Scope::System)
     }),
     relation(like(&c::PG_STAT_ALL_INDEXES, 12192, "pg_stat_user_indexes"), |catalog| {
-        indexes(catalog, &c::PG_STAT_ALL_INDEXES, Whose::User)
+        indexes(catalog, &c::PG_STAT_ALL_INDEXES, Scope::User)
     }),
-    relation(c::PG_STATIO_ALL_INDEXES, |catalog| indexes(catalog, &c::PG_STATIO_ALL_INDEXES, Whose::All)),
+    relation(c::PG_STATIO_ALL_INDEXES, |catalog| indexes(catalog, &c::PG_STATIO_ALL_INDEXES, Scope::All)),
     relation(like(&c::PG_STATIO_ALL_INDEXES, 12201, "pg_statio_sys_indexes"), |catalog| {
-        indexes(catalog, &c::PG_STATIO_ALL_INDEXES, Whose::System)
+        indexes(catalog, &c::PG_STATIO_ALL_INDEXES, Scope::System)
     }),
     relation(like(&c::PG_STATIO_ALL_INDEXES, 12205, "pg_statio_user_indexes"), |catalog| {
-        indexes(catalog, &c::PG_STATIO_ALL_INDEXES, Whose::User)
+        indexes(catalog, &c::PG_STATIO_ALL_INDEXES, Scope::User)
     }),
     relation(c::PG_STATIO_ALL_SEQUENCES, sequences),
     relation(like(&c::PG_STATIO_ALL_SEQUENCES, 12214, "pg_statio_sys_sequences"), |_| Vec::new()),
@@ -62,16 +62,16 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Whose {
+enum Scope {
     All,
     User,
     System,
 }
 
-impl Whose {
+impl Scope {
     /// Returns whether the scope includes the tables of this schema.
     fn has(self, schema: Oid) -> bool {
-        self == Whose::All || (self == Whose::System) == (schema == Oid::PG_CATALOG)
+        self == Scope::All || (self == Scope::System) == (schema == Oid::PG_CATALOG)
     }
 }
 
@@ -90,23 +90,23 @@ fn named(catalog: &Catalog, definition: &c::Definition, schema: Oid, name: &str,
 }
 
 /// Returns the tables in a scope.
-fn tables_of(catalog: &Catalog, whose: Whose) -> impl Iterator<Item = &Relation> {
+fn tables_of(catalog: &Catalog, scope: Scope) -> impl Iterator<Item = &Relation> {
     catalog.relations().filter(move |relation| match relation {
-        Relation::Table(table) => whose.has(table.schema),
-        Relation::System(system) => whose != Whose::User && !system.view,
+        Relation::Table(table) => scope.has(table.schema),
+        Relation::System(system) => scope != Scope::User && !system.view,
         _ => false,
     })
 }
 
-fn plain_tables(catalog: &Catalog, definition: &c::Definition, whose: Whose) -> Vec<Vec<Datum>> {
+fn plain_tables(catalog: &Catalog, definition: &c::Definition, scope: Scope) -> Vec<Vec<Datum>> {
     let row = |relation: &Relation| {
         let (schema, name, oid) = relation.identity();
         named(catalog, definition, schema, &name, oid).done()
     };
-    tables_of(catalog, whose).map(row).collect()
+    tables_of(catalog, scope).map(row).collect()
 }
 
-fn tables(catalog: &Catalog, facts: &Facts, whose: Whose) -> Vec<Vec<Datum>> {
+fn tables(catalog: &Catalog, facts: &Facts, scope: Scope) -> Vec<Vec<Datum>> {
     let row = |relation: &Relation| {
         let (schema, name, oid) = relation.identity();
         let row = named(catalog, &c::PG_STAT_ALL_TABLES, schema, &name, oid);
@@ -115,13 +115,13 @@ fn tables(catalog: &Catalog, facts: &Facts, whose: Whose) -> Vec<Vec<Datum>> {
             _ => row.done(),
         }
     };
-    tables_of(catalog, whose).map(row).collect()
+    tables_of(catalog, scope).map(row).collect()
 }
 
-fn indexes(catalog: &Catalog, definition: &c::Definition, whose: Whose) -> Vec<Vec<Datum>> {
+fn indexes(catalog: &Catalog, definition: &c::Definition, scope: Scope) -> Vec<Vec<Datum>> {
     let rows = catalog.relations().filter_map(|relation| {
         let (Relation::Index(table, _) | Relation::PrimaryKey(table)) = relation else { return None };
-        if !whose.has(table.schema) {
+        if !scope.has(table.schema) {
             return None;
         }
         let (_, name, oid) = relation.identity();

@@ -96,14 +96,14 @@ pub(super) fn functions(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 
 /// Builds the row of a user-defined function.
 fn routine_row(catalog: &Catalog, facts: &Facts, own: &Routine) -> Vec<Datum> {
-    let rights = catalog.rights(class::FUNCTION, own.oid());
+    let entry = catalog.acl(class::FUNCTION, own.oid());
     let number = |text: &Option<String>, default: f32| {
         Datum::Float4(text.as_ref().and_then(|text| text.parse().ok()).unwrap_or(default))
     };
     let row = procedure(own.oid, &own.name, &own.signature(), TypeId(own.result), "f")
         .set("pronamespace", Oid(own.schema))
-        .set("proowner", Oid(rights.owner))
-        .set("proacl", acl(&rights, facts))
+        .set("proowner", Oid(entry.owner))
+        .set("proacl", acl(&entry, facts))
         .set("prolang", own.language.oid())
         .set("procost", number(&own.cost, 100.0))
         .set("prorows", number(&own.rows, if own.set { 1000.0 } else { 0.0 }))

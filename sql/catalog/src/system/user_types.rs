@@ -37,8 +37,8 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
             None => type_row(ty.id),
         };
         let row = if ty.attributes().is_some() { row.set("typrelid", relation_of(ty.id)) } else { row };
-        let rights = catalog.rights(class::TYPE, Oid(ty.id.0));
-        let row = row.set("typowner", Oid(rights.owner)).set("typacl", acl(&rights, facts));
+        let entry = catalog.acl(class::TYPE, Oid(ty.id.0));
+        let row = row.set("typowner", Oid(entry.owner)).set("typacl", acl(&entry, facts));
         rows.push(named(row, &ty.name, schema).done());
         let like = ty.domain().map_or(ty.id, |domain| domain.base.id);
         // A domain over an array also has an array type, which takes its properties from `text[]`.

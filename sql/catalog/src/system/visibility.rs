@@ -2,9 +2,9 @@
 
 use cairn_sql_types::Datum;
 
+use crate::acl::{Kind, Privileges};
 use crate::comment::class;
 use crate::functions::Facts;
-use crate::rights::{Kind, Privileges};
 use crate::role::Identity;
 use crate::schema::{Oid, Relation, SystemRelation, Table};
 use crate::snapshot::Catalog;

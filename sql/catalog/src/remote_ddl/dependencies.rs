@@ -9,7 +9,7 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::user::{Attribute, Domain, DomainCheck, Form, Labels, UserType, is_named};
 use cairn_sql_types::{SqlError, Type, TypeId};
 
-use super::{Outline, literal, stays_here};
+use super::{RemoteSchema, literal, needs_coordinator};
 use crate::schema::{IndexKey, Oid, Table};
 use crate::snapshot::Catalog;
 
@@ -78,7 +78,7 @@ fn declared(attribute: &Attribute) -> Type {
     attribute.domain.map_or(attribute.ty, Type::plain)
 }
 
-impl Outline<'_> {
+impl RemoteSchema<'_> {
     /// Builds the commands that create all missing extensions and user-defined collations.
     pub fn extensions_and_collations(self) -> Vec<String> {
         let mut commands = Vec::new();
@@ -86,13 +86,13 @@ impl Outline<'_> {
             let (name, schema) = (quote_ident(&extension.name), self.schema(extension.schema));
             commands.extend((extension.schema != Oid::PG_CATALOG).then(|| self.provide_schema(extension.schema)));
             // Drop the extension first if it exists in another schema.
-            let is_elsewhere = format!(
+            let in_other_schema = format!(
                 "extname = {} AND extnamespace <> {}::regnamespace",
                 literal(&extension.name),
                 literal(&schema)
             );
             let make_room = format!(
-                "BEGIN IF EXISTS (SELECT FROM pg_extension WHERE {is_elsewhere}) THEN DROP EXTENSION {name}; END IF; END"
+                "BEGIN IF EXISTS (SELECT FROM pg_extension WHERE {in_other_schema}) THEN DROP EXTENSION {name}; END IF; END"
             );
             commands.push(format!("DO {}", literal(&make_room)));
             commands.push(format!("CREATE EXTENSION IF NOT EXISTS {name} SCHEMA {schema}"));
@@ -212,7 +212,7 @@ impl Outline<'_> {
     /// Returns the ALTER DOMAIN actions that turn `was` into `is`.
     fn new_rules(self, was: &Domain, is: &Domain) -> Vec<String> {
         let mut actions = Vec::new();
-        match is.default.as_deref().filter(|default| !stays_here(default)) {
+        match is.default.as_deref().filter(|default| !needs_coordinator(default)) {
             _ if was.default == is.default => {}
             Some(default) => actions.push(format!("SET DEFAULT ({})", self.text(default))),
             None => actions.push("DROP DEFAULT".to_owned()),

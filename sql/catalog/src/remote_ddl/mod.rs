@@ -11,14 +11,14 @@
 //! comments and cross-shard foreign keys exist only on the coordinator. All generated names are schema-qualified.
 
 mod changes;
-mod vocabulary;
+mod dependencies;
 
 use std::sync::Arc;
 
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Type, type_name};
 
-pub use self::changes::{Changes, FirstValue};
+pub use self::changes::{Changes, InitialValue};
 use crate::check_text::uses;
 use crate::functions::definition::{check_definition, deferral_words, foreign_definition, key_definition};
 use crate::functions::index_definition::{column_list, exclusion_definition, index_definition};
@@ -30,7 +30,7 @@ const NO_PATH: &[Oid] = &[];
 
 /// The part of a catalog that one replica set has, with methods that generate its DDL.
 #[derive(Clone, Copy)]
-pub struct Outline<'a> {
+pub struct RemoteSchema<'a> {
     /// The coordinator's catalog.
     pub catalog: &'a Catalog,
     /// The name of the replica set.
@@ -65,16 +65,16 @@ impl Table {
 
 impl Column {
     /// Returns whether only the coordinator can compute the column's default, for example because it uses a sequence.
-    pub fn draws(&self) -> bool {
-        self.identity.is_some() || self.default.as_deref().is_some_and(stays_here)
+    pub fn has_coordinator_default(&self) -> bool {
+        self.identity.is_some() || self.default.as_deref().is_some_and(needs_coordinator)
     }
 }
 
-fn stays_here(default: &str) -> bool {
+fn needs_coordinator(default: &str) -> bool {
     ["nextval", "regclass"].iter().any(|word| uses(default, word))
 }
 
-impl<'a> Outline<'a> {
+impl<'a> RemoteSchema<'a> {
     /// Returns the tables that the replica set has.
     pub fn tables(self) -> impl Iterator<Item = &'a Arc<Table>> {
         self.catalog.tables().filter(move |table| table.is_on(self.cluster))
@@ -141,7 +141,7 @@ impl<'a> Outline<'a> {
 
     /// Formats a column definition with this default.
     fn column(self, column: &Column, default: Option<&str>) -> String {
-        let value = match default.filter(|default| !stays_here(default)).map(|default| self.text(default)) {
+        let value = match default.filter(|default| !needs_coordinator(default)).map(|default| self.text(default)) {
             Some(value) if column.generated => format!(" GENERATED ALWAYS AS ({value}) STORED"),
             Some(value) => format!(" DEFAULT ({value})"),
             None => String::new(),

@@ -17,7 +17,7 @@ use crate::role::{DATABASE_OWNER, Identity, READ_ALL_DATA, WRITE_ALL_DATA};
 use crate::schema::{Oid, Relation, Table};
 use crate::shared::Shared;
 use crate::snapshot::Catalog;
-use crate::spaces::rights_key;
+use crate::spaces::acl_key;
 use crate::stored;
 
 /// A set of privileges.
@@ -173,7 +173,7 @@ impl Kind {
     }
 
     /// Returns the privileges that PUBLIC has by default.
-    const fn everybody(self) -> Privileges {
+    const fn public_default(self) -> Privileges {
         match self {
             Kind::Type => Privileges::USAGE,
             Kind::Database => Privileges::TEMPORARY.and(Privileges::CONNECT),
@@ -217,7 +217,7 @@ fn no_privileges(privileges: &Privileges) -> bool {
 /// The scope of an ALTER DEFAULT PRIVILEGES entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct OnNew {
+pub struct DefaultAclScope {
     /// The schema, or 0 for all schemas.
     pub schema: u32,
     /// The object kind; see [`Kind::letter`].
@@ -230,12 +230,12 @@ const DEFAULTS: Oid = Oid(826);
 /// An object's owner and grants.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Rights {
+pub struct ObjectAcl {
     class: u32,
     object: u32,
     /// If set, the entry holds default privileges for new objects instead of describing one object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub on_new: Option<OnNew>,
+    pub on_new: Option<DefaultAclScope>,
     /// The owner.
     pub owner: u32,
     /// The grants, or `None` for the default privileges.
@@ -245,11 +245,11 @@ pub struct Rights {
 
 /// The error for a REVOKE without CASCADE while dependent privileges exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PassedOn;
+pub struct DependentPrivileges;
 
-impl Rights {
+impl ObjectAcl {
     /// Returns the grants for modification, after making the default privileges explicit.
-    fn said(&mut self, kind: Kind) -> &mut Vec<Grant> {
+    fn explicit_grants(&mut self, kind: Kind) -> &mut Vec<Grant> {
         let owner = self.owner;
         self.grants.get_or_insert_with(|| default_grants(kind, owner))
     }
@@ -261,13 +261,13 @@ impl Rights {
 
     /// Adds a grant.
     pub fn grant(&mut self, kind: Kind, new: Grant) {
-        add(self.said(kind), new);
+        add(self.explicit_grants(kind), new);
     }
 
     /// Revokes `gone.privileges`, and the grant option for `gone.grantable`.
-    pub fn revoke(&mut self, kind: Kind, gone: Grant, cascade: bool) -> Result<(), PassedOn> {
+    pub fn revoke(&mut self, kind: Kind, gone: Grant, cascade: bool) -> Result<(), DependentPrivileges> {
         let owner = self.owner;
-        let grants = self.said(kind);
+        let grants = self.explicit_grants(kind);
         let Some(own) = grants.iter_mut().find(|own| (own.grantee, own.grantor) == (gone.grantee, gone.grantor)) else {
             return Ok(());
         };
@@ -287,7 +287,7 @@ impl Rights {
             .map(|own| Grant { privileges: own.privileges.within(lost), grantable: own.grantable.within(lost), ..*own })
             .collect();
         if !cascade && !passed_on.is_empty() {
-            return Err(PassedOn);
+            return Err(DependentPrivileges);
         }
         passed_on.into_iter().try_for_each(|own| self.revoke(kind, own, true))
     }
@@ -333,25 +333,25 @@ fn add(grants: &mut Vec<Grant>, new: Grant) {
 
 fn default_grants(kind: Kind, owner: u32) -> Vec<Grant> {
     let grant = |grantee, privileges| Grant { grantee, grantor: owner, privileges, grantable: Privileges::NONE };
-    let mut grants = vec![grant(0, kind.everybody()), grant(owner, kind.all())];
+    let mut grants = vec![grant(0, kind.public_default()), grant(owner, kind.all())];
     grants.retain(|grant| !grant.privileges.is_empty());
     grants
 }
 
 /// All owners and grants of a database. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AllRights(Arc<BTreeMap<(Oid, Oid), Rights>>);
+pub(crate) struct Acls(Arc<BTreeMap<(Oid, Oid), ObjectAcl>>);
 
-impl AllRights {
-    pub(crate) fn load(&mut self, rights: Rights) {
-        Arc::make_mut(&mut self.0).insert(rights.subject(), rights);
+impl Acls {
+    pub(crate) fn load(&mut self, entry: ObjectAcl) {
+        Arc::make_mut(&mut self.0).insert(entry.subject(), entry);
     }
 }
 
 impl Catalog {
     /// Returns an object's owner and grants.
-    pub fn rights(&self, class: Oid, object: Oid) -> Rights {
-        let known = self.rights.0.get(&(class, object)).cloned();
+    pub fn acl(&self, class: Oid, object: Oid) -> ObjectAcl {
+        let known = self.acls.0.get(&(class, object)).cloned();
         known.unwrap_or_else(|| {
             let is_public = (class, object) == (class::SCHEMA, Oid::PUBLIC);
             let owner = if is_public { DATABASE_OWNER } else { OWNER }.0;
@@ -359,19 +359,19 @@ impl Catalog {
             let grant =
                 |grantee, privileges| Grant { grantee, grantor: owner, privileges, grantable: Privileges::NONE };
             let grants = || vec![grant(owner, Kind::Schema.all()), grant(0, Privileges::USAGE)];
-            Rights { class: class.0, object: object.0, on_new: None, owner, grants: is_public.then(grants) }
+            ObjectAcl { class: class.0, object: object.0, on_new: None, owner, grants: is_public.then(grants) }
         })
     }
 
     /// Returns all stored entries, including those for default privileges.
-    pub fn all_rights(&self) -> impl Iterator<Item = &Rights> {
-        self.rights.0.values()
+    pub fn all_acls(&self) -> impl Iterator<Item = &ObjectAcl> {
+        self.acls.0.values()
     }
 
     /// Returns the owner of an object.
     pub fn owner(&self, class: Oid, object: Oid) -> Oid {
-        match self.rights.0.get(&(class, object)) {
-            Some(rights) => Oid(rights.owner),
+        match self.acls.0.get(&(class, object)) {
+            Some(entry) => Oid(entry.owner),
             None if (class, object) == (class::SCHEMA, Oid::PUBLIC) => DATABASE_OWNER,
             None => OWNER,
         }
@@ -379,36 +379,36 @@ impl Catalog {
 
     /// Returns the owner of an extended statistics object, which defaults to the owner of its table.
     pub fn owner_of_statistics(&self, table: &Table, own: &Statistics) -> Oid {
-        let said = self.rights.0.get(&(class::STATISTICS, Oid(own.oid)));
-        said.map_or_else(|| self.owner(class::RELATION, table.oid), |rights| Oid(rights.owner))
+        let stored = self.acls.0.get(&(class::STATISTICS, Oid(own.oid)));
+        stored.map_or_else(|| self.owner(class::RELATION, table.oid), |entry| Oid(entry.owner))
     }
 
     /// Returns a role's default privileges for one object kind, in one schema or, for schema 0, in all.
-    fn defaults_of(&self, owner: Oid, kind: Kind, schema: Oid) -> Option<&Rights> {
-        let on_new = Some(OnNew { schema: schema.0, kind: kind.letter() });
+    fn defaults_of(&self, owner: Oid, kind: Kind, schema: Oid) -> Option<&ObjectAcl> {
+        let on_new = Some(DefaultAclScope { schema: schema.0, kind: kind.letter() });
         self.granted_by_default().find(|own| own.owner == owner.0 && own.on_new == on_new)
     }
 
     /// Returns all ALTER DEFAULT PRIVILEGES entries.
-    pub fn granted_by_default(&self) -> impl Iterator<Item = &Rights> {
-        self.rights.0.range((DEFAULTS, Oid(0))..=(DEFAULTS, Oid(u32::MAX))).map(|(_, rights)| rights)
+    pub fn granted_by_default(&self) -> impl Iterator<Item = &ObjectAcl> {
+        self.acls.0.range((DEFAULTS, Oid(0))..=(DEFAULTS, Oid(u32::MAX))).map(|(_, entry)| entry)
     }
 
-    fn granted_on_new(&self, owner: Oid, kind: Kind, schema: Oid) -> Option<Vec<Grant>> {
+    fn initial_grants(&self, owner: Oid, kind: Kind, schema: Oid) -> Option<Vec<Grant>> {
         let anywhere = self.defaults_of(owner, kind, Oid(0));
         let here = self.defaults_of(owner, kind, schema).filter(|_| schema != Oid(0));
         if anywhere.is_none() && here.is_none() {
             return None;
         }
-        let mut rights = Rights { class: 0, object: 0, on_new: None, owner: owner.0, grants: None };
-        rights.grants = anywhere.and_then(|own| own.grants.clone());
+        let mut entry = ObjectAcl { class: 0, object: 0, on_new: None, owner: owner.0, grants: None };
+        entry.grants = anywhere.and_then(|own| own.grants.clone());
         for grant in here.iter().flat_map(|own| own.grants.iter().flatten()) {
-            rights.grant(kind, *grant);
+            entry.grant(kind, *grant);
         }
-        if let Some(grants) = &mut rights.grants {
+        if let Some(grants) = &mut entry.grants {
             grants.sort_by_key(|own| (own.grantee, own.grantor));
         }
-        rights.grants
+        entry.grants
     }
 
     /// Returns whether `who` owns an object. A session owns all its temporary objects.
@@ -436,10 +436,10 @@ impl Catalog {
         if kind == Kind::Schema && object.is_temporary_schema() {
             return (wanted, wanted);
         }
-        let rights = self.rights(kind.class(), object);
-        let grants = rights.all_grants(kind);
+        let entry = self.acl(kind.class(), object);
+        let grants = entry.all_grants(kind);
         let mut held = Privileges::NONE;
-        let mut grantable = if who.has(Oid(rights.owner)) { kind.all() } else { Privileges::NONE };
+        let mut grantable = if who.has(Oid(entry.owner)) { kind.all() } else { Privileges::NONE };
         for own in grants.iter().filter(|own| own.grantee == 0 || who.has(Oid(own.grantee))) {
             held = held.and(own.privileges);
             grantable = grantable.and(own.grantable);
@@ -481,32 +481,32 @@ pub fn acl_items(grants: &[Grant], name: impl Fn(u32) -> String) -> Vec<String> 
 
 impl Edit<'_> {
     /// Stores an object's owner and grants.
-    pub fn put_rights(&mut self, rights: Rights) -> Result<(), CatalogError> {
-        let (class, object) = rights.subject();
-        let (key, objects) = (rights_key(class, object), self.catalog.home.objects);
-        let row = stored::to_bytes(&rights)?;
+    pub fn put_acl(&mut self, entry: ObjectAcl) -> Result<(), CatalogError> {
+        let (class, object) = entry.subject();
+        let (key, objects) = (acl_key(class, object), self.catalog.home.objects);
+        let row = stored::to_bytes(&entry)?;
         self.lock_row(objects, &key)?;
         self.shard.put(self.txn, objects, &key, &row)?;
-        self.catalog.rights.load(rights);
+        self.catalog.acls.load(entry);
         Ok(())
     }
 
     /// Records the creator as the owner of a new object, and applies its default privileges.
-    pub(crate) fn own(&mut self, kind: Kind, schema: Oid, object: Oid) -> Result<(), CatalogError> {
+    pub(crate) fn record_owner(&mut self, kind: Kind, schema: Oid, object: Oid) -> Result<(), CatalogError> {
         if self.temporary {
             return Ok(());
         }
-        let (owner, grants) = (self.creator.0, self.catalog.granted_on_new(self.creator, kind, schema));
+        let (owner, grants) = (self.creator.0, self.catalog.initial_grants(self.creator, kind, schema));
         if self.creator == OWNER && grants.is_none() {
             return Ok(());
         }
-        self.put_rights(Rights { class: kind.class().0, object: object.0, on_new: None, owner, grants })
+        self.put_acl(ObjectAcl { class: kind.class().0, object: object.0, on_new: None, owner, grants })
     }
 
     /// Records the creator as the owner of a new object whose kind has no privileges.
-    pub(crate) fn own_plain(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
-        let rights = Rights { class: class.0, object: object.0, on_new: None, owner: self.creator.0, grants: None };
-        if self.creator == OWNER { Ok(()) } else { self.put_rights(rights) }
+    pub(crate) fn record_plain_owner(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
+        let entry = ObjectAcl { class: class.0, object: object.0, on_new: None, owner: self.creator.0, grants: None };
+        if self.creator == OWNER { Ok(()) } else { self.put_acl(entry) }
     }
 
     /// Applies ALTER DEFAULT PRIVILEGES for one role. `change` modifies its current entry.
@@ -515,14 +515,14 @@ impl Edit<'_> {
         owner: Oid,
         kind: Kind,
         schema: Oid,
-        change: impl FnOnce(&mut Rights) -> Result<(), PassedOn>,
+        change: impl FnOnce(&mut ObjectAcl) -> Result<(), DependentPrivileges>,
     ) -> Result<(), CatalogError> {
-        let on_new = OnNew { schema: schema.0, kind: kind.letter() };
+        let on_new = DefaultAclScope { schema: schema.0, kind: kind.letter() };
         let known = self.catalog.defaults_of(owner, kind, schema).cloned();
-        let mut rights = match known {
+        let mut entry = match known {
             Some(known) => known,
             // An entry for one schema starts empty, because it adds to the entry for all schemas.
-            None => Rights {
+            None => ObjectAcl {
                 class: DEFAULTS.0,
                 object: self.new_oid()?.0,
                 on_new: Some(on_new),
@@ -531,79 +531,79 @@ impl Edit<'_> {
             },
         };
         // The only error is for dependent privileges, which future objects cannot have.
-        let _ = change(&mut rights);
+        let _ = change(&mut entry);
         let plain = if schema == Oid(0) { default_grants(kind, owner.0) } else { Vec::new() };
-        match rights.all_grants(kind) == plain {
-            true => self.forget_rights(DEFAULTS, Oid(rights.object)),
-            false => self.put_rights(rights),
+        match entry.all_grants(kind) == plain {
+            true => self.delete_acl(DEFAULTS, Oid(entry.object)),
+            false => self.put_acl(entry),
         }
     }
 
     /// Deletes an ALTER DEFAULT PRIVILEGES entry.
-    pub fn forget_defaults(&mut self, defaults: &Rights) -> Result<(), CatalogError> {
+    pub fn forget_defaults(&mut self, defaults: &ObjectAcl) -> Result<(), CatalogError> {
         let (class, object) = defaults.subject();
-        self.forget_rights(class, object)
+        self.delete_acl(class, object)
     }
 
     /// Deletes the owner and grants of a dropped object.
-    pub(crate) fn forget_rights(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
-        if !self.catalog.rights.0.contains_key(&(class, object)) {
+    pub(crate) fn delete_acl(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
+        if !self.catalog.acls.0.contains_key(&(class, object)) {
             return Ok(());
         }
-        let (key, objects) = (rights_key(class, object), self.catalog.home.objects);
+        let (key, objects) = (acl_key(class, object), self.catalog.home.objects);
         self.lock_row(objects, &key)?;
         self.shard.delete(self.txn, objects, &key)?;
-        Arc::make_mut(&mut self.catalog.rights.0).remove(&(class, object));
+        Arc::make_mut(&mut self.catalog.acls.0).remove(&(class, object));
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Grant, Kind, PassedOn, Privileges, Rights, acl_items};
+    use super::{DependentPrivileges, Grant, Kind, ObjectAcl, Privileges, acl_items};
 
     const SELECT: Privileges = Privileges::SELECT;
     const NONE: Privileges = Privileges::NONE;
 
-    fn rights() -> Rights {
-        Rights { class: 1259, object: 7, on_new: None, owner: 10, grants: None }
+    fn entry() -> ObjectAcl {
+        ObjectAcl { class: 1259, object: 7, on_new: None, owner: 10, grants: None }
     }
 
     fn grant(grantee: u32, grantor: u32, privileges: Privileges, grantable: Privileges) -> Grant {
         Grant { grantee, grantor, privileges, grantable }
     }
 
-    fn shown(rights: &Rights) -> Vec<String> {
-        acl_items(rights.grants.as_deref().unwrap_or_default(), |role| format!("r{role}"))
+    fn shown(entry: &ObjectAcl) -> Vec<String> {
+        acl_items(entry.grants.as_deref().unwrap_or_default(), |role| format!("r{role}"))
     }
 
     #[test]
-    fn what_goes_without_saying_is_said_with_the_first_grant() {
-        let mut rights = rights();
-        rights.grant(Kind::Relation, grant(5, 10, SELECT, SELECT));
-        rights.grant(Kind::Relation, grant(5, 10, Privileges::INSERT, NONE));
-        assert_eq!(shown(&rights), ["r10=arwdDxt/r10", "r5=ar*/r10"]);
-        rights.revoke(Kind::Relation, grant(5, 10, Privileges::INSERT, NONE), false).unwrap();
-        assert_eq!(shown(&rights), ["r10=arwdDxt/r10", "r5=r*/r10"]);
+    fn the_first_grant_makes_default_privileges_explicit() {
+        let mut entry = entry();
+        entry.grant(Kind::Relation, grant(5, 10, SELECT, SELECT));
+        entry.grant(Kind::Relation, grant(5, 10, Privileges::INSERT, NONE));
+        assert_eq!(shown(&entry), ["r10=arwdDxt/r10", "r5=ar*/r10"]);
+        entry.revoke(Kind::Relation, grant(5, 10, Privileges::INSERT, NONE), false).unwrap();
+        assert_eq!(shown(&entry), ["r10=arwdDxt/r10", "r5=r*/r10"]);
     }
 
     #[test]
-    fn what_was_passed_on_goes_only_with_cascade() {
-        let mut rights = rights();
-        rights.grant(Kind::Relation, grant(5, 10, SELECT, SELECT));
-        rights.grant(Kind::Relation, grant(6, 5, SELECT, SELECT));
-        rights.grant(Kind::Relation, grant(7, 6, SELECT, NONE));
+    fn revoking_dependent_privileges_requires_cascade() {
+        let mut entry = entry();
+        entry.grant(Kind::Relation, grant(5, 10, SELECT, SELECT));
+        entry.grant(Kind::Relation, grant(6, 5, SELECT, SELECT));
+        entry.grant(Kind::Relation, grant(7, 6, SELECT, NONE));
         let all = grant(5, 10, SELECT, SELECT);
-        assert_eq!(rights.clone().revoke(Kind::Relation, all, false), Err(PassedOn));
-        rights.revoke(Kind::Relation, all, true).unwrap();
-        assert_eq!(shown(&rights), ["r10=arwdDxt/r10"]);
+        assert_eq!(entry.clone().revoke(Kind::Relation, all, false), Err(DependentPrivileges));
+        entry.revoke(Kind::Relation, all, true).unwrap();
+        assert_eq!(shown(&entry), ["r10=arwdDxt/r10"]);
     }
 
     #[test]
-    fn a_new_owner_steps_into_the_old_ones_grants() {
-        let mut rights = rights();
-        rights.grant(Kind::Relation, grant(5, 10, SELECT, NONE));
-        rights.hand_over(crate::Oid(5));
-        assert_eq!(shown(&rights), ["r5=arwdDxt/r5"]);
+    fn changing_the_owner_transfers_its_grants() {
+        let mut entry = entry();
+        entry.grant(Kind::Relation, grant(5, 10, SELECT, NONE));
+        entry.hand_over(crate::Oid(5));
+        assert_eq!(shown(&entry), ["r5=arwdDxt/r5"]);
     }
 }

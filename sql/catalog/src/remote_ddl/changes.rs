@@ -7,13 +7,13 @@ use std::sync::Arc;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::functions::quote_ident;
 
-use super::{Outline, Part, PartKind, assignments, engine_options, stays_here};
+use super::{Part, PartKind, RemoteSchema, assignments, engine_options, needs_coordinator};
 use crate::functions::definition::deferral_words;
 use crate::schema::{Column, Deferral, Oid, Table, TableKind};
 
 /// The values that an ALTER TABLE assigns to existing rows, which cannot be derived from the new definition.
 #[derive(Clone, Debug)]
-pub enum FirstValue {
+pub enum InitialValue {
     /// Stored SQL text: the default of an added column, or the USING expression of a type change.
     Text(String),
     /// The coordinator fills the new column, between the two phases of [`Changes`].
@@ -37,13 +37,13 @@ struct Changed<'a> {
     new_parts: Vec<Part>,
 }
 
-impl Outline<'_> {
+impl RemoteSchema<'_> {
     /// Returns the commands that update the replica set from the catalog `before`. They do not create tables that are
     /// new on it, and they skip the table `remade`. `values` is keyed by table and column.
     pub fn changes_since(
         self,
         before: Self,
-        values: &BTreeMap<(Oid, usize), FirstValue>,
+        values: &BTreeMap<(Oid, usize), InitialValue>,
         remade: Option<Oid>,
     ) -> Result<Changes, SqlError> {
         let (mut gone, mut changed, mut kept) = (Vec::new(), Vec::new(), Vec::new());
@@ -90,7 +90,7 @@ impl Outline<'_> {
 
 impl Changed<'_> {
     /// Returns the commands that drop the removed constraints or indexes of one kind.
-    fn drops(&self, before: Outline<'_>, kind: PartKind) -> Vec<String> {
+    fn drops(&self, before: RemoteSchema<'_>, kind: PartKind) -> Vec<String> {
         let is_gone = |part: &&Part| part.kind == kind && !self.new_parts.iter().any(|new| new.oid == part.oid);
         let table = before.name(self.was);
         let drop = |part: &Part| match kind {
@@ -101,7 +101,7 @@ impl Changed<'_> {
     }
 
     /// Returns the commands that rename the table, its constraints and its indexes.
-    fn renames(&self, before: Outline<'_>, after: Outline<'_>) -> Vec<String> {
+    fn renames(&self, before: RemoteSchema<'_>, after: RemoteSchema<'_>) -> Vec<String> {
         let (was, is, mut commands) = (self.was, self.is, Vec::new());
         if before.schema(was.schema) != after.schema(is.schema) {
             commands.push(after.provide_schema(is.schema));
@@ -125,15 +125,15 @@ impl Changed<'_> {
         self.old_parts.iter().filter_map(|old| Some((old, self.new_parts.iter().find(|new| new.oid == old.oid)?)))
     }
 
-    fn columns(&self, after: Outline<'_>, values: &BTreeMap<(Oid, usize), FirstValue>, changes: &mut Changes) {
+    fn columns(&self, after: RemoteSchema<'_>, values: &BTreeMap<(Oid, usize), InitialValue>, changes: &mut Changes) {
         let alter = |action: String| format!("ALTER TABLE {} {action}", after.name(self.is));
         let (mut first, mut types, mut last) = (Vec::new(), Vec::new(), Vec::new());
         for (at, is) in self.is.columns.iter().enumerate() {
             let was = self.was.columns.get(at);
             let name = quote_ident(&is.name);
             let value = match values.get(&(self.is.oid, at)) {
-                Some(FirstValue::Text(text)) => Some(text.as_str()),
-                Some(FirstValue::FromHere) | None => None,
+                Some(InitialValue::Text(text)) => Some(text.as_str()),
+                Some(InitialValue::FromHere) | None => None,
             };
             // The remote column's default and NOT NULL state after it has been added, renamed or retyped.
             let (default, not_null) = match was {
@@ -144,7 +144,7 @@ impl Changed<'_> {
                 _ if is.dropped => continue,
                 None => {
                     last.push(format!("ADD COLUMN {}", after.column(is, value)));
-                    (value.filter(|default| !stays_here(default)), false)
+                    (value.filter(|default| !needs_coordinator(default)), false)
                 }
                 Some(was) => {
                     first.extend(Self::before_new_type(was, is, value.is_some()));
@@ -152,10 +152,10 @@ impl Changed<'_> {
                     let using =
                         |using| if is.generated { String::new() } else { format!(" USING {}", after.text(using)) };
                     types.extend(value.map(|value| format!("ALTER COLUMN {name} TYPE {}{}", ty(), using(value))));
-                    (default_there(was).filter(|_| value.is_none()), was.not_null)
+                    (remote_default(was).filter(|_| value.is_none()), was.not_null)
                 }
             };
-            match default_there(is) {
+            match remote_default(is) {
                 _ if is.generated => {}
                 same if same == default => {}
                 Some(new) => last.push(format!("ALTER COLUMN {name} SET DEFAULT ({})", after.text(new))),
@@ -179,7 +179,7 @@ impl Changed<'_> {
             (was.generated && !is.generated, "EXPRESSION"),
             // Earlier versions created identity columns on replica sets.
             (was.identity.is_some() && is.identity.is_none(), "IDENTITY IF EXISTS"),
-            (is_retyped && default_there(was).is_some(), "DEFAULT"),
+            (is_retyped && remote_default(was).is_some(), "DEFAULT"),
         ];
         let loses = loses.iter().filter(|(does, _)| *does).map(|(_, what)| format!("ALTER COLUMN {name} DROP {what}"));
         let rename = (was.name != is.name).then(|| format!("RENAME COLUMN {} TO {name}", quote_ident(&was.name)));
@@ -187,7 +187,7 @@ impl Changed<'_> {
     }
 
     /// Returns the commands that change the engine, its parameters, persistence and foreign key enforcement.
-    fn storage(&self, after: Outline<'_>) -> Vec<String> {
+    fn storage(&self, after: RemoteSchema<'_>) -> Vec<String> {
         let (was, is, mut actions) = (self.was, self.is, Vec::new());
         let (old, new) = (engine_options(was), engine_options(is));
         if old != new && !old.is_empty() {
@@ -211,7 +211,7 @@ impl Changed<'_> {
 
     /// Returns the commands that add, alter or validate constraints and indexes: foreign keys if `references` is set,
     /// and otherwise all others.
-    fn additions(&self, after: Outline<'_>, references: bool) -> Vec<String> {
+    fn additions(&self, after: RemoteSchema<'_>, references: bool) -> Vec<String> {
         let (table, mut commands) = (after.name(self.is), Vec::new());
         for new in self.new_parts.iter().filter(|part| (part.kind == PartKind::Reference) == references) {
             let name = quote_ident(&new.name);
@@ -236,6 +236,6 @@ impl Changed<'_> {
     }
 }
 
-fn default_there(column: &Column) -> Option<&str> {
-    column.default.as_deref().filter(|default| !column.generated && !stays_here(default))
+fn remote_default(column: &Column) -> Option<&str> {
+    column.default.as_deref().filter(|default| !column.generated && !needs_coordinator(default))
 }

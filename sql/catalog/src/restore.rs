@@ -24,13 +24,13 @@ use crate::edit::Edit;
 use crate::error::CatalogError;
 use crate::load::load_from;
 use crate::prepared::{self, PreparedTransaction};
-use crate::shared::{Home, Shared};
+use crate::shared::{CatalogLocation, Shared};
 use crate::snapshot::Catalog;
-use crate::{decided, replica_sets};
+use crate::{decision_log, replica_sets};
 
 /// The state of the restored primary replica set that is needed to restore the others.
 #[derive(Debug)]
-pub struct Copied {
+pub struct RestoredCluster {
     /// The new cluster id.
     pub name: String,
     before: String,
@@ -39,18 +39,18 @@ pub struct Copied {
     pub clusters: BTreeSet<String>,
 }
 
-impl Copied {
+impl RestoredCluster {
     /// Detaches a restored primary replica set from the original cluster, and gives it the cluster id `name`.
-    pub fn of_home(shard: &mut Shard, name: String) -> Result<Self, CatalogError> {
+    pub fn from_primary(shard: &mut Shard, name: String) -> Result<Self, CatalogError> {
         let (before, committed) = in_transaction(shard, |shard, txn| {
-            Ok((decided::name(shard, txn, name.clone())?, decided::all(shard, txn)?.into_keys().collect()))
+            Ok((decision_log::name(shard, txn, name.clone())?, decision_log::all(shard, txn)?.into_keys().collect()))
         })?;
         let mut copied = Self { name, before, committed, clusters: BTreeSet::new() };
         copied.decide(shard, |_| Decision::Abort)?;
         copied.clusters = Self::others(shard)?;
         in_transaction(shard, |shard, txn| {
-            copied.committed.iter().try_for_each(|one| decided::forget(shard, txn, one))?;
-            decided::rename(shard, txn, &copied.name)?;
+            copied.committed.iter().try_for_each(|one| decision_log::forget(shard, txn, one))?;
+            decision_log::rename(shard, txn, &copied.name)?;
             let mut sets = replica_sets::read(shard, txn)?;
             if sets.is_empty() {
                 return Ok(());
@@ -72,8 +72,8 @@ impl Copied {
 
     /// Attaches another restored replica set to the new cluster.
     pub fn take_over(&self, shard: &mut Shard) -> Result<(), CatalogError> {
-        let happened = |one: &str| if self.committed.contains(one) { Decision::Commit } else { Decision::Abort };
-        self.decide(shard, happened)?;
+        let outcome = |one: &str| if self.committed.contains(one) { Decision::Commit } else { Decision::Abort };
+        self.decide(shard, outcome)?;
         in_transaction(shard, |shard, txn| {
             for catalog in catalogs(shard, txn)? {
                 let marked = catalog.comments().filter(|(_, text)| ***text == *self.before);
@@ -88,10 +88,10 @@ impl Copied {
     /// Decides the prepared distributed transactions of the original cluster. Other prepared transactions are left
     /// unchanged.
     fn decide(&self, shard: &mut Shard, decision: impl Fn(&str) -> Decision) -> Result<(), CatalogError> {
-        let promised = in_transaction(shard, |shard, txn| prepared::restore(shard, txn))?;
+        let transactions = in_transaction(shard, |shard, txn| prepared::restore(shard, txn))?;
         let is_own =
             |one: &PreparedTransaction| one.gid.strip_prefix(&self.before).is_some_and(|rest| rest.starts_with(':'));
-        for (number, one) in promised.into_iter().filter(|(_, one)| is_own(one)) {
+        for (number, one) in transactions.into_iter().filter(|(_, one)| is_own(one)) {
             shard.decide(&prepared::place(number), decision(&one.gid))?;
         }
         Ok(())
@@ -101,7 +101,7 @@ impl Copied {
 /// Loads the catalogs of all databases.
 fn catalogs(shard: &Shard, txn: &Txn) -> Result<Vec<Catalog>, CatalogError> {
     let shared = Shared::load(shard, txn)?;
-    let homes = std::iter::once(Home::default()).chain(shared.databases.iter().map(|made| made.home()));
+    let homes = std::iter::once(CatalogLocation::default()).chain(shared.databases.iter().map(|made| made.home()));
     homes.map(|home| load_from(shard, txn, home)).collect()
 }
 

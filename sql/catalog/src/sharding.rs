@@ -15,7 +15,7 @@ pub const BUCKETS: u16 = 3_000;
 
 /// Returns whether a foreign key is cross-shard, so that the coordinator must enforce it. Otherwise the replica set
 /// that stores both rows does.
-pub fn is_apart(own: &Table, key: &ForeignKey, target: &Table) -> bool {
+pub fn is_cross_shard(own: &Table, key: &ForeignKey, target: &Table) -> bool {
     let by = |table: &Table| match &table.distribution {
         Distribution::By(columns) => columns.clone(),
         Distribution::Globally => Vec::new(),
@@ -40,13 +40,13 @@ pub fn is_apart(own: &Table, key: &ForeignKey, target: &Table) -> bool {
 }
 
 /// Returns whether a table with these indexes can be sharded by these columns.
-pub fn can_spread_by<'a>(columns: &[usize], indexes: impl IntoIterator<Item = &'a Index>) -> bool {
-    !columns.is_empty() && indexes.into_iter().all(|index| holds_apart(index, columns))
+pub fn can_shard_by<'a>(columns: &[usize], indexes: impl IntoIterator<Item = &'a Index>) -> bool {
+    !columns.is_empty() && indexes.into_iter().all(|index| is_enforceable_when_sharded(index, columns))
 }
 
 /// Returns whether an index's constraint can be enforced on a table sharded by these columns. Either each replica set
 /// enforces it locally, or it is a non-deferrable unique key, which a global index can enforce.
-pub fn holds_apart(index: &Index, by: &[usize]) -> bool {
+pub fn is_enforceable_when_sharded(index: &Index, by: &[usize]) -> bool {
     let compares = |column: &usize| {
         let is_equal = |at: usize| index.exclusion.get(at).is_none_or(|operator| &**operator == "=");
         index.columns.iter().enumerate().any(|(at, part)| part.column() == Some(*column) && is_equal(at))
@@ -56,25 +56,25 @@ pub fn holds_apart(index: &Index, by: &[usize]) -> bool {
 
 /// The schema of the tables that store global unique indexes. Like PostgreSQL's `pg_toast`, it is internal and not
 /// dumped.
-pub const LISTS: &str = "pg_cairn";
+pub const GLOBAL_INDEX_SCHEMA: &str = "pg_cairn";
 
 /// The bucket placement of a sharded table.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Spread {
+pub struct BucketPlacement {
     /// The current bucket assignment.
-    pub shares: Shares,
+    pub shares: BucketMap,
     /// The move in progress, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub moving: Option<Moving>,
+    pub moving: Option<BucketMove>,
 }
 
 /// The state of a rebalancing move.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Moving {
+pub struct BucketMove {
     /// The target bucket assignment.
-    pub shares: Shares,
+    pub shares: BucketMap,
     /// The greatest value of the first distribution column that has moved, in key encoding. Empty if no row has moved.
     pub upto: Vec<u8>,
 }
@@ -82,9 +82,9 @@ pub struct Moving {
 /// An assignment of buckets to replica sets. Each pair is the exclusive end of a bucket range, and its owner's position
 /// in the table's list.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Shares(Vec<(u16, u16)>);
+pub struct BucketMap(Vec<(u16, u16)>);
 
-impl Shares {
+impl BucketMap {
     /// Assigns the buckets in proportion to the weights of the replica sets.
     pub fn new(weights: &[u32]) -> Self {
         let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum::<u64>().max(1);
@@ -170,9 +170,9 @@ impl Shares {
     }
 }
 
-impl Spread {
+impl BucketPlacement {
     /// Creates a placement with no move in progress.
-    pub fn at_rest(shares: Shares) -> Self {
+    pub fn at_rest(shares: BucketMap) -> Self {
         Self { shares, moving: None }
     }
 
@@ -191,9 +191,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_clusters_have_what_they_always_had() {
+    fn equal_weights_give_equal_contiguous_ranges() {
         for clusters in 1..=7_usize {
-            let shares = Shares::new(&vec![1; clusters]);
+            let shares = BucketMap::new(&vec![1; clusters]);
             for bucket in 0..BUCKETS {
                 assert_eq!(shares.cluster(bucket), usize::from(bucket) * clusters / usize::from(BUCKETS));
             }
@@ -201,8 +201,8 @@ mod tests {
     }
 
     #[test]
-    fn no_more_buckets_move_than_must() {
-        let mut shares = Shares::new(&[1, 1]);
+    fn rebalancing_moves_the_fewest_buckets() {
+        let mut shares = BucketMap::new(&[1, 1]);
         for (weights, sizes, moved) in [
             (vec![1, 1], vec![1_500, 1_500], 0),
             (vec![1, 1, 1], vec![1_000, 1_000, 1_000], 1_000),
@@ -222,9 +222,9 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_have_been_passed_are_at_their_new_place() {
-        let moving = Moving { shares: Shares::new(&[0, 1]), upto: vec![5] };
-        let spread = Spread { shares: Shares::new(&[1, 0]), moving: Some(moving) };
+    fn rows_up_to_the_position_use_the_target_assignment() {
+        let moving = BucketMove { shares: BucketMap::new(&[0, 1]), upto: vec![5] };
+        let spread = BucketPlacement { shares: BucketMap::new(&[1, 0]), moving: Some(moving) };
         assert_eq!([4, 5, 6].map(|first| spread.cluster(7, &[first])), [1, 1, 0]);
     }
 }
