@@ -145,7 +145,7 @@ impl<'a> Edit<'a> {
     /// lock since it created them.
     pub fn move_table(&mut self, moved: &Moved) -> Result<(), CatalogError> {
         let Some(table) = self.catalog.table(moved.table) else {
-            return Err(CatalogError::Corrupt("a locked table has gone".to_owned()));
+            return Err(CatalogError::Corrupt("a locked table no longer exists".to_owned()));
         };
         let mut changed = moved.apply(table);
         moved.spaces.iter().try_for_each(|(old, _)| self.drop_space(*old))?;
@@ -340,7 +340,7 @@ impl<'a> Edit<'a> {
         let mut row = Vec::new();
         let next = match self.shard.get(self.txn, COUNTERS, name, &mut row)? {
             true => i64::from_be_bytes(
-                row.as_slice().try_into().map_err(|_| CatalogError::Corrupt("a counter is damaged".to_owned()))?,
+                row.as_slice().try_into().map_err(|_| CatalogError::Corrupt("invalid counter value".to_owned()))?,
             ),
             false => first,
         };

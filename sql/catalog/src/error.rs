@@ -15,7 +15,7 @@ pub enum CatalogError {
     #[error("the catalog is corrupt: {0}")]
     Corrupt(String),
     /// A catalog row was written by a newer version.
-    #[error("the catalog has format {found}; this version of cairn reads up to {known}")]
+    #[error("unsupported catalog format {found}: this version of Cairn supports formats up to {known}")]
     NewerFormat {
         /// The format version of the row.
         found: u32,
@@ -31,7 +31,7 @@ pub enum CatalogError {
         engine: String,
     },
     /// A table is stored on a replica set that the configuration does not name.
-    #[error("table \"{table}\" is kept by \"{cluster}\", which cluster.tiers does not name")]
+    #[error("table \"{table}\" is stored on replica set \"{cluster}\", which is not listed in cluster.tiers")]
     NoSuchCluster {
         /// The table.
         table: String,

@@ -60,7 +60,7 @@ impl Sequences {
         };
         while let Some(entry) = cursor.next()? {
             let (oid, position) = decode(entry.key, entry.value)
-                .ok_or_else(|| CatalogError::Corrupt("a sequence's position is damaged".to_owned()))?;
+                .ok_or_else(|| CatalogError::Corrupt("invalid sequence position".to_owned()))?;
             sequences.live.insert(oid, Live { position, left: 0 });
         }
         Ok(sequences)

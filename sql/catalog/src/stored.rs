@@ -331,7 +331,7 @@ fn store_missing(ty: Type, value: &Datum) -> Result<String, CatalogError> {
 }
 
 fn load_missing(ty: Type, text: &str) -> Result<Datum, CatalogError> {
-    let corrupt = || CatalogError::Corrupt("a column's value for older rows is damaged".to_owned());
+    let corrupt = || CatalogError::Corrupt("invalid missing value of a column".to_owned());
     let bytes = from_hex(text).ok_or_else(corrupt)?;
     RowLayout::new(&[ty]).decode_column(&bytes, 0).map_err(|_| corrupt())
 }

@@ -132,17 +132,17 @@ impl TryFrom<StoredIndex> for Index {
         };
         let mut columns: Vec<IndexColumn> = stored.columns.into_iter().map(column).collect();
         for StoredExpression { at, name, text, ty, modifier } in stored.expressions {
-            let column = columns.get_mut(at).ok_or_else(|| corrupt("an expression too many"))?;
+            let column = columns.get_mut(at).ok_or_else(|| corrupt("an expression for a nonexistent column"))?;
             let ty = Type::new(TypeId(ty), modifier);
             column.key = IndexKey::Expression(Arc::new(IndexExpression { text: text.into(), ty, name: name.into() }));
         }
         for (at, name) in stored.classes {
-            let column = columns.get_mut(at).ok_or_else(|| corrupt("an operator class too many"))?;
+            let column = columns.get_mut(at).ok_or_else(|| corrupt("an operator class for a nonexistent column"))?;
             let class = operator_class::named(method, &name).ok_or_else(|| corrupt("an unknown operator class"))?;
             column.class = Some(class);
         }
         for (at, collation) in stored.collations {
-            columns.get_mut(at).ok_or_else(|| corrupt("a collation too many"))?.collation = Some(collation);
+            columns.get_mut(at).ok_or_else(|| corrupt("a collation for a nonexistent column"))?.collation = Some(collation);
         }
         Ok(Self {
             oid: Oid(stored.oid),

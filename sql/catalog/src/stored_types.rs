@@ -143,7 +143,7 @@ impl From<StoredDomain> for Domain {
 
 impl StoredType {
     pub(crate) fn load(self) -> Result<UserType, CatalogError> {
-        let corrupt = || CatalogError::Corrupt(format!("type \"{}\" is of no known kind", self.name));
+        let corrupt = || CatalogError::Corrupt(format!("type \"{}\" has an unknown kind", self.name));
         let (kind, form) = match (self.labels, self.domain, self.attributes) {
             (Some(labels), None, None) => {
                 let label = |StoredLabel { oid, rank, text }| Label { oid, rank, text: text.into(), fresh: false };

@@ -250,7 +250,7 @@ fn rows_elsewhere_are_never_taken_for_none() {
 
     tiers.home.set_parameter("cluster.tiers", "");
     let refused = tiers.home.restart().expect_err("the tables of tier cold are nowhere");
-    assert!(refused.to_string().contains("table \"there\" is kept by \"cold\""), "{refused}");
+    assert!(refused.to_string().contains("table \"there\" is stored on replica set \"cold\""), "{refused}");
     tiers.home.set_parameter("cluster.tiers", &format!("cold=127.0.0.1:{}", tiers.far[0].peers[0]));
     tiers.home.restart().expect("everything is known again");
     assert_eq!(tiers.home.connect().ok("select count(*) from there").value(), ACCOUNTS.to_string());

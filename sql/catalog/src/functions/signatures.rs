@@ -60,7 +60,7 @@ pub(super) fn find(catalog: &Catalog, facts: &Facts, ty: TypeId, text: &str) -> 
         },
         TypeId::REGCONFIG => Err(missing("text search configuration")),
         TypeId::REGDICTIONARY => Err(missing("text search dictionary")),
-        _ => Err(SqlError::internal("no type of names")),
+        _ => Err(SqlError::internal("type is not an OID alias type")),
     }
 }
 

@@ -201,7 +201,7 @@ impl RemoteSchema<'_> {
                 ("TYPE", old.iter().zip(new).filter(|(old, new)| old.name != new.name).map(rename).collect())
             }
             _ => {
-                let what = format!("changing the attributes of type {}, which tables of other tiers use,", is.name);
+                let what = format!("changing the attributes of type {}, which remote tables use,", is.name);
                 return Err(SqlError::unsupported(what));
             }
         };
