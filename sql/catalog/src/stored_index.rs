@@ -142,7 +142,8 @@ impl TryFrom<StoredIndex> for Index {
             column.class = Some(class);
         }
         for (at, collation) in stored.collations {
-            columns.get_mut(at).ok_or_else(|| corrupt("a collation for a nonexistent column"))?.collation = Some(collation);
+            columns.get_mut(at).ok_or_else(|| corrupt("a collation for a nonexistent column"))?.collation =
+                Some(collation);
         }
         Ok(Self {
             oid: Oid(stored.oid),

@@ -286,6 +286,10 @@ fn views_show_who_keeps_the_data() {
         let roles: Vec<&str> = instances.split([',', ';']).collect();
         assert!(roles.contains(&"leader") && roles.contains(&"follower"), "{instances}");
         assert_eq!(client.ok("select copies, copies_wanted from cairn_replicaset").text(), "2,2");
+        assert_eq!(client.ok("select replicas, replication_factor from cairn_replicaset").text(), "2,2");
+        let addresses = "select count(*) from cairn_instance \
+            where iproto_address = instances_at and pg_address = clients_at and iproto_address <> pg_address";
+        assert_eq!(client.ok(addresses).value(), "2");
         assert_eq!(
             client.ok("select count(*) from cairn_raft where votes and term > 0 and last_index > 0").value(),
             "2"

@@ -53,6 +53,7 @@ fn a_tier_is_made_and_changed_without_a_restart() {
     cluster.command(&["weight", "warm/2", "2"]).expect("there is such a set");
     let shares = "select cluster, buckets, buckets_wanted from cairn_share order by 1";
     until(&mut client, shares, "warm/1,1000,1000;warm/2,2000,2000");
+    assert_eq!(client.ok("select replicaset from cairn_share order by 1").text(), "warm/1;warm/2");
     let rows = "select sum(rows), max(rows) > 1.5 * min(rows) from cairn_replicaset where tier = 'warm'";
     until(&mut client, rows, "3000,t");
 
@@ -63,6 +64,7 @@ fn a_tier_is_made_and_changed_without_a_restart() {
     join(&mut cluster, &[("instance.tier", "warm")]);
     let mut client = cluster.connect(0);
     until(&mut client, SETS, "warm/1,2,2,1;warm/2,1,2,2");
+    until(&mut client, "select replicas, replication_factor from cairn_replicaset where name = 'warm/2'", "1,2");
     let instances = "select replicaset, name, role from cairn_instance join cairn_raft on instance = name order by 2";
     let all = "default_1,default_1_1,leader;warm/1,warm_1_1,leader;warm/1,warm_1_2,follower;warm/2,warm_2_1,leader";
     until(&mut client, instances, all);
@@ -161,6 +163,7 @@ fn a_table_changes_its_tier_and_its_engine_while_it_is_written() {
         writes.join().expect("no panic")
     });
     assert_eq!(client.ok("select engine, tier, clusters from cairn_table").text(), "vinyl,cold,{cold/1}");
+    assert_eq!(client.ok("select replicasets from cairn_table").text(), "{cold/1}");
     assert_eq!(client.ok("select count(*), sum(v) from item").text(), format!("3000,{written}"));
 }
 

@@ -56,12 +56,14 @@ fn tables(catalog: &Catalog) -> Vec<Vec<Datum>> {
             Distribution::Globally => Datum::Null,
             Distribution::By(columns) => names(&mut columns.iter().map(|column| &*table.columns[*column].name)),
         };
+        let sets = names(&mut table.clusters.iter().map(|set| &**set));
         Row::of(&CAIRN_TABLE)
             .set("schemaname", catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name))
             .set("tablename", &*table.name)
             .set("engine", &*table.engine)
             .set("tier", table.tier.as_deref().map_or(Datum::Null, Datum::text))
-            .set("clusters", names(&mut table.clusters.iter().map(|cluster| &**cluster)))
+            .set("clusters", sets.clone())
+            .set("replicasets", sets)
             .set("distributed_by", distributed_by)
             .done()
     };
@@ -167,6 +169,7 @@ pub fn shares(catalog: &Catalog, moves: &BTreeMap<Oid, TableMove>) -> Vec<Vec<Da
                 .set("schemaname", catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name))
                 .set("tablename", &*table.name)
                 .set("cluster", &**set)
+                .set("replicaset", &**set)
                 .set("buckets", i32::from(now.get(at).copied().unwrap_or(0)))
                 .set("buckets_wanted", i32::from(*wanted))
                 .set("state", moving.map_or("balanced", |moving| moving.state().name()))
@@ -253,7 +256,7 @@ impl ReplicaSetOverview {
         let each = |row: fn(&Self, &InstanceOverview) -> Vec<Datum>| {
             all().flat_map(|set| set.instances.iter().map(move |it| row(set, it))).collect()
         };
-        let copies = self.instances.iter().filter(|instance| instance.role != "leader" && instance.online);
+        let followers = self.instances.iter().filter(|instance| instance.role != "leader" && instance.online);
         [
             (INSTANCES, each(|set, instance| instance.row(&set.name()))),
             (
@@ -262,7 +265,7 @@ impl ReplicaSetOverview {
             ),
             (RAFT, each(Self::raft)),
             (PREPARED, all().flat_map(Self::prepared).collect()),
-            (REPLICATION, copies.map(|instance| self.replication(instance)).collect()),
+            (REPLICATION, followers.map(|instance| self.replication(instance)).collect()),
         ]
     }
 
@@ -282,14 +285,16 @@ impl ReplicaSetOverview {
     }
 
     fn replicaset(&self) -> Vec<Datum> {
-        let (arbiters, copies): (Vec<_>, Vec<_>) =
+        let (arbiters, replicas): (Vec<_>, Vec<_>) =
             self.instances.iter().filter(|instance| instance.votes && instance.online).partition(|one| one.arbiter);
         Row::of(&CAIRN_REPLICASET)
             .set("name", self.name())
             .set("tier", self.tier())
             .set("leader", self.leader().map_or(Datum::Null, |leader| Datum::text(leader.name.as_str())))
-            .set("copies", copies.len() as i32)
+            .set("copies", replicas.len() as i32)
+            .set("replicas", replicas.len() as i32)
             .set("copies_wanted", self.copies_wanted as i32)
+            .set("replication_factor", self.copies_wanted as i32)
             .set("arbiters", arbiters.len() as i32)
             .set("weight", self.weight.map_or(Datum::Null, |weight| Datum::Int4(weight as i32)))
             .set("rows", self.holdings.as_ref().map_or(Datum::Null, |has| Datum::Int8(has.rows as i64)))
@@ -351,7 +356,9 @@ impl InstanceOverview {
             .set("role", self.role.as_str())
             .set("online", self.online)
             .set("instances_at", self.peer.as_str())
+            .set("iproto_address", self.peer.as_str())
             .set("clients_at", self.clients.as_str())
+            .set("pg_address", self.clients.as_str())
             .set("tier", self.tier.as_str())
             .set("failure_domain", self.failure_domain.as_str())
             .set("replicaset", set)

@@ -23,7 +23,7 @@ struct Held {
     grantable: bool,
 }
 
-/// Returns the grants on a relation whose grantor or grantee is an enabled role. `with_public` adds the grants to PUBLIC.
+/// Returns the grants on a relation whose grantor or grantee is an enabled role. `with_public` adds those to PUBLIC.
 fn held(catalog: &Catalog, facts: &Facts, relation: &Relation, of: Privileges, with_public: bool) -> Vec<Held> {
     let oid = relation.identity().2;
     let entry = catalog.acl(class::RELATION, oid);

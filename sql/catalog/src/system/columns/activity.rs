@@ -45,12 +45,13 @@ definitions! {
         ("sync_state", TEXT), ("reply_time", TIMESTAMPTZ),
     ];
     CAIRN_INSTANCE = 16000, PG_CATALOG, "cairn_instance", true => [
-        ("name", TEXT), ("number", INT8), ("role", TEXT), ("online", BOOL), ("instances_at", TEXT), ("clients_at", TEXT),
-        ("tier", TEXT), ("failure_domain", TEXT), ("replicaset", TEXT),
+        ("name", TEXT), ("number", INT8), ("role", TEXT), ("online", BOOL), ("instances_at", TEXT),
+        ("clients_at", TEXT), ("tier", TEXT), ("failure_domain", TEXT), ("replicaset", TEXT),
+        ("iproto_address", TEXT), ("pg_address", TEXT),
     ];
     CAIRN_REPLICASET = 16001, PG_CATALOG, "cairn_replicaset", true => [
         ("name", TEXT), ("tier", TEXT), ("leader", TEXT), ("copies", INT4), ("copies_wanted", INT4),
-        ("arbiters", INT4), ("weight", INT4), ("rows", INT8),
+        ("arbiters", INT4), ("weight", INT4), ("rows", INT8), ("replicas", INT4), ("replication_factor", INT4),
     ];
     CAIRN_PREPARED = 16006, PG_CATALOG, "cairn_prepared", true => [
         ("replicaset", TEXT), ("gid", TEXT), ("prepared", TIMESTAMPTZ),
@@ -60,12 +61,12 @@ definitions! {
     ];
     CAIRN_TABLE = 16003, PG_CATALOG, "cairn_table", true => [
         ("schemaname", NAME), ("tablename", NAME), ("engine", NAME), ("tier", TEXT), ("clusters", TEXT_ARRAY),
-        ("distributed_by", TEXT_ARRAY),
+        ("distributed_by", TEXT_ARRAY), ("replicasets", TEXT_ARRAY),
     ];
     CAIRN_SHARE = 16005, PG_CATALOG, "cairn_share", true => [
         ("schemaname", NAME), ("tablename", NAME), ("cluster", TEXT), ("buckets", INT4), ("buckets_wanted", INT4),
         ("state", TEXT), ("rows_scanned", INT8), ("rows_expected", INT8), ("percent", INT4),
-        ("blocking_pids", INT4_ARRAY),
+        ("blocking_pids", INT4_ARRAY), ("replicaset", TEXT),
     ];
     CAIRN_PROGRESS = 16004, PG_CATALOG, "cairn_progress", true => [
         ("pid", INT4), ("rows_read", INT8), ("rows_expected", INT8), ("percent", INT4), ("query", TEXT),
