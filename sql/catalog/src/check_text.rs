@@ -45,6 +45,40 @@ pub(crate) fn qualified_names(text: &str) -> Vec<(String, String)> {
     found
 }
 
+/// Returns the contents of the string literals that are visibly `regclass` constants: those cast to that type, and
+/// those that are the first argument of a function for which `takes_regclass` returns true.
+pub(crate) fn regclass_literals(text: &str, takes_regclass: &dyn Fn(&str) -> bool) -> Vec<String> {
+    let mut tokens: Vec<&str> = Vec::new();
+    let mut rest = text;
+    while let Some(first) = rest.chars().next() {
+        let (token, after) = rest.split_at(token_length(rest, first));
+        tokens.extend((!first.is_whitespace()).then_some(token));
+        rest = after;
+    }
+    let name = |token: &str| token.chars().next().and_then(|first| name_of(token, first));
+    let is = |token: &str, word: &str| name(token).is_some_and(|name| name == word);
+    let is_regclass = |ty: &[&str]| match ty {
+        [schema, ".", ty, ..] => is(schema, "pg_catalog") && is(ty, "regclass"),
+        [ty, ..] => is(ty, "regclass"),
+        [] => false,
+    };
+    let mut found = Vec::new();
+    for (at, token) in tokens.iter().enumerate() {
+        let Some(content) = token.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) else { continue };
+        let is_constant = match (&tokens[..at], &tokens[at + 1..]) {
+            ([.., ty], _) if is(ty, "regclass") => true,
+            (_, [":", ":", ty @ ..]) => is_regclass(ty),
+            ([.., cast, "("], [_, ty @ ..]) if is(cast, "cast") => is_regclass(ty),
+            ([.., function, "("], ["," | ")", ..]) => name(function).is_some_and(|name| takes_regclass(&name)),
+            _ => false,
+        };
+        if is_constant {
+            found.push(content.replace("''", "'"));
+        }
+    }
+    found
+}
+
 /// Removes the schema from each qualified name for which `leads_to(schema, name)` returns true.
 pub(crate) fn without_schemas(text: &str, leads_to: &dyn Fn(&str, &str) -> bool) -> String {
     let mut out = String::with_capacity(text.len());
@@ -162,6 +196,14 @@ mod tests {
         let text = "encode(digest('digest(x)', a), digest) || s.digest(b)";
         let after = "encode(\"My\".digest('digest(x)', a), digest) || s.digest(b)";
         assert_eq!(with_schemas(text, &schema_of), after);
+    }
+
+    #[test]
+    fn regclass_literals_are_recognized_by_their_context() {
+        let text = "SELECT 's.a'::regclass, 's.b' :: pg_catalog.REGCLASS, CAST('s.c' AS regclass), regclass 's.d', \
+            nextval('s.\"it''s\"'), 's.x', 's.x'::text, CAST('s.x' AS text), lower('s.x'), nextval('s.x' || n)";
+        let found = regclass_literals(text, &|name| name == "nextval");
+        assert_eq!(found, ["s.a", "s.b", "s.c", "s.d", "s.\"it's\""]);
     }
 
     #[test]

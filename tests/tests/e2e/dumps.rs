@@ -77,6 +77,18 @@ fn a_check_is_restored_after_the_relation_that_it_names() {
     comes_back(&from, &dump(&from), WAYS[0].0, WAYS[0].1);
 }
 
+#[test]
+fn a_view_is_restored_after_the_relations_that_it_names() {
+    let from = server();
+    let mut client = from.connect();
+    client.ok("create table x (id int); create table y (id int); create sequence z");
+    client.ok("create view a as select 'x'::regclass as source, nextval('z') as n, 'public.y'::text as label");
+    let named = "select refobjid::regclass::text from pg_depend \
+        where classid = 'pg_rewrite'::regclass and refobjid <> 'a'::regclass order by 1";
+    assert_eq!(client.ok(named).text(), "x;z");
+    comes_back(&from, &dump(&from), WAYS[0].0, WAYS[0].1);
+}
+
 /// With `CAIRN_COMPARE_PORT` set (see `scripts/with-postgres`), the dump is also restored in PostgreSQL.
 #[test]
 fn names_are_qualified_for_an_empty_search_path() {

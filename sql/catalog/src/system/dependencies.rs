@@ -6,7 +6,7 @@
 //! index       -> its columns (a), or its constraint (i)
 //! sequence    -> the column that owns it (a; identity: i)
 //! constraint  -> its columns (a), the referenced key and columns (n)
-//! view's rule -> the view (i), the relations and columns that the view reads (n)
+//! view's rule -> the view (i), the relations and columns that the view reads or names (n)
 //! row type    -> its table or view (i)
 //! relation    -> its schema (n)
 //! column, type, function -> the user-defined types it uses (n)
@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 
 use cairn_sql_types::user::{UserKind, named_types};
-use cairn_sql_types::{Datum, TypeId};
+use cairn_sql_types::{Datum, TypeId, functions};
 
 use super::columns::{PG_DEPEND, PG_REWRITE};
 use super::constraints::{default_oid, target_index};
@@ -174,12 +174,14 @@ impl Rows {
                 self.add(rule, (class::CONSTRAINT, primary_constraint(*oid), 0), "n");
             }
         }
+        let mut whole = regclass_constants(catalog, view);
         for read in read_by(catalog, view) {
             match columns_read(&read, view).as_slice() {
-                [] => self.add(rule, relation(read.identity().2), "n"),
+                [] => whole.extend([read.identity().2]),
                 columns => columns.iter().for_each(|(at, _)| self.add(rule, column(read.identity().2, *at), "n")),
             }
         }
+        whole.into_iter().for_each(|named| self.add(rule, relation(named), "n"));
     }
 }
 
@@ -241,6 +243,21 @@ fn relations_in(default: &str) -> Vec<Oid> {
     let before = default.split("'::regclass");
     let number = |text: &str| text.rsplit_once('\'').and_then(|(_, digits)| digits.parse().ok()).map(Oid);
     before.filter_map(number).collect()
+}
+
+/// Returns the other user relations that a view names in `regclass` constants. The binder stores each such constant as
+/// a schema-qualified name without its type, so only casts and first arguments, as in `nextval('s.n')`, are found.
+fn regclass_constants(catalog: &Catalog, view: &View) -> BTreeSet<Oid> {
+    let takes_regclass = |name: &str| {
+        functions::by_name(name).iter().any(|function| function.args.first() == Some(&TypeId::REGCLASS))
+            || catalog.routines().any(|own| own.name == name && own.signature().first() == Some(&TypeId::REGCLASS))
+    };
+    let resolve = |literal: &String| {
+        let (schema, name) = check_text::qualified_names(literal).pop()?;
+        Some(catalog.relation(catalog.schema(&schema)?.oid, &name)?.identity().2)
+    };
+    let literals = check_text::regclass_literals(&view.query, &takes_regclass);
+    literals.iter().filter_map(resolve).filter(|oid| *oid >= Oid::FIRST_USER && *oid != view.oid).collect()
 }
 
 /// Returns the relations that a view reads. Its stored text qualifies all user relations with their schemas.
