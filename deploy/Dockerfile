@@ -19,7 +19,7 @@ ENV CAIRN_PG_LISTEN=0.0.0.0:4327
 ENV CAIRN_PG_AUTH=scram-sha-256
 USER 999:999
 VOLUME /data
-# Clients; other instances, if CAIRN_IPROTO_LISTEN is set.
+# 4327 is for clients. 3301 is for other instances, if CAIRN_IPROTO_LISTEN is set.
 EXPOSE 4327 3301
 ENTRYPOINT ["cairn"]
 CMD ["run"]

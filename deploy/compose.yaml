@@ -13,13 +13,13 @@ x-instance: &instance
     dockerfile: deploy/Dockerfile
   # Until the first instance has created the secret, the others exit and are restarted.
   restart: unless-stopped
-  # Time to hand over and to write a checkpoint.
+  # Time to transfer leadership and write a checkpoint.
   stop_grace_period: 2m
 
 x-environment: &environment
   CAIRN_PG_AUTH: scram-sha-256
   CAIRN_PG_PASSWORD: ${POSTGRES_PASSWORD:?set POSTGRES_PASSWORD to the password of the user postgres}
-  # The first one founds the cluster.
+  # The first peer bootstraps the cluster.
   CAIRN_PEER: one:3301,two:3301,three:3301
   CAIRN_INIT_REPLICATION_FACTOR: "3"
   CAIRN_CLUSTER_SECRET_FILE: /secret/cairn

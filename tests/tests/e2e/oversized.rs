@@ -1,7 +1,7 @@
 //! Too long, too deep, too many: each ends in PostgreSQL's error or in an answer, and the server lives.
 //!
 //! `CAIRN_OVERSIZED_PORT` runs the same on a PostgreSQL, to see that the expected SQLSTATEs are its own. Where Cairn's limit is another
-//! (and `docs/differences.md` says so) the expectation names both.
+//! (and `docs/user/compatibility.md` says so) the expectation names both.
 
 use std::time::{Duration, Instant};
 
