@@ -48,6 +48,7 @@ mod late_sync;
 mod leader_stability;
 mod locales;
 mod long_work;
+mod manual;
 mod many_with_many;
 mod moves_in_use;
 mod mutated_messages;
