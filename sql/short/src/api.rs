@@ -9,7 +9,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, large};
 use cairn_txn::{ReadTask, Shard, Ticket, Txn, TxnError};
 
 use crate::deferral::Deferrals;
-use crate::eval::{Code, Frame};
+use crate::eval::{Code, Frame, output_cell};
 use crate::row_ids::RowIds;
 use crate::scratch::Scratch;
 
@@ -135,7 +135,7 @@ impl<'a> RowView<'a> {
     pub fn cell(&self, index: usize) -> Result<Cell<'_>, SqlError> {
         match &self.cells {
             Cells::Values(values) => Ok(Cell::Ref(&values[index])),
-            Cells::Computed { targets, frame } => targets[index].cell(frame),
+            Cells::Computed { targets, frame } => output_cell(&targets[index], frame),
         }
     }
 

@@ -111,7 +111,7 @@ impl Stored {
             Ok((rel, expr)) => {
                 let planner = Planner::new(catalog, PlanOptions::default());
                 let mut compiler = Compiler::new(&planner);
-                compiler.bring(rel, 0);
+                compiler.map_relation(rel, 0);
                 let code = compiler.expr(&expr).map_err(|reason| SqlError::unsupported(reason.0));
                 (rel, expr, code)
             }

@@ -98,7 +98,7 @@ fn alone(expr: &Expr, rel: Option<RelId>, catalog: &Catalog) -> Result<Code, Not
     let planner = Planner::new(catalog, PlanOptions::default());
     let mut compiler = Compiler::new(&planner);
     if let Some(rel) = rel {
-        compiler.bring(rel, 0);
+        compiler.map_relation(rel, 0);
     }
     let code = compiler.expr(expr)?;
     match compiler.into_subs().is_empty() {

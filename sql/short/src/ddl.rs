@@ -374,7 +374,7 @@ fn check_condition(
 ) -> Result<Step, Stop> {
     let planner = Planner::new(data.catalog, PlanOptions::default());
     let mut compiler = Compiler::new(&planner);
-    compiler.bring(rel, 0);
+    compiler.map_relation(rel, 0);
     let code: Code = compiler.expr(condition).map_err(unsupported)?;
     data.check_each(table, place, &mut |row| {
         let sources = [*row];

@@ -1,15 +1,10 @@
 //! Values as text: casts through text, and the rows and keys in error messages.
 
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, Type, TypeId, io};
+use cairn_sql_types::{Datum, TypeId, io};
 
 /// Longest value in "Failing row contains", in bytes.
 const SHOWN_BYTES_MAX: usize = 64;
-
-/// The value of `from` read as a `to`.
-pub(crate) fn via_text(value: &Datum, from: Type, to: Type, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
-    io::input(context, to, &io::output_string(context, from.id, value))
-}
 
 /// A value in a key: `1`, `abc`, `null`.
 pub(crate) fn shown(value: &Datum, ty: TypeId, context: &EvalContext<'_>) -> String {

@@ -7,7 +7,7 @@ use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::context::Run;
-use crate::eval::{Frame, eval};
+use crate::eval::eval_once;
 use crate::leaf::condition::Condition;
 use crate::leaf::source::Source;
 use crate::leaf::{estimate, key};
@@ -82,7 +82,7 @@ impl Premises {
 impl Run {
     /// The value of an expression without subqueries.
     pub(crate) fn value_of(&self, tree: &Tree, row: &[Datum]) -> Result<Datum, SqlError> {
-        let value = eval(&self.bound(tree.clone())?, &Frame::new(&self.eval(), row));
+        let value = eval_once(&self.bound(tree.clone())?, &self.eval(), row);
         if self.premises.is_planning() && is_volatile(tree) {
             self.premises.note_chance();
         } else {

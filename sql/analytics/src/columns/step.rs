@@ -1,7 +1,5 @@
 //! The parts of an expression.
 
-use std::sync::OnceLock;
-
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::{Datum, SqlError, TypeId};
@@ -17,7 +15,7 @@ use super::numbers::{Numbers, Test};
 use super::operation::Operation;
 use super::repeated::Repeated;
 use super::{Batch, arrow, where_valid};
-use crate::eval::{Frame, Lists, eval};
+use crate::eval::RowExpr;
 use crate::lower::is_volatile;
 use crate::value::{Reader, Writer};
 
@@ -31,8 +29,9 @@ const LIST_MAX: usize = 7;
 #[derive(Debug)]
 pub(super) enum Step {
     Input(usize),
+    Literal(Datum),
     /// Without columns: computed once.
-    Constant(Tree),
+    Constant(RowExpr),
     /// A kernel with a loop.
     Call {
         operation: Operation,
@@ -67,9 +66,8 @@ pub(super) enum Step {
 /// An expression that is computed row by row.
 #[derive(Debug)]
 pub(super) struct ByRow {
-    tree: Tree,
-    /// Of the tree in its place.
-    lists: OnceLock<Lists>,
+    expr: RowExpr,
+    ty: TypeId,
     columns: Vec<usize>,
     is_volatile: bool,
 }
@@ -84,12 +82,12 @@ impl Step {
         }
         match tree {
             Tree::Column(_, input, _) => Step::Input(*input),
-            Tree::Const(..) => Step::Constant(tree.clone()),
+            Tree::Const(value, _) => Step::Literal(value.clone()),
             Tree::Relabel(arg, _) => of(arg),
             _ if tree.columns().is_empty() => {
                 match is_volatile(tree) || tree.any(|part| matches!(part, Tree::Element(_))) {
                     true => Self::by_row(tree),
-                    false => Step::Constant(tree.clone()),
+                    false => Step::Constant(RowExpr::new(tree)),
                 }
             }
             Tree::And(parts) => Step::And(all(parts)),
@@ -139,8 +137,8 @@ impl Step {
         columns.sort_unstable();
         columns.dedup();
         Step::Rows(Box::new(ByRow {
-            tree: tree.clone(),
-            lists: OnceLock::new(),
+            expr: RowExpr::new(tree),
+            ty: tree.ty().id,
             columns,
             is_volatile: is_volatile(tree),
         }))
@@ -153,9 +151,9 @@ impl Step {
                 Some(array) => Ok(Column::Array(array.clone())),
                 None => Err(SqlError::internal("an input that is not there")),
             },
-            Step::Constant(Tree::Const(value, _)) => Ok(Column::Same(value.clone())),
-            Step::Constant(tree) => match live.map_or(batch.rows > 0, BooleanBuffer::has_true) {
-                true => eval(tree, &Frame::new(&batch.run.eval(), &[])).map(Column::Same),
+            Step::Literal(value) => Ok(Column::Same(value.clone())),
+            Step::Constant(expr) => match live.map_or(batch.rows > 0, BooleanBuffer::has_true) {
+                true => expr.eval(&batch.run.eval(), &[]).map(Column::Same),
                 false => Ok(Column::Same(Datum::Null)),
             },
             Step::Call { operation, function, args, types, ty } => {
@@ -388,8 +386,7 @@ impl ByRow {
         let reader = |column: &usize| Ok((*column, Reader::new(&batch.columns[*column], batch.types[*column])?));
         let readers = self.columns.iter().map(reader).collect::<Result<Vec<_>, SqlError>>()?;
         let context = batch.run.eval();
-        let lists = self.lists.get_or_init(|| Lists::of(&self.tree, &context));
-        let mut out = Writer::new(self.tree.ty().id, batch.rows);
+        let mut out = Writer::new(self.ty, batch.rows);
         let mut values = vec![Datum::Null; batch.columns.len()];
         let mut repeated = match self.columns.as_slice() {
             [only] if !self.is_volatile => Repeated::new(&batch.columns[*only], batch.types[*only]),
@@ -410,7 +407,7 @@ impl ByRow {
             for (column, reader) in &readers {
                 values[*column] = reader.get(row)?;
             }
-            let value = eval(&self.tree, &Frame::new(&context, &values).with_lists(lists))?;
+            let value = self.expr.eval(&context, &values)?;
             out.push(&value)?;
             if let Some(place) = known {
                 *place = Some(value);

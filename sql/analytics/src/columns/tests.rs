@@ -9,7 +9,7 @@ use datafusion::arrow::array::ArrayRef;
 use super::operation::Operation;
 use super::{Batch, Program};
 use crate::context::Run;
-use crate::eval::{Frame, INPUT, eval};
+use crate::eval::{INPUT, eval_once};
 use crate::value::{Reader, Writer};
 
 struct Dice(u64);
@@ -136,7 +136,7 @@ fn compare(tree: &Tree, types: &[TypeId], columns: &[Vec<Datum>], what: &str) {
     let context = run.eval();
     let by_rows = (0..rows).map(|row| {
         let values: Vec<Datum> = columns.iter().map(|column| column[row].clone()).collect();
-        eval(tree, &Frame::new(&context, &values))
+        eval_once(tree, &context, &values)
     });
     let by_rows: Result<Vec<Datum>, SqlError> = by_rows.collect();
     let ty = tree.ty().id;

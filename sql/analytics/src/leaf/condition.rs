@@ -1,13 +1,14 @@
 //! Conditions that were pushed down to a leaf, over the leaf's columns.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use cairn_sql_binder::tree::Expr as Tree;
-use cairn_sql_types::SqlError;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError};
 use datafusion::logical_expr::Expr;
 
 use crate::columns::Program;
-use crate::eval::INPUT;
+use crate::eval::{INPUT, RowExpr};
 use crate::function::Eval;
 
 /// A condition whose inputs are columns of the leaf.
@@ -15,6 +16,8 @@ use crate::function::Eval;
 pub(crate) struct Condition {
     /// Over [`INPUT`] columns that are positions in the leaf.
     pub(crate) tree: Arc<Tree>,
+    /// Compiled on first use. Only scans that filter row by row need it.
+    compiled: Arc<OnceLock<RowExpr>>,
 }
 
 /// The expression behind a call of ours over plain columns, and those columns' names.
@@ -36,7 +39,13 @@ pub(crate) fn is_ours(expr: &Expr) -> bool {
 impl Condition {
     /// A condition over a leaf's columns.
     pub(crate) fn over(tree: Tree) -> Self {
-        Self { tree: Arc::new(tree) }
+        Self { tree: Arc::new(tree), compiled: Arc::default() }
+    }
+
+    /// Returns whether the condition is true for a row of the leaf.
+    pub(crate) fn holds(&self, context: &EvalContext<'_>, row: &[Datum]) -> Result<bool, SqlError> {
+        let value = self.compiled.get_or_init(|| RowExpr::new(&self.tree)).eval(context, row)?;
+        Ok(matches!(value, Datum::Bool(true)))
     }
 
     /// A pushed condition over the columns of these names.

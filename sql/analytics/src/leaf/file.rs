@@ -8,7 +8,6 @@ use cairn_sql_types::{Datum, SqlError};
 use super::source::{BYTES_MAX, Columns, Wanted, passes};
 use crate::aggregate::size_of_datum;
 use crate::context::Run;
-use crate::eval::Frame;
 use crate::value::Writer;
 
 /// Files being read.
@@ -40,7 +39,7 @@ impl FileScan {
                 }
                 continue;
             };
-            if !passes(&wanted.conditions, &Frame::new(&context, &row))? {
+            if !passes(&wanted.conditions, &context, &row)? {
                 continue;
             }
             for (writer, column) in writers.iter_mut().zip(&wanted.columns) {

@@ -19,7 +19,7 @@ use rustc_hash::FxHashMap;
 
 use super::condition::Condition;
 use crate::context::Run;
-use crate::eval::{self, Frame};
+use crate::eval::eval_once;
 
 /// Single keys that one scan looks up at most; longer lists read the whole range.
 const KEYS_MAX: usize = 100_000;
@@ -133,7 +133,7 @@ pub(super) fn constant(tree: &Tree, run: &Run) -> Option<Datum> {
     if tree.any(|part| matches!(part, Tree::Column(..) | Tree::Element(_))) {
         return None;
     }
-    eval::eval(tree, &Frame::new(&run.eval(), &[])).ok()
+    eval_once(tree, &run.eval(), &[]).ok()
 }
 
 fn note(

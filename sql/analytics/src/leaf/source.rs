@@ -11,6 +11,7 @@ use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Sequence, SystemRows, Table};
 use cairn_sql_catalog::system::visible_rows;
+use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use cairn_txn::Direction;
 use cairn_txn::bounds::OwnedRange;
@@ -31,7 +32,7 @@ use crate::columns::{Batch, Program};
 use crate::context::Run;
 use crate::copy::{Block, CopyReader, CopyScan, Part, Piece};
 use crate::error;
-use crate::eval::{Frame, eval, holds};
+use crate::eval::eval_once;
 use crate::value::Writer;
 
 /// Bytes of rows that end a batch, however few they are.
@@ -339,7 +340,6 @@ impl Scan {
 
     fn compute(&self) -> Result<Rows, SqlError> {
         let context = self.run.eval();
-        let frame = Frame::new(&context, &[]);
         match &self.source {
             Source::System(relation) => {
                 let about = about::relations(relation, &self.wanted.conditions, &self.run);
@@ -357,7 +357,7 @@ impl Scan {
             }
             Source::Sequence(sequence) => Ok(Arc::new(self.run.host.session_rows(&sequence.rows_name()))),
             Source::Values(rows) => {
-                let row = |row: &Vec<Tree>| row.iter().map(|value| eval(value, &frame)).collect();
+                let row = |row: &Vec<Tree>| row.iter().map(|value| eval_once(value, &context, &[])).collect();
                 rows.iter().map(row).collect::<Result<_, _>>().map(Arc::new)
             }
             Source::Table(_) | Source::File(_) => Err(SqlError::internal("a table has no rows at hand")),
@@ -376,7 +376,7 @@ impl Scan {
                 break;
             };
             self.place += 1;
-            if !passes(&self.wanted.conditions, &Frame::new(&context, row))? {
+            if !passes(&self.wanted.conditions, &context, row)? {
                 continue;
             }
             for (writer, column) in writers.iter_mut().zip(&self.wanted.columns) {
@@ -508,9 +508,9 @@ fn dangling(index: &str) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, format!("an entry of index \"{index}\" names a row that does not exist"))
 }
 
-pub(super) fn passes(conditions: &[Condition], frame: &Frame<'_>) -> Result<bool, SqlError> {
+pub(super) fn passes(conditions: &[Condition], context: &EvalContext<'_>, row: &[Datum]) -> Result<bool, SqlError> {
     for condition in conditions {
-        if !holds(&condition.tree, frame)? {
+        if !condition.holds(context, row)? {
             return Ok(false);
         }
     }

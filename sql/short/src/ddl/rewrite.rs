@@ -27,7 +27,7 @@ impl NewValues {
     fn compile(&self, data: &DataContext<'_>) -> Result<Vec<(usize, Code)>, Stop> {
         let planner = Planner::new(data.catalog, PlanOptions::default());
         let mut compiler = Compiler::new(&planner);
-        compiler.bring(self.rel, 0);
+        compiler.map_relation(self.rel, 0);
         let compile = |(column, value): &(usize, Expr)| Ok((*column, compiler.expr(value).map_err(unsupported)?));
         self.values.iter().map(compile).collect()
     }

@@ -14,7 +14,7 @@ use super::query::{from_rows, holds};
 use super::run::{Run, bytes_of};
 use super::sort::Sorter;
 use crate::api::{Cells, Done, ExecContext, Flow, RowSink, RowView, Stop, sql_error};
-use crate::eval::{Frame, Source, SubPlan, Subs};
+use crate::eval::{Frame, Source, SubPlan, SubqueryResults};
 use crate::plan::{LockPlan, Locks, Ordering, QueryPlan, StepKind};
 use crate::shape::{TableShape, Which};
 use crate::write::encode_given;
@@ -60,10 +60,10 @@ pub fn lock_named(locks: &[NamedLock], rows: &[Vec<Datum>], context: &mut ExecCo
 }
 
 /// Runs subqueries, those with row locks among them: `WHERE id = (SELECT ... FOR UPDATE SKIP LOCKED LIMIT 1)`.
-pub(crate) fn subs(subs: &[SubPlan], context: &mut ExecContext<'_>) -> Result<Subs, Stop> {
+pub(crate) fn subs(subs: &[SubPlan], context: &mut ExecContext<'_>) -> Result<SubqueryResults, Stop> {
     if subs.iter().all(|sub| sub.plan.locks.is_none()) {
         return match subs.is_empty() {
-            true => Ok(Subs::default()),
+            true => Ok(SubqueryResults::default()),
             false => Run::new(context, context.limits.parts_escalate).subs(subs),
         };
     }
@@ -95,7 +95,7 @@ impl RowSink for Collected {
 fn one(
     plan: &QueryPlan,
     lock: &LockPlan,
-    subs: &Subs,
+    subs: &SubqueryResults,
     mut window: Window,
     context: &mut ExecContext<'_>,
     sink: &mut dyn RowSink,
@@ -134,7 +134,7 @@ struct Candidate {
 fn many(
     plan: &QueryPlan,
     locks: &Locks,
-    subs: &Subs,
+    subs: &SubqueryResults,
     mut window: Window,
     context: &mut ExecContext<'_>,
     sink: &mut dyn RowSink,
@@ -174,7 +174,7 @@ fn many(
 /// The first `most` rows in result order.
 fn candidates(
     plan: &QueryPlan,
-    subs: &Subs,
+    subs: &SubqueryResults,
     most: Option<usize>,
     context: &mut ExecContext<'_>,
 ) -> Result<Vec<Candidate>, Stop> {
@@ -228,7 +228,7 @@ fn lock(plan: &QueryPlan, locks: &Locks, candidate: &Candidate, context: &mut Ex
 
 fn emit(
     plan: &QueryPlan,
-    subs: &Subs,
+    subs: &SubqueryResults,
     candidate: &Candidate,
     context: &ExecContext<'_>,
     sink: &mut dyn RowSink,

@@ -6,7 +6,7 @@ use super::output::{Output, Window};
 use super::run::{RowFn, Run, Sources};
 use super::{aggregate, locked};
 use crate::api::{Cells, Done, ExecContext, Flow, RowSink, RowView, Stop};
-use crate::eval::{Code, Frame, Source, Subs};
+use crate::eval::{Code, Frame, Source, SubqueryResults};
 use crate::plan::{QueryPlan, Step, StepKind, TABLES_MAX};
 use crate::scratch::StepBuffers;
 
@@ -42,7 +42,7 @@ pub(crate) fn rows(
 fn rows_with(
     plan: &QueryPlan,
     run: &Run<'_>,
-    subs: &Subs,
+    subs: &SubqueryResults,
     buffers: &mut [StepBuffers; TABLES_MAX],
     f: &mut ViewFn<'_>,
 ) -> Result<(), Stop> {
@@ -58,7 +58,7 @@ fn rows_with(
 fn in_place(
     plan: &QueryPlan,
     run: &Run<'_>,
-    subs: &Subs,
+    subs: &SubqueryResults,
     buffers: &mut [StepBuffers; TABLES_MAX],
     f: &mut ViewFn<'_>,
 ) -> Result<(), Stop> {

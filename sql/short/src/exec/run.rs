@@ -9,7 +9,7 @@ use cairn_txn::{Shard, Txn};
 
 use super::misses::Misses;
 use crate::api::{ExecContext, Flow, Limits, Stop};
-use crate::eval::{Frame, Source, SubPlan, SubResult, SubWants, Subs};
+use crate::eval::{Frame, Source, SubPlan, SubqueryKind, SubqueryResult, SubqueryResults};
 use crate::plan::TABLES_MAX;
 
 /// Rows between two looks at the clock.
@@ -93,16 +93,16 @@ impl<'a> Run<'a> {
     }
 
     /// Runs the subqueries of one query level; those that lock rows were run before.
-    pub(crate) fn subs(&self, subs: &[SubPlan]) -> Result<Subs, Stop> {
+    pub(crate) fn subs(&self, subs: &[SubPlan]) -> Result<SubqueryResults, Stop> {
         subs.iter().map(|sub| self.sub(sub)).collect()
     }
 
     /// A frame for expressions without rows.
-    pub(crate) fn frame<'b>(&'b self, subs: &'b Subs) -> Frame<'b> {
+    pub(crate) fn frame<'b>(&'b self, subs: &'b SubqueryResults) -> Frame<'b> {
         Frame::new(self.context, self.params, Some(subs))
     }
 
-    pub(super) fn sub(&self, sub: &SubPlan) -> Result<SubResult, Stop> {
+    pub(super) fn sub(&self, sub: &SubPlan) -> Result<SubqueryResult, Stop> {
         let mut rows: Vec<Vec<Datum>> = Vec::new();
         let most = sub.rows_max();
         super::query::rows(&sub.plan, self, &mut Default::default(), &mut |row| {
@@ -118,24 +118,24 @@ impl<'a> Run<'a> {
 impl SubPlan {
     /// How many rows are worth reading.
     pub(crate) fn rows_max(&self) -> usize {
-        match self.wants {
-            SubWants::Exists => 1,
-            SubWants::Value => 2,
-            SubWants::Rows | SubWants::Array(_) => usize::MAX,
+        match self.kind {
+            SubqueryKind::Exists => 1,
+            SubqueryKind::Value => 2,
+            SubqueryKind::Rows | SubqueryKind::Array(_) => usize::MAX,
         }
     }
 
     /// What the subquery's rows amount to.
-    pub(crate) fn result(&self, rows: Vec<Vec<Datum>>) -> Result<SubResult, SqlError> {
-        Ok(match self.wants {
-            SubWants::Exists => SubResult::Exists(!rows.is_empty()),
-            SubWants::Rows => SubResult::Rows(rows),
-            SubWants::Array(element) => SubResult::Value(array_of(rows, element)),
-            SubWants::Value if rows.len() > 1 => {
+    pub(crate) fn result(&self, rows: Vec<Vec<Datum>>) -> Result<SubqueryResult, SqlError> {
+        Ok(match self.kind {
+            SubqueryKind::Exists => SubqueryResult::Exists(!rows.is_empty()),
+            SubqueryKind::Rows => SubqueryResult::Rows(rows),
+            SubqueryKind::Array(element) => SubqueryResult::Value(array_of(rows, element)),
+            SubqueryKind::Value if rows.len() > 1 => {
                 let message = "more than one row returned by a subquery used as an expression";
                 return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message));
             }
-            SubWants::Value => SubResult::Value(rows.into_iter().flatten().next().unwrap_or(Datum::Null)),
+            SubqueryKind::Value => SubqueryResult::Value(rows.into_iter().flatten().next().unwrap_or(Datum::Null)),
         })
     }
 }

@@ -23,7 +23,7 @@ impl Planner<'_> {
         let mut state =
             Arrangement { planner: self, flat, placed: Vec::new(), tested: vec![false; flat.conjuncts.len()] };
         if let Some((rel, _)) = flat.listed {
-            compiler.bring(rel, 0);
+            compiler.map_relation(rel, 0);
             state.placed.push(rel);
             let gates = state.ready_conjuncts(compiler)?.0;
             return Ok(Tables { gates, steps: Vec::new(), order: Vec::new(), ordered: false });
@@ -145,7 +145,7 @@ impl<'e> Arrangement<'_, 'e> {
         let ordered = chosen.ordered && (wanted.is_some() || !wish.sorts);
         let mut shown = Shown { rel: item.rel.0, ..Shown::default() };
         shown.index.extend(chosen.answered.iter().map(|conjunct| conditions[*conjunct].clone()));
-        compiler.bring(item.rel, self.placed.len());
+        compiler.map_relation(item.rel, self.placed.len());
         self.placed.push(item.rel);
         let mut rest = |conditions: &[&Expr], answered: &[usize]| {
             let open = conditions.iter().enumerate().filter(|(at, _)| !answered.contains(at)).map(|(_, expr)| *expr);

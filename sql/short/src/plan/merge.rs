@@ -46,14 +46,14 @@ impl Planner<'_> {
                 TreeAction::Delete => MergeAction::Delete,
                 TreeAction::Update(values) => {
                     let columns: Vec<usize> = values.columns.iter().map(|(column, _)| *column).collect();
-                    compiler.bring(values.rel, 0);
+                    compiler.map_relation(values.rel, 0);
                     MergeAction::Update {
                         lock: lock_for(&schema.tables[0].shape, &columns),
                         columns: pairs(&values.columns, &mut compiler)?,
                     }
                 }
                 TreeAction::Insert { values, defaults } => {
-                    compiler.bring(values.rel, 0);
+                    compiler.map_relation(values.rel, 0);
                     MergeAction::Insert {
                         columns: pairs(&values.columns, &mut compiler)?,
                         defaults: pairs(defaults, &mut compiler)?,
@@ -61,7 +61,7 @@ impl Planner<'_> {
                 }
             });
         }
-        compiler.bring(merge.rel, 0);
+        compiler.map_relation(merge.rel, 0);
         Ok(MergePlan { schema, checks: checks(&merge.checks, &mut compiler)?, actions })
     }
 }

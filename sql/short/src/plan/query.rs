@@ -187,7 +187,7 @@ impl Planner<'_> {
         if let Some((rel, inner, targets)) = behind_order(query) {
             let plan = self.query(inner)?;
             let mut compiler = Compiler::new(self);
-            compiler.bring(rel, 0);
+            compiler.map_relation(rel, 0);
             let late = compiler.all(targets.iter().map(|target| &target.expr))?;
             return match compiler.into_subs().is_empty() && plan.late.is_none() && plan.locks.is_none() {
                 true => Ok(QueryPlan { late: Some(late), ..plan }),

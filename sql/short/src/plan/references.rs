@@ -127,7 +127,7 @@ impl Planner<'_> {
             });
             let (rel, bound) = bound.map_err(|_| NotShort("a CHECK constraint that cannot be bound"))?;
             let mut compiler = Compiler::new(self);
-            compiler.bring(rel, 0);
+            compiler.map_relation(rel, 0);
             Ok(Check { code: compiler.expr(&bound.expr)?, name: bound.name, view: false })
         };
         let mut checks = table.checks.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
@@ -144,7 +144,7 @@ impl Planner<'_> {
             });
             let (rel, value) = bound.map_err(|_| NotShort("a generated column that cannot be bound"))?;
             let mut compiler = Compiler::new(self);
-            compiler.bring(rel, 0);
+            compiler.map_relation(rel, 0);
             Ok((column, compiler.expr(&value)?))
         };
         table.live_columns().filter(|(_, column)| column.generated).map(compile).collect()

@@ -131,10 +131,10 @@ impl Planner<'_> {
             },
         };
         let defaults = pairs(&insert.defaults, &mut compiler)?;
-        compiler.bring(insert.rel, 0);
+        compiler.map_relation(insert.rel, 0);
         let checks = checks(&insert.checks, &mut compiler)?;
         if let Some(proposed) = insert.on_conflict.as_ref().and_then(OnConflict::proposed) {
-            compiler.bring(proposed, 1);
+            compiler.map_relation(proposed, 1);
         }
         let returning = targets(&insert.returning, &mut compiler)?;
         let shape = schema.tables[0].shape.clone();
@@ -166,7 +166,7 @@ impl Planner<'_> {
         let place = found.key_columns;
         bring_others(&found, &mut compiler);
         let assign = |(at, column): (usize, &usize)| (*column, Code::Column { source: 1, column: (place + at) as u16 });
-        compiler.bring(update.rel, 0);
+        compiler.map_relation(update.rel, 0);
         let plan = UpdatePlan {
             schema,
             find: Find::Given,
@@ -204,7 +204,7 @@ impl Planner<'_> {
         let found = delete.key_query();
         let mut compiler = Compiler::new(self);
         bring_others(&found, &mut compiler);
-        compiler.bring(delete.rel, 0);
+        compiler.map_relation(delete.rel, 0);
         let plan = DeletePlan {
             schema: self.write_schema(&delete.table, true)?,
             find: Find::Given,
@@ -240,7 +240,7 @@ impl Planner<'_> {
 fn bring_others(found: &KeyQuery, compiler: &mut Compiler<'_>) {
     let first = found.key_columns + found.assigned.len();
     for (at, (rel, column, _)) in found.others.iter().enumerate() {
-        compiler.bring_column(*rel, *column, (1, first + at));
+        compiler.map_column(*rel, *column, (1, first + at));
     }
 }
 
@@ -288,7 +288,7 @@ fn conflict(on: &OnConflict, shape: &TableShape, compiler: &mut Compiler<'_>) ->
     let action = match &on.action {
         TreeAction::Nothing => ConflictAction::Nothing,
         TreeAction::Update { excluded, assignments, filter } => {
-            compiler.bring(*excluded, 1);
+            compiler.map_relation(*excluded, 1);
             let changed: Vec<usize> = assignments.iter().map(|(column, _)| *column).collect();
             ConflictAction::Update {
                 assignments: pairs(assignments, compiler)?,

@@ -9,7 +9,7 @@ use cairn_txn::LockMode;
 use super::rows::Writer;
 use super::turns::KeySet;
 use crate::api::Stop;
-use crate::eval::{Code, Frame, Source, Subs};
+use crate::eval::{Code, Frame, Source, SubqueryResults};
 use crate::exclusion::EXCLUSION_VIOLATION;
 use crate::plan::{Check, ConflictAction, ConflictPlan};
 use crate::scratch::WriteBuffers;
@@ -45,7 +45,7 @@ impl Conflicts {
         checks: &[Check],
         writer: &mut Writer<'_>,
         values: &[Datum],
-        subs: &Subs,
+        subs: &SubqueryResults,
         buffers: &mut WriteBuffers,
     ) -> Result<Outcome, Stop> {
         for which in &plan.arbiters {
@@ -87,7 +87,7 @@ impl Conflicts {
         checks: &[Check],
         writer: &mut Writer<'_>,
         values: &[Datum],
-        subs: &Subs,
+        subs: &SubqueryResults,
         buffers: &mut WriteBuffers,
     ) -> Result<Outcome, Stop> {
         if self.touched.contains(&buffers.key) {

@@ -6,7 +6,7 @@ use cairn_sql_types::{Datum, SqlError};
 
 use super::turns::Clock;
 use crate::api::{ExecContext, Flow, Stop};
-use crate::eval::Subs;
+use crate::eval::SubqueryResults;
 use crate::exec::{KeptSpans, Run, encode_single, holds};
 use crate::plan::Step;
 use crate::row_ids;
@@ -65,7 +65,7 @@ pub(crate) fn find(
     context: &mut ExecContext<'_>,
     gates: &[crate::eval::Code],
     step: &Step,
-    subs: &Subs,
+    subs: &SubqueryResults,
 ) -> Result<Found, Stop> {
     let mut buffers = std::mem::take(&mut context.scratch.steps);
     let run = Run::new(context, false);
@@ -121,7 +121,7 @@ impl Search {
         context: &mut ExecContext<'_>,
         gates: &[crate::eval::Code],
         step: &Step,
-        subs: &Subs,
+        subs: &SubqueryResults,
         rows: usize,
     ) -> Result<bool, Stop> {
         let mut buffers = std::mem::take(&mut context.scratch.steps);
@@ -146,7 +146,7 @@ impl Search {
         context: &ExecContext<'_>,
         gates: &[crate::eval::Code],
         step: &Step,
-        subs: &Subs,
+        subs: &SubqueryResults,
         buffers: &mut StepBuffers,
         rows: usize,
     ) -> Result<Option<Vec<u8>>, Stop> {

@@ -7,7 +7,7 @@ use super::rows::Writer;
 use super::turns::{Clock, Input, Turns};
 use super::update::Output;
 use crate::api::{Done, ExecContext, Flow, RowSink, Stop};
-use crate::eval::{Code, Frame, Source, Subs};
+use crate::eval::{Code, Frame, Source, SubqueryResults};
 use crate::exec::{Run, bytes_of, rows as query_rows, subs as run_subs};
 use crate::plan::{InsertPlan, InsertRows};
 use crate::scratch::WriteBuffers;
@@ -159,7 +159,7 @@ impl Rows<'_> {
 
 struct Insert<'a, 's> {
     plan: &'a InsertPlan,
-    subs: &'a Subs,
+    subs: &'a SubqueryResults,
     writer: Writer<'a>,
     conflicts: Conflicts,
     out: Output<'s>,

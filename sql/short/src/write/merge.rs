@@ -7,7 +7,7 @@ use super::find::encode_given;
 use super::rows::Writer;
 use super::turns::{Clock, Input, Turns};
 use crate::api::{Done, ExecContext, Stop};
-use crate::eval::{Frame, Source, Subs};
+use crate::eval::{Frame, Source, SubqueryResults};
 use crate::plan::{MergeAction, MergePlan};
 use crate::scratch::WriteBuffers;
 
@@ -15,8 +15,8 @@ use crate::scratch::WriteBuffers;
 pub(crate) fn merge(plan: &MergePlan, context: &mut ExecContext<'_>, rows: &[Vec<Datum>]) -> Result<Done, Stop> {
     let mut buffers = std::mem::take(&mut context.scratch.write);
     let rows_per_turn = context.limits.rows_per_turn;
-    let mut turns =
-        Turns::take(context).unwrap_or_else(|| Turns::new(Subs::default(), Input::Given, rows_per_turn.is_some()));
+    let mut turns = Turns::take(context)
+        .unwrap_or_else(|| Turns::new(SubqueryResults::default(), Input::Given, rows_per_turn.is_some()));
     let done = turn(plan, context, rows, &mut buffers, (&mut turns, rows_per_turn));
     turns.put_aside(&done, context);
     context.scratch.write = buffers;

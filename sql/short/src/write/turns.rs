@@ -10,7 +10,7 @@ use rustc_hash::FxHashSet;
 use super::find::{Keys, Search};
 use super::references::{Event, Settled};
 use crate::api::{Done, ExecContext, Limits, Stop};
-use crate::eval::Subs;
+use crate::eval::SubqueryResults;
 
 /// How long a turn lasts, about.
 const TURN: Duration = Duration::from_millis(1);
@@ -32,7 +32,7 @@ impl Clock {
 
 /// What a write works through, and how far it has come.
 pub(crate) struct Turns {
-    pub(super) subs: Subs,
+    pub(super) subs: SubqueryResults,
     pub(super) input: Input,
     /// Rows of the input that are done.
     pub(super) next: usize,
@@ -61,7 +61,7 @@ pub(super) enum Input {
 
 impl Turns {
     /// `in_turns`: it can stop and go on.
-    pub(super) fn new(subs: Subs, input: Input, in_turns: bool) -> Box<Self> {
+    pub(super) fn new(subs: SubqueryResults, input: Input, in_turns: bool) -> Box<Self> {
         let (events, met) = (Blocks::default(), KeySet { in_turns, ..KeySet::default() });
         let (settled, kept) = (Settled::default(), (0, Done::default(), 0, Settled::default()));
         Box::new(Self { subs, input, next: 0, done: Done::default(), events, settled, met, kept })
@@ -104,7 +104,7 @@ impl Turns {
 
     /// A write of one row whose references take long: it goes on with them.
     pub(super) fn of_references(events: Blocks<Event>, settled: Settled, done: Done) -> Box<Self> {
-        let mut turns = Self::new(Subs::default(), Input::Keys(Keys::default()), true);
+        let mut turns = Self::new(SubqueryResults::default(), Input::Keys(Keys::default()), true);
         (turns.events, turns.settled, turns.done) = (events, settled, done);
         turns.keep();
         turns

@@ -8,7 +8,7 @@ use super::references::Settled;
 use super::rows::Writer;
 use super::turns::{Clock, Input, Turns};
 use crate::api::{Cells, Done, ExecContext, Flow, RowSink, RowView, Stop};
-use crate::eval::{Code, Frame, Source, SubPlan, Subs};
+use crate::eval::{Code, Frame, Source, SubPlan, SubqueryResults};
 use crate::exec::{holds, subs as run_subs};
 use crate::plan::{DeletePlan, Find, UpdatePlan, WriteSchema};
 use crate::scratch::WriteBuffers;
@@ -115,7 +115,7 @@ impl Change<'_> {
         &self,
         context: &mut ExecContext<'_>,
         matches: &[Code],
-        subs: &Subs,
+        subs: &SubqueryResults,
         key: Vec<u8>,
         sink: &mut dyn RowSink,
         buffers: &mut WriteBuffers,
@@ -200,7 +200,7 @@ impl Change<'_> {
         &self,
         writer: &mut Writer<'_>,
         matches: &[Code],
-        subs: &Subs,
+        subs: &SubqueryResults,
         given: &[Datum],
         buffers: &mut WriteBuffers,
         out: &mut Output<'_>,

@@ -1,26 +1,27 @@
-//! Evaluation. Three-valued logic as SQL defines it; AND, OR, CASE and COALESCE stop as soon as the answer is known.
+//! Evaluation of [`Code`], with SQL's three-valued logic.
+//!
+//! Every function here is generic or `#[inline]`. The release build has no LTO, so the evaluator must be compiled
+//! into the executor's crate for its helpers to be inlined.
 
 use std::sync::Arc;
 
 use cairn_sql_types::compare::try_compare;
 use cairn_sql_types::functions::array;
 use cairn_sql_types::kernel::ScalarFn;
-use cairn_sql_types::large;
-use cairn_sql_types::{Array, Datum, SqlError, SqlState};
+use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId, io, large};
 use smallvec::SmallVec;
 
-use super::code::{Callee, Code, Subscript};
-use super::frame::{Frame, Source, SubResult};
-use crate::api::Cell;
+use crate::code::{Callee, Code, Subscript};
+use crate::frame::{Frame, RowSource, SubqueryResult};
 
 type Evaluated = Result<Datum, SqlError>;
 
-/// Arguments of a call: up to four need no allocation.
+/// The arguments of a call. Up to four are stored without allocation.
 type Args = SmallVec<[Datum; 4]>;
 
 impl Code {
-    /// The value in this frame.
-    pub(crate) fn eval(&self, frame: &Frame<'_>) -> Evaluated {
+    /// Evaluates the expression.
+    pub fn eval<R: RowSource>(&self, frame: &Frame<'_, R>) -> Evaluated {
         match self {
             Code::Const(value) => Ok(value.clone()),
             Code::Param(index) => param(frame, *index),
@@ -28,16 +29,16 @@ impl Code {
                 frame.sources[usize::from(*source)].column(usize::from(*column))
             }
             Code::RowId(source) => frame.sources[usize::from(*source)].row_id(),
-            Code::OfGroup(index) => Ok(frame.group[*index].clone()),
+            Code::GroupValue(index) => frame.group.get(*index).cloned().ok_or_else(|| out_of_scope("group value")),
             Code::Binary { kernel, strict, args } => binary(*kernel, *strict, args, frame),
             Code::Call { callee, strict, args } => call(callee, *strict, args, frame),
-            Code::And(args) => Ok(logic(and(args, frame)?)),
-            Code::Or(args) => Ok(logic(or(args, frame)?)),
-            Code::Not(arg) => Ok(logic(truth(&arg.eval(frame)?).map(|value| !value))),
+            Code::And(args) => Ok(to_datum(and(args, frame)?)),
+            Code::Or(args) => Ok(to_datum(or(args, frame)?)),
+            Code::Not(arg) => Ok(to_datum(truth(&arg.eval(frame)?).map(|value| !value))),
             Code::IsNull { arg, negated } => Ok(Datum::Bool(is_null(&arg.eval(frame)?, *negated))),
             Code::IsBool { arg, value, negated } => Ok(Datum::Bool((truth(&arg.eval(frame)?) == *value) != *negated)),
             Code::Distinct { equal, args, negated } => {
-                Ok(Datum::Bool(same(equal, &args[0].eval(frame)?, &args[1].eval(frame)?, frame)? == *negated))
+                Ok(Datum::Bool(not_distinct(equal, &[args[0].eval(frame)?, args[1].eval(frame)?], frame)? == *negated))
             }
             Code::Case { branches, otherwise } => {
                 for (condition, result) in branches {
@@ -56,39 +57,28 @@ impl Code {
         }
     }
 
-    /// The value on its way out: a string column stays where it is.
-    pub(crate) fn cell<'f>(&'f self, frame: &Frame<'f>) -> Result<Cell<'f>, SqlError> {
-        match self {
-            Code::TextColumn { source, column } => match frame.sources[usize::from(*source)] {
-                Source::Row { layout, row, .. } => {
-                    Ok(layout.text(row, usize::from(*column))?.map_or(Cell::Value(Datum::Null), Cell::Text))
-                }
-                Source::Values(values) => Ok(Cell::Ref(&values[usize::from(*column)])),
-                Source::Empty => Ok(Cell::Value(Datum::Null)),
-            },
-            Code::Const(value) => Ok(Cell::Ref(value)),
-            other => other.eval(frame).map(Cell::Value),
-        }
-    }
-
-    /// Is the condition true (neither false nor unknown)?
+    /// Returns whether the condition is true, as opposed to false or NULL.
     #[inline]
-    pub(crate) fn test(&self, frame: &Frame<'_>) -> Result<bool, SqlError> {
+    pub fn test<R: RowSource>(&self, frame: &Frame<'_, R>) -> Result<bool, SqlError> {
         Ok(matches!(self.eval(frame)?, Datum::Bool(true)))
     }
 
-    fn eval_rare(&self, frame: &Frame<'_>) -> Evaluated {
+    /// Evaluates the less common nodes. Separating them keeps the stack frame of [`Code::eval`] small.
+    #[inline(never)]
+    fn eval_rare<R: RowSource>(&self, frame: &Frame<'_, R>) -> Evaluated {
         match self {
             Code::ViaText { arg, from, to } => match arg.eval(frame)? {
                 Datum::Null => Ok(Datum::Null),
-                value if value.is_large() => aside(large::Callee::ViaText(*from, *to), &[value], frame),
-                value => crate::text::via_text(&value, *from, *to, frame.context),
+                value if R::OFFLOADS_LARGE_CALLS && value.is_large() => {
+                    offload(large::Callee::ViaText(*from, *to), &[value], frame)
+                }
+                value => io::input(frame.context, *to, &io::output_string(frame.context, from.id, &value)),
             },
             Code::ArrayCast { arg, element, to } => match arg.eval(frame)? {
                 Datum::Array(array) => array_cast(&array, element, *to, frame),
                 other => Ok(other),
             },
-            Code::Element => frame.element.cloned().ok_or_else(|| SqlError::internal("no element in sight")),
+            Code::Element => frame.element.cloned().ok_or_else(|| out_of_scope("array element")),
             Code::Quantified { array, test, all } => match array.eval(frame)? {
                 Datum::Array(array) => {
                     let tests = array.elements.iter().map(|element| {
@@ -102,7 +92,7 @@ impl Code {
                 true => Ok(Datum::Null),
                 false => value.eval(frame),
             },
-            Code::Extreme { greatest, args, ty } => {
+            Code::MinMax { greatest, args, ty } => {
                 let mut best = Datum::Null;
                 for arg in args {
                     let value = arg.eval(frame)?;
@@ -125,12 +115,12 @@ impl Code {
             }
             Code::Row(args, types) => Ok(Datum::record(types.clone(), eval_all(args, frame)?.into_vec())),
             Code::SubValue(sub) => match frame.sub(*sub) {
-                Some(SubResult::Value(value)) => Ok(value.clone()),
-                _ => Err(SqlError::internal("a subquery's result is no value")),
+                Some(SubqueryResult::Value(value)) => Ok(value.clone()),
+                _ => Err(SqlError::internal("missing result of scalar subquery")),
             },
             Code::SubExists { sub, negated } => match frame.sub(*sub) {
-                Some(SubResult::Exists(exists)) => Ok(Datum::Bool(exists != negated)),
-                _ => Err(SqlError::internal("a subquery's result does not say whether rows exist")),
+                Some(SubqueryResult::Exists(exists)) => Ok(Datum::Bool(exists != negated)),
+                _ => Err(SqlError::internal("missing result of EXISTS subquery")),
             },
             Code::SubTest { sub, width, operands, test, all } => {
                 let operands = eval_all(operands, frame)?;
@@ -141,15 +131,21 @@ impl Code {
                 });
                 quantified(tests, *all)
             }
-            Code::Lookup(lookup) => lookup.eval(frame),
+            Code::HashedIn(hashed) => hashed.eval(frame),
             Code::Once { value, body } => body.eval(&Frame { sub_row: &[value.eval(frame)?], ..*frame }),
-            Code::SubColumn(column) => Ok(frame.sub_row[*column].clone()),
-            _ => Err(SqlError::internal("an expression without evaluation")),
+            Code::SubColumn(column) => frame.sub_row.get(*column).cloned().ok_or_else(|| out_of_scope("operand")),
+            _ => Err(SqlError::internal("unexpected expression type")),
         }
     }
 }
 
-fn param(frame: &Frame<'_>, index: usize) -> Evaluated {
+#[cold]
+#[inline]
+fn out_of_scope(what: &str) -> SqlError {
+    SqlError::internal(format!("{what} referenced outside its scope"))
+}
+
+fn param<R: RowSource>(frame: &Frame<'_, R>, index: usize) -> Evaluated {
     match frame.params.get(index) {
         Some(value) => Ok(value.clone()),
         None => Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${}", index + 1))),
@@ -157,27 +153,27 @@ fn param(frame: &Frame<'_>, index: usize) -> Evaluated {
 }
 
 #[inline]
-fn binary(kernel: ScalarFn, strict: bool, args: &[Code; 2], frame: &Frame<'_>) -> Evaluated {
+fn binary<R: RowSource>(kernel: ScalarFn, strict: bool, args: &[Code; 2], frame: &Frame<'_, R>) -> Evaluated {
     let values = [args[0].eval(frame)?, args[1].eval(frame)?];
     if strict && (values[0].is_null() || values[1].is_null()) {
         return Ok(Datum::Null);
     }
-    if values[0].is_large() || values[1].is_large() {
-        return aside(large::Callee::Scalar(kernel), &values, frame);
+    if R::OFFLOADS_LARGE_CALLS && (values[0].is_large() || values[1].is_large()) {
+        return offload(large::Callee::Scalar(kernel), &values, frame);
     }
     match kernel(frame.context, &values) {
-        Err(error) if large::is_elsewhere(&error) => aside(large::Callee::Scalar(kernel), &values, frame),
+        Err(error) if large::is_elsewhere(&error) => offload(large::Callee::Scalar(kernel), &values, frame),
         done => done,
     }
 }
 
-/// A call that may take long: whoever runs the statement may have it computed elsewhere.
+/// Passes a call that may take long to the host, which either computes it or offloads it to another thread.
 #[cold]
-fn aside(callee: large::Callee, args: &[Datum], frame: &Frame<'_>) -> Evaluated {
+fn offload<R: RowSource>(callee: large::Callee, args: &[Datum], frame: &Frame<'_, R>) -> Evaluated {
     frame.context.host.compute(frame.context, large::Call { callee, args: args.to_vec() })
 }
 
-fn call(callee: &Callee, strict: bool, args: &[Code], frame: &Frame<'_>) -> Evaluated {
+fn call<R: RowSource>(callee: &Callee, strict: bool, args: &[Code], frame: &Frame<'_, R>) -> Evaluated {
     let values = eval_all(args, frame)?;
     if strict && values.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
@@ -185,8 +181,8 @@ fn call(callee: &Callee, strict: bool, args: &[Code], frame: &Frame<'_>) -> Eval
     invoke(callee, &values, frame)
 }
 
-fn invoke(callee: &Callee, values: &[Datum], frame: &Frame<'_>) -> Evaluated {
-    let takes_long = values.iter().any(Datum::is_large);
+fn invoke<R: RowSource>(callee: &Callee, values: &[Datum], frame: &Frame<'_, R>) -> Evaluated {
+    let takes_long = R::OFFLOADS_LARGE_CALLS && values.iter().any(Datum::is_large);
     let done = match callee {
         Callee::Host(function) => return frame.context.host.call(function, frame.context, values),
         Callee::Volatile(name, kernel) => return frame.context.host.draw(name, *kernel, frame.context, values),
@@ -196,20 +192,21 @@ fn invoke(callee: &Callee, values: &[Datum], frame: &Frame<'_>) -> Evaluated {
     };
     match (done, callee) {
         (Err(error), Callee::Scalar(kernel)) if large::is_elsewhere(&error) => {
-            aside(large::Callee::Scalar(*kernel), values, frame)
+            offload(large::Callee::Scalar(*kernel), values, frame)
         }
         (Err(error), Callee::Typed(kernel, types)) if large::is_elsewhere(&error) => {
-            aside(large::Callee::Typed(*kernel, Arc::from(&types[..])), values, frame)
+            offload(large::Callee::Typed(*kernel, Arc::from(&types[..])), values, frame)
         }
         (done, _) => done,
     }
 }
 
-fn eval_all(codes: &[Code], frame: &Frame<'_>) -> Result<Args, SqlError> {
+pub(crate) fn eval_all<R: RowSource>(codes: &[Code], frame: &Frame<'_, R>) -> Result<Args, SqlError> {
     codes.iter().map(|code| code.eval(frame)).collect()
 }
 
-/// A condition's truth; `None` is unknown.
+/// Returns the truth value of a condition; `None` is unknown.
+#[inline]
 fn truth(value: &Datum) -> Option<bool> {
     match value {
         Datum::Bool(value) => Some(*value),
@@ -217,11 +214,12 @@ fn truth(value: &Datum) -> Option<bool> {
     }
 }
 
-fn logic(value: Option<bool>) -> Datum {
+#[inline]
+fn to_datum(value: Option<bool>) -> Datum {
     value.map_or(Datum::Null, Datum::Bool)
 }
 
-fn and(args: &[Code], frame: &Frame<'_>) -> Result<Option<bool>, SqlError> {
+fn and<R: RowSource>(args: &[Code], frame: &Frame<'_, R>) -> Result<Option<bool>, SqlError> {
     let mut result = Some(true);
     for arg in args {
         match truth(&arg.eval(frame)?) {
@@ -233,7 +231,7 @@ fn and(args: &[Code], frame: &Frame<'_>) -> Result<Option<bool>, SqlError> {
     Ok(result)
 }
 
-fn or(args: &[Code], frame: &Frame<'_>) -> Result<Option<bool>, SqlError> {
+fn or<R: RowSource>(args: &[Code], frame: &Frame<'_, R>) -> Result<Option<bool>, SqlError> {
     let mut result = Some(false);
     for arg in args {
         match truth(&arg.eval(frame)?) {
@@ -245,7 +243,9 @@ fn or(args: &[Code], frame: &Frame<'_>) -> Result<Option<bool>, SqlError> {
     Ok(result)
 }
 
-/// A record is NULL when all its fields are, and NOT NULL when none is: both can be false.
+/// Implements `IS [NOT] NULL`. A record IS NULL if all fields are NULL, and IS NOT NULL if none is, so both tests
+/// can be false.
+#[inline]
 fn is_null(value: &Datum, negated: bool) -> bool {
     match value {
         Datum::Record(fields) => fields.iter().all(|field| field.is_null() != negated),
@@ -253,15 +253,15 @@ fn is_null(value: &Datum, negated: bool) -> bool {
     }
 }
 
-fn same(equal: &Callee, left: &Datum, right: &Datum, frame: &Frame<'_>) -> Result<bool, SqlError> {
-    match (left.is_null(), right.is_null()) {
+fn not_distinct<R: RowSource>(equal: &Callee, pair: &[Datum; 2], frame: &Frame<'_, R>) -> Result<bool, SqlError> {
+    match (pair[0].is_null(), pair[1].is_null()) {
         (true, true) => Ok(true),
-        (false, false) => Ok(matches!(invoke(equal, &[left.clone(), right.clone()], frame)?, Datum::Bool(true))),
+        (false, false) => Ok(matches!(invoke(equal, pair, frame)?, Datum::Bool(true))),
         _ => Ok(false),
     }
 }
 
-fn coalesce(args: &[Code], frame: &Frame<'_>) -> Evaluated {
+fn coalesce<R: RowSource>(args: &[Code], frame: &Frame<'_, R>) -> Evaluated {
     for arg in args {
         let value = arg.eval(frame)?;
         if !value.is_null() {
@@ -271,7 +271,7 @@ fn coalesce(args: &[Code], frame: &Frame<'_>) -> Evaluated {
     Ok(Datum::Null)
 }
 
-fn in_list(arg: &Code, list: &[Code], equal: &Callee, negated: bool, frame: &Frame<'_>) -> Evaluated {
+fn in_list<R: RowSource>(arg: &Code, list: &[Code], equal: &Callee, negated: bool, frame: &Frame<'_, R>) -> Evaluated {
     let mut pair = [arg.eval(frame)?, Datum::Null];
     if pair[0].is_null() {
         return Ok(Datum::Null);
@@ -288,7 +288,7 @@ fn in_list(arg: &Code, list: &[Code], equal: &Callee, negated: bool, frame: &Fra
     Ok(if unknown { Datum::Null } else { Datum::Bool(negated) })
 }
 
-/// ANY is an OR over the tests, ALL an AND.
+/// Combines the tests with OR for ANY, and with AND for ALL.
 fn quantified(tests: impl Iterator<Item = Result<Option<bool>, SqlError>>, all: bool) -> Evaluated {
     let mut result = Some(all);
     for test in tests {
@@ -298,12 +298,12 @@ fn quantified(tests: impl Iterator<Item = Result<Option<bool>, SqlError>>, all: 
             Some(_) => {}
         }
     }
-    Ok(logic(result))
+    Ok(to_datum(result))
 }
 
-fn array_cast(array: &Array, element: &Code, to: cairn_sql_types::TypeId, frame: &Frame<'_>) -> Evaluated {
+fn array_cast<R: RowSource>(array: &Array, element: &Code, to: TypeId, frame: &Frame<'_, R>) -> Evaluated {
     let cast = |value: &Datum| element.eval(&Frame { element: Some(value), ..*frame });
     let elements = array.elements.iter().map(cast).collect::<Result<Vec<_>, _>>()?;
-    let element = to.element().ok_or_else(|| SqlError::internal("an array cast to no array"))?;
+    let element = to.element().ok_or_else(|| SqlError::internal("target of array cast is not an array type"))?;
     Ok(Datum::Array(Arc::new(Array { element, dimensions: array.dimensions.clone(), elements })))
 }
