@@ -1,8 +1,8 @@
-//! UNION ALL: the rows of one input after those of another, in one stream.
+//! UNION ALL as the concatenation of its inputs.
 //!
-//! DataFusion's union has one partition per input, which sends everything above it through merging and exchange. A query
-//! here is one stream from leaf to root, and its rows come in PostgreSQL's order. Where [several threads](crate::threads) share a query, each
-//! has its part of every input.
+//! DataFusion's union has one partition per input, which forces merging and repartitioning above it. This operator
+//! keeps a single stream, so rows come in PostgreSQL's order. In a [parallel plan](crate::threads), each thread reads
+//! its partition of every input.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -26,16 +26,16 @@ use futures::{StreamExt, TryStreamExt};
 use crate::error::wrap;
 use crate::leaf::partitioned;
 
-/// Inputs with the same columns under the same names.
+/// The logical operator. All inputs have the same column names and types.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Append {
     inputs: Vec<LogicalPlan>,
-    /// The first input's, with every column nullable: another input may have NULLs where this one has none.
+    /// The first input's schema with every column nullable, because another input may contain NULLs.
     schema: DFSchemaRef,
 }
 
 impl Append {
-    /// Over at least one input.
+    /// Creates the operator. `inputs` must not be empty.
     pub(crate) fn new(inputs: Vec<LogicalPlan>) -> Self {
         let first = inputs[0].schema();
         let nullable = |(table, field): (Option<&TableReference>, &FieldRef)| {
@@ -98,7 +98,7 @@ pub(crate) struct AppendExec {
 }
 
 impl AppendExec {
-    /// Over inputs with the same columns.
+    /// Creates the operator. All inputs must have the columns of `schema`.
     pub(crate) fn new(inputs: Vec<Arc<dyn ExecutionPlan>>, schema: SchemaRef) -> Self {
         let partitions = inputs.iter().map(|input| input.output_partitioning().partition_count()).max();
         Self { properties: partitioned(schema, EmissionType::Incremental, partitions.unwrap_or(1)), inputs }

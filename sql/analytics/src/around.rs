@@ -1,4 +1,4 @@
-//! An operator that gives the rows of the one below it, and only decides how that one is run.
+//! A pass-through operator that customizes how its child is executed.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream,
 };
 
-/// Runs a partition of a plan.
+/// Executes one partition of a plan.
 type Way = fn(&Arc<dyn ExecutionPlan>, usize, &TaskContext) -> Result<SendableRecordBatchStream>;
 
-/// The operator.
+/// Executes `plan` through a custom function.
 #[derive(Debug)]
 pub(crate) struct AroundExec {
     plan: Arc<dyn ExecutionPlan>,

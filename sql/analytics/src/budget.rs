@@ -1,8 +1,11 @@
-//! One budget of memory for all queries.
+//! The memory budget that all queries share.
 //!
-//! A query takes from it as it grows. Where nothing is left it goes to disk, or begins anew as one that is too large for its own memory
-//! ([`Tables::TooLarge`]). Then it gets a fixed share of what is free, and divides that among its operators. Nobody waits for memory: who
-//! holds it may be waiting for the same client. So each query may have [a little](OWN) whatever the others have.
+//! A query takes from the budget as it grows. When the budget is exhausted, the query spills or restarts with a
+//! sort-based plan ([`Tables::TooLarge`]). A restarted query reserves a fixed share of the free budget and divides it
+//! among its operators.
+//!
+//! No query waits for memory, because the holder may be waiting for the same client. Instead, each query may always use
+//! [a small amount](OWN) outside the budget.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,10 +16,10 @@ use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryLi
 
 use crate::run::Tables;
 
-/// Bytes of a query that do not count: enough to sort on disk.
+/// Bytes per query that are not charged to the budget: enough for an external sort.
 const OWN: usize = 16 << 20;
 
-/// Bytes that no query has.
+/// The free bytes of the budget.
 #[derive(Debug)]
 pub(crate) struct Budget(AtomicUsize);
 
@@ -25,7 +28,7 @@ impl Budget {
         Arc::new(Self(AtomicUsize::new(bytes)))
     }
 
-    /// Takes as much as `wanted` says when it hears what is free. Answers how much that was.
+    /// Takes the amount that `wanted` computes from the free bytes, and returns it.
     fn take(&self, wanted: impl Fn(usize) -> usize) -> usize {
         let before = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| Some(free - wanted(free)));
         before.map_or(0, wanted)
@@ -35,12 +38,12 @@ impl Budget {
         self.0.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// The memory of one try of a query that may have `most`.
+    /// Creates the memory pool for one attempt of a query that may use up to `most` bytes.
     pub(crate) fn lend(self: &Arc<Self>, most: usize, tables: Tables) -> QueryMemory {
         let (most, fixed) = match tables {
             Tables::Fit => (most, 0),
             Tables::TooLarge => {
-                // The next one gets something, too.
+                // Take at most half, so that the next query gets a share too.
                 let share = self.take(|free| most.saturating_sub(OWN).min(free / 2));
                 (most.min(OWN + share), share)
             }
@@ -49,19 +52,19 @@ impl Budget {
     }
 }
 
-/// What the operators of one query have.
+/// The memory pool of one query.
 #[derive(Debug)]
 pub(crate) struct QueryMemory {
     operators: FairSpillPool,
     budget: Arc<Budget>,
-    /// Bytes of the budget that it keeps, whatever it needs.
+    /// Bytes of the budget that the query holds regardless of its usage.
     fixed: usize,
-    /// Those that it has now.
+    /// Bytes of the budget that it currently holds.
     taken: Mutex<usize>,
 }
 
 impl QueryMemory {
-    /// Takes from the budget what the operators have more, or gives back what they have less. `false`: so much is not left.
+    /// Adjusts the budget share to the operators' current usage. Returns `false` if the budget cannot cover it.
     fn settle(&self) -> bool {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let needed = self.operators.reserved().saturating_sub(OWN).max(self.fixed);
@@ -89,7 +92,7 @@ impl MemoryPool for QueryMemory {
         self.operators.unregister(consumer);
     }
 
-    /// Memory that is in use already cannot be refused.
+    /// Accounts for memory that is already allocated, so it cannot fail.
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
         self.operators.grow(reservation, additional);
         self.settle();

@@ -1,8 +1,8 @@
-//! Groups of rows that come in the order of their keys: all items of an order, then those of the next.
+//! Partial aggregation of input that is ordered by a group key, such as line items by order.
 //!
-//! A thread that groups its share of a table looks each row's key up among all groups so far. With a million of them each look-up waits for memory, though
-//! the group is nearly always that of the row before. So such a thread hands its groups on whenever they outgrow the processor's cache, and begins again
-//! with none: the groups of one key are merged later anyhow. DataFusion does this where memory is short, and here it is told so.
+//! With millions of groups, every hash table lookup misses the CPU cache, although the group is nearly always that of
+//! the previous row. The partial aggregate therefore emits its groups whenever they outgrow the cache, and the final
+//! aggregate merges them. DataFusion emits early under memory pressure, so this module gives it a small memory pool.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 
 use crate::leaf::LeafExec;
 
-/// Bytes of groups that stay in a processor's cache.
+/// Size of a hash table that fits into the CPU cache.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Do the rows of the same group come side by side?
+/// Returns whether the rows of each group are close together in the input.
 pub(crate) fn is_clustered(groups: &AggregateExec) -> bool {
     let keys = groups.group_expr().input_exprs();
     keys.iter().any(|key| is_first_of_key(key, groups.input()))
 }
 
-/// Is it the first column of the primary key of a table that is read in the order of this key?
+/// Returns whether `value` is the first primary key column of a scanned table.
 fn is_first_of_key(value: &Arc<dyn PhysicalExpr>, plan: &Arc<dyn ExecutionPlan>) -> bool {
     let Some(column) = value.downcast_ref::<Column>() else { return false };
     if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
@@ -38,7 +38,7 @@ fn is_first_of_key(value: &Arc<dyn PhysicalExpr>, plan: &Arc<dyn ExecutionPlan>)
     plan.downcast_ref::<LeafExec>().is_some_and(|leaf| leaf.is_ordered_by(column.index()))
 }
 
-/// Runs the groups of one thread, which are merged above, with little room.
+/// Executes one partition of a partial aggregate with a small memory limit.
 pub(crate) fn in_few_groups(
     groups: &Arc<dyn ExecutionPlan>,
     partition: usize,
@@ -51,7 +51,7 @@ pub(crate) fn in_few_groups(
     groups.execute(partition, Arc::new(context))
 }
 
-/// The query's memory, where groups of a thread get little.
+/// Wraps the query's memory pool and limits partial aggregates to [`BYTES_MAX`].
 #[derive(Debug)]
 struct FewGroups(Arc<dyn MemoryPool>);
 

@@ -1,4 +1,4 @@
-//! What every operator of one running query shares.
+//! The execution context that all operators of a query share.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,39 +21,40 @@ use crate::pace::Pace;
 use crate::progress::Progress;
 use crate::threads::Threads;
 
-/// One run: data, parameters, settings. Planned into the operators: a plan serves another run only when it has been [fitted](crate::cached) to it.
+/// One execution of a query, with its snapshot, parameters and settings. Plan nodes refer to it, so a plan must be
+/// [rebound](crate::cached) before another run can use it.
 pub(crate) struct Run {
-    /// `None` while a query is only planned.
+    /// `None` if the query is only being planned.
     pub(crate) view: Option<SnapshotView>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) params: Vec<Datum>,
     pub(crate) settings: EvalSettings,
     pub(crate) host: Arc<dyn Host + Send + Sync>,
     pub(crate) facts: Arc<Facts>,
-    /// Copies of large tables; none while a query is only planned.
+    /// `None` if the query is only being planned.
     pub(crate) copies: Option<Arc<Copies>>,
     pub(crate) threads: Threads,
-    /// When its threads rest, and when it has begun.
+    /// The CPU throttle and the query's start time.
     pub(crate) pace: Option<(Arc<Pace>, Instant)>,
-    /// Who wants to know the rows and the time of each operator.
+    /// Receives the statistics for EXPLAIN ANALYZE.
     pub(crate) measured: Option<Arc<Measured>>,
     pub(crate) progress: Arc<Progress>,
-    /// System relations that were read.
+    /// The rows of the system relations read so far.
     pub(crate) computed: Computed,
     pub(crate) premises: Premises,
     pub(crate) cancel: Arc<AtomicBool>,
-    /// Raised when nobody reads the rows any more.
+    /// Set when the query has ended or its consumer has dropped the rows.
     pub(crate) stop: Arc<AtomicBool>,
 }
 
 impl Run {
-    /// For a query that is only planned: parameters are NULL, and nothing is read.
+    /// Creates a run for planning only. Its parameters are NULL, and it reads nothing.
     pub(crate) fn without_data(params: usize) -> Self {
         Self {
             view: None,
             catalog: Arc::default(),
             params: vec![Datum::Null; params],
-            // Nothing is shown with them.
+            // No output is formatted with these settings.
             settings: EvalSettings { time_zone: Zone::Fixed(0), ..EvalSettings::default() },
             host: Arc::new(NoHost),
             facts: Arc::default(),
@@ -69,12 +70,12 @@ impl Run {
         }
     }
 
-    /// The data.
+    /// Returns the snapshot.
     pub(crate) fn view(&self) -> Result<&SnapshotView, SqlError> {
         self.view.as_ref().ok_or_else(|| SqlError::internal("a plan without data was run"))
     }
 
-    /// Parameters as constants.
+    /// Replaces the parameters in an expression by their values.
     pub(crate) fn bound(&self, expr: Tree) -> Result<Tree, SqlError> {
         match expr {
             Tree::Param(index, ty) => match self.params.get(index) {
@@ -85,22 +86,22 @@ impl Run {
         }
     }
 
-    /// What kernels see.
+    /// Returns the context for kernels.
     pub(crate) fn eval(&self) -> EvalContext<'_> {
         EvalContext { settings: &self.settings, host: &*self.host }
     }
 
-    /// [`Self::check_cancel`] between two batches, where a thread also rests if it is time to.
+    /// Calls [`Self::check_cancel`] and sleeps while the throttle requires it. Operators call this between batches.
     pub(crate) fn between_batches(&self) -> Result<(), SqlError> {
         loop {
             self.check_cancel()?;
             let Some(rest) = self.pace.as_ref().and_then(|(pace, begun)| pace.rest(*begun)) else { return Ok(()) };
-            // The time itself is the purpose: nothing is waited for.
+            // The sleep only yields CPU time; it does not wait for an event.
             std::thread::sleep(rest);
         }
     }
 
-    /// 57014 when the query shall stop; 53200 when there is too little memory to go on.
+    /// Raises 57014 if the query was cancelled, and 53200 if the process is low on memory.
     pub(crate) fn check_cancel(&self) -> Result<(), SqlError> {
         match self.cancel.load(Ordering::Relaxed) || self.stop.load(Ordering::Relaxed) {
             true => Err(SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")),
@@ -115,7 +116,7 @@ impl fmt::Debug for Run {
     }
 }
 
-/// There is no session while a query is only planned.
+/// The host of a run that only plans, and therefore has no session.
 struct NoHost;
 
 impl Host for NoHost {

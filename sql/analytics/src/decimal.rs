@@ -1,8 +1,9 @@
-//! Numerics on their way through Arrow: the bytes that a row stores for them ([`cairn_sql_types::row`]), as views.
+//! The Arrow representation of numerics: binary views of their row encoding ([`cairn_sql_types::row`]).
 //!
-//! A view of up to twelve bytes holds them itself, so nearly every numeric is sixteen bytes without anything behind them, and is read with two
-//! shifts. Equal numbers may differ in their bytes, as `1.0` and `1.00` do. But the same number has the same bytes wherever it comes from: a
-//! subquery's answers find their rows by them. So a [`Short`] is always as [`Short::view`] writes it, and longer than in a row.
+//! A view stores up to 12 bytes inline, so nearly every numeric takes 16 bytes and is decoded with two shifts. Equal
+//! numbers may have different bytes, as `1.0` and `1.00` do. Identical numbers must have identical bytes, because
+//! subquery results are joined back by them. A [`Short`] is therefore always in the form of [`Short::view`], which is
+//! padded beyond its row encoding.
 
 use std::sync::Arc;
 
@@ -20,14 +21,14 @@ pub(crate) struct Short {
 /// Greatest scale of a [`Short`].
 pub(crate) const SCALE_MAX: u8 = 0x7F;
 
-/// Bits of a view before the number's units: its length and its scale.
+/// Bits of a view that precede the units: the length and the scale.
 const HEAD_BITS: u32 = 40;
 
-/// A view whose units take all the room there is.
+/// The length of a view that uses all inline bytes.
 const FULL: u32 = 12;
 
 impl Short {
-    /// The number that a view holds, if it is a short one.
+    /// Decodes a view, or returns `None` if the number is not a [`Short`].
     #[inline]
     pub(crate) fn of(view: u128) -> Option<Self> {
         let (length, scale) = (view as u32, (view >> 32) as u8);
@@ -42,13 +43,14 @@ impl Short {
         Some(Self { units: i64::try_from(units).ok()?, scale })
     }
 
-    /// The view that holds this number. It has no room left, which is checked quickest wherever an array is made of such views.
+    /// Encodes the number with the full inline length, which Arrow validates fastest when it builds an array.
     #[inline]
     pub(crate) fn view(self) -> u128 {
         u128::from(FULL) | u128::from(self.scale) << 32 | i128::from(self.units).cast_unsigned() << HEAD_BITS
     }
 
-    /// The units of views that [`Short::view`] has made for one scale, which is the first one's; `None`: some are others.
+    /// Decodes views that [`Short::view`] wrote with a common scale. Returns `None` if any view has another form or
+    /// scale.
     pub(crate) fn units_alike(views: &[u128]) -> Option<(ScalarBuffer<i64>, u8)> {
         let head = views.first().map(|first| *first as u64 & ((1 << HEAD_BITS) - 1))?;
         let scale = (head >> 32) as u8;
@@ -79,7 +81,7 @@ impl Short {
     }
 }
 
-/// Numerics as they travel, from the bytes that rows store for them.
+/// Builds a numeric array from row-encoded values, normalizing their views.
 pub(crate) fn array_of_stored(mut stored: BinaryViewBuilder) -> ArrayRef {
     let (views, buffers, nulls) = stored.finish().into_parts();
     let views = views.iter().map(|view| Short::of(*view).map_or(*view, Short::view)).collect();

@@ -1,14 +1,15 @@
-//! Threads that nobody waits for.
+//! Detached threads, with a workaround for a race in glibc.
 //!
-//! Dropping a `JoinHandle` detaches its thread, and glibc (2.36, for one) reads the thread's record once more after it has allowed the thread
-//! to free it. The record lies on the thread's stack. If the thread ends in between, and its stack is too large to be kept for the next,
-//! the process dies. A thread that detaches itself cannot end in between.
+//! Dropping a `JoinHandle` detaches its thread. glibc (2.36, for example) reads the thread descriptor once more after
+//! it has allowed the thread to free it, and the descriptor is on the thread's stack. If the thread exits in that
+//! window and its stack is too large to be cached, the process crashes. A thread that detaches itself cannot exit in
+//! that window.
 
 use std::io;
 use std::sync::mpsc;
 use std::thread::{Builder, JoinHandle};
 
-/// Starts a thread that ends by itself, however soon. Errors: the system gives none.
+/// Starts a detached thread that may safely exit at any time. Fails if the system cannot create a thread.
 pub fn start_detached(thread: Builder, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let (hand, own) = mpsc::sync_channel::<JoinHandle<()>>(1);
     let handle = thread.spawn(move || {

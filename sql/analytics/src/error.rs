@@ -1,4 +1,4 @@
-//! Errors on their way through DataFusion: ours go in wrapped and come out unchanged; its own get a SQLSTATE.
+//! Error conversion. A [`SqlError`] passes through DataFusion unchanged, and DataFusion's own errors get a SQLSTATE.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use cairn_txn::EngineError;
 use datafusion::arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 
-/// Wraps an error of ours.
+/// Wraps a [`SqlError`] as a DataFusion error.
 pub(crate) fn wrap(error: SqlError) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
-/// The error for the client.
+/// Converts a DataFusion error to the error that the client receives.
 pub(crate) fn unwrap(error: DataFusionError) -> SqlError {
     match &error {
         DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner) => from_ref(inner),
@@ -43,7 +43,7 @@ fn from_ref(error: &DataFusionError) -> SqlError {
     }
 }
 
-/// What does not fit into memory could not be written, or not be read again.
+/// Converts an I/O error on a spill file.
 pub(crate) fn spilling(error: &std::io::Error) -> SqlError {
     use std::io::ErrorKind;
     let state = match error.kind() {
@@ -63,7 +63,7 @@ fn from_any(error: &(dyn std::error::Error + Send + Sync + 'static)) -> SqlError
     }
 }
 
-/// A failed read: the SQLSTATE that its transaction would give it.
+/// Converts an engine's read error, with the SQLSTATE that the transaction layer would assign.
 pub(crate) fn engine(error: EngineError) -> SqlError {
     let error = cairn_txn::TxnError::from(error);
     let state = SqlState(error.sqlstate().as_bytes().try_into().unwrap_or(*b"XX000"));

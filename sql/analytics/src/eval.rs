@@ -61,7 +61,7 @@ impl Scope for Inputs {
     }
 }
 
-/// 21000 when a subquery used as a value gave several rows: arguments are its value and its number of rows.
+/// Takes the value and row count of a scalar subquery. Returns the value, or raises 21000 if there are several rows.
 pub(crate) static SINGLE_ROW: Function = Function {
     oid: 0,
     name: "single_row",
@@ -85,7 +85,7 @@ fn single_row(_: &EvalContext<'_>, args: &[Datum]) -> Evaluated {
     }
 }
 
-/// An array of these elements; the result of ARRAY(subquery).
+/// Builds the result of `ARRAY(subquery)`.
 pub(crate) fn collect(values: Vec<Datum>, ty: TypeId) -> Evaluated {
     let element = ty.element().ok_or_else(|| SqlError::internal("result of ARRAY is not an array type"))?;
     build(values, element, false)

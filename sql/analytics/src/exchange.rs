@@ -1,13 +1,14 @@
-//! Rows that several threads have computed, given to each other by their keys.
+//! Hash repartitioning of rows among the threads of a query.
 //!
 //! ```text
-//!   groups (partial) 0 --.  .--> groups (final) 0        thread 0 computes both of its sides,
-//!                         \/
-//!                         /\
-//!   groups (partial) 1 --'  '--> groups (final) 1        thread 1 these
+//!   partial aggregate 0 --.  .--> final aggregate 0        thread 0 runs both of these,
+//!                          \/
+//!                          /\
+//!   partial aggregate 1 --'  '--> final aggregate 1        and thread 1 these
 //! ```
-//! Each thread first computes all of its own input and hands the rows out, then takes what the others have for it. So it needs no thread of its own,
-//! and is only for inputs that say nothing before their end anyhow. What waits is counted against the query's memory, and is given on in [slices](crate::slices).
+//! Each thread first distributes all of its input and then receives its rows from the others. The operator thus needs
+//! no threads of its own, but suits only inputs that are blocking anyway. Buffered rows count against the query's
+//! memory and are passed on in [slices](crate::slices).
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,26 +33,26 @@ use crate::error::wrap;
 use crate::memory::bytes_of;
 use crate::slices::{Held, Slices};
 
-/// Rows on their way and the memory they take, or the end of a thread's input.
+/// A batch with its memory reservation, or `None` at the end of a thread's input.
 type Message = Option<Held>;
 
-/// The operator.
+/// The repartitioning operator.
 pub(crate) struct ExchangeExec {
     input: Arc<dyn ExecutionPlan>,
     keys: Vec<Arc<dyn PhysicalExpr>>,
     properties: Arc<PlanProperties>,
-    /// What each thread takes when it begins; none before the first.
+    /// The channel ends of each thread, created when the first thread starts.
     ends: Mutex<Vec<Option<End>>>,
 }
 
-/// One thread's end of all channels.
+/// One thread's senders and receiver.
 struct End {
     others: Vec<UnboundedSender<Message>>,
     own: UnboundedReceiver<Message>,
 }
 
 impl ExchangeExec {
-    /// The input's rows, those with the same keys in the same partition.
+    /// Creates an operator that puts rows with equal keys into the same partition.
     pub(crate) fn new(input: Arc<dyn ExecutionPlan>, keys: Vec<Arc<dyn PhysicalExpr>>) -> Self {
         let partitions = Partitioning::Hash(keys.clone(), input.output_partitioning().partition_count());
         let equivalences = EquivalenceProperties::new(input.schema());
@@ -59,7 +60,7 @@ impl ExchangeExec {
         Self { input, keys, properties: Arc::new(properties), ends: Mutex::default() }
     }
 
-    /// Each thread comes once.
+    /// Takes the channel ends of a partition. Each partition may call this once.
     fn end(&self, partition: usize) -> Result<End, SqlError> {
         let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
         if ends.is_empty() {
@@ -124,7 +125,7 @@ impl ExecutionPlan for ExchangeExec {
                 sorter.partition(batch?, |thread, batch| {
                     let memory = MemoryConsumer::new("exchange").register(context.memory_pool());
                     memory.try_grow(bytes_of(&batch)?)?;
-                    // Who does not want its rows any more is stopped, and so are all others.
+                    // A receiver is gone only if the query is stopping, so a failed send can be ignored.
                     let _ = others[thread].send(Some((batch, Arc::new(memory))));
                     Ok(())
                 })?;
@@ -132,7 +133,7 @@ impl ExecutionPlan for ExchangeExec {
             others.iter().for_each(|other| drop(other.send(None)));
             drop((others, input));
             slices.fill(received(own, threads).await?, &keys, threads)?;
-            // Without a slice there are no rows for this thread.
+            // If there is no slice, this thread received no rows.
             Ok::<_, DataFusionError>(stream(slices.next().unwrap_or_default()))
         };
         let stream = futures::stream::once(hand_out).try_flatten();
@@ -140,14 +141,14 @@ impl ExecutionPlan for ExchangeExec {
     }
 }
 
-/// All rows for this thread, of so many.
+/// Receives batches until `left` senders have finished.
 async fn received(mut own: UnboundedReceiver<Message>, mut left: usize) -> Result<Vec<Held>> {
     let mut rows = Vec::new();
     while left > 0 {
         match own.recv().await {
             Some(Some(held)) => rows.push(held),
             Some(None) => left -= 1,
-            // Another thread ended before its input did. Its own error, if it is one, comes first.
+            // Another thread stopped early. If it failed, its own error is reported first.
             None => return Err(wrap(SqlError::internal("a thread of the query left others without their rows"))),
         }
     }

@@ -1,4 +1,4 @@
-//! Plans as text for EXPLAIN, in PostgreSQL's form.
+//! EXPLAIN output of logical plans, in PostgreSQL's format.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::leaf::condition::Condition;
 use crate::leaf::key::Access;
 use crate::leaf::source::Source;
 
-/// The lines of a plan, the last of which names the executor. What is kept is shown where it is read first.
+/// Returns the lines of a plan. The last line names the executor. A materialized subplan is shown at its first reader.
 pub(crate) fn lines(plan: &LogicalPlan, session: &SessionState) -> Vec<String> {
     let mut lines = Vec::new();
     Printer { session, shown: Vec::new() }.node(plan, 0, &mut lines);
@@ -41,7 +41,7 @@ impl Printer<'_> {
     }
 }
 
-/// The rows behind a scan that are computed once.
+/// Returns the materialization that a scan reads, if any.
 fn kept(plan: &LogicalPlan) -> Option<Arc<Kept>> {
     let LogicalPlan::TableScan(scan) = plan else { return None };
     crate::kept::scanned::<KeptTable>(scan).map(|table| table.0.clone())
@@ -55,14 +55,14 @@ fn print(
     below: &mut dyn FnMut(&LogicalPlan, usize, &mut Vec<String>),
 ) {
     let Some((title, details)) = describe(plan) else {
-        // Projections and the like are no nodes in PostgreSQL.
+        // PostgreSQL shows no nodes for projections and aliases.
         return plan.inputs().into_iter().for_each(|input| below(input, depth, lines));
     };
     lines.extend(placed(title, details, depth));
     plan.inputs().into_iter().for_each(|input| below(input, depth + 1, lines));
 }
 
-/// A node's lines, the first of which is its title.
+/// Returns a node's title and detail lines, indented for `depth`.
 pub(crate) fn placed(title: String, details: Vec<String>, depth: usize) -> impl Iterator<Item = String> {
     let (indent, arrow) = match depth {
         0 => (0, ""),
@@ -117,7 +117,7 @@ fn leaf(scan: &TableScan) -> (String, Vec<String>) {
     scanned(&leaf.source, access.as_ref(), &conditions)
 }
 
-/// A leaf's title, and its conditions.
+/// Returns the title and filter lines of a leaf.
 pub(crate) fn scanned(source: &Source, access: Option<&Access>, conditions: &[Condition]) -> (String, Vec<String>) {
     let (title, table) = match (source, access) {
         (Source::Table(table), Some(access)) => (access_title(table, access), Some(&**table)),
@@ -144,7 +144,7 @@ fn access_title(table: &Table, access: &Access) -> String {
     }
 }
 
-/// `3`, `'x'::text`, `'1995-01-01'::date`.
+/// Formats a constant: `3`, `'x'::text`, `'1995-01-01'::date`.
 fn constant(value: &Datum, ty: TypeId) -> String {
     let settings = EvalSettings { time_zone: Zone::Fixed(0), ..EvalSettings::default() };
     let text = io::output_string(&EvalContext { settings: &settings, host: &Nameless }, ty, value);
@@ -156,7 +156,7 @@ fn constant(value: &Datum, ty: TypeId) -> String {
     }
 }
 
-/// A condition, roughly as it was written.
+/// Formats a condition as approximate SQL.
 fn text(tree: &Tree, table: Option<&Table>) -> String {
     let list =
         |args: &[Tree], separator: &str| args.iter().map(|arg| text(arg, table)).collect::<Vec<_>>().join(separator);

@@ -1,4 +1,4 @@
-//! The plan of a query that has run, for EXPLAIN ANALYZE: what its threads really did, which EXPLAIN alone does not know.
+//! EXPLAIN ANALYZE output of physical plans. Unlike plain EXPLAIN, it shows the parallel operators.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::leaf::LeafExec;
 use crate::measure::{PlanLine, WatchedExec};
 use crate::outer::FilledUpExec;
 
-/// The lines of a plan all of whose operators were watched. What is kept is shown where it is read first.
+/// Returns the lines of an instrumented plan. A materialized subplan is shown at its first reader.
 pub(crate) fn lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<PlanLine> {
     let mut printer = Printer { lines: Vec::new(), shown: Vec::new() };
     printer.node(plan, 0);
@@ -36,7 +36,7 @@ impl Printer {
             None => (plan, None),
         };
         let below = match describe(plan) {
-            // Projections and the like are no nodes in PostgreSQL.
+            // PostgreSQL shows no nodes for projections and pass-through operators.
             None => depth,
             Some((title, details)) => {
                 let begun = self.lines.len();
@@ -90,7 +90,7 @@ fn named(operator: &str) -> String {
         "SortPreservingMergeExec" => "Gather Merge",
         "RecursiveQueryExec" => "Recursive Union",
         "WorkTableExec" => "WorkTable Scan",
-        // What stands behind is how it does it.
+        // Drop "Exec" and any implementation detail after it.
         name => name.split("Exec").next().unwrap_or(name),
     };
     title.to_owned()

@@ -1,8 +1,9 @@
-//! Scalar expressions as DataFusion functions: one expression tree, one function over the columns that it uses.
+//! Scalar expressions as DataFusion functions. A whole expression tree becomes one function of the columns that it
+//! reads.
 //!
-//! DataFusion sees `eval(c1, c7)` and nothing inside: it can move the call (past joins, into scans), and can neither
-//! change nor reorder what PostgreSQL defines. Only what means the same to both is given natively: bare columns, AND
-//! between conditions of WHERE, equality of canonical columns in joins.
+//! DataFusion sees only `eval(c1, c7)`. It can move the call past joins and into scans, but cannot rewrite the
+//! expression or reorder its evaluation. Only constructs with the same meaning in both systems are passed natively:
+//! bare columns, AND between WHERE conditions, and join equalities on canonical columns.
 
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -23,14 +24,14 @@ use crate::lower::is_volatile;
 use crate::sortable::{self, Alike};
 use crate::value::{self, Reader, Writer, arrow_type};
 
-/// An expression over inputs.
+/// A DataFusion function that evaluates one expression tree.
 #[derive(Debug)]
 pub(crate) struct Eval {
-    /// The tree with its parameters; [`crate::eval::INPUT`] columns are the arguments.
+    /// The tree with its parameters. Its [`crate::eval::INPUT`] columns are the function's arguments.
     written: Arc<Tree>,
-    /// The same with their values.
+    /// The tree with the parameters replaced by their values.
     pub(crate) tree: Arc<Tree>,
-    /// Made when it is called: a leaf takes the tree instead.
+    /// Compiled on the first call. A condition that is pushed into a scan is never called.
     program: OnceLock<Program>,
     inputs: Vec<TypeId>,
     run: Arc<Run>,
@@ -38,7 +39,7 @@ pub(crate) struct Eval {
 }
 
 impl Eval {
-    /// The call of `tree` with these arguments (expression and type).
+    /// Builds a call of `tree` with these arguments, each given with its type.
     pub(crate) fn call(tree: Tree, args: Vec<(Expr, TypeId)>, run: &Arc<Run>) -> Result<Expr, SqlError> {
         let (args, inputs) = args.into_iter().unzip();
         Ok(call(Self::new(Arc::new(tree), inputs, run)?, args))
@@ -54,7 +55,7 @@ impl Eval {
     }
 }
 
-/// A function of ours for another run; `None`: it is not ours.
+/// Rebinds one of Cairn's functions to another run. Returns `None` for any other function.
 pub(crate) fn in_run(function: &ScalarUDF, run: &Arc<Run>) -> Result<Option<Arc<ScalarUDF>>, SqlError> {
     let function = match function.inner().downcast_ref::<Eval>() {
         Some(eval) => Some(Eval::new(eval.written.clone(), eval.inputs.clone(), run)?.into()),
@@ -63,13 +64,13 @@ pub(crate) fn in_run(function: &ScalarUDF, run: &Arc<Run>) -> Result<Option<Arc<
     Ok(function.map(Arc::new))
 }
 
-/// The call of a function of ours.
+/// Builds a call of one of Cairn's functions.
 fn call(function: impl ScalarUDFImpl + 'static, args: Vec<Expr>) -> Expr {
     let function = Arc::new(ScalarUDF::new_from_impl(function));
     Expr::ScalarFunction(datafusion::logical_expr::expr::ScalarFunction::new_udf(function, args))
 }
 
-/// Takes what it is given.
+/// Returns a signature that accepts any arguments without coercion.
 pub(crate) fn any_arguments(volatile: bool) -> Signature {
     let volatility = if volatile { Volatility::Volatile } else { Volatility::Immutable };
     Signature::new(TypeSignature::UserDefined, volatility)
@@ -95,7 +96,8 @@ impl ScalarUDFImpl for Eval {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         self.run.between_batches().map_err(wrap)?;
         let typed = |(array, ty): (ArrayRef, &TypeId)| match array.data_type() {
-            // The optimizer asks what comes of a NULL before it drops rows of outer joins. Its NULLs have no type.
+            // The optimizer evaluates conditions on untyped NULLs to decide whether they reject an outer join's
+            // null-extended rows.
             DataType::Null => new_null_array(&arrow_type(*ty), array.len()),
             _ => array,
         };
@@ -131,12 +133,12 @@ impl Hash for Eval {
     }
 }
 
-/// The sort key of a value: see [`sortable`].
+/// A DataFusion function that computes the sort key of a value; see [`sortable`].
 #[derive(Debug)]
 pub(crate) struct SortableKey {
     ty: TypeId,
     signature: Signature,
-    /// What was said of rows in all batches so far.
+    /// Checks that the records of all batches have comparable field types.
     rows: Mutex<Alike>,
 }
 
@@ -155,7 +157,7 @@ impl Hash for SortableKey {
 }
 
 impl SortableKey {
-    /// The call for a value of type `ty`.
+    /// Builds the call for a value of type `ty`.
     pub(crate) fn call(value: Expr, ty: TypeId) -> Expr {
         call(Self::new(ty), vec![value])
     }
@@ -201,7 +203,7 @@ impl ScalarUDFImpl for SortableKey {
             }
             key.clear();
             let value = readers[0].get(number).map_err(wrap)?;
-            // Rows of a composite type are alike.
+            // Values of a named composite type always have the same field types, so only anonymous records are checked.
             if self.ty == TypeId::RECORD {
                 self.rows.lock().unwrap_or_else(PoisonError::into_inner).check(&value).map_err(wrap)?;
             }

@@ -1,10 +1,12 @@
-//! Rows that several threads compute, as one stream, or as one for each thread where their order counts.
+//! Runs each partition of a plan on its own thread. The output is one stream, or one stream per partition if a merge
+//! needs their order.
 //!
 //! ```text
-//!   partition 0 -- thread --.                                         partition 0 -- thread --> a channel --.
-//!   partition 1 -- thread --+--> a channel --> whoever reads it       partition 1 -- thread --> a channel --+--> a merge
+//!   partition 0 -- thread --.                            partition 0 -- thread --> channel --.
+//!   partition 1 -- thread --+--> channel --> consumer    partition 1 -- thread --> channel --+--> merge
 //! ```
-//! Each thread has the priority of the one that started it, so the operating system puts all of them behind short statements.
+//! The threads inherit the low priority of the pool thread that starts them, so the operating system prefers short
+//! statements.
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,29 +32,29 @@ use crate::leaf::properties;
 use crate::pool::STACK_BYTES;
 use crate::{no_thread, start_detached};
 
-/// Batches of each thread that wait for their reader.
+/// Batches buffered per thread.
 const AHEAD: usize = 4;
 
-/// What a thread sends: batches, then `None`. One that was torn down ends without it.
+/// A batch, or `None` at the end. A thread that panics sends no `None`.
 type Message = Option<Result<RecordBatch>>;
 
-/// The operator.
+/// The gather operator.
 #[derive(Debug)]
 pub(crate) struct GatherExec {
     input: Arc<dyn ExecutionPlan>,
-    /// Streams stay apart.
+    /// Whether each partition keeps its own output stream.
     apart: bool,
     properties: Arc<PlanProperties>,
 }
 
 impl GatherExec {
-    /// All partitions of a plan.
+    /// Gathers all partitions into one stream.
     pub(crate) fn new(input: Arc<dyn ExecutionPlan>) -> Self {
         let properties = properties(input.schema(), input.pipeline_behavior());
         Self { input, apart: false, properties }
     }
 
-    /// The same partitions, each computed by a thread of its own.
+    /// Keeps the partitions, but runs each on its own thread.
     pub(crate) fn apart(input: Arc<dyn ExecutionPlan>) -> Self {
         let properties = input.properties().clone();
         Self { input, apart: true, properties }
@@ -103,7 +105,7 @@ impl ExecutionPlan for GatherExec {
         FilterDescription::from_children(filters, &self.children())
     }
 
-    /// The threads start when somebody asks for rows: before that, a join above may still find out which ones it can use.
+    /// Starts the threads only on the first poll, so that a join above can compute its dynamic filter first.
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let input = self.input.clone();
         let partitions = match self.apart {
@@ -123,7 +125,7 @@ impl ExecutionPlan for GatherExec {
     }
 }
 
-/// The next batch of any thread, while some are at work.
+/// Returns the next batch from any thread, until all have finished.
 async fn next(
     (mut batches, mut left): (mpsc::Receiver<Message>, usize),
 ) -> Result<Option<(RecordBatch, (mpsc::Receiver<Message>, usize))>> {
@@ -137,7 +139,7 @@ async fn next(
     Ok(None)
 }
 
-/// Computes one partition on a thread of its own, until nobody wants its rows.
+/// Runs one partition on a new thread, until it ends or the consumer is dropped.
 fn start(
     input: Arc<dyn ExecutionPlan>,
     partition: usize,

@@ -1,31 +1,43 @@
-//! # cairn-sql-analytics: large queries on their own threads
+//! The analytics executor: runs large queries on a thread pool, using DataFusion's operators.
 //!
-//! The back end for every SELECT that is no bounded index access: joins, aggregation, windows, set operations, subqueries.
-//! It is the only crate that knows DataFusion, and it uses it as a box of operators and rewrite rules, never as a
-//! database: parsing, names, types, functions, catalog, transactions and parameters are Cairn's.
+//! It runs every SELECT that the short executor does not: large joins and aggregations, window functions, set
+//! operations and correlated subqueries. It is the only crate that depends on DataFusion, and uses only its operators,
+//! a few rewrite rules and its physical planner. Parsing, name resolution, types, functions, the catalog and
+//! transactions are Cairn's.
 //!
 //! ```text
-//!  typed tree --lower--> DataFusion's logical plan --its rules--> --its planner--> physical plan --> rows
-//!                |             |                                                       |
-//!                |             |  columns with names that occur once                   |  leaves: the transaction's
-//!                |             |  expressions: eval(columns), one call of ours each    |  snapshot and own writes
-//!                |             '  aggregates: our states                               '
-//!                '-- join order, correlated subqueries, grouping sets, LIMIT per tuple, ...
+//!  bound tree --lower--> logical plan --DataFusion's rules and planner--> physical plan --> rows
+//!                |           |                                                |
+//!                |           |  columns have query-wide unique names          '  scans read the transaction's
+//!                |           '  each expression is one opaque `eval` call        snapshot and its own writes
+//!                '-- join order, decorrelation, grouping sets, ...
 //! ```
 //!
-//! **Promises**
-//! - *PostgreSQL's semantics.* Every operator, cast, function and aggregate is the kernel that the short executor calls, or a loop over arrays
-//!   that gives the same (`columns`); CASE, COALESCE, AND and OR stay as lazy as they are there. What DataFusion does by
-//!   itself (hash join, grouping, sorting) it does on values whose bytes are equal and ordered as PostgreSQL says (`sortable`).
-//! - *Errors unchanged.* A kernel's error comes out as it went in; DataFusion's own become 53200, 57014, 0A000 or XX000.
-//! - *Wrong answers are worse than refusals.* What cannot be planned is 0A000 and says what it is.
-//! - *Never in the way.* Own threads, a limit of memory for each query and one for all (`budget`), a limit of queries at a time, rest while short statements need all processors (`pace`); dropping [`Rows`] stops a query.
+//! # Invariants
 //!
-//! - *On all processors.* Several threads share a query over a large table, from reading to groups (`threads`); one over small tables has one.
+//! - Results follow PostgreSQL. Every operator, cast, function and aggregate is the kernel that the short executor
+//!   calls, or a vectorized equivalent, and CASE, COALESCE, AND and OR are equally lazy. DataFusion joins, groups and
+//!   sorts only values whose bytes compare as in PostgreSQL; other types get a sort key (`sortable`).
+//! - A kernel's error reaches the client unchanged. DataFusion's own errors get a SQLSTATE (`error`).
+//! - A query that cannot be planned correctly raises 0A000 and names the construct.
+//! - Queries do not delay short statements. They run on low-priority threads, with a limit on concurrent queries and on
+//!   memory per query and in total (`budget`). They are throttled while the cores are busy (`throttle`). Dropping
+//!   [`Rows`] stops a query.
+//! - A query that exceeds its memory before it has returned rows restarts with a plan that sorts and spills
+//!   (`sort_fallback`).
 //!
-//! **Deliberately missing, so far**: single groups and single partitions of windows larger than memory, index lookups driven by a join's other side, numbers of
-//! different values. One thread makes the table of a join's smaller side, and computes windows and
-//! aggregates whose states cannot be merged (`count(DISTINCT x)`, `array_agg`, sums of floats).
+//! # Limits
+//!
+//! A single group or window partition must fit into memory. There are no index nested-loop joins, range joins or
+//! statistics on distinct values. Scans of large tables, joins and aggregation run in parallel, but one thread builds a
+//! join's hash table, computes window functions, and computes aggregates whose states cannot be merged (`count(DISTINCT
+//! x)`, `array_agg`, sums of floats).
+//!
+//! # Reading order
+//!
+//! `run` and `context`; `lower` (planning); `value`, `function` and `columns` (values and expressions); `leaf` and
+//! `column_cache` (scans); `aggregate`, `window` and `materialize`; `parallel`; `plan_cache`; `pool`, `budget` and
+//! `throttle`.
 
 mod aggregate;
 mod append;
@@ -98,24 +110,24 @@ use run::{Message, Resources, StopOnDrop, Tables};
 pub use spool::Spool;
 pub use threads::{Parallel, Threads};
 
-/// How the pool is set up.
+/// The configuration of the analytics pool.
 #[derive(Clone, Debug)]
 pub struct AnalyticsConfig {
-    /// Most memory of one query in bytes.
+    /// Maximum memory of one query, in bytes.
     pub query_memory_bytes_max: usize,
-    /// Copies of large tables as columns.
+    /// The limits of the column cache.
     pub copies: CopyLimits,
-    /// Threads of one query.
+    /// The parallelism of one query.
     pub threads: Threads,
-    /// Queries that compute at the same time, others wait in line.
+    /// Maximum queries that compute at the same time. Others queue.
     pub queries_max: usize,
-    /// Where queries may put what does not fit into their memory; `None`: the system's temporary directory.
+    /// The directory for spill files; `None` is the system's temporary directory.
     pub spill_dir: Option<PathBuf>,
-    /// Called first on each thread of the pool.
+    /// Called at the start of each pool thread.
     pub thread_start: fn(),
 }
 
-/// The pool: its own threads, its own memory, never a core's. One per server, shared by all cores.
+/// The analytics pool, with its own threads and memory. A server has one, which all cores share.
 #[derive(Debug)]
 pub struct Analytics {
     resources: Arc<Resources>,
@@ -127,7 +139,7 @@ pub struct Analytics {
     pool: Pool,
 }
 
-/// A query planned once, to see that it can be, and ready to run any number of times.
+/// A query that has been planned successfully and can be run repeatedly.
 #[derive(Debug)]
 pub struct PreparedQuery {
     query: Arc<Query>,
@@ -136,13 +148,13 @@ pub struct PreparedQuery {
 }
 
 impl PreparedQuery {
-    /// How many of its runs could not use the plan of an earlier one.
+    /// Returns how many runs could not use a cached plan.
     pub fn plans_made(&self) -> u64 {
         self.plan.made()
     }
 }
 
-/// What one run of a query works on.
+/// The inputs of one run of a query.
 pub struct Input {
     /// The transaction's snapshot and own writes.
     pub view: SnapshotView,
@@ -154,13 +166,13 @@ pub struct Input {
     pub settings: EvalSettings,
     /// Catalog functions.
     pub host: Arc<dyn Host + Send + Sync>,
-    /// Who asks, for the system's relations.
+    /// The session's identity and state, for system relations.
     pub facts: Arc<Facts>,
-    /// Whether several threads compute it.
+    /// Whether the query may use several threads.
     pub parallel: Parallel,
-    /// Takes the rows and the time of each operator, for EXPLAIN ANALYZE.
+    /// Receives the row counts and times of each operator, for EXPLAIN ANALYZE.
     pub measured: Option<Arc<Measured>>,
-    /// Raised to stop the query.
+    /// Set this to cancel the query.
     pub cancel: Arc<AtomicBool>,
 }
 
@@ -178,11 +190,11 @@ pub struct Rows {
     _stop: StopOnDrop,
 }
 
-/// Batches that wait for their reader.
+/// Batches buffered for the consumer.
 const BATCHES_AHEAD: usize = 2;
 
 impl Analytics {
-    /// Makes the pool ready. Errors: the system gives no threads, or there is no place to spill.
+    /// Creates the pool. Fails if a thread or the spill directory cannot be created.
     pub fn new(config: AnalyticsConfig) -> std::io::Result<Self> {
         let resources = Resources::new(config.spill_dir.as_deref(), config.query_memory_bytes_max)?;
         let pool = Pool::new(config.queries_max, config.thread_start)?;
@@ -193,49 +205,50 @@ impl Analytics {
         Ok(Self { resources, copies, running, threads: config.threads, pace, spill_dir, pool })
     }
 
-    /// Queries without threads: each is done when it has been asked for, so that a simulation can repeat itself. Their rows wait in memory.
+    /// Creates a pool for deterministic simulation, which runs each query to completion on the calling thread and
+    /// buffers its rows.
     pub fn without_threads(config: AnalyticsConfig) -> std::io::Result<Self> {
         let pool = Pool::without_threads()?;
         Ok(Self { pool, ..Self::new(AnalyticsConfig { threads: Threads::ONE, ..config })? })
     }
 
-    /// The same pool, whose queries have about so many bytes together; otherwise only each has a limit.
+    /// Limits the total memory of all queries to about this many bytes. By default, only each query has a limit.
     #[must_use]
     pub fn with_budget(mut self, bytes: usize) -> Self {
         Arc::make_mut(&mut self.resources).budget = Budget::new(bytes);
         self
     }
 
-    /// The same pool, whose queries get only so many per cent of the time while short statements need all processors.
+    /// Limits queries to this percentage of CPU time while short statements need all processors.
     #[must_use]
     pub fn with_share(self, percent: u8) -> Self {
         Self { pace: Arc::new(Pace::new(self.threads.count, percent)), ..self }
     }
 
-    /// Where a core counts its answers, so that queries see when it is busy.
+    /// Registers a core with the throttle. The core increments the returned counter for each response.
     pub fn answers(&self) -> Arc<AtomicU64> {
         self.pace.answers()
     }
 
-    /// Would large queries use the time of a processor that a core does not take? Never waits.
+    /// Returns whether unthrottled queries are running, which would use any CPU time that a core leaves. Never blocks.
     pub fn wants_time(&self) -> bool {
         self.pace.is_tireless(Instant::now)
     }
 
-    /// Plans a query, on the pool. Errors: 0A000 for what this back end does not do.
+    /// Plans a query on the pool. Raises 0A000 for unsupported constructs.
     pub async fn prepare(&self, query: Arc<Query>, params: Vec<Type>) -> Result<Arc<PreparedQuery>, SqlError> {
         let resources = self.resources.clone();
         let (answer, answered) = oneshot::channel();
         let started = self.pool.run(move |_place| async move {
             let result = prepare(query, params.len(), &resources);
-            // The session may have given up.
+            // The session may have stopped waiting.
             let _ = answer.send(result);
         });
         started.map_err(no_thread)?;
         answered.await.unwrap_or_else(|_| Err(SqlError::internal("planning a query failed")))
     }
 
-    /// Runs a planned query. Returns at once; errors come with the rows.
+    /// Starts a prepared query and returns immediately. Errors are delivered through [`Rows`].
     pub fn run(&self, query: &Arc<PreparedQuery>, input: Input) -> Rows {
         let ahead = if self.pool.has_threads() { BATCHES_AHEAD } else { Semaphore::MAX_PERMITS };
         let (sender, batches) = mpsc::channel(ahead);
@@ -261,45 +274,45 @@ impl Analytics {
         });
         let (query, resources, refused) = (query.clone(), self.resources.clone(), sender.clone());
         if let Err(error) = self.pool.run(move |place| run::execute(query, run, resources, sender, place)) {
-            // The channel is new: there is room.
+            // The channel is new, so it has capacity.
             let _ = refused.try_send(Some(Err(no_thread(error))));
         }
         Rows { batches, ended: false, _stop: StopOnDrop(stop) }
     }
 
-    /// The queries under way.
+    /// Returns the progress of the running queries.
     pub fn running(&self) -> Vec<Arc<Progress>> {
         self.running.all()
     }
 
-    /// Does something else that takes long on a thread of the pool.
+    /// Runs other expensive work on a pool thread.
     pub async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, SqlError> {
         let (answer, answered) = oneshot::channel();
-        // Who asked may have given up.
+        // The caller may have stopped waiting.
         let started = self.pool.run(move |_place| async move { drop(answer.send(work())) });
         started.map_err(no_thread)?;
         answered.await.map_err(|_| SqlError::internal("a computation was cut off by an internal error"))
     }
 
-    /// An empty place for rows.
+    /// Creates an empty spool.
     pub fn spool(&self) -> Spool {
         Spool::new(&self.spill_dir)
     }
 
-    /// Drops something that is large on a thread of the pool.
+    /// Drops a large value on a pool thread.
     pub fn discard(&self, value: impl Send + 'static) {
-        // Where there is no thread, it is dropped with the job, here.
+        // If no thread can be started, the value is dropped on the calling thread.
         let _ = self.pool.run(move |_place| async move { drop(value) });
     }
 
-    /// The plan as lines of text, for EXPLAIN.
+    /// Returns the lines of the plan, for EXPLAIN.
     pub fn explain(&self, query: &PreparedQuery) -> Vec<String> {
         query.explain.clone()
     }
 }
 
 impl Rows {
-    /// The next batch of rows, each with one value per column of the query; `None` at the end.
+    /// Returns the next batch of rows, with one value per output column, or `None` at the end.
     pub async fn next(&mut self) -> Option<Result<Vec<Vec<Datum>>, SqlError>> {
         if self.ended {
             return None;
@@ -315,7 +328,7 @@ impl Rows {
                 None
             }
             None => {
-                // Its thread was torn down, or a bug made it panic: what came so far is not the whole answer.
+                // The thread ended without finishing, for example by a panic, so the result is incomplete.
                 self.ended = true;
                 Some(Err(SqlError::internal("the query was cut off by an internal error")))
             }
@@ -323,7 +336,7 @@ impl Rows {
     }
 }
 
-/// What a query answers that got no thread.
+/// Builds the error for a thread that could not be started.
 fn no_thread(error: std::io::Error) -> SqlError {
     SqlError::new(SqlState::of(b"53000"), format!("could not start a thread for the query: {error}"))
 }

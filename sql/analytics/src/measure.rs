@@ -1,6 +1,5 @@
-//! Rows and time of each operator, for EXPLAIN ANALYZE.
-//!
-//! When it is asked for, every operator of a plan gets a [`WatchedExec`] around it, which passes its rows through. A query that nobody measures has none.
+//! Instrumentation for EXPLAIN ANALYZE. Every operator is wrapped in a [`WatchedExec`], which counts its rows and time.
+//! Other queries have no wrappers.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,34 +18,34 @@ use datafusion::physical_plan::{
 };
 use futures::StreamExt;
 
-/// A line of a plan that has run.
+/// One line of EXPLAIN ANALYZE output.
 #[derive(Clone, Debug)]
 pub struct PlanLine {
-    /// As EXPLAIN shows it.
+    /// The text, without statistics.
     pub text: String,
-    /// Of the operator that begins in this line.
+    /// The statistics, if the line starts an operator.
     pub actual: Option<Actual>,
 }
 
-/// What an operator did, in each of its loops on average.
+/// The statistics of an operator, averaged over its loops.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Actual {
-    /// Threads that ran it, or times that it was run; 0: nobody asked for its rows.
+    /// The number of executions, over all threads; 0 if it was never executed.
     pub loops: u64,
-    /// Rows that it gave.
+    /// The rows returned.
     pub rows: u64,
-    /// Milliseconds until its first rows, with what is below it.
+    /// Milliseconds until the first rows, including its inputs.
     pub first_ms: f64,
-    /// The same until its end.
+    /// Milliseconds until completion, including its inputs.
     pub total_ms: f64,
 }
 
-/// The plan of a query and what came of it, once it has run.
+/// Receives the EXPLAIN ANALYZE output of a query.
 #[derive(Default, Debug)]
 pub struct Measured(Mutex<Vec<PlanLine>>);
 
 impl Measured {
-    /// The lines; none before the end.
+    /// Returns the lines, which are empty until the query has finished.
     pub fn lines(&self) -> Vec<PlanLine> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -56,7 +55,7 @@ impl Measured {
     }
 }
 
-/// The rule that has every operator watched.
+/// The optimizer rule that instruments every operator.
 #[derive(Debug)]
 pub(crate) struct Watch;
 
@@ -77,7 +76,7 @@ impl PhysicalOptimizerRule for Watch {
     }
 }
 
-/// Of all loops together.
+/// Totals over all loops.
 #[derive(Default, Debug)]
 struct Counts {
     loops: AtomicU64,
@@ -86,7 +85,7 @@ struct Counts {
     total_nanos: AtomicU64,
 }
 
-/// An operator that is watched.
+/// An instrumented operator.
 #[derive(Debug)]
 pub(crate) struct WatchedExec {
     pub(crate) plan: Arc<dyn ExecutionPlan>,
@@ -154,10 +153,10 @@ impl ExecutionPlan for WatchedExec {
     }
 }
 
-/// One loop's time: from the question for a batch to the answer.
+/// Measures the time of one loop, from each request for a batch until its arrival.
 struct Clock {
     counts: Arc<Counts>,
-    /// Somebody waits since then.
+    /// The start of the pending request.
     since: Option<Instant>,
     spent: Duration,
     has_begun: bool,

@@ -1,10 +1,11 @@
-//! How much memory rows take.
+//! Memory accounting for record batches.
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 
-/// The bytes of a batch's own values. Arrow counts whole buffers, and batches that were made of one large one share its buffers.
+/// Returns the bytes of a batch's own values. Arrow counts whole buffers, which overstates batches that are slices of a
+/// larger one.
 pub(crate) fn bytes_of(batch: &RecordBatch) -> Result<usize> {
     batch.columns().iter().map(bytes_of_array).sum()
 }

@@ -1,7 +1,7 @@
-//! Bytes of values that Arrow has no type for. Private to one process and one query: nothing here is stored.
+//! Binary encoding of values that have no Arrow type. It is never persisted, so it may change between versions.
 //!
-//! Every value is a tag and its bytes, so arrays and records nest. The bytes keep a value exactly (the scale of a
-//! numeric, the parts of an interval); they say nothing about order or equality.
+//! Each value is a tag followed by its bytes, so arrays and records can nest. The encoding is lossless, including the
+//! scale of a numeric and the fields of an interval. It preserves neither order nor equality.
 
 use std::sync::Arc;
 
@@ -104,7 +104,7 @@ fn length(length: usize) -> Result<[u8; 4], SqlError> {
     }
 }
 
-/// The value of type `ty` behind these bytes. Bytea and uuid stand alone without a tag.
+/// Decodes a value of type `ty`. A top-level bytea or uuid has no tag.
 pub(crate) fn decode(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
     match ty {
         TypeId::BYTEA => Ok(Datum::Bytea(bytes.into())),
@@ -113,7 +113,7 @@ pub(crate) fn decode(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
     }
 }
 
-/// Rows, each a count and its values' bytes as [`encode`] makes them.
+/// Decodes rows, each of which is a column count followed by values from [`encode`].
 pub(crate) fn decode_rows(bytes: &[u8]) -> Result<Vec<Vec<Datum>>, SqlError> {
     let mut source = Source(bytes);
     let mut rows = Vec::new();

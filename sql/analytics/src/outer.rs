@@ -1,8 +1,8 @@
-//! What an outer join fills up with NULLs is no constant any more.
+//! Workaround for a DataFusion bug with constant columns below outer joins.
 //!
-//! DataFusion 55 goes on taking a column for constant that was one below an outer join (a literal, or what an aggregate gave for all rows).
-//! Whoever groups or sorts by it then believes that its rows are in order: groups come twice, and nothing is sorted. So what such a join
-//! says of its rows is not handed on.
+//! DataFusion 55 still considers such a column (a literal, or an ungrouped aggregate) constant after the join has
+//! null-extended it. A grouping or sort by that column then assumes sorted input, which yields duplicate groups and
+//! unsorted rows. This module hides the join's equivalence properties from the operators above it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream,
 };
 
-/// The rule. It comes when sides have been chosen.
+/// The optimizer rule. It must run after the build sides are chosen.
 #[derive(Debug)]
 pub(crate) struct FilledUp;
 
@@ -51,7 +51,7 @@ fn is_outer(plan: &Arc<dyn ExecutionPlan>) -> bool {
     matches!(kind, Some(JoinType::Left | JoinType::Right | JoinType::Full))
 }
 
-/// Passes a join's rows through.
+/// Passes a join's rows through without its equivalence properties.
 #[derive(Debug)]
 pub(crate) struct FilledUpExec {
     join: Arc<dyn ExecutionPlan>,

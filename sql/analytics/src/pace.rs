@@ -1,12 +1,14 @@
-//! Large queries rest while short statements need all processors.
+//! CPU throttle: large queries sleep while short statements need all processors.
 //!
 //! ```text
-//!   |##        |##        |####      |          |##        each period gives all threads together some processor time
+//!   |##        |##        |####      |          |##        each period grants all query threads a CPU allowance
 //! ```
-//! A thread can rest only between two batches. What it takes beyond its time, for a sort or for the table of a join, the next periods lack.
+//! A thread can sleep only between batches. If it overruns the allowance, for example in a sort or a hash table build,
+//! the excess is deducted from later periods.
 //!
-//! A low priority is not enough. A thread that computes takes caches and the way to memory from its neighbour, and whoever wakes up has to drive it
-//! away first: beside two of them short statements lose half of their pace. Cores only count their answers; the threads here look at the counts.
+//! A low priority is not enough: a running thread competes for caches and memory bandwidth, and must be preempted
+//! before a woken core can run. Two such threads halve the throughput of short statements. Cores only count their
+//! responses, and the query threads read these counters.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -16,47 +18,48 @@ use std::time::{Duration, Instant};
 
 use cairn_base::seam::SystemClock;
 
-/// Well below the time in which a cancelled query ends.
+/// The accounting period. It is short, so that a sleeping query notices cancellation promptly.
 const PERIOD: Duration = Duration::from_millis(40);
-/// No work is made up for by a longer rest than so many periods.
+/// Maximum periods of allowance that an overrun can consume.
 const PERIODS_OWED_MAX: u32 = 10;
-/// A thread reads its clock no more often.
+/// Minimum interval between two readings of a thread's CPU clock.
 const GLANCE: Duration = Duration::from_micros(500);
-/// A query is small for so long: it never rests, and nobody rests for it.
+/// Queries younger than this are neither throttled nor charged.
 const SMALL: Duration = Duration::from_millis(10);
-/// Answers a second of a core. Up to the first nobody rests for it; from the second on, a quarter of what it gives to writers at full speed, it needs all
-/// that it can get.
+/// Responses per second over which a core goes from idle to fully busy. The upper end is a quarter of a core's peak
+/// write throughput.
 const BUSY: Range<f64> = 8_000.0..16_000.0;
-/// Over about so much time answers are counted: a slow write of the log is no end of the work.
+/// The smoothing window of the response rate, so that a slow WAL write does not make a core look idle.
 const MEMORY: Duration = Duration::from_millis(160);
-/// What a busy core needs: its own, and one for the kernel's work on its messages and its log.
+/// Processors that a busy core needs: its own, and one for the kernel's network and WAL work.
 const PROCESSORS_OF_A_CORE: usize = 2;
 
 thread_local! {
-    /// When this thread has last read its clock, and what that said.
+    /// When this thread last read its CPU clock, and the reading.
     static READ: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
 }
 
-/// When the threads of all queries rest.
+/// The throttle that the threads of all queries share.
 #[derive(Debug)]
 pub(crate) struct Pace {
     processors: f64,
-    /// Busy cores for which there are processors beside those that queries need.
+    /// The number of cores that can be busy before queries are throttled.
     room: f64,
-    /// The greatest part of the processors' time that queries leave.
+    /// The maximum fraction of CPU time that queries give up.
     rest_max: f64,
     period: Mutex<Period>,
     made: Instant,
-    /// Until when queries count as working without rest, in microseconds since `made`. Cores read it, who must not wait for `period`.
+    /// The time until which queries count as unthrottled, in microseconds since `made`. It is atomic, because cores
+    /// must not wait for the `period` lock.
     tireless_until: AtomicU64,
 }
 
-/// The running period.
+/// The current accounting period.
 #[derive(Debug)]
 struct Period {
     begun: Instant,
     cores: Vec<Counted>,
-    /// Processor time for queries; `None`: all that there is.
+    /// The CPU allowance of queries; `None` is unlimited.
     given: Option<Duration>,
     taken: Duration,
 }
@@ -69,7 +72,7 @@ struct Counted {
 }
 
 impl Pace {
-    /// Queries get so many per cent of the processors' time at least.
+    /// Creates a throttle that leaves queries at least `percent` of the CPU time.
     pub(crate) fn new(processors: usize, percent: u8) -> Self {
         let room = processors.saturating_sub(PROCESSORS_OF_A_CORE) as f64 / PROCESSORS_OF_A_CORE as f64;
         let rest_max = f64::from(100 - percent.clamp(1, 100)) / 100.0;
@@ -78,13 +81,13 @@ impl Pace {
         Self { processors: processors as f64, room, rest_max, period, made, tireless_until: AtomicU64::new(0) }
     }
 
-    /// Do large queries work without rest, so that they would use whatever time a core leaves?
+    /// Returns whether unthrottled queries are running, which would use any CPU time that a core leaves.
     pub(crate) fn is_tireless(&self, now: impl FnOnce() -> Instant) -> bool {
         let until = self.tireless_until.load(Ordering::Relaxed);
         until > 0 && now() < self.made + Duration::from_micros(until)
     }
 
-    /// Where a core counts its answers, as long as it has this.
+    /// Registers a core and returns its response counter. Dropping the counter unregisters the core.
     pub(crate) fn answers(&self) -> Arc<AtomicU64> {
         let counted = Counted::default();
         let answers = counted.answers.clone();
@@ -92,7 +95,8 @@ impl Pace {
         answers
     }
 
-    /// For how long the calling thread rests before it asks again, whose query has begun then. `None`: it goes on.
+    /// Returns how long the calling thread must sleep before it asks again, or `None` to continue. `begun` is the start
+    /// of its query.
     pub(crate) fn rest(&self, begun: Instant) -> Option<Duration> {
         let (now, read) = (Instant::now(), READ.get());
         if read.is_some_and(|(then, _)| now - then < GLANCE) {
@@ -120,13 +124,13 @@ impl Pace {
             let until = if rest > 0.0 { Duration::ZERO } else { now - self.made + MEMORY };
             self.tireless_until.store(until.as_micros() as u64, Ordering::Relaxed);
         }
-        // Who has rested reads its clock again.
+        // Sleep at least one clock interval, so that the next call is not skipped.
         (period.taken >= period.given?).then(|| (period.begun + PERIOD - now).max(GLANCE))
     }
 }
 
 impl Period {
-    /// Each counts with a part between none and one. `since`: the time since they were last looked at.
+    /// Returns the sum of each core's load, from 0 to 1. `since` is the time since the last call.
     fn busy_cores(&mut self, since: Duration) -> f64 {
         self.cores.retain(|core| Arc::strong_count(&core.answers) > 1);
         for core in &mut self.cores {
@@ -142,22 +146,22 @@ impl Period {
 mod tests {
     use super::*;
 
-    /// Two threads of one query beside one core, by a clock of whole milliseconds.
+    /// Simulates two query threads and one core, in steps of a millisecond.
     struct Scene {
         processors: usize,
         percent: u8,
-        /// Of the core in a millisecond, by the time.
+        /// The core's responses in a given millisecond.
         answers: fn(u64) -> u64,
-        /// From one place where a thread can rest to the next.
+        /// Milliseconds between the points at which a thread can sleep.
         batch: u64,
-        /// A query ends after so long, and the next one begins.
+        /// The duration of each query in milliseconds.
         query: u64,
     }
 
     const BUSY_CORE: Scene = Scene { processors: 2, percent: 10, answers: |_| 30, batch: 1, query: u64::MAX };
 
     impl Scene {
-        /// Per cent of the time in which the threads work, from the second second to the tenth.
+        /// Returns the percentage of time that the threads work, between seconds 2 and 10.
         fn work(&self) -> u64 {
             let pace = Pace::new(self.processors, self.percent);
             let (answers, start) = (pace.answers(), Instant::now());

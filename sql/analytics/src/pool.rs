@@ -1,8 +1,8 @@
-//! The pool's threads: one for each query under way, made when it is needed.
+//! The worker pool: one thread per running query, started on demand.
 //!
-//! The operating system shares the processors among them, so a query that never pauses takes nobody's turn, and all of them have
-//! a low priority beside the core. A query holds one of a bounded number of *places* while it computes, and gives it back while
-//! it waits for whoever reads its rows.
+//! The operating system schedules these threads at a lower priority than the cores, so a query that never yields cannot
+//! starve others. A query holds one of a bounded number of *permits* while it computes, and releases it while it waits
+//! for its consumer.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -16,26 +16,26 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::start_detached;
 
-/// Something to do on a thread of its own.
+/// A job that runs on a pool thread.
 type Job = Box<dyn FnOnce(&Runtime) + Send>;
 
-/// Stack of a thread in bytes: plans recurse. Only what is used takes memory.
+/// The stack size of a thread, large because planning and evaluation recurse. Only touched pages use memory.
 pub(crate) const STACK_BYTES: usize = 32 << 20;
 
-/// How long a thread without work waits for more.
+/// How long an idle thread waits for a job before it exits.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// Threads that take jobs. They end when the pool is dropped and their jobs are done.
+/// A pool of threads. After it is dropped, they finish their jobs and exit.
 #[derive(Debug)]
 pub(crate) struct Pool {
     shared: Arc<Shared>,
     places: Arc<Semaphore>,
-    /// Jobs are done here, by whoever brings them.
+    /// If set, jobs run on the calling thread.
     here: Option<Runtime>,
 }
 
 struct Shared {
-    /// Called first on each thread.
+    /// Called at the start of each thread.
     begin: fn(),
     queue: Mutex<Queue>,
     called: Condvar,
@@ -44,20 +44,20 @@ struct Shared {
 #[derive(Default)]
 struct Queue {
     jobs: VecDeque<Job>,
-    /// Threads that wait for a job.
+    /// The number of threads that are waiting for a job.
     idle: usize,
     ended: bool,
 }
 
 impl Pool {
-    /// A pool where `places` jobs compute at the same time. Starts one thread, to see that the system gives any.
+    /// Creates a pool in which `places` jobs compute at the same time. Starts one thread to detect failure early.
     pub(crate) fn new(places: usize, begin: fn()) -> io::Result<Self> {
         let shared = Arc::new(Shared { begin, queue: Mutex::default(), called: Condvar::new() });
         shared.clone().start()?;
         Ok(Self { shared, places: Arc::new(Semaphore::new(places.clamp(1, Semaphore::MAX_PERMITS))), here: None })
     }
 
-    /// A pool without threads: a job is done when [`Self::run`] returns.
+    /// Creates a pool without threads, in which [`Self::run`] completes the job before it returns.
     pub(crate) fn without_threads() -> io::Result<Self> {
         let shared = Arc::new(Shared { begin: || {}, queue: Mutex::default(), called: Condvar::new() });
         let here = Some(Builder::new_current_thread().build()?);
@@ -68,7 +68,7 @@ impl Pool {
         self.here.is_none()
     }
 
-    /// Hands over a job. It begins when there is a place for it. Errors: the system gives no thread.
+    /// Submits a job, which starts once it has a permit. Fails if a needed thread cannot be started.
     pub(crate) fn run<F, W>(&self, job: F) -> io::Result<()>
     where
         F: FnOnce(Place) -> W + Send + 'static,
@@ -107,7 +107,7 @@ impl Drop for Pool {
 }
 
 impl Shared {
-    /// A thread that panicked left the queue whole.
+    /// Locks the queue. Poisoning is ignored, because a panic cannot leave the queue inconsistent.
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -117,14 +117,14 @@ impl Shared {
         let work = move || {
             (self.begin)();
             while let Some(job) = self.next() {
-                // A job that panics takes only its own rows along: whoever reads them sees that they end too early.
+                // A panic fails only its own job, whose consumer sees the channel close early.
                 let _ = std::panic::catch_unwind(AssertUnwindSafe(|| job(&runtime)));
             }
         };
         start_detached(std::thread::Builder::new().name("analytics".to_owned()).stack_size(STACK_BYTES), work)
     }
 
-    /// The next job; `None`: nobody needs this thread any more.
+    /// Waits for the next job. Returns `None` if the thread should exit.
     fn next(&self) -> Option<Job> {
         let mut queue = self.queue();
         queue.idle += 1;
@@ -142,7 +142,7 @@ impl std::fmt::Debug for Shared {
     }
 }
 
-/// A job's place among those that compute.
+/// A job's permit to compute.
 pub(crate) struct Place {
     places: Arc<Semaphore>,
     held: Option<OwnedSemaphorePermit>,
@@ -150,11 +150,11 @@ pub(crate) struct Place {
 
 impl Place {
     async fn take(&mut self) {
-        // Nobody closes the semaphore.
+        // The semaphore is never closed.
         self.held = self.places.clone().acquire_owned().await.ok();
     }
 
-    /// Waits for somebody else. Others may compute meanwhile.
+    /// Releases the permit while awaiting `wait`, then reacquires it.
     pub(crate) async fn away<T>(&mut self, wait: impl Future<Output = T>) -> T {
         self.held = None;
         let result = wait.await;
@@ -169,7 +169,7 @@ mod tests {
 
     use super::*;
 
-    /// Each job sends when it is under way, then waits for the word to go on.
+    /// Starts a job that reports its number and then blocks until the returned sender is used or dropped.
     fn blocked(pool: &Pool, number: usize, said: &mpsc::Sender<usize>) -> mpsc::Sender<()> {
         let (go, wait) = mpsc::channel::<()>();
         let said = said.clone();

@@ -1,12 +1,12 @@
-//! How far large queries are.
+//! Progress reporting for running queries (the `cairn_progress` view).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-/// How far one query is.
+/// The progress of one query.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// The session's number.
+    /// The session's process id.
     pub process: i32,
     read: AtomicU64,
     expected: AtomicU64,
@@ -17,12 +17,12 @@ impl Progress {
         Self { process, ..Self::default() }
     }
 
-    /// Rows of tables that it has read, and that it expects to read.
+    /// Returns the rows read by full table scans so far, and the expected total.
     pub fn rows(&self) -> (u64, u64) {
         (self.read.load(Ordering::Relaxed), self.expected.load(Ordering::Relaxed))
     }
 
-    /// A scan of so many rows begins.
+    /// Adds a starting scan's rows to the expected total.
     pub(crate) fn expect(&self, rows: usize) {
         self.expected.fetch_add(rows as u64, Ordering::Relaxed);
     }
@@ -32,12 +32,12 @@ impl Progress {
     }
 }
 
-/// The queries under way.
+/// The registry of running queries.
 #[derive(Debug, Default)]
 pub(crate) struct Running(Mutex<Vec<Weak<Progress>>>);
 
 impl Running {
-    /// A query begins.
+    /// Registers a query.
     pub(crate) fn begin(&self, process: i32) -> Arc<Progress> {
         let progress = Arc::new(Progress::new(process));
         let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);

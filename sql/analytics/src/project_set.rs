@@ -1,6 +1,6 @@
-//! Set-returning functions as an operator: every input row with the rows that they give for it.
+//! The ProjectSet operator: joins each input row with the rows that set-returning functions return for it.
 //!
-//! Rows are made when somebody asks for them: `SELECT generate_series(now(), 'infinity', '1 day') LIMIT 3` ends at once.
+//! Rows are produced on demand, so `SELECT generate_series(now(), 'infinity', '1 day') LIMIT 3` terminates.
 
 use std::sync::Arc;
 
@@ -12,33 +12,33 @@ use crate::leaf::BATCH;
 use crate::series::Series;
 use crate::transform::{RowTransform, Work};
 
-/// One call: its arguments' places in the row, its number of columns.
+/// One set-returning call, with the positions of its arguments in the input row.
 #[derive(Clone, Debug)]
 pub(crate) struct SetCall {
     pub(crate) function: &'static Function,
     pub(crate) args: Vec<usize>,
-    /// Columns in the output.
+    /// The number of output columns.
     pub(crate) width: usize,
-    /// The function's columns become one, a record.
+    /// Whether the function's columns are combined into one record.
     pub(crate) record: bool,
 }
 
-/// What stands beside a row.
+/// One item that the operator appends to an input row.
 #[derive(Clone, Debug)]
 pub(crate) enum Member {
-    /// A set.
+    /// A set-returning call.
     Set(SetCall),
-    /// One value of the row, beside the first row only.
+    /// A value of the input row, treated as a set of one row.
     Value(usize),
 }
 
-/// Puts the rows of set-returning calls beside every input row, all calls in step; the shorter ones are filled with NULL.
+/// Runs all calls in lockstep for each input row, padding shorter sets with NULL.
 #[derive(Clone, Debug)]
 pub(crate) struct ProjectSet {
     pub(crate) members: Vec<Member>,
-    /// A last column counts the rows from 1.
+    /// Whether to append a column that numbers the rows from 1.
     pub(crate) ordinality: bool,
-    /// Rows for which no call gives anything stay, filled with NULL.
+    /// Whether an input row with only empty sets is kept and null-extended.
     pub(crate) keep: bool,
     pub(crate) run: Arc<Run>,
 }
@@ -60,7 +60,7 @@ impl RowTransform for ProjectSet {
     }
 }
 
-/// The rows of one member beside the present row.
+/// The remaining rows of one member for the current input row.
 enum Set {
     Ready(std::vec::IntoIter<Vec<Datum>>),
     Series(Series),
@@ -81,7 +81,7 @@ struct Current {
     number: i64,
 }
 
-/// Input rows on their way to output rows.
+/// The state of expanding a batch of input rows.
 struct Expansion {
     operator: Arc<ProjectSet>,
     rows: std::vec::IntoIter<Vec<Datum>>,

@@ -1,12 +1,15 @@
-//! DataFusion's rule that moves conditions towards the leaves, but never below a total, and never a volatile one.
+//! DataFusion's filter pushdown, with two restrictions.
+//!
+//! A filter never moves below an aggregate without GROUP BY:
 //!
 //! ```text
 //! SELECT * FROM (SELECT 'sum' AS what, sum(n) FROM t) x WHERE what = 'rows'
 //! ```
-//! On its way down the condition becomes `'sum' = 'rows'`, which has no columns. Below an aggregate without groups it would
-//! remove rows of `t`, and the total over nothing is still a row.
+//! Pushed down, the condition becomes `'sum' = 'rows'`, which has no columns. Below the aggregate it would remove the
+//! rows of `t`, but the aggregate would still return a row.
 //!
-//! `random() < 0.5` is asked for each row of the place where it stands. Below a join, groups or a set it would be asked for other rows.
+//! A volatile filter such as `random() < 0.5` never moves. Below a join, an aggregate or a set-returning function, it
+//! would be evaluated for different rows.
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
@@ -14,7 +17,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
-/// The rule.
+/// The optimizer rule.
 #[derive(Debug, Default)]
 pub(crate) struct PushDownConditions(PushDownFilter);
 
@@ -39,7 +42,7 @@ impl OptimizerRule for PushDownConditions {
     }
 }
 
-/// Conditions, one behind the other, and a total below them?
+/// Returns whether the plan is a chain of filters above an aggregate without GROUP BY.
 fn is_over_total(plan: &LogicalPlan) -> bool {
     let LogicalPlan::Filter(filter) = plan else { return false };
     match &*filter.input {
@@ -48,7 +51,8 @@ fn is_over_total(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Is one of the conditions that the rule would move together volatile? It takes those of a join below them along.
+/// Returns whether any condition that the rule would move is volatile. That includes the filter of a join directly
+/// below.
 fn has_volatile(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Filter(filter) => filter.predicate.is_volatile() || has_volatile(&filter.input),

@@ -1,4 +1,4 @@
-//! Running a plan: the DataFusion session, the stream of rows, what stops it.
+//! Query execution: configures the DataFusion session, runs the plan, and sends its rows to the consumer.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -46,13 +46,13 @@ use crate::threads::Divide;
 use crate::transform::TransformPlanner;
 use crate::value;
 
-/// Rows, or why there are no more.
+/// A batch of rows, or the query's error.
 pub(crate) type Batch = Result<Vec<Vec<Datum>>, SqlError>;
 
-/// What a running query sends: batches, then `None`. A channel that closes before was cut off.
+/// A batch, or `None` at the end. If the channel closes earlier, the query was aborted.
 pub(crate) type Message = Option<Batch>;
 
-/// Plans our own operators beside DataFusion's.
+/// DataFusion's physical planner, extended with Cairn's operators.
 #[derive(Debug)]
 struct Planner;
 
@@ -64,21 +64,21 @@ impl QueryPlanner for Planner {
     }
 }
 
-/// What queries may use beside processors.
+/// The memory and disk resources of queries.
 #[derive(Clone, Debug)]
 pub(crate) struct Resources {
-    /// Where they spill.
+    /// The manager of spill files.
     disk: RuntimeEnv,
-    /// Most memory of one of them.
+    /// Maximum memory of one query.
     query_memory_bytes_max: usize,
-    /// That of all.
+    /// The memory budget of all queries.
     pub(crate) budget: Arc<Budget>,
 }
 
 impl Resources {
-    /// Queries spill into a directory of their own below `spill_dir`; `None`: below the system's temporary one.
+    /// Creates the resources. Queries spill into a subdirectory of `spill_dir`, or of the system's temporary directory.
     pub(crate) fn new(spill_dir: Option<&Path>, query_memory_bytes_max: usize) -> std::io::Result<Self> {
-        // The disk's end is the limit.
+        // Spill files are limited only by disk space.
         let disk = RuntimeEnvBuilder::new().with_max_temp_directory_size(u64::MAX);
         let disk = match spill_dir {
             Some(dir) => disk.with_temp_file_path(dir),
@@ -89,28 +89,28 @@ impl Resources {
     }
 }
 
-/// Hash tables of groups and joins, and rows of windows.
+/// Whether a query's hash tables and window input are expected to fit into memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Tables {
-    /// As far as anybody knows.
+    /// The first attempt, which uses hash tables.
     Fit,
-    /// They did not fit into the query's memory.
+    /// The retry after running out of memory, which sorts and spills.
     TooLarge,
 }
 
-/// A session of one query: its own memory, one partition, and only the rules that we rely on. Names, types and
-/// constants are ours, so nothing that interprets SQL is among them.
+/// Creates the DataFusion session of one query, with its own memory pool, one partition, and only the rules that Cairn
+/// relies on. No rule resolves names, coerces types or folds constants.
 pub(crate) fn session(resources: &Resources, tables: Tables, is_measured: bool) -> Result<SessionState, SqlError> {
     let mut config = SessionConfig::new().with_target_partitions(1).with_batch_size(BATCH);
     let options = config.options_mut();
-    // Filters that operators hand to the leaves while they run: those of joins are of use.
+    // Enable dynamic filters only for joins.
     options.optimizer.enable_dynamic_filter_pushdown = true;
     options.optimizer.enable_join_dynamic_filter_pushdown = true;
     options.optimizer.enable_topk_dynamic_filter_pushdown = false;
     options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
     options.optimizer.skip_failed_rules = false;
-    // Keys of a join in an array of four bytes for each number of their range, which is looked up without a hash: where that takes little of the
-    // query's memory, or one in fifty is there.
+    // Join through an array with four bytes per value of the key range, instead of a hash table, if it takes at most
+    // 1/32 of the query's memory or at least 2% of the values occur.
     options.execution.perfect_hash_join_small_build_threshold = resources.query_memory_bytes_max / 32 / 4;
     options.execution.perfect_hash_join_min_key_density = 0.02;
     let memory = resources.budget.lend(resources.query_memory_bytes_max, tables);
@@ -121,8 +121,8 @@ pub(crate) fn session(resources: &Resources, tables: Tables, is_measured: bool) 
         Arc::new(PushDownConditions::default()),
         Arc::new(OptimizeProjections::new()),
     ];
-    // Every query is one stream, and its sorts are where they were put: no rule may move or merge them. (One that does lost
-    // rows of ORDER BY .. LIMIT .. OFFSET below another ORDER BY.)
+    // No rule may move or merge sorts. DataFusion's rule for that loses rows of ORDER BY .. LIMIT .. OFFSET below
+    // another ORDER BY.
     let mut physical: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> = vec![Arc::new(Sides), Arc::new(FilledUp)];
     if tables == Tables::Fit {
         physical.push(Arc::new(Divide));
@@ -146,14 +146,14 @@ pub(crate) fn session(resources: &Resources, tables: Tables, is_measured: bool) 
         .build())
 }
 
-/// The optimized logical plan of a query and its columns' types.
+/// Returns the optimized logical plan of a query and the types of its columns.
 pub(crate) fn plan(query: &Query, run: &Arc<Run>, session: &SessionState, tables: Tables) -> Result<Planned, SqlError> {
     let (plan, types) = lower(query, run, tables)?;
     Ok((session.optimize(&plan).map_err(unwrap)?, types))
 }
 
-/// Runs a query on a thread of its own and sends its rows. Ends early when the receiver is gone. Nothing here waits but for the
-/// reader: what computes looks for itself whether it shall stop ([`Run::check_cancel`]).
+/// Runs a query on a pool thread and sends its rows, stopping early if the receiver is dropped. Operators poll for
+/// cancellation themselves ([`Run::check_cancel`]).
 pub(crate) async fn execute(
     query: Arc<PreparedQuery>,
     run: Arc<Run>,
@@ -166,7 +166,7 @@ pub(crate) async fn execute(
     if end.as_ref().is_err_and(|error| error.state() == SqlState::OUT_OF_MEMORY) && !reader.has_rows {
         end = produce(&query, &run, &resources, Tables::TooLarge, &mut reader).await;
     }
-    // What other threads still read for this query is worth nothing once its transaction ends.
+    // Stop the query's other threads, whose reads are invalid once the transaction ends.
     run.stop.store(true, Ordering::Relaxed);
     if let Err(error) = end {
         reader.send(Some(Err(error))).await;
@@ -189,7 +189,7 @@ async fn produce(
         Tables::TooLarge => anew()?,
     };
     kept::narrow(&plan, &session).map_err(unwrap)?;
-    // The session would optimize the plan a second time.
+    // Call the planner directly, because the session would optimize the plan again.
     let physical = Planner.create_physical_plan(&plan, &session).await.map_err(unwrap)?;
     let mut stream = execute_stream(physical.clone(), session.task_ctx()).map_err(unwrap)?;
     while let Some(batch) = stream.next().await {
@@ -207,16 +207,16 @@ async fn produce(
     Ok(())
 }
 
-/// Who reads the rows, as fast as they like.
+/// The channel to the consumer, which applies backpressure.
 struct Reader {
     out: mpsc::Sender<Message>,
     place: Place,
-    /// Rows have been sent.
+    /// Whether rows have been sent, after which the query cannot restart.
     has_rows: bool,
 }
 
 impl Reader {
-    /// `false`: nobody reads any more.
+    /// Sends a message. Returns `false` if the consumer is gone.
     async fn send(&mut self, message: Message) -> bool {
         self.has_rows |= matches!(message, Some(Ok(_)));
         match self.out.try_send(message) {
@@ -227,7 +227,7 @@ impl Reader {
     }
 }
 
-/// Stops the query when it is dropped, wherever it is.
+/// Stops the query when dropped.
 #[derive(Debug)]
 pub(crate) struct StopOnDrop(pub(crate) Arc<AtomicBool>);
 

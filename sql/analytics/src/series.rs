@@ -1,18 +1,18 @@
-//! `generate_series` value by value, for integers and timestamps.
+//! Lazy `generate_series` for integers and timestamps.
 
 use cairn_sql_types::kernel::{Body, EvalContext, Function};
 use cairn_sql_types::{Datum, Interval, SqlError, TypeId, operators};
 
-/// The values that are still to come.
+/// The remaining values of a series.
 pub(crate) enum Series {
-    /// Integers; the flag: they are int4.
+    /// Integers; `narrow` is set for int4.
     Integers { next: Option<i64>, stop: i64, step: i64, narrow: bool },
-    /// Timestamps of either kind.
+    /// Timestamps with or without time zone.
     Times { next: Option<Datum>, stop: i64, step: Datum, rising: bool, plus: &'static Function },
 }
 
 impl Series {
-    /// The series that this call gives; `None`: not one of those, or the kernel has an error to tell.
+    /// Returns the series for this call, or `None` for other functions and for a zero step, which the kernel rejects.
     pub(crate) fn of(function: &Function, args: &[Datum]) -> Option<Self> {
         if function.name != "generate_series" {
             return None;
@@ -49,7 +49,7 @@ impl Series {
         })
     }
 
-    /// The next value.
+    /// Returns the next value.
     pub(crate) fn next(&mut self, context: &EvalContext<'_>) -> Result<Option<Datum>, SqlError> {
         match self {
             Series::Integers { next, stop, step, narrow } => {
@@ -57,7 +57,7 @@ impl Series {
                     return Ok(None);
                 };
                 *next = value.checked_add(*step);
-                // An int4 stays one: it is between two of them.
+                // The cast is lossless, because the value lies between two int4 bounds.
                 Ok(Some(if *narrow { Datum::Int4(value as i32) } else { Datum::Int8(value) }))
             }
             Series::Times { next, stop, step, rising, plus } => {

@@ -1,10 +1,10 @@
-//! Which side of a join is read first, as a whole, into a table: the smaller one.
+//! Chooses the smaller input of each join as its build side.
 //!
-//! DataFusion's rule for this takes every join for one of rows that have one partner at most, so that a large table joined to a small one
-//! seems to be small. Here each plan has its rows and the share that conditions have left of them:
+//! DataFusion's own rule assumes that a row has at most one match, so it underestimates a large table joined to a small
+//! one. This rule tracks both the rows of each plan and the selectivity of its filters:
 //!
 //! ```text
-//! orders (1,500,000, all) join customer (300, of 150,000)    3,000 rows, 1/500 of them
+//! orders (1,500,000, unfiltered) join customer (300 of 150,000)    3,000 rows, selectivity 1/500
 //! ```
 
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::append::AppendExec;
 use crate::kept::KeptExec;
 use crate::leaf::LeafExec;
 
-/// The rule.
+/// The optimizer rule.
 #[derive(Debug)]
 pub(crate) struct Sides;
 
@@ -41,7 +41,7 @@ impl PhysicalOptimizerRule for Sides {
     }
 }
 
-/// The join with its sides exchanged, where that is better.
+/// Returns the join with its inputs swapped, if the right one is smaller.
 fn swapped(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let is_better = |left: &Arc<dyn ExecutionPlan>, right: &Arc<dyn ExecutionPlan>| {
         Expected::of(left).rows > Expected::of(right).rows
@@ -62,19 +62,19 @@ fn swapped(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan
     }
 }
 
-/// What is expected of a plan.
+/// The estimated size of a plan's output.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Expected {
     pub(crate) rows: f64,
-    /// The part of the rows that conditions have left.
+    /// The combined selectivity of its filters.
     share: f64,
 }
 
-/// Rows of something about which nothing is known.
+/// Assumed rows of a plan without an estimate.
 const UNKNOWN: f64 = 1000.0;
-/// Rows that fulfil a condition above a join.
+/// Assumed selectivity of a filter that was not pushed into a scan.
 const PASSING: f64 = 0.33;
-/// Rows of one group.
+/// Assumed rows per group.
 const ROWS_PER_GROUP: f64 = 5.0;
 
 impl Expected {
@@ -114,7 +114,7 @@ impl Expected {
     }
 }
 
-/// The side with more rows in all has one partner for each of them.
+/// Estimates a hash join, assuming that each row of the larger unfiltered side has one match.
 fn joined(kind: JoinType, left: Expected, right: Expected) -> Expected {
     let whole = |side: Expected| side.rows / side.share;
     let (many, few) = if whole(left) >= whole(right) { (left, right) } else { (right, left) };

@@ -1,11 +1,11 @@
-//! Very many groups, merged a slice at a time.
+//! Final aggregation of many groups, one hash slice at a time.
 //!
 //! ```text
-//!   what the exchange has for one thread --by keys--> slice 0 --> groups (final) --> rows
-//!                                                     slice 1 --> groups (final), begun anew --> more rows
+//!   one thread's rows from the exchange --hash--> slice 0 --> final aggregate --> rows
+//!                                                 slice 1 --> final aggregate, restarted --> more rows
 //! ```
-//! In one table of millions of groups each look-up waits for memory, and the table needs as much room again as the rows that wait for it. That of a slice
-//! stays in the processor's cache. All rows with the same keys are in the same slice.
+//! A table with millions of groups misses the CPU cache on every lookup, and needs as much memory again as its buffered
+//! input. The table of one slice fits into the cache. Rows with equal keys are always in the same slice.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,27 +22,28 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::TryStreamExt;
 
-/// Bytes of rows in a slice, as long as that makes no more slices than these. Fewer are not worth cutting.
+/// The target size of a slice. At most `SLICES_MAX` slices are made, and none if there would be fewer than
+/// `SLICES_MIN`.
 const SLICE_BYTES: usize = 2 << 20;
 const SLICES_MAX: usize = 128;
 const SLICES_MIN: usize = 8;
-/// Rows are cut together, so that each slice gets more than a handful.
+/// Bytes of batches that are concatenated before partitioning, so that each slice gets a reasonably large batch.
 const CUT_BYTES: usize = 8 << 20;
 
-/// Rows and the memory they take, which they may share with others.
+/// A batch and its memory reservation, which other batches may share.
 pub(crate) type Held = (RecordBatch, Arc<MemoryReservation>);
 
-/// The slices that one thread has left. The exchange finds them in its task's configuration.
+/// The remaining slices of one thread. The exchange operator finds them in the task's session configuration.
 #[derive(Default)]
 pub(crate) struct Slices(Mutex<Vec<Vec<Held>>>);
 
 impl Slices {
-    /// Cuts the rows that one of so many threads has got by these keys.
+    /// Partitions one thread's rows into slices by `keys`. `threads` is the number of threads in the exchange.
     pub(crate) fn fill(&self, rows: Vec<Held>, keys: &[Arc<dyn PhysicalExpr>], threads: usize) -> Result<()> {
         let bytes: usize = rows.iter().map(|(_, memory)| memory.size()).sum();
         let slices = match (bytes / SLICE_BYTES).min(SLICES_MAX) {
             ..SLICES_MIN => vec![rows],
-            // The same hash has chosen the thread, so only its own share of these gets rows.
+            // The same hash chose the thread, so only one in `threads` of these partitions gets rows.
             slices => cut(rows, BatchPartitioner::new_hash_partitioner(keys.to_vec(), threads * slices, Time::new())?)?,
         };
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = slices;
@@ -79,7 +80,7 @@ fn cut(rows: Vec<Held>, mut knife: BatchPartitioner) -> Result<Vec<Vec<Held>>> {
     Ok(slices.into_values().collect())
 }
 
-/// Runs final groups over an exchange once for each slice.
+/// Executes a final aggregate above an exchange once per slice.
 pub(crate) fn in_slices(
     groups: &Arc<dyn ExecutionPlan>,
     partition: usize,
@@ -88,7 +89,7 @@ pub(crate) fn in_slices(
     let slices = Arc::<Slices>::default();
     let config = context.session_config().clone().with_extension(slices.clone());
     let context = Arc::new(TaskContext::default().with_session_config(config).with_runtime(context.runtime_env()));
-    // The first is begun at once: that is when a thread takes its place in the exchange.
+    // Start the first execution immediately, because that registers the thread with the exchange.
     let first = groups.execute(partition, context.clone())?;
     let (schema, groups) = (groups.schema(), groups.clone());
     let others = std::iter::from_fn(move || (!slices.is_empty()).then(|| groups.execute(partition, context.clone())));

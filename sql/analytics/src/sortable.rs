@@ -1,5 +1,5 @@
-//! Sort keys: bytes that compare as values do, for types whose Arrow form does not. Grouping, joining, sorting and
-//! DISTINCT work on these; the value itself travels beside them.
+//! Sort keys: byte strings that compare as the values do, for types whose Arrow form does not. Grouping, joins, sorts
+//! and DISTINCT use the key, and the value is carried alongside.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use cairn_sql_types::compare::try_compare;
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Nameless};
 use cairn_sql_types::{Array, Datum, Record, SqlError, TypeId};
 
-/// Has this type an order and an equality that bytes can express?
+/// Raises 0A000 if the type has no sort key.
 pub(crate) fn check(ty: TypeId) -> Result<(), SqlError> {
     match ty {
         TypeId::JSON => {
@@ -31,7 +31,7 @@ pub(crate) fn encode(value: &Datum, ty: TypeId, out: &mut Vec<u8>) -> Result<(),
     }
 }
 
-/// The type to encode a scalar as.
+/// Returns the type whose key encoding applies to a scalar.
 fn scalar(value: &Datum, ty: TypeId) -> TypeId {
     match (value, ty) {
         (Datum::Text(_), TypeId::BPCHAR | TypeId::CITEXT) => ty,
@@ -40,7 +40,7 @@ fn scalar(value: &Datum, ty: TypeId) -> TypeId {
     }
 }
 
-/// Elements, then the number of dimensions, then lengths and lower bounds, as `array_cmp`.
+/// Encodes the elements, the number of dimensions, then the lengths and lower bounds, as in PostgreSQL's `array_cmp`.
 fn encode_array(array: &Array, out: &mut Vec<u8>) -> Result<(), SqlError> {
     encode_elements(array.elements.iter().map(|element| (array.element, element)), out)?;
     let mut writer = KeyWriter::new(out);
@@ -52,7 +52,7 @@ fn encode_array(array: &Array, out: &mut Vec<u8>) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// The end sorts before every element, and NULL after every value.
+/// Encodes elements so that the end sorts before any element, and NULL after any value.
 fn encode_elements<'e>(elements: impl Iterator<Item = (TypeId, &'e Datum)>, out: &mut Vec<u8>) -> Result<(), SqlError> {
     for (ty, element) in elements {
         match element {
@@ -67,8 +67,8 @@ fn encode_elements<'e>(elements: impl Iterator<Item = (TypeId, &'e Datum)>, out:
     Ok(())
 }
 
-/// Rows that are sorted or grouped must have columns of the same types: 42804. Bytes do not tell, so rows of another type than the first one
-/// are compared with it.
+/// Checks that sorted or grouped records have comparable field types, which their sort keys do not reveal. A record
+/// whose types differ from the first record's is compared with it, which may raise 42804.
 #[derive(Debug, Default)]
 pub(crate) struct Alike(Option<Arc<Record>>);
 

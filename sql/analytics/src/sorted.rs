@@ -1,8 +1,8 @@
-//! The plan of a query whose groups or joins did not fit into its memory: both sort their input, and sorts spill.
+//! The fallback plan for a query whose hash tables exceeded its memory: aggregates and joins sort their input, and
+//! sorts can spill.
 //!
-//! A hash table of groups, or of a join's smaller side, is the faster way as long as there is room for it. How many groups and
-//! matches there are shows only while a query runs. So it runs with hash tables first, and where they get too large it begins
-//! anew with this rule.
+//! Hash tables are faster while they fit, and their size is known only at run time. A query therefore runs with hash
+//! tables first and restarts with this rule if it runs out of memory.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use datafusion::physical_plan::execution_plan::{ChildrenPropertiesMode, ReplaceC
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::sorts::sort::SortExec;
 
-/// The rule.
+/// The optimizer rule.
 #[derive(Debug)]
 pub(crate) struct SortInstead;
 
@@ -39,20 +39,20 @@ impl PhysicalOptimizerRule for SortInstead {
     }
 }
 
-/// The same operator without a hash table.
+/// Returns the sort-based equivalent of a hash join or hash aggregate.
 fn without_table(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
         return merging(join);
     }
     let Some(groups) = plan.downcast_ref::<AggregateExec>() else { return Ok(None) };
     let keys = groups.group_expr().expr().iter().map(|(key, _)| key.clone());
-    // Groups that come one after the other are forgotten one after the other.
+    // With sorted input, the aggregate emits each group as soon as it is complete.
     let ordered = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
     sorted(groups.input(), keys).map(|input| plan.clone().replace_children(vec![input], ordered)).transpose()
 }
 
 fn merging(join: &HashJoinExec) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-    // NOT IN looks for NULLs on one side, and only a hash table does that.
+    // Only the hash join supports the NULL handling of NOT IN and an embedded projection.
     if join.null_aware || join.contains_projection() {
         return Ok(None);
     }
@@ -65,7 +65,7 @@ fn merging(join: &HashJoinExec) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     Ok(Some(Arc::new(merging)))
 }
 
-/// These rows in the order of some keys; `None`: without keys.
+/// Sorts the input by these keys. Returns `None` if there are none.
 fn sorted(
     input: &Arc<dyn ExecutionPlan>,
     keys: impl Iterator<Item = Arc<dyn PhysicalExpr>>,

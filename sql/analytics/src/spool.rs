@@ -1,4 +1,4 @@
-//! Rows kept to be read later, in any order: in memory to begin with, in a file from some MiB on.
+//! A row buffer with random access, which spills to a temporary file after a few MiB.
 
 use std::fs::{File, OpenOptions, remove_file};
 use std::io;
@@ -13,28 +13,28 @@ use crate::aggregate::size_of_datum;
 use crate::error::spilling;
 use crate::opaque;
 
-/// Bytes of rows that stay in memory.
+/// Bytes of rows kept in memory.
 const MEMORY_BYTES: usize = 4 << 20;
 
-/// A row.
+/// One value per column.
 type Row = Vec<Datum>;
 
-/// See the module's documentation. Its methods block: for a thread of the pool, but for [`Spool::recent`].
+/// Buffered rows. Methods that may access the file block and belong on a pool thread; [`Spool::recent`] never blocks.
 #[derive(Debug)]
 pub struct Spool {
     dir: PathBuf,
     chunks: Vec<Chunk>,
     rows: usize,
     memory_bytes: usize,
-    /// Without a name, so it goes with this value whatever happens. And where it ends.
+    /// The spill file and its length. The file is unlinked, so it disappears even after a crash.
     file: Option<(File, u64)>,
-    /// The chunk that was read last, and its rows.
+    /// The most recently loaded chunk and its rows.
     read: Option<(usize, Vec<Row>)>,
 }
 
 #[derive(Debug)]
 struct Chunk {
-    /// Number of its first row.
+    /// The number of its first row.
     first: usize,
     place: Place,
 }
@@ -51,17 +51,17 @@ impl Spool {
         Self { dir, chunks: Vec::new(), rows: 0, memory_bytes: 0, file: None, read: None }
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub fn len(&self) -> usize {
         self.rows
     }
 
-    /// No rows?
+    /// Returns whether there are no rows.
     pub fn is_empty(&self) -> bool {
         self.rows == 0
     }
 
-    /// Adds rows behind the others. Errors: 53100, 58030.
+    /// Appends rows. Raises 53100 or 58030 if the file cannot be written.
     pub fn push(&mut self, rows: Vec<Row>) -> Result<(), SqlError> {
         let (first, count) = (self.rows, rows.len());
         let bytes: usize = rows.iter().flatten().map(size_of_datum).sum();
@@ -77,7 +77,7 @@ impl Spool {
         Ok(())
     }
 
-    /// Rows from `from` on, at least one, as many as lie together and at most `most`. `None`: there is no such row.
+    /// Returns up to `most` rows starting at `from`, from one chunk. Returns `None` if there is no such row.
     pub fn get(&mut self, from: usize, most: usize) -> Result<Option<Vec<Row>>, SqlError> {
         if from >= self.rows || most == 0 {
             return Ok(None);
@@ -97,7 +97,7 @@ impl Spool {
         Ok(Some(rows[start..rows.len().min(start.saturating_add(most))].to_vec()))
     }
 
-    /// The same where nothing has to be read from a file; `None`: ask a thread that may wait.
+    /// Like [`Self::get`], but returns `None` if the file would have to be read.
     pub fn recent(&self, from: usize, most: usize) -> Option<Vec<Row>> {
         let number = self.chunks.partition_point(|chunk| chunk.first <= from).checked_sub(1)?;
         let Chunk { first, place } = &self.chunks[number];
@@ -134,7 +134,7 @@ impl Spool {
     }
 }
 
-/// A file that nobody else finds.
+/// Creates an unlinked temporary file.
 fn nameless(dir: &Path) -> io::Result<File> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let name = format!("rows-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));

@@ -1,15 +1,19 @@
-//! Plans for several threads.
+//! Parallel query plans.
 //!
 //! ```text
-//!   merge <- gather <- sort <- groups (final) <- exchange <- groups (partial) <- join <- leaf     one thread for each partition,
-//!                                                                                  '- smaller side      from the leaf to the gathering
+//!   merge <- gather <- sort <- final aggregate <- exchange <- partial aggregate <- join <- scan
+//!                                                                                   '- build side
 //! ```
-//! A large table is read by several threads, each of which takes the next part when it is done with one. Everything above that works row by row
-//! goes along: conditions, expressions, the look-ups of a join in a table that one thread has built, groups that can be merged, which
-//! [`ExchangeExec`] brings together. [`GatherExec`] makes one stream of it.
+//! Each partition runs on one thread, from the scan to the gather. The threads share the scan of a large table, each
+//! taking the next part when it is free. Filters, projections, hash join probes and mergeable aggregates run per
+//! partition. [`ExchangeExec`] repartitions the partial groups, and [`GatherExec`] combines the partitions into one
+//! stream.
 //!
-//! **Order.** Threads mix rows up. So a plan is divided only below an operator that does not care: a sort, or groups. Rows that reach the client as they
-//! were read come in the order of their keys, also under LIMIT. What has a side effect or another value each time is computed by one thread.
+//! Threads reorder rows, so a scan is parallel only below a sort or an order-insensitive aggregate. Rows that go
+//! directly to the client keep their key order, also under LIMIT. Volatile expressions are evaluated by one thread.
+//!
+//! `max_parallel_workers_per_gather = 0` disables parallelism, and `force_parallel_mode = on` enables it for small
+//! tables too (see [`Parallel`]).
 
 use std::sync::Arc;
 
@@ -37,29 +41,29 @@ use crate::leaf::LeafExec;
 use crate::outer::FilledUpExec;
 use crate::slices::in_slices;
 
-/// How many threads compute one query.
+/// The parallelism of one query.
 #[derive(Clone, Copy, Debug)]
 pub struct Threads {
-    /// At most so many.
+    /// The maximum number of threads.
     pub count: usize,
-    /// Smaller tables are read by one.
+    /// Tables with fewer rows are scanned by one thread.
     pub table_rows_min: u64,
 }
 
-/// Whether a query is computed by several threads.
+/// Whether a query may use several threads.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum Parallel {
     /// Never.
     Off,
-    /// Where a table is large enough.
+    /// If it scans a large table.
     #[default]
     Large,
-    /// Whatever the tables' size is: for tests.
+    /// Regardless of table size, for tests.
     Forced,
 }
 
 impl Threads {
-    /// The threads for one query.
+    /// Applies a session's parallelism setting.
     pub(crate) fn wanted(self, parallel: Parallel) -> Self {
         match parallel {
             Parallel::Off => Self::ONE,
@@ -68,22 +72,23 @@ impl Threads {
         }
     }
 
-    /// The same where this many queries are under way: together they have about twice as many threads as the machine can run, because some of them wait.
+    /// Reduces the thread count when several queries run. Together they get about twice the processors, because some
+    /// threads wait.
     pub(crate) fn among(self, queries: usize) -> Self {
         Self { count: (2 * self.count / queries.max(1)).clamp(1, self.count), ..self }
     }
 
-    /// Everything is done by one thread.
+    /// No parallelism.
     pub(crate) const ONE: Self = Self { count: 1, table_rows_min: 0 };
 
-    /// As many as the machine can run at a time.
+    /// Returns one thread per available processor.
     pub fn of_machine() -> Self {
         let count = std::thread::available_parallelism().map_or(1, usize::from);
         Self { count, table_rows_min: 100_000 }
     }
 }
 
-/// The rule.
+/// The optimizer rule that parallelizes a plan.
 #[derive(Debug)]
 pub(crate) struct Divide;
 
@@ -101,16 +106,16 @@ impl PhysicalOptimizerRule for Divide {
     }
 }
 
-/// What an operator does with an input that comes in several partitions.
+/// What an operator accepts from one of its inputs.
 #[derive(Clone, Copy)]
 struct Input {
-    /// Its rows may come in any order.
+    /// Whether the rows may come in any order.
     any_order: bool,
-    /// Each partition goes through the operator by itself.
+    /// Whether the operator processes each partition separately.
     apart: bool,
 }
 
-/// One partition.
+/// Gathers a plan into one partition.
 fn gathered(plan: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     match plan.output_partitioning().partition_count() {
         1 => plan,
@@ -118,7 +123,7 @@ fn gathered(plan: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     }
 }
 
-/// The same plan, perhaps in several partitions.
+/// Parallelizes a plan where possible. The result may have several partitions.
 fn divided(plan: Arc<dyn ExecutionPlan>, any_order: bool) -> Result<Arc<dyn ExecutionPlan>> {
     if let Some(leaf) = plan.downcast_ref::<LeafExec>() {
         return Ok(match leaf.divided().filter(|_| any_order) {
@@ -146,7 +151,7 @@ fn divided(plan: Arc<dyn ExecutionPlan>, any_order: bool) -> Result<Arc<dyn Exec
     replace_children_if_necessary(plan, children)
 }
 
-/// Each thread sorts its rows; then they are merged.
+/// Sorts each partition on its own thread and merges the results.
 fn sorted(sort: &SortExec, input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     let parts = SortExec::new(sort.expr().clone(), input).with_fetch(sort.fetch()).with_preserve_partitioning(true);
     let parts = Arc::new(GatherExec::apart(Arc::new(parts)));
@@ -157,7 +162,7 @@ fn is_final(groups: &AggregateExec) -> bool {
     *groups.mode() == AggregateMode::Final
 }
 
-/// Groups of all threads merged by all threads.
+/// Repartitions the partial groups by key, so that all threads share the final aggregation.
 fn merged(groups: &AggregateExec, input: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let input: Arc<dyn ExecutionPlan> = match input.downcast_ref::<AggregateExec>() {
         Some(partial) if is_clustered(partial) => Arc::new(AroundExec::new(input, in_few_groups)),
@@ -175,7 +180,7 @@ fn merged(groups: &AggregateExec, input: Arc<dyn ExecutionPlan>) -> Result<Arc<d
     Ok(Arc::new(AroundExec::new(Arc::new(merged.with_limit_options(groups.limit_options())), in_slices)))
 }
 
-/// How an operator takes one of its inputs when its own rows may come in any order, or not.
+/// Returns what an operator accepts from its input at `place`. `any_order` applies to the operator's own output.
 fn input(plan: &Arc<dyn ExecutionPlan>, place: usize, any_order: bool) -> Result<Input> {
     if plan.is::<SortExec>() {
         return Ok(Input { any_order: true, apart: true });
@@ -184,7 +189,7 @@ fn input(plan: &Arc<dyn ExecutionPlan>, place: usize, any_order: bool) -> Result
         let all = |holds: fn(&_) -> bool| groups.aggr_expr().iter().all(|call| holds(call.fun()));
         let apart = match groups.mode() {
             AggregateMode::Partial => all(is_mergeable),
-            // A total is one row of each thread.
+            // Without GROUP BY, the final aggregate merges one row from each thread and must see all of them.
             _ => is_final(groups) && !groups.group_expr().is_empty(),
         };
         return Ok(Input { any_order: all(ignores_order), apart });
@@ -192,7 +197,8 @@ fn input(plan: &Arc<dyn ExecutionPlan>, place: usize, any_order: bool) -> Result
     let join = plan.downcast_ref::<HashJoinExec>();
     let is_join = join.is_some() || plan.is::<NestedLoopJoinExec>() || plan.is::<CrossJoinExec>();
     let apart = match is_join {
-        // One thread makes a table of the first side. NOT IN looks for NULLs in all of the second.
+        // One thread builds the hash table from the first input. NOT IN must see all of the second input to detect
+        // NULLs.
         true => place == 1 && !join.is_some_and(|join| join.null_aware),
         false => {
             plan.is::<FilterExec>()
@@ -205,7 +211,7 @@ fn input(plan: &Arc<dyn ExecutionPlan>, place: usize, any_order: bool) -> Result
     Ok(Input { any_order: any_order && hands_on && plan.fetch().is_none() && !has_volatile(plan)?, apart })
 }
 
-/// Does the operator compute something that has another value each time?
+/// Returns whether the operator evaluates a volatile expression.
 fn has_volatile(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     let mut found = false;
     plan.apply_expressions(&mut |expression| {

@@ -1,8 +1,8 @@
-//! Operators of our own between DataFusion's: rows of datums in, rows of datums out.
+//! Row transforms: Cairn's own operators that take and return rows of datums.
 //!
-//! Window functions, set-returning functions and the like have PostgreSQL's semantics down to the last frame bound, which
-//! no rewriting reaches. They are a logical node ([`Transform`]) that becomes one physical operator. A transform works batch by
-//! batch, or needs those rows at once that belong together ([`Pieces`]); rows that wait are counted against the query's memory.
+//! Window functions and set-returning functions need PostgreSQL's exact semantics, which DataFusion's operators do not
+//! provide. Each is a logical [`Transform`] node that becomes one physical operator. A transform processes each batch
+//! as it arrives, or needs related rows together ([`Pieces`]). Buffered rows count against the query's memory.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -36,41 +36,41 @@ use crate::error::wrap;
 use crate::leaf::{BATCH, properties};
 use crate::value::{self, Reader, Writer};
 
-/// What a transform does.
+/// The computation of a transform.
 pub(crate) trait RowTransform: fmt::Debug + Send + Sync {
-    /// Name for EXPLAIN.
+    /// Returns the node name for EXPLAIN.
     fn name(&self) -> &'static str;
-    /// The same for another run.
+    /// Rebinds the transform to another run.
     fn in_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform>;
-    /// Goes to work.
+    /// Starts an execution.
     fn begin(self: Arc<Self>) -> Work;
 }
 
-/// A transform at work: rows for rows.
+/// A running transform.
 pub(crate) enum Work {
-    /// It takes them as they come.
+    /// Processes each batch as it arrives.
     Batches(Box<dyn FnMut(Vec<Vec<Datum>>) -> Chunks + Send>),
-    /// It takes those at once that belong together.
+    /// Processes runs of related rows together.
     Pieces(Box<dyn Pieces>),
 }
 
-/// A transform that gets its rows in pieces.
+/// A transform that receives its input in pieces.
 pub(crate) trait Pieces: Send {
-    /// May a piece end between these two rows? If it never may, all rows are one.
+    /// Returns whether a piece may end between these rows. If it never may, the whole input is one piece.
     fn ends_between(&self, before: &[Datum], after: &[Datum]) -> bool;
-    /// Rows for the next rows.
+    /// Transforms the next piece.
     fn apply(&mut self, rows: Vec<Vec<Datum>>) -> Result<Vec<Vec<Datum>>, SqlError>;
 }
 
-/// Rows, some at a time, made when they are asked for.
+/// Lazily produced chunks of output rows.
 pub(crate) type Chunks = Box<dyn Iterator<Item = Result<Vec<Vec<Datum>>, SqlError>> + Send>;
 
-/// A transform over an input.
+/// The logical operator.
 #[derive(Clone, Debug)]
 pub(crate) struct Transform {
     input: LogicalPlan,
     pub(crate) transform: Arc<dyn RowTransform>,
-    /// The columns of its rows: those that the input had at first, then its own. Those that nobody reads are NULL.
+    /// The columns of the transform's rows: the original input columns, then its own. Pruned columns are NULL.
     places: Arc<[Place]>,
     schema: DFSchemaRef,
 }
@@ -83,16 +83,16 @@ pub(crate) struct Place {
     pub(crate) role: Role,
 }
 
-/// What a transform has to do with a column.
+/// How a transform uses a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
-    /// It hands it on, if somebody wants it.
+    /// Passes it through if an operator above needs it.
     Passed,
-    /// It reads it, too.
+    /// Reads it and passes it through.
     Read,
-    /// It alone reads it.
+    /// Reads it and drops it.
     Taken,
-    /// It computes it.
+    /// Computes it.
     Made,
 }
 
@@ -117,7 +117,7 @@ impl Transform {
         Ok(Self { input, transform, places, schema })
     }
 
-    /// Where the columns of its input, or its own, are in its rows.
+    /// Returns the row position and type of each column of the input or output schema.
     fn places_of(&self, schema: &DFSchema) -> Result<Arc<[(usize, TypeId)]>> {
         let known: FxHashMap<&Column, usize> = self.places.iter().map(|place| &place.column).zip(0..).collect();
         let place = |column: &Column| known.get(column).map(|at| (*at, self.places[*at].ty));
@@ -173,7 +173,7 @@ impl UserDefinedLogicalNodeCore for Transform {
         Self::new(input, self.transform.clone(), self.places.clone())
     }
 
-    /// A set's rows would each bring a copy of the document that they were taken from.
+    /// Prunes unneeded input columns. Otherwise each row of a set would carry a copy of the document that it came from.
     fn necessary_children_exprs(&self, wanted: &[usize]) -> Option<Vec<Vec<usize>>> {
         let (own, input) = (self.schema.columns(), self.input.schema());
         let read = self.places.iter().filter(|place| matches!(place.role, Role::Read | Role::Taken));
@@ -183,7 +183,7 @@ impl UserDefinedLogicalNodeCore for Transform {
     }
 }
 
-/// Plans our own nodes.
+/// The physical planner for [`Transform`] and [`Append`].
 #[derive(Debug)]
 pub(crate) struct TransformPlanner;
 
@@ -285,13 +285,13 @@ impl ExecutionPlan for TransformExec {
     }
 }
 
-/// What leads from batches to rows and back.
+/// Converts between record batches and rows.
 #[derive(Clone, Debug)]
 struct Step {
-    /// Place in a row and type of each column that comes...
+    /// The row position and type of each input column.
     inputs: Arc<[(usize, TypeId)]>,
     width: usize,
-    /// ... and that goes.
+    /// The row position and type of each output column.
     outputs: Arc<[(usize, TypeId)]>,
     schema: SchemaRef,
 }
@@ -331,7 +331,7 @@ impl Step {
         rows.chunks(BATCH).map(|rows| self.batch_of(rows)).collect()
     }
 
-    /// Rows are forgotten when their piece is done.
+    /// Runs a piecewise transform, releasing each piece's rows when it is done.
     fn in_pieces(
         self,
         input: SendableRecordBatchStream,
@@ -343,19 +343,19 @@ impl Step {
     }
 }
 
-/// A transform that gets its rows in pieces, at work.
+/// The state of a piecewise transform.
 struct Piecewise {
     step: Step,
-    /// `None`: all were read.
+    /// `None` once the input is exhausted.
     input: Option<SendableRecordBatchStream>,
     reservation: MemoryReservation,
     pieces: Box<dyn Pieces>,
-    /// The beginning of the next piece.
+    /// The buffered start of the next piece.
     rows: Vec<Vec<Datum>>,
 }
 
 impl Piecewise {
-    /// What the next piece gives.
+    /// Returns the output of the next piece.
     async fn next(mut self) -> Result<Option<(impl Stream<Item = Result<RecordBatch>> + Send, Self)>> {
         if self.input.is_none() {
             return Ok(None);
@@ -374,7 +374,7 @@ impl Piecewise {
             };
             let more = self.step.rows(&batch?)?;
             self.reservation.try_grow(bytes_of(&more))?;
-            // Nothing ends among those that were there before.
+            // The rows buffered earlier contain no boundary.
             let known = self.rows.len().max(1);
             self.rows.extend(more);
             let ends = |at: &usize| self.pieces.ends_between(&self.rows[at - 1], &self.rows[*at]);
@@ -387,7 +387,7 @@ impl Piecewise {
     }
 }
 
-/// What rows take while a transform works on them: its output holds them again.
+/// Estimates the memory for transforming these rows, doubled because the output repeats them.
 fn bytes_of(rows: &[Vec<Datum>]) -> usize {
     2 * (rows.iter().flatten().map(size_of_datum).sum::<usize>() + rows.len() * 48)
 }

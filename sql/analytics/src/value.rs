@@ -1,16 +1,16 @@
-//! Datums as Arrow arrays and back.
+//! Conversion between datums and Arrow arrays.
 //!
 //! | type | Arrow | remark |
 //! |---|---|---|
 //! | bool, int2, int4, int8 | Boolean, Int16, Int32, Int64 | |
-//! | date; time, timestamp(tz) | Int32; Int64 | days and microseconds, infinities kept |
-//! | enums | Int64 | ranks of labels |
+//! | date; time, timestamp(tz) | Int32; Int64 | days and microseconds, including infinities |
+//! | enums | Int64 | the label's rank |
 //! | oid and its aliases | UInt32 | |
-//! | float4, float8 | Int32, Int64 | their bits: Arrow and PostgreSQL order floats differently, see [`crate::sortable`] |
+//! | float4, float8 | Int32, Int64 | raw bits, because Arrow orders floats differently; see [`crate::sortable`] |
 //! | strings, json, jsonb | Utf8View | |
 //! | bytea, uuid | Binary | |
-//! | numeric | BinaryView | see [`crate::decimal`]; its bytes say whether it is the same, not whether it is equal |
-//! | interval, arrays, records, ranges, what `types::packed` lists | Binary | see [`crate::opaque`]; its bytes say no more than a numeric's |
+//! | numeric | BinaryView | equal values may have different bytes; see [`crate::decimal`] |
+//! | interval, arrays, records, ranges, packed types | Binary | likewise; see [`crate::opaque`] |
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use datafusion::arrow::datatypes::DataType;
 use crate::decimal::{Short, array_of_stored};
 use crate::opaque;
 
-/// How values of a type travel.
+/// Returns the Arrow representation of a type.
 pub(crate) fn arrow_type(ty: TypeId) -> DataType {
     match ty {
         TypeId::BOOL => DataType::Boolean,
@@ -58,7 +58,7 @@ pub(crate) fn arrow_type(ty: TypeId) -> DataType {
     }
 }
 
-/// Is the Arrow form equal exactly where values are, and ordered as they are?
+/// Returns whether the Arrow representation has the same equality and order as the SQL type.
 pub(crate) fn is_canonical(ty: TypeId) -> bool {
     match arrow_type(ty) {
         DataType::Boolean | DataType::Int16 | DataType::UInt32 => true,
@@ -68,7 +68,7 @@ pub(crate) fn is_canonical(ty: TypeId) -> bool {
     }
 }
 
-/// An array, open for reading as datums of one type.
+/// Reads an Arrow array as datums of one type.
 pub(crate) enum Reader<'a> {
     Bool(&'a BooleanArray),
     Int16(&'a Int16Array),
@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
         reader.ok_or_else(|| SqlError::internal(format!("values of type {ty:?} arrived as {found}")))
     }
 
-    /// One value.
+    /// Returns the value of one row.
     pub(crate) fn get(&self, row: usize) -> Result<Datum, SqlError> {
         Ok(match self {
             Reader::Bool(array) if array.is_valid(row) => Datum::Bool(array.value(row)),
@@ -128,7 +128,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// An array being built from datums of one type.
+/// Builds an Arrow array from datums of one type.
 pub(crate) enum Writer {
     Bool(BooleanBuilder),
     Int16(Int16Builder),
@@ -141,12 +141,12 @@ pub(crate) enum Writer {
 }
 
 impl Writer {
-    /// An empty array for values of type `ty`.
+    /// Creates a builder for an SQL type.
     pub(crate) fn new(ty: TypeId, rows: usize) -> Self {
         Self::of(&arrow_type(ty), rows)
     }
 
-    /// An empty array of an Arrow type.
+    /// Creates a builder for an Arrow type.
     pub(crate) fn of(ty: &DataType, rows: usize) -> Self {
         match ty {
             DataType::Boolean => Writer::Bool(BooleanBuilder::with_capacity(rows)),
@@ -160,7 +160,7 @@ impl Writer {
         }
     }
 
-    /// Appends a value. `XX000` for a value of another type.
+    /// Appends a value. A value of another type is an internal error.
     pub(crate) fn push(&mut self, value: &Datum) -> Result<(), SqlError> {
         match (self, value) {
             (Writer::Bool(out), Datum::Bool(value)) => out.append_value(*value),
@@ -212,7 +212,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The array.
+    /// Returns the built array.
     pub(crate) fn finish(self) -> ArrayRef {
         match self {
             Writer::Bool(mut out) => Arc::new(out.finish()),
@@ -227,7 +227,7 @@ impl Writer {
     }
 }
 
-/// Rows of a batch as datums.
+/// Converts the columns of a batch to rows of datums.
 pub(crate) fn rows(columns: &[ArrayRef], types: &[TypeId], count: usize) -> Result<Vec<Vec<Datum>>, SqlError> {
     let readers =
         columns.iter().zip(types).map(|(array, ty)| Reader::new(array, *ty)).collect::<Result<Vec<_>, _>>()?;

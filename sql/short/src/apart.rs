@@ -1,4 +1,5 @@
-//! Constraints about rows of which other servers keep some: the same keys and the same words as where all rows are here.
+//! Constraint checks for distributed tables. The coordinator uses them to build the same keys and raise the same errors
+//! as a local write.
 
 use std::sync::Arc;
 
@@ -13,14 +14,14 @@ use crate::plan::{NotShort, PlanOptions, Planner};
 use crate::shape::{Entry, TableShape, Which};
 use crate::write::messages::{self, Words};
 
-/// A unique key of a table, for whoever looks after it apart from the rows.
+/// A unique key of a table, for callers that enforce it separately from the table's rows.
 pub struct UniqueKey {
     shape: Arc<TableShape>,
     which: Which,
 }
 
 impl UniqueKey {
-    /// All that a table has.
+    /// Returns all unique keys of a table, including its primary key.
     pub fn all(table: &Arc<Table>, catalog: &Catalog) -> Vec<Self> {
         let shape = Arc::new(TableShape::new(table, catalog));
         let indexes = (0..shape.indexes.len()).filter(|at| shape.indexes[*at].index.unique).map(Which::Index);
@@ -28,7 +29,7 @@ impl UniqueKey {
         primary.into_iter().chain(indexes).map(|which| Self { shape: shape.clone(), which }).collect()
     }
 
-    /// The constraint's index.
+    /// Returns the OID of the constraint's index.
     pub fn oid(&self) -> Oid {
         match (self.shape.index(self.which), &self.shape.table.key) {
             (Some(own), _) => own.index.oid,
@@ -37,24 +38,24 @@ impl UniqueKey {
         }
     }
 
-    /// Where its entries are: elsewhere when they have been computed anew.
+    /// Returns the space that stores the key's entries. Rebuilding the index changes it.
     pub fn space(&self) -> SpaceId {
         self.shape.space(self.which)
     }
 
-    /// Do rows with equal keys have equal values in all of these columns?
+    /// Returns whether all of `columns` belong to the key, so that equal keys imply equal values in them.
     pub fn decides(&self, columns: &[usize]) -> bool {
         let parts = self.shape.parts(self.which);
         columns.iter().all(|column| parts.iter().any(|part| part.column == *column))
     }
 
-    /// Are these its columns, for every row?
+    /// Returns whether the key consists of exactly these columns and is not partial.
     pub fn is_over(&self, columns: &[usize]) -> bool {
         let count = self.shape.parts(self.which).len();
         self.shape.is_total(self.which) && count == columns.len() && self.decides(columns)
     }
 
-    /// Is a row's key another one if this column is?
+    /// Returns whether a change of this column can change a row's key.
     pub fn depends_on(&self, column: usize) -> bool {
         match self.shape.index(self.which) {
             Some(index) => index.depends_on(column),
@@ -62,7 +63,7 @@ impl UniqueKey {
         }
     }
 
-    /// The key of a row with these values. `None`: no other row is like it.
+    /// Encodes the key of a row. Returns `None` if the row cannot conflict with another, for example because of a NULL.
     pub fn of_row(&self, row: &[Datum], context: &EvalContext<'_>) -> Result<Option<Vec<u8>>, SqlError> {
         let (row, mut key) = (Source::Values(row), Vec::new());
         match self.shape.index(self.which) {
@@ -71,14 +72,14 @@ impl UniqueKey {
         }
     }
 
-    /// 23505 for a row whose key another one has.
+    /// Builds the unique violation (23505) for a row whose key already exists.
     pub fn duplicate(&self, row: &[Datum], catalog: &Catalog, context: &EvalContext<'_>) -> SqlError {
         messages::duplicate(Words { catalog, context }, &self.shape, self.which, &Source::Values(row))
     }
 }
 
 impl UniqueKey {
-    /// 23505 for one of two rows with the same key, where the key is new.
+    /// Builds the error (23505) for a duplicate found while the unique index is created.
     pub fn not_unique(&self, row: &[Datum], catalog: &Catalog, context: &EvalContext<'_>) -> SqlError {
         let index = self.shape.index(self.which);
         let name = (self.shape.name(self.which), index);
@@ -87,7 +88,8 @@ impl UniqueKey {
     }
 }
 
-/// NOT NULL and CHECK for new rows that no server gets to see: they hold before a conflict is looked for.
+/// Checks NOT NULL and CHECK constraints on proposed rows that are not sent to any replica set. As in PostgreSQL, these
+/// constraints are checked before ON CONFLICT looks for a conflict.
 pub fn check_rows(
     table: &Arc<Table>,
     rows: Vec<Vec<Datum>>,
@@ -115,12 +117,12 @@ pub fn check_rows(
     Ok(())
 }
 
-/// 23503 for a key that is partly NULL, where MATCH FULL forbids it.
+/// Builds the error (23503) for a partly NULL key under MATCH FULL.
 pub fn mixed_nulls(table: &Table, key: &ForeignKey, catalog: &Catalog, context: &EvalContext<'_>) -> SqlError {
     messages::mixed_nulls(Words { catalog, context }, table, &key.name)
 }
 
-/// 23503 for a row that refers to none.
+/// Builds the error (23503) for a row whose referenced row does not exist.
 pub fn no_parent(
     table: &Table,
     key: &ForeignKey,
@@ -132,13 +134,13 @@ pub fn no_parent(
     messages::no_parent(Words { catalog, context }, table, &key.name, &key.columns, values, parent)
 }
 
-/// 21000
+/// Builds the error (21000) for a MERGE that affects a row twice.
 pub fn merged_twice() -> SqlError {
     SqlError::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
         .hint("Ensure that not more than one source row matches any one target row.")
 }
 
-/// 44000 for a row that was written through a view, and is none of its rows.
+/// Builds the error (44000) for a row that violates a view's check option.
 pub fn outside_view(
     table: &Table,
     view: &str,
@@ -149,7 +151,7 @@ pub fn outside_view(
     messages::check_option(Words { catalog, context }, table, view, &Source::Values(row))
 }
 
-/// 23503 for a row that others still refer to.
+/// Builds the error (23503) for a row that is still referenced.
 pub fn still_referenced(
     parent: &Table,
     values: &[Datum],

@@ -1,4 +1,5 @@
-//! What the session hands in, what it gets back, and what it must do when a statement cannot go on now.
+//! The executor's interface to the session: the execution context, the row sink, and the reasons for which a statement
+//! stops.
 
 use std::time::Duration;
 
@@ -13,11 +14,11 @@ use crate::eval::{Code, Frame, output_cell};
 use crate::row_ids::RowIds;
 use crate::scratch::Scratch;
 
-/// Everything that a statement runs on. Lent by the session for one call.
+/// The resources that the session lends to a statement for one call.
 pub struct ExecContext<'a> {
-    /// The core's transactions.
+    /// The shard that the core owns.
     pub shard: &'a mut Shard,
-    /// The statement's transaction; `begin_statement` was called.
+    /// The statement's transaction, on which `begin_statement` has been called.
     pub txn: &'a mut Txn,
     /// The catalog that the plan was made with.
     pub catalog: &'a Catalog,
@@ -25,31 +26,33 @@ pub struct ExecContext<'a> {
     pub eval: &'a EvalContext<'a>,
     /// Parameters, coerced to the types that the binder gave them.
     pub params: &'a [Datum],
-    /// The core's counters of hidden row ids.
+    /// The core's counters for hidden row ids.
     pub row_ids: &'a mut RowIds,
-    /// Buffers, kept by the session or the core so that a hot statement allocates nothing.
+    /// Reusable buffers, so that frequent statements do not allocate.
     pub scratch: &'a mut Scratch,
-    /// The transaction's deferrable constraints.
+    /// The transaction's state of deferrable constraints.
     pub deferrals: &'a mut Deferrals,
-    /// Foreign keys are not looked at (`session_replication_role`).
+    /// Whether foreign keys are skipped because `session_replication_role` is `replica`.
     pub replica: bool,
-    /// What the statement may cost on the core.
+    /// The statement's resource limits.
     pub limits: Limits,
 }
 
-/// What a statement may cost on the core before it stops.
+/// Limits on the work that a statement does on the core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Rows that a query may visit before it answers [`Stop::Escalate`]; `None`: as many as it takes. Only queries without
-    /// row locks escalate, because analytics can take them over.
+    /// Rows that a query may visit before it returns [`Stop::Escalate`]; `None` is unlimited. Only queries without row
+    /// locks escalate, because the analytics executor takes no locks.
     pub rows_visited_max: Option<u64>,
-    /// Rows that a write takes in one turn, of about a millisecond, before it answers [`Stop::Pause`]; `None`: all of them.
+    /// Rows that a write processes in one turn (a time slice of about a millisecond) before it returns [`Stop::Pause`].
+    /// With `None`, it never pauses.
     pub rows_per_turn: Option<usize>,
-    /// How long a query that could escalate may have the core to itself, about, before it answers [`Stop::Slow`].
+    /// Approximate time after which a query that can escalate returns [`Stop::Slow`].
     pub time_max: Option<Duration>,
-    /// May subqueries, and the query of an INSERT, escalate? Then the statement can be run or planned in another way.
+    /// Whether subqueries and the query of an INSERT may escalate. The session then runs or plans the statement
+    /// differently.
     pub parts_escalate: bool,
-    /// Bytes of rows that a statement may hold for sorting, locking or writing (SQLSTATE 53200 beyond).
+    /// Bytes of rows that a statement may buffer for sorting, locking or writing. Exceeding it raises 53200.
     pub memory_bytes_max: usize,
 }
 
@@ -65,29 +68,28 @@ impl Default for Limits {
     }
 }
 
-/// Where rows go.
+/// Receives the result rows of a statement.
 ///
-/// **Restart.** A statement that answers [`Stop::Wait`], [`Stop::Fetch`], [`Stop::Busy`], [`Stop::Restart`] or
-/// [`Stop::Escalate`] will run again from its beginning: whatever this sink took from it must be forgotten. A session does
-/// that by remembering the length of its output buffer before `execute` and cutting back to it, and by not sending
-/// anything off before `execute` returned (or, for plans with [`ShortPlan::rows_are_final`](crate::ShortPlan::rows_are_final),
-/// at any time).
+/// A statement that returns [`Stop::Wait`], [`Stop::Fetch`], [`Stop::Busy`], [`Stop::Restart`] or [`Stop::Escalate`]
+/// runs again from the start, so the sink must discard the rows that it received. The session records the length of its
+/// output buffer before `execute` and truncates to it. It sends nothing before `execute` returns, unless
+/// [`ShortPlan::rows_are_final`](crate::ShortPlan::rows_are_final) holds.
 pub trait RowSink {
-    /// Takes one row. It is lent: read each cell at most once, now.
+    /// Receives one row. The row is borrowed: read each cell at most once, during this call.
     fn row(&mut self, row: &RowView<'_>) -> Result<Flow, SqlError>;
 }
 
-/// Does the sink want more rows?
+/// Whether the consumer wants more rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flow {
-    /// Go on.
+    /// Continue.
     More,
-    /// It has enough. Writes are carried out to the end; only the rows stop.
+    /// Send no more rows. A write still runs to completion.
     Enough,
 }
 
-/// One row on its way out. Cells are computed when they are asked for, so an `int4` column goes from the stored bytes to
-/// the wire without anything in between, and a string without a copy.
+/// An output row. Cells are evaluated on demand, so a column goes from the stored bytes to the wire without an
+/// intermediate row, and a string without a copy.
 pub struct RowView<'a> {
     pub(crate) cells: Cells<'a>,
 }
@@ -97,24 +99,24 @@ pub(crate) enum Cells<'a> {
     Values(&'a [Datum]),
 }
 
-/// One value on its way out.
+/// An output value.
 #[derive(Clone, Debug)]
 pub enum Cell<'a> {
-    /// Any value.
+    /// An owned value.
     Value(Datum),
-    /// A string, in the row where it is stored.
+    /// A string borrowed from the stored row.
     Text(&'a str),
-    /// A value that somebody else holds.
+    /// A borrowed value.
     Ref(&'a Datum),
 }
 
 impl<'a> RowView<'a> {
-    /// A view of values.
+    /// Creates a row from evaluated values.
     pub fn values(values: &'a [Datum]) -> Self {
         Self { cells: Cells::Values(values) }
     }
 
-    /// Number of cells.
+    /// Returns the number of cells.
     pub fn len(&self) -> usize {
         match &self.cells {
             Cells::Computed { targets, .. } => targets.len(),
@@ -122,16 +124,16 @@ impl<'a> RowView<'a> {
         }
     }
 
-    /// No cells?
+    /// Returns whether the row has no cells.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// One cell, computed now. An error is the statement's error: forget what was taken of the row and return it from
+    /// Evaluates one cell. An error fails the statement: discard the partial row and return the error from
     /// [`RowSink::row`].
     ///
     /// # Panics
-    /// When there is no such cell.
+    /// If `index` is out of range.
     pub fn cell(&self, index: usize) -> Result<Cell<'_>, SqlError> {
         match &self.cells {
             Cells::Values(values) => Ok(Cell::Ref(&values[index])),
@@ -139,14 +141,14 @@ impl<'a> RowView<'a> {
         }
     }
 
-    /// All cells as values.
+    /// Evaluates all cells.
     pub fn to_datums(&self) -> Result<Vec<Datum>, SqlError> {
         (0..self.len()).map(|index| self.cell(index).map(Cell::into_datum)).collect()
     }
 }
 
 impl Cell<'_> {
-    /// As a value of its own.
+    /// Converts the cell to an owned value.
     pub fn into_datum(self) -> Datum {
         match self {
             Cell::Value(value) => value,
@@ -155,7 +157,7 @@ impl Cell<'_> {
         }
     }
 
-    /// Is it NULL?
+    /// Returns whether the value is NULL.
     pub fn is_null(&self) -> bool {
         match self {
             Cell::Value(value) => value.is_null(),
@@ -165,43 +167,44 @@ impl Cell<'_> {
     }
 }
 
-/// A statement that came to its end.
+/// The result of a completed statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Done {
-    /// Rows returned by a query, or written: the number in the command tag.
+    /// The number of rows returned or written, for the command tag.
     pub rows: u64,
 }
 
-/// Why a statement did not come to its end. Only the last one is the user's business. After the others the session waits
-/// as the comment says, calls [`Shard::restart_statement`] and executes again; see [`RowSink`].
+/// The reason why a statement did not complete. Only [`Stop::Error`] reaches the client. After the others, the session
+/// waits as the variant describes, calls [`Shard::restart_statement`] and executes the plan again; see [`RowSink`].
 ///
-/// A write over many rows goes on where it was instead, after [`Stop::Pause`], [`Stop::Fetch`], [`Stop::Busy`] and [`Stop::Aside`], if
-/// [`Scratch::goes_on`] says so: the session calls [`Shard::keep_progress`] after a pause and
-/// [`Shard::resume_statement`] after the others. Where it cannot resume, it calls [`Scratch::begin_again`] and restarts.
+/// A multi-row write can resume instead of restarting after [`Stop::Pause`], [`Stop::Fetch`], [`Stop::Busy`] and
+/// [`Stop::Aside`], if [`Scratch::can_resume`] holds. The session calls [`Shard::keep_progress`] after a pause and
+/// [`Shard::resume_statement`] after the others. If the shard cannot resume, the session calls
+/// [`Scratch::discard_progress`] and restarts the statement.
 #[derive(Debug)]
 pub enum Stop {
-    /// Wait for [`cairn_txn::Event::Granted`] (or fail at `Timeout`).
+    /// A lock is held by another transaction. Wait for [`cairn_txn::Event::Granted`], or fail at `Timeout`.
     Wait(Ticket),
-    /// Run the task on the reader pool.
+    /// Data is not in memory. Run the task on the reader pool.
     Fetch(Box<ReadTask>),
-    /// Wait for [`cairn_txn::Event::Applied`]: the engine is behind.
+    /// The engine is behind in applying commits. Wait for [`cairn_txn::Event::Applied`].
     Busy(EngineCode),
-    /// Wait for nothing.
+    /// Restart immediately.
     Restart,
-    /// Wait for nothing, but let others have the core for a moment.
+    /// The turn has ended. Yield the core to other sessions, then continue.
     Pause,
-    /// Too many rows for the core ([`Limits::rows_visited_max`]): let analytics run it.
+    /// The query exceeded [`Limits::rows_visited_max`]. Run it in the analytics executor.
     Escalate,
-    /// It takes too long ([`Limits::time_max`]): let analytics run it, this time.
+    /// The query exceeded [`Limits::time_max`]. Run this execution in the analytics executor.
     Slow,
-    /// The host took away a call that takes long ([`cairn_sql_types::large`]): have it computed, so that it is there the next
-    /// time; or let analytics run the statement.
+    /// The host offloaded an expensive call ([`cairn_sql_types::large`]). Compute it on the worker pool so that the
+    /// next attempt finds its result, or run the statement in the analytics executor.
     Aside,
-    /// It failed.
+    /// The statement failed.
     Error(SqlError),
 }
 
-/// Why a statement is not for this executor; the words are for EXPLAIN and for tests.
+/// The reason why this executor cannot run a statement, as a noun phrase. It appears in 0A000 errors and in tests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NotShort(pub &'static str);
 
@@ -222,7 +225,7 @@ impl From<TxnError> for Stop {
     }
 }
 
-/// A transaction's failure as the client sees it.
+/// Converts a transaction error to the error that the client receives.
 pub fn sql_error(error: &TxnError) -> SqlError {
     let mut code = *b"XX000";
     code.copy_from_slice(error.sqlstate().as_bytes());

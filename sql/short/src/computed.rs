@@ -1,4 +1,5 @@
-//! Indexes over expressions, and over a part of the rows. Their texts are bound once, with the table's shape.
+//! Expression indexes and partial indexes. The catalog stores their expressions as text, which is bound once, when the
+//! table's shape is built.
 
 use std::sync::Arc;
 
@@ -15,27 +16,27 @@ use crate::neutral;
 use crate::plan::{PlanOptions, Planner};
 use crate::shape::KeyPart;
 
-/// What an index's entries need beyond columns.
+/// The expressions and the predicate of an index.
 pub(crate) struct Computed {
-    /// Its expressions in order, each with its column number in key parts.
+    /// The indexed expressions in order, each with its column number in [`KeyPart`].
     pub(crate) expressions: Vec<(usize, Arc<Stored>)>,
-    /// Which rows it covers; `None`: all.
+    /// The predicate of a partial index.
     pub(crate) predicate: Option<Stored>,
-    /// Columns that expressions and predicate read.
+    /// The table columns that the expressions and the predicate read.
     pub(crate) uses: Vec<usize>,
 }
 
-/// An expression over one row of a table that the catalog keeps as text.
+/// A bound and compiled index expression or predicate.
 pub(crate) struct Stored {
     text: Arc<str>,
     rel: RelId,
     expr: Expr,
-    /// The row is source 0. An error refuses every row that it is computed for.
+    /// Reads the row as source 0. A binding error is raised for every row that is evaluated.
     code: Result<Code, SqlError>,
 }
 
 impl Computed {
-    /// `None`: the index is over columns and all rows.
+    /// Returns `None` for an index on plain columns without a predicate.
     pub(crate) fn of(
         table: &Arc<Table>,
         index: &Index,
@@ -86,7 +87,7 @@ impl Computed {
         Ok(Some(has_null))
     }
 
-    /// The value of a column, or of an expression by its number.
+    /// Returns the value of a column or an indexed expression, by its column number.
     pub(crate) fn part(&self, column: usize, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
         match self.expressions.iter().find(|(own, _)| *own == column) {
             Some((_, stored)) => stored.value(row, context),
@@ -115,20 +116,20 @@ impl Stored {
                 let code = compiler.expr(&expr).map_err(|reason| SqlError::unsupported(reason.0));
                 (rel, expr, code)
             }
-            // It could be bound when it was stored.
+            // Unexpected: the expression was bound successfully when the index was created.
             Err(error) => (RelId(0), Expr::Const(Datum::Null, cairn_sql_types::TypeId::UNKNOWN.into()), Err(error)),
         };
         Self { text: text.clone(), rel, expr, code }
     }
 
-    /// Its value for a row.
+    /// Evaluates the expression for a row.
     pub(crate) fn value(&self, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
         let sources = [*row];
         let frame = Frame::new(context, &[], None).with_sources(&sources);
         self.code.as_ref().map_err(Clone::clone)?.eval(&frame)
     }
 
-    /// The expression over the row of another relation, as a query has it.
+    /// Returns the expression with its columns referring to `rel`, for comparison with a query's conditions.
     pub(crate) fn over(&self, rel: RelId) -> Expr {
         moved(self.expr.clone(), self.rel, rel)
     }

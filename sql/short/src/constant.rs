@@ -1,4 +1,4 @@
-//! Expressions without rows: arguments of EXECUTE, defaults.
+//! Evaluation of expressions that read no rows, such as EXECUTE arguments and column defaults.
 
 use std::sync::LazyLock;
 
@@ -12,9 +12,9 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, io};
 use crate::eval::{Code, Compiler, Frame};
 use crate::plan::{PlanOptions, Planner};
 
-/// Evaluates an expression without columns and subqueries, and brings its value to `ty` as an assignment would.
+/// Evaluates an expression without columns and subqueries, and applies the assignment cast to `ty`.
 pub fn eval_constant(expr: &Expr, ty: Type, params: &[Datum], context: &EvalContext<'_>) -> Result<Datum, SqlError> {
-    // Making one takes longer than most expressions, and every statement for another cluster has some.
+    // Creating a catalog costs more than most expressions, and routing a distributed statement evaluates several.
     static EMPTY: LazyLock<Catalog> = LazyLock::new(Catalog::default);
     let value = eval(expr, &EMPTY, params, context)?;
     coerce_length(assigned(value, expr.ty(), ty, context)?, ty, false)
@@ -61,7 +61,7 @@ fn assigned(value: Datum, from: Type, to: Type, context: &EvalContext<'_>) -> Re
     }
 }
 
-/// A condition over parameters alone, compiled once and asked often.
+/// A compiled condition that depends only on parameters.
 pub struct Condition(Code);
 
 impl std::fmt::Debug for Condition {
@@ -78,7 +78,7 @@ impl Condition {
         Compiler::new(&planner).expr(expr).map(Self).map_err(|reason| SqlError::unsupported(reason.0))
     }
 
-    /// Is it false for these parameters? Unknown is not false.
+    /// Returns whether the condition is false, as opposed to true or NULL.
     pub fn is_false(&self, params: &[Datum], context: &EvalContext<'_>) -> Result<bool, SqlError> {
         Ok(matches!(self.0.eval(&Frame::new(context, params, None))?, Datum::Bool(false)))
     }

@@ -1,4 +1,4 @@
-//! COPY FROM: rows go in by the batch, without a statement around each.
+//! COPY FROM: inserts rows in batches, without running a statement per row.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use crate::api::{Done, ExecContext, Flow, NotShort, RowSink, RowView, Stop};
 use crate::eval::{Code, Compiler, Frame, Source};
 use crate::plan::{PlanOptions, Planner, ShortPlan, plan_given};
 
-/// A COPY into a table, planned once for all its batches.
+/// The plan of a COPY FROM, shared by all of its batches.
 pub struct CopyPlan {
     plan: ShortPlan,
-    /// Those that rows give, then those of `defaults`.
+    /// The input columns, followed by the columns of `defaults`.
     columns: Vec<usize>,
-    /// Columns that WHERE looks at and rows do not give: their defaults are computed first.
+    /// Defaults of the columns that WHERE reads but the input omits. They are evaluated before the filter.
     defaults: Vec<Code>,
-    /// WHERE, and how many columns its rows have.
+    /// The WHERE condition and the number of columns of the table.
     filter: Option<(Code, usize)>,
 }
 
@@ -31,7 +31,7 @@ impl std::fmt::Debug for CopyPlan {
 }
 
 impl CopyPlan {
-    /// A plan for rows with one value per column of `columns`; the others get their defaults.
+    /// Plans the insertion of rows with one value per entry of `columns`. Other columns get their defaults.
     pub fn new(
         table: &Arc<Table>,
         columns: &[usize],
@@ -55,7 +55,7 @@ impl CopyPlan {
             }
         }
         let insert = Binder::new(catalog, settings, context, Vec::new()).table_insert(table, &columns)?;
-        // Whoever copies into a table with triggers writes its rows by other statements.
+        // For a table with triggers, the session inserts the rows with INSERT statements instead of this plan.
         let options = PlanOptions { triggers_called: true, ..PlanOptions::default() };
         let plan = plan_given(&insert, catalog, options);
         let plan = plan.map_err(|reason| SqlError::unsupported(format_args!("COPY: {}", reason.0)))?;
@@ -64,7 +64,7 @@ impl CopyPlan {
         Ok(Self { plan, columns, defaults, filter })
     }
 
-    /// Does a row pass WHERE? It gets the defaults that WHERE looks at.
+    /// Returns whether a row passes WHERE. Appends the defaults that WHERE reads to the row.
     pub fn wants(&self, context: &EvalContext<'_>, row: &mut Vec<Datum>) -> Result<bool, SqlError> {
         let Some((filter, width)) = &self.filter else { return Ok(true) };
         for default in &self.defaults {
@@ -78,12 +78,12 @@ impl CopyPlan {
         filter.test(&Frame::new(context, &[], None).with_sources(&sources))
     }
 
-    /// The columns that each row gives.
+    /// Returns the columns for which each row has a value.
     pub fn columns(&self) -> &[usize] {
         &self.columns
     }
 
-    /// Inserts a batch. On a [`Stop`] that is no error the batch is inserted again as a whole after the wait.
+    /// Inserts a batch. After a [`Stop`] other than an error, the caller waits and inserts the whole batch again.
     pub fn insert(&self, context: &mut ExecContext<'_>, rows: &[Vec<Datum>]) -> Result<Done, Stop> {
         self.plan.execute_with_rows(context, rows, &mut NoRows)
     }
@@ -93,7 +93,7 @@ fn refused(reason: NotShort) -> SqlError {
     SqlError::unsupported(format_args!("COPY ... WHERE: {}", reason.0))
 }
 
-/// Code for an expression by itself, or over the row of one relation.
+/// Compiles an expression that reads no row, or the row of `rel`. Subqueries are rejected.
 fn alone(expr: &Expr, rel: Option<RelId>, catalog: &Catalog) -> Result<Code, NotShort> {
     let planner = Planner::new(catalog, PlanOptions::default());
     let mut compiler = Compiler::new(&planner);
@@ -107,7 +107,7 @@ fn alone(expr: &Expr, rel: Option<RelId>, catalog: &Catalog) -> Result<Code, Not
     }
 }
 
-/// COPY returns no rows.
+/// The sink of COPY, which returns no rows.
 struct NoRows;
 
 impl RowSink for NoRows {

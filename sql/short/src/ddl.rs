@@ -1,11 +1,9 @@
-//! The data side of DDL: what happens to rows when the schema changes. The catalog's rows are the caller's business.
+//! Row processing for DDL: index builds, table rewrites and constraint validation. The caller updates the catalog.
 //!
-//! The caller holds the table's lock in mode `Update`, so nobody else reads or writes the table; rows therefore need no
-//! locks of their own.
+//! The caller holds the table lock in mode `Update`, which excludes all readers and writers, so no row locks are taken.
 //!
-//! A table may have very many rows. Every function here does a bounded step (a batch of rows behind a [`Place`]) and says
-//! whether there is more to do, so that the caller can give the core to others in between, and a miss of a cold engine
-//! costs that step and not all before it.
+//! Each function processes one bounded batch after a [`ScanPosition`] and returns whether rows remain. The caller can
+//! yield the core between steps, and a read from disk repeats only the current step.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -37,21 +35,21 @@ mod task;
 pub use rewrite::NewValues;
 pub use task::Task;
 
-/// Rows of one step: about a millisecond.
+/// Maximum rows per step, which take about a millisecond.
 const BATCH_ROWS: usize = 512;
 
-/// No more rows are taken when they have so many bytes.
+/// Maximum bytes of rows per step.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A step over rows that take long ends after this.
+/// Time after which a step ends early, for rows that are expensive to process.
 const STEP: Duration = Duration::from_millis(1);
 
-/// How far the walk over a table has come.
+/// The progress of a task's table scan.
 #[derive(Clone, Debug, Default)]
 pub struct Place {
-    /// Key of the last row that is done.
+    /// The key of the last processed row.
     last: Option<Vec<u8>>,
-    /// Rows done.
+    /// The number of processed rows.
     rows: usize,
 }
 
@@ -60,12 +58,12 @@ impl Place {
         self.last.is_none() && self.rows == 0
     }
 
-    /// The rows behind it.
+    /// Returns the key range that remains to be scanned.
     fn rest(&self) -> KeyRange<'_> {
         KeyRange { start: self.last.as_deref().map_or(Bound::Unbounded, Bound::Excluded), end: Bound::Unbounded }
     }
 
-    /// A step has ended.
+    /// Records a completed step. `last` is `None` if the scan has finished.
     fn advance(&mut self, last: Option<Vec<u8>>, rows: usize) -> Step {
         self.rows += rows;
         match last {
@@ -78,34 +76,34 @@ impl Place {
     }
 }
 
-/// Is there more to do?
+/// Whether a task has more work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum Step {
-    /// Call again.
+    /// Another step is needed.
     More,
-    /// The walk has come to its end.
+    /// The task is complete.
     Done,
 }
 
-/// What the data side of DDL works on.
+/// The resources that a DDL task uses.
 pub struct DataContext<'a> {
-    /// The core's transactions.
+    /// The shard that the core owns.
     pub shard: &'a mut Shard,
     /// The statement's transaction.
     pub txn: &'a mut Txn,
-    /// The catalog as the statement has changed it so far.
+    /// The catalog, including the statement's changes so far.
     pub catalog: &'a Catalog,
     /// Settings, times and host functions.
     pub eval: &'a EvalContext<'a>,
-    /// The core's counters of hidden row ids.
+    /// The core's counters for hidden row ids.
     pub row_ids: &'a mut RowIds,
-    /// Buffers.
+    /// Reusable buffers.
     pub scratch: &'a mut Scratch,
 }
 
 impl DataContext<'_> {
-    /// Drops spaces when all their rows have gone elsewhere.
+    /// Drops the old spaces once a rewrite has finished.
     fn leave(&mut self, spaces: &[SpaceId], step: Step) -> Result<Step, Stop> {
         if step == Step::Done {
             spaces.iter().try_for_each(|space| self.shard.drop_space(self.txn, *space))?;
@@ -117,8 +115,8 @@ impl DataContext<'_> {
         Words { catalog: self.catalog, context: self.eval }
     }
 
-    /// Hands the next rows of a space to `f`: (key, row). They are copied first: nothing can be written while a cursor is
-    /// open.
+    /// Calls `f` with the key and row of the next batch. The batch is copied first, because the transaction cannot
+    /// write while a cursor is open.
     fn each_row(&mut self, space: SpaceId, place: &mut Place, f: &mut RowFn<'_>) -> Result<Step, Stop> {
         let mut batch = Batch::default();
         {
@@ -139,7 +137,7 @@ impl DataContext<'_> {
         Ok(place.advance(None, batch.len()))
     }
 
-    /// Walks the next rows of a table without changing anything.
+    /// Calls `f` for the next batch of rows, without copying them. `f` cannot write.
     fn check_each(
         &self,
         table: &Table,
@@ -165,14 +163,14 @@ impl DataContext<'_> {
     }
 }
 
-/// What each row (key, bytes) is handed to.
+/// A callback that receives a key and an encoded row.
 type RowFn<'f> = dyn FnMut(&mut DataContext<'_>, &[u8], &[u8]) -> Result<(), Stop> + 'f;
 
-/// Some rows, one after the other in one buffer.
+/// Keys and rows, concatenated in one buffer.
 #[derive(Default)]
 struct Batch {
     bytes: Vec<u8>,
-    /// Ends of key and row.
+    /// The end offsets of each key and row.
     ends: Vec<(usize, usize)>,
 }
 
@@ -198,7 +196,7 @@ impl Batch {
     }
 }
 
-/// CREATE INDEX: makes an entry for every row. 23505 `could not create unique index`.
+/// CREATE INDEX: inserts an entry for every row. A duplicate raises 23505 `could not create unique index`.
 fn fill_index(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
@@ -238,7 +236,8 @@ fn put_entry(
     Ok(data.shard.put_covered(data.txn, space, entry, if kind == Entry::Unique { key } else { &[] })?)
 }
 
-/// Is there another entry of the same values in a key that is deferrable, so that nothing keeps it from being there?
+/// Returns whether a deferrable unique index already has an entry with the row's values. Its entries end in the row
+/// key, so a point lookup cannot detect duplicates.
 fn has_twin(data: &DataContext<'_>, index: &IndexShape, row: &Source<'_>) -> Result<bool, Stop> {
     let mut values = Vec::new();
     let has_null = index.values(row, data.eval, &mut values)? == Some(true);
@@ -267,8 +266,8 @@ pub(crate) fn not_unique(
     messages::with_table(words, error, table, Some(name))
 }
 
-/// ADD or DROP PRIMARY KEY: writes the rows of `old` into the spaces of `new`, which differs in its key. 23505 and 23502 as
-/// PostgreSQL.
+/// ADD or DROP PRIMARY KEY: copies the rows of `old` into the spaces of `new`, which has a different key. Raises 23505
+/// and 23502 as PostgreSQL does.
 fn move_rows(data: &mut DataContext<'_>, old: &Arc<Table>, new: &Arc<Table>, place: &mut Place) -> Result<Step, Stop> {
     let shape = TableShape::new(new, data.catalog);
     let (mut new_key, mut entry, mut found) = (Vec::new(), Vec::new(), Vec::new());
@@ -299,12 +298,12 @@ fn move_rows(data: &mut DataContext<'_>, old: &Arc<Table>, new: &Arc<Table>, pla
     })
 }
 
-/// CREATE DATABASE ... TEMPLATE: copies keys and rows as they are.
+/// CREATE DATABASE ... TEMPLATE: copies keys and rows unchanged.
 fn copy_space(data: &mut DataContext<'_>, from: SpaceId, to: SpaceId, place: &mut Place) -> Result<Step, Stop> {
     data.each_row(from, place, &mut |data, key, row| Ok(data.shard.put_covered(data.txn, to, key, row)?))
 }
 
-/// The value of a default that is the same for every row; `None`: it has to be computed row by row.
+/// Evaluates a column default once. Returns `None` if it is volatile and must be evaluated for each row.
 pub fn constant_value(data: &DataContext<'_>, expr: &Expr) -> Result<Option<Datum>, Stop> {
     match is_volatile(expr) {
         true => Ok(None),
@@ -312,7 +311,8 @@ pub fn constant_value(data: &DataContext<'_>, expr: &Expr) -> Result<Option<Datu
     }
 }
 
-/// ADD COLUMN with a default that differs from row to row: `table` has the column at `position` already, and no rows yet.
+/// ADD COLUMN with a volatile default: copies the rows of `from` into `table`, which is empty and has the new column at
+/// `position`.
 fn fill_column(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
@@ -335,7 +335,7 @@ fn fill_column(
     })
 }
 
-/// SET NOT NULL: 23502 when a row has NULL there.
+/// SET NOT NULL: raises 23502 if the column contains a NULL.
 fn check_not_null(data: &mut DataContext<'_>, table: &Table, column: usize, place: &mut Place) -> Result<Step, Stop> {
     data.check_each(table, place, &mut |row| match row.column(column)?.is_null() {
         true => Err(contains_null(data.words(), table, &table.columns[column]).into()),
@@ -343,7 +343,7 @@ fn check_not_null(data: &mut DataContext<'_>, table: &Table, column: usize, plac
     })
 }
 
-/// ADD COLUMN ... NOT NULL without a default: only an empty table can take it.
+/// ADD COLUMN ... NOT NULL without a default: raises 23502 unless the table is empty.
 fn check_empty(data: &mut DataContext<'_>, table: &Table, column: &Column, place: &mut Place) -> Result<Step, Stop> {
     data.check_each(table, place, &mut |_| Err(contains_null(data.words(), table, column).into()))
 }
@@ -355,15 +355,14 @@ fn contains_null(words: Words<'_>, table: &Table, column: &Column) -> SqlError {
     messages::with_table(words, error, table, None)
 }
 
-/// ADD CHECK: 23514 when a row violates it.
+/// ADD CHECK: raises 23514 if a row violates the constraint.
 fn check_rows(data: &mut DataContext<'_>, table: &Arc<Table>, check: &Check, place: &mut Place) -> Result<Step, Stop> {
     let settings = BindSettings::default();
     let (rel, bound) = Binder::new(data.catalog, &settings, data.eval, Vec::new()).table_check(table, check)?;
     check_condition(data, table, &bound.name, rel, &bound.expr, place)
 }
 
-/// ADD CHECK: `condition` is the bound expression over the table's columns, known as relation `rel`. 23514 when a row
-/// violates it.
+/// Raises 23514 if `condition`, which reads the table's columns as relation `rel`, is false for a row.
 fn check_condition(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
@@ -389,7 +388,8 @@ fn check_condition(
     })
 }
 
-/// ADD FOREIGN KEY: every row must have its parent. 23503 otherwise. The parents stay until the transaction ends.
+/// ADD FOREIGN KEY: raises 23503 if a row has no referenced row. The referenced keys are guarded against changes until
+/// the transaction ends.
 fn check_foreign_key(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
@@ -429,8 +429,7 @@ fn check_foreign_key(
     })
 }
 
-/// CREATE TABLE AS: writes rows (one value per column) into a table that the statement has created, which has neither key
-/// nor indexes.
+/// CREATE TABLE AS: inserts rows, with one value per column, into a new table without a primary key or indexes.
 fn insert_rows(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,

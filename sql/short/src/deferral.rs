@@ -1,60 +1,60 @@
-//! Constraints that wait for the end of the transaction: SET CONSTRAINTS, and what is left to look at.
+//! Transaction state for deferrable constraints: the SET CONSTRAINTS modes and the pending checks.
 //!
-//! Nothing is kept for a row. A statement only notes *that* it has written something a deferred constraint is about; what it
-//! was is in the transaction's own writes, which [`crate::DueCheck`] walks through. So a bulk load costs no more memory than its rows,
-//! rows that were changed or taken back since are looked at as they are now, and a savepoint is a copy of this small value.
+//! No state is kept per row. A statement records only that a deferred constraint needs a check, and [`crate::DueCheck`]
+//! later finds the affected rows in the transaction's write set. A bulk load therefore needs no extra memory, rows are
+//! checked in their final state, and a savepoint only copies this small value.
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Deferral;
 
-/// What a transaction knows about its deferrable constraints.
+/// A transaction's state of deferrable constraints.
 #[derive(Clone, Debug, Default)]
 pub enum Deferrals {
-    /// As each was declared, and nothing is due.
+    /// Every constraint has its declared mode, and no check is pending.
     #[default]
     Declared,
-    /// The transaction ends with this statement, so that all may as well be checked by it.
+    /// The transaction ends with the current statement, so the statement checks all constraints itself.
     AtOnce,
-    /// Something was set or is due.
+    /// SET CONSTRAINTS was used, or a check is pending.
     Own(Box<Own>),
 }
 
-/// See [`Deferrals::Own`].
+/// The contents of [`Deferrals::Own`].
 #[derive(Clone, Debug, Default)]
 pub struct Own {
-    /// SET CONSTRAINTS ALL: DEFERRED?
+    /// The mode from SET CONSTRAINTS ALL; `true` is DEFERRED.
     all: Option<bool>,
-    /// SET CONSTRAINTS names, since then.
+    /// The modes set for individual constraints since then.
     named: Vec<(Oid, bool)>,
     due: Vec<Due>,
 }
 
-/// Something to look at before the transaction commits.
+/// A constraint check that is pending until commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Due {
     /// The constraint.
     pub constraint: Oid,
-    /// As it was declared.
+    /// Its declared mode.
     pub declared: Deferral,
     /// The table that was written.
     pub table: Oid,
-    /// Why.
+    /// The kind of write that requires the check.
     pub why: Why,
 }
 
-/// What was written.
+/// The kind of write that requires a deferred check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Why {
-    /// Rows that refer to others.
+    /// Rows of a referencing table were inserted or updated.
     Refers,
-    /// Keys went away that others may refer to.
+    /// Keys of a referenced table were deleted or changed.
     IsReferred,
-    /// Rows in a unique key.
+    /// Entries were added to a deferrable unique or exclusion constraint.
     Unique,
 }
 
 impl Deferrals {
-    /// Does a constraint that was declared so wait for the end of the transaction?
+    /// Returns whether a constraint with this declared mode is currently deferred.
     pub fn is_deferred(&self, constraint: Oid, declared: Deferral) -> bool {
         match (declared, self) {
             (Deferral::Never, _) | (_, Deferrals::AtOnce) => false,
@@ -63,14 +63,14 @@ impl Deferrals {
         }
     }
 
-    /// The transaction ends with the statement that begins now.
+    /// Declares that the transaction ends with the next statement, so that no check needs to be deferred.
     pub fn ends_here(&mut self) {
         if matches!(self, Deferrals::Declared) {
             *self = Deferrals::AtOnce;
         }
     }
 
-    /// Notes that something has to be looked at.
+    /// Records a pending check.
     pub(crate) fn note(&mut self, due: Due) {
         let own = self.own();
         if !own.due.contains(&due) {
@@ -78,7 +78,7 @@ impl Deferrals {
         }
     }
 
-    /// SET CONSTRAINTS; `None`: ALL.
+    /// Applies SET CONSTRAINTS; `None` means ALL.
     pub fn set(&mut self, constraints: Option<&[Oid]>, deferred: bool) {
         let own = self.own();
         match constraints {
@@ -93,20 +93,20 @@ impl Deferrals {
         }
     }
 
-    /// What is due first: in the end of all, before that of those that do not wait any more.
+    /// Returns the next pending check. Unless `at_end` is set, constraints that are still deferred are skipped.
     pub fn next_due(&self, at_end: bool) -> Option<Due> {
         let Deferrals::Own(own) = self else { return None };
         own.due.iter().find(|due| at_end || !own.is_deferred(due.constraint, due.declared)).copied()
     }
 
-    /// It was looked at.
+    /// Removes a check that has passed.
     pub fn settled(&mut self, due: &Due) {
         if let Deferrals::Own(own) = self {
             own.due.retain(|known| known != due);
         }
     }
 
-    /// Is anything of this table due?
+    /// Returns whether a check is pending for this table.
     pub fn concern(&self, table: Oid) -> bool {
         matches!(self, Deferrals::Own(own) if own.due.iter().any(|due| due.table == table))
     }

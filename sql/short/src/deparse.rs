@@ -7,15 +7,15 @@ use cairn_sql_types::kernel::Function;
 use cairn_sql_types::{Datum, TypeId, casts, operators};
 use rustc_hash::FxHashMap;
 
-/// What names the columns of a relation: (relation, its name, its columns' names).
+/// The names of the relations and columns in a plan.
 pub(crate) struct Names {
     relations: Vec<(u32, String, Vec<String>)>,
-    /// Write `t.a` instead of `a`.
+    /// Whether to print `t.a` instead of `a`.
     qualified: bool,
 }
 
 impl Names {
-    /// Names for these relations; columns are qualified when there are several.
+    /// Takes the id, name and column names of each relation. Columns are qualified if there are several relations.
     pub(crate) fn new(relations: Vec<(u32, String, Vec<String>)>) -> Self {
         let qualified = relations.len() > 1;
         Self { relations, qualified }
@@ -30,7 +30,7 @@ impl Names {
         }
     }
 
-    /// One expression; operators stand in parentheses, as PostgreSQL prints them.
+    /// Formats an expression. Operators are parenthesized, as in PostgreSQL.
     pub(crate) fn expr(&self, expr: &Expr) -> String {
         match expr {
             Expr::Const(value, ty) => constant(value, ty.id),
@@ -120,7 +120,7 @@ fn constant(value: &Datum, ty: TypeId) -> String {
     }
 }
 
-/// The operator that a function computes.
+/// Returns the name of the operator that a function implements.
 fn operator(function: &'static Function) -> Option<&'static str> {
     static NAMES: OnceLock<FxHashMap<u32, &'static str>> = OnceLock::new();
     let names = NAMES.get_or_init(|| operators::all().map(|operator| (operator.function.oid, operator.name)).collect());

@@ -1,16 +1,17 @@
-//! EXCLUDE constraints: is there another row for which all operators hold?
+//! Exclusion constraints: searches for another row for which all of the constraint's operators hold.
 //!
-//! The index behind one has an entry for every row: the columns compared with `=` come first, then the first range that is
-//! compared with `&&`, then the row's key. So the rows that could be in the way lie together:
+//! The constraint's index has an entry for every row. Its key consists of the columns compared with `=` (the *group*),
+//! then the range compared with `&&` if that is the only other column, then the row key. Candidates for a conflict are
+//! therefore adjacent:
 //!
 //! ```text
 //! EXCLUDE USING gist (room WITH =, during WITH &&)      new row: room 7, [10, 12)
 //!
-//! entries  ..  7 [8,9)   7 [9,11)   |   7 [13,14)   ..  only the neighbours on both sides can overlap,
-//!                        ^               ^              because those that are there do not overlap each other
+//! entries  ..  7 [8,9)   7 [9,11)   |   7 [13,14)   ..  only the two adjacent entries can overlap,
+//!                        ^               ^              because existing ranges are disjoint
 //! ```
-//! With other operators all rows of the group are looked at. Whoever adds a row to a group, or takes one away, holds a lock on the
-//! group until the transaction ends; so what was found true is true when it commits, at every isolation level.
+//! With other operators, all rows of the group are compared. A transaction that adds or removes a row locks its group
+//! until it ends, so the check still holds at commit, at every isolation level.
 
 use std::ops::Bound;
 
@@ -28,24 +29,25 @@ use crate::shape::{IndexShape, KeyPart};
 use crate::text::shown;
 use crate::write::messages::{Words, with_table};
 
-/// 23P01
+/// SQLSTATE `exclusion_violation`.
 pub(crate) const EXCLUSION_VIOLATION: SqlState = SqlState::of(b"23P01");
 
-/// What an EXCLUDE constraint compares.
+/// The comparisons of an exclusion constraint.
 pub(crate) struct Exclusion {
-    /// In the order of the constraint: the column (or expression) by its number in key parts, and its operator.
+    /// The key part and operator of each element, in the constraint's order.
     columns: Vec<(KeyPart, &'static Function)>,
-    /// How many parts of an entry are compared with `=`.
+    /// The number of leading key parts that are compared with `=`.
     group: usize,
-    /// All there is to compare: the group, and a range behind it.
+    /// Whether the only other element is one range, so that checking the adjacent entries suffices.
     ordered: bool,
 }
 
-/// The values of the compared columns.
+/// The values of the constraint's elements for one row.
 type Values = Vec<Datum>;
 
 impl Exclusion {
-    /// `parts`: those of all columns. Answers with the parts of an entry. `None`: the index backs no such constraint.
+    /// Takes the key parts of all elements, and returns the constraint and the key parts of its index entries. Returns
+    /// `None` if the index does not back an exclusion constraint.
     pub(crate) fn new(index: &Index, parts: &[KeyPart]) -> Option<(Self, Vec<KeyPart>)> {
         if !index.is_exclusion() {
             return None;
@@ -54,7 +56,7 @@ impl Exclusion {
         let (mut entry, mut ranges) = (Vec::new(), Vec::new());
         for (part, operator) in parts.iter().zip(&index.exclusion) {
             let ty = part.encoding.ty;
-            // It could be resolved when the constraint was made.
+            // The operator was resolved successfully when the constraint was created.
             let function = resolve::operator(operator, Some(ty), ty).ok()?.operator.function;
             columns.push((*part, function));
             match &**operator {
@@ -69,12 +71,12 @@ impl Exclusion {
         Some((Self { columns, group, ordered }, entry))
     }
 
-    /// Is this column compared?
+    /// Returns whether the constraint compares this column.
     pub(crate) fn compares(&self, column: usize) -> bool {
         self.columns.iter().any(|(part, _)| part.column == column)
     }
 
-    /// The constraint's values of a row; `None` where one is NULL, which conflicts with nothing.
+    /// Returns the compared values of a row, or `None` if one is NULL, which conflicts with nothing.
     fn values(
         &self,
         index: &IndexShape,
@@ -123,19 +125,21 @@ impl Exclusion {
 }
 
 impl IndexShape {
-    /// The key to lock before a row comes into the constraint's index or leaves it. `None`: the row can be in nobody's way.
+    /// Returns the key to lock before the row is added to or removed from the index, or `None` if the row cannot
+    /// conflict.
     pub(crate) fn group_of(&self, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Option<Vec<u8>>, SqlError> {
         let Some(exclusion) = &self.exclusion else { return Ok(None) };
         let Some(values) = exclusion.values(self, row, context)? else { return Ok(None) };
         let mut key = exclusion.key(self, &values, exclusion.group)?;
-        // No entry is that short.
+        // Without `=` columns, the table is one group. No index entry has this one-byte key.
         if key.is_empty() {
             key.push(0);
         }
         Ok(Some(key))
     }
 
-    /// 23P01 if another row than that with the key `own` is in the way of this one. The group is locked.
+    /// Raises 23P01 if the row conflicts with a row whose key is not `own`. The caller holds the group's lock.
+    /// `existing` selects the message for the creation of the constraint.
     pub(crate) fn check_excluded(
         &self,
         (shard, txn): (&Shard, &Txn),
@@ -203,7 +207,7 @@ impl IndexShape {
         let (message, detail) = match existing {
             true => (
                 format!("could not create exclusion constraint \"{name}\""),
-                // The one that was there first.
+                // PostgreSQL names the older row first.
                 format!("Key {} conflicts with key {}.", key(old), key(new)),
             ),
             false => (

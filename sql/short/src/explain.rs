@@ -1,4 +1,4 @@
-//! EXPLAIN, in PostgreSQL's layout as far as the plans have something in common.
+//! EXPLAIN output, in PostgreSQL's format where the plan nodes correspond.
 
 use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::schema::Table;
@@ -10,7 +10,7 @@ use crate::plan::{
 use crate::shape::Which;
 
 impl ShortPlan {
-    /// The plan as lines, the last of which names the executor.
+    /// Returns the lines of the plan. The last line names the executor.
     pub fn explain(&self) -> Vec<String> {
         let mut out = Lines::default();
         match &self.kind {
@@ -38,7 +38,7 @@ struct Lines {
 }
 
 impl Lines {
-    /// A node: the first stands at the margin, those below behind an arrow.
+    /// Prints a node. All nodes but the root are indented and get an arrow.
     fn node(&mut self, depth: usize, text: &str) {
         self.lines.push(match depth {
             0 => text.to_owned(),
@@ -46,7 +46,7 @@ impl Lines {
         });
     }
 
-    /// A property of the node above.
+    /// Prints a property of the preceding node.
     fn property(&mut self, depth: usize, text: &str) {
         self.lines.push(format!("{:indent$}{text}", "", indent = depth * 6 + 2));
     }
@@ -98,7 +98,7 @@ impl Lines {
 
     fn steps(&mut self, steps: &[Step], names: &Names, depth: usize) {
         let mut depth = depth;
-        // The last table is the innermost loop: nest from the left.
+        // The join tree is left-deep, and the last table is the innermost loop.
         for step in steps.iter().skip(1).rev() {
             let kind = if step.kind == StepKind::Left { "Nested Loop Left Join" } else { "Nested Loop" };
             self.node(depth, kind);

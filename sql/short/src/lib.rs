@@ -1,44 +1,53 @@
-//! # cairn-sql-short: statements whose cost is bounded by the keys they touch
+//! The short executor: index-bounded reads and all writes, executed synchronously on the core.
 //!
-//! The executor on the core: synchronous, without Arrow, without a hop to another thread. It runs the reads that an index
-//! answers, and **all** writes. Everything else (`Err(NotShort)`) is for analytics.
+//! It uses no Arrow and no other thread. [`plan()`] returns [`NotShort`] for any other query, which the analytics
+//! executor then runs.
 //!
 //! ```text
-//!   tree::Statement --plan()--> ShortPlan (cached, no parameter inside)
+//!   tree::Statement --plan()--> ShortPlan (cached, independent of parameter values)
 //!                                   |
-//!                                execute(ExecContext, RowSink) --+--> Ok(Done)
-//!                                   |                            +--> Err(Stop::Error)         the user's
-//!                                   |                            +--> Err(Stop::Wait | Fetch | Busy | Restart | Escalate)
-//!                                   v                                     wait, restart_statement, execute again
-//!              eval     expressions: Code over a Frame of rows in sight
-//!              exec     access -> nested loops -> filter -> aggregate or project -> sort -> LIMIT -> RowSink
-//!              write    find keys -> lock -> read -> new row -> constraints -> row and index entries -> foreign keys
+//!                   execute(ExecContext, RowSink) --> Ok(Done)
+//!                                   |                 Err(Stop::Error): reported to the client
+//!                                   |                 Err(other Stop): wait, restart, execute again
+//!                                   v
+//!     exec     scan -> nested loops -> filter -> aggregate or project -> sort -> LIMIT -> RowSink
+//!     write    find keys -> lock -> read -> new row -> constraints -> row and index entries -> foreign keys
 //!                                   |
-//!                               cairn-txn: get, scan, lock, put
+//!                   cairn-txn: get, scan, lock, put
 //! ```
 //!
-//! **What is short.** Up to three tables, the first reached by a full key, an IN list or array of keys, a prefix of equalities
-//! or a range with both ends; each further one by a lookup with values of those before it (inner and left joins). Any
-//! residual condition. Order given by the index, forward or backward, or a sort in memory. Aggregates, GROUP BY, DISTINCT. VALUES,
-//! queries without FROM, uncorrelated subqueries that are short themselves. Row locks. A whole table or an open range is
-//! walked under a LIMIT whose order (if any) the index gives, or where the tables are small ([`ShortPlan::is_small`]). There are no
-//! statistics: a query that turns out to visit more than [`Limits::rows_visited_max`] rows stops with [`Stop::Escalate`] and analytics
-//! takes over.
+//! # Supported queries
 //!
-//! **Writes** find the rows of their one table here whatever the condition, because the rows have to be locked and written here
-//! anyway. When other tables take part, [`ShortPlan::row_query`] is the query that analytics runs to find keys and new
-//! values, and [`ShortPlan::execute_with_rows`] writes them.
+//! A query may join up to three tables with inner and left joins. The first table is reached by a full key, a list or
+//! array of keys, an equality prefix, or a range with both bounds; each further table by an index lookup with values
+//! from earlier tables. The executor also supports any residual filter, index order in either direction, in-memory
+//! sorts, aggregates, GROUP BY, DISTINCT, VALUES, queries without FROM, row locks, and uncorrelated subqueries that are
+//! themselves short.
 //!
-//! **Restart instead of waiting.** Nothing here blocks. A statement that meets a locked row, or bytes that are not in memory,
-//! says so and ends; it runs again from its beginning when there is hope. Locks survive the restart, so it makes
-//! progress. Its rows do not: see [`RowSink`].
+//! A whole table or an open range is scanned only under a LIMIT whose order, if any, the index provides, or if the
+//! tables are small ([`ShortPlan::is_small`]). There are no statistics. A query that visits more than
+//! [`Limits::rows_visited_max`] rows returns [`Stop::Escalate`], and the analytics executor runs it instead. Larger
+//! joins, DISTINCT ON, grouping sets, window functions, set operations, WITH and subqueries in FROM always go there.
 //!
-//! **Promises.** Errors carry PostgreSQL's SQLSTATE, message and detail. Constraints hold at every isolation level. A hot row
-//! queues its writers instead of aborting them: a row named by its key is locked before it is read. A prepared point read allocates
-//! nothing in this crate, a one-row update a handful (`tests/allocations.rs` counts).
+//! # Writes
 //!
-//! **Missing.** Joins of more than three tables, DISTINCT ON, grouping sets, windows, set operations, WITH and subqueries in FROM are left
-//! to analytics. Statistics.
+//! A write to one table finds its rows on the core whatever its condition, because the core must lock and write them
+//! anyway. If it involves other tables, the analytics executor runs [`ShortPlan::row_query`] to compute the keys and
+//! new values, and [`ShortPlan::execute_with_rows`] applies them.
+//!
+//! # Invariants
+//!
+//! - Execution never blocks. A statement that meets a locked row or data that is not in memory returns a [`Stop`], and
+//!   the session restarts it later. It keeps its locks across the restart, so it makes progress, but its output is
+//!   discarded (see [`RowSink`]).
+//! - Constraints hold at every isolation level, and errors have PostgreSQL's SQLSTATE, message and detail.
+//! - A row selected by its key is locked before it is read, so writers of a hot row queue instead of aborting.
+//! - A prepared point read makes no allocation in this crate, and a one-row update only a few (`tests/allocations.rs`).
+//!
+//! # Reading order
+//!
+//! `api`, `shape` (key and index encodings), `eval` (the adapter to `cairn-sql-eval`), `plan`, `exec`, `write`, then
+//! `deferral`, `exclusion`, `copy`, [`ddl`] and [`distributed`].
 
 pub mod apart;
 mod api;

@@ -1,4 +1,5 @@
-//! A context to bind the catalog's own texts in (checks, defaults), where no session's settings are at hand.
+//! An evaluation context without a session, for binding expressions that the catalog stores as text, such as CHECK
+//! constraints and defaults.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use cairn_sql_types::user::UserType;
 use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
-/// Knows the catalog's types and answers nothing else: binding folds immutable calls only.
+/// A host that only resolves user-defined types. That suffices, because binding folds only immutable calls.
 struct NoSession<'a>(&'a Catalog);
 
 impl Host for NoSession<'_> {

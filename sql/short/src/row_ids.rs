@@ -10,21 +10,21 @@ use rustc_hash::FxHashMap;
 
 use crate::api::Stop;
 
-/// The core's counters, one per space. An id is never given out twice while the process lives; after a restart counting
-/// goes on behind the last row. Ids of transactions that rolled back stay unused.
+/// The core's row id counters, one per space. An id is never reused while the process runs, even after a rollback.
+/// After a restart, counting continues after the greatest stored id.
 #[derive(Debug, Default)]
 pub struct RowIds {
     next: FxHashMap<SpaceId, i64>,
 }
 
 impl RowIds {
-    /// No counters yet: each is set up at its first use.
+    /// Creates an empty set. Each counter is initialized on first use.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The next id of a space. The first call after a start looks for the last row, in a transaction of its own: what it
-    /// reads there is no part of the statement's answer.
+    /// Allocates the next id of a space. The first call reads the last row in a separate transaction, so that the read
+    /// does not enter the statement's read set.
     pub(crate) fn take(&mut self, shard: &mut Shard, txn: &Txn, space: SpaceId) -> Result<i64, Stop> {
         let next = self.next(shard, txn, space)?;
         let id = *next;
@@ -32,7 +32,7 @@ impl RowIds {
         Ok(id)
     }
 
-    /// The rows of a space go to another one with their ids.
+    /// Copies the counter of `old` to `new`, for rows that move between spaces with their ids.
     pub fn rename(&mut self, shard: &mut Shard, txn: &Txn, old: SpaceId, new: SpaceId) -> Result<(), Stop> {
         let next = *self.next(shard, txn, old)?;
         self.next.insert(new, next);
@@ -49,15 +49,16 @@ impl RowIds {
         })
     }
 
-    /// Takes a dropped space's counter away.
+    /// Removes the counter of a dropped space.
     pub fn forget(&mut self, space: SpaceId) {
         self.next.remove(&space);
     }
 }
 
-/// The greatest id in a space; 0 where there is none.
+/// Returns the greatest id in a space, or 0 if it is empty.
 fn last_id(shard: &mut Shard, space: SpaceId) -> Result<i64, Stop> {
-    // As a writer, who sees what the log has not got yet: a transaction that was prepared before the start may just have committed.
+    // A read-write transaction also sees commits that are not durable yet, such as that of a transaction prepared
+    // before the restart.
     let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
     let found = shard.begin_statement(&mut txn).map_err(Stop::from).and_then(|()| {
         let mut cursor = shard.scan(&txn, space, KeyRange::ALL, Direction::Backward)?;
@@ -70,7 +71,7 @@ fn last_id(shard: &mut Shard, space: SpaceId) -> Result<i64, Stop> {
     });
     shard.abort(txn);
     let found = found?;
-    // After a restart the ids of prepared transactions are known to nobody else.
+    // After a restart, the ids used by in-doubt transactions exist only in their write sets.
     match shard.last_undecided_key(space) {
         None => Ok(found),
         Some(key) => match KeyReader::new(key).take_i64(KeyOrder::ASC) {

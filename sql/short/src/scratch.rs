@@ -1,21 +1,20 @@
-//! Buffers that outlive statements.
+//! Buffers that are reused across statements.
 
 use cairn_sql_types::Datum;
 
 use crate::plan::TABLES_MAX;
 use crate::write::Turns;
 
-/// Buffers for keys and rows. Keep one per core (or session) and lend it to every statement: what a statement leaves here is
-/// only memory to reuse.
+/// Reusable buffers for keys and rows. Keep one per core or session and lend it to every statement.
 #[derive(Debug, Default)]
 pub struct Scratch {
     pub(crate) steps: [StepBuffers; TABLES_MAX],
     pub(crate) write: WriteBuffers,
-    /// The write that has stopped between two of its rows.
+    /// The progress of a suspended write.
     pub(crate) turns: Option<Box<Turns>>,
 }
 
-/// Buffers of one table of a query's loops.
+/// The buffers for one table of a query.
 #[derive(Debug, Default)]
 pub(crate) struct StepBuffers {
     pub(crate) key: Vec<u8>,
@@ -26,36 +25,36 @@ pub(crate) struct StepBuffers {
 /// Buffers for writing one row.
 #[derive(Debug, Default)]
 pub(crate) struct WriteBuffers {
-    /// Key of the row.
+    /// The row's key.
     pub(crate) key: Vec<u8>,
-    /// The row as it was.
+    /// The old row.
     pub(crate) old: Vec<u8>,
-    /// The row as it shall be.
+    /// The new row.
     pub(crate) new: Vec<u8>,
-    /// An index entry before and after.
+    /// An index entry before and after the change.
     pub(crate) entry: Vec<u8>,
     pub(crate) new_entry: Vec<u8>,
-    /// What a uniqueness check finds.
+    /// The value that a constraint check reads.
     pub(crate) found: Vec<u8>,
     pub(crate) values: Vec<Datum>,
     pub(crate) changes: Vec<(usize, Datum)>,
 }
 
 impl Scratch {
-    /// Has the write that stopped come so far that it can go on from there?
+    /// Returns whether a suspended write has saved progress from which it can resume.
     pub fn goes_on(&self) -> bool {
         self.turns.is_some()
     }
 
-    /// The next write begins at its beginning. To be called before a new statement, and where one cannot be resumed.
+    /// Discards the progress of a suspended write. Call this before a new statement, and when a write cannot resume.
     pub fn begin_again(&mut self) {
         self.turns = None;
     }
 
-    /// Bytes beyond which a buffer is given back after a statement that needed more.
+    /// The capacity to which a larger buffer shrinks after a statement.
     const KEEP_BYTES: usize = 64 << 10;
 
-    /// Empties the buffers; gives back what an unusually large statement left.
+    /// Clears the buffers and releases excess capacity.
     pub(crate) fn settle(&mut self) {
         for StepBuffers { key, row, values } in &mut self.steps {
             values.clear();

@@ -1,4 +1,4 @@
-//! A table as this executor handles it: how its keys and index entries are made.
+//! Table shapes: the encodings of a table's primary key and index entries.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use crate::computed::{Computed, Stored};
 use crate::eval::Source;
 use crate::exclusion::Exclusion;
 
-/// One column of a key: which column of the table, and how it is encoded. Indexed expressions count as columns behind the
-/// table's own: see [`TableShape::expressions`].
+/// One column of a key and its encoding. Indexed expressions are numbered after the table's columns, see
+/// [`TableShape::expressions`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyPart {
     pub(crate) column: usize,
@@ -37,9 +37,9 @@ pub(crate) struct TableShape {
     pub(crate) layout: Arc<RowLayout>,
     /// The primary key's columns; empty for tables with a hidden row id.
     pub(crate) key: Vec<KeyPart>,
-    /// The indexes that have entries.
+    /// The indexes that store entries.
     pub(crate) indexes: Vec<IndexShape>,
-    /// Indexed expressions. The first is column `table.columns.len()` of key parts, and so on.
+    /// The indexed expressions. In key parts, expression `n` is column `table.columns.len() + n`.
     pub(crate) expressions: Vec<Arc<Stored>>,
 }
 
@@ -47,33 +47,33 @@ pub(crate) struct TableShape {
 pub(crate) struct IndexShape {
     pub(crate) index: Arc<Index>,
     pub(crate) parts: Vec<KeyPart>,
-    /// What its entries need beyond columns; `None` for a plain index over all rows.
+    /// The expressions and predicate; `None` for a plain index.
     pub(crate) computed: Option<Box<Computed>>,
-    /// The EXCLUDE constraint that it is for.
+    /// The exclusion constraint that the index backs.
     pub(crate) exclusion: Option<Box<Exclusion>>,
 }
 
-/// What has become of a row in an index.
+/// The kind of index entry that a row has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Entry {
-    /// The index is partial and does not cover it.
+    /// No entry: the row does not satisfy the index predicate.
     None,
-    /// The entry ends in the row's key; its value is empty.
+    /// A non-unique entry. Its key ends in the row's key, and its value is empty.
     Shared,
-    /// Nobody else can have this entry; its value is the row's key.
+    /// A unique entry. Its value is the row's key.
     Unique,
 }
 
-/// Which space a key is for.
+/// Identifies the primary key or a secondary index of a table.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Which {
     Primary,
-    /// Position among the table's indexes.
+    /// A position in [`TableShape::indexes`].
     Index(usize),
 }
 
 impl TableShape {
-    /// Expressions and predicates of its indexes are bound against the catalog.
+    /// Builds the shape, binding index expressions and predicates against the catalog.
     pub(crate) fn new(table: &Arc<Table>, catalog: &Catalog) -> Self {
         let key = match &table.key {
             TableKey::RowId => Vec::new(),
@@ -85,12 +85,12 @@ impl TableShape {
         Self { table: table.clone(), layout: table.layout.clone(), key, indexes, expressions }
     }
 
-    /// Does the hidden row id order the rows?
+    /// Returns whether the table is keyed by the hidden row id.
     pub(crate) fn has_row_id(&self) -> bool {
         self.table.key == TableKey::RowId
     }
 
-    /// The space of the rows or of an index.
+    /// Returns the space of the rows or of an index.
     pub(crate) fn space(&self, which: Which) -> SpaceId {
         match which {
             Which::Primary => self.table.space,
@@ -98,7 +98,7 @@ impl TableShape {
         }
     }
 
-    /// The columns that order the rows or an index.
+    /// Returns the key columns of the primary key or an index.
     pub(crate) fn parts(&self, which: Which) -> &[KeyPart] {
         match which {
             Which::Primary if self.has_row_id() => &ROW_ID,
@@ -107,7 +107,7 @@ impl TableShape {
         }
     }
 
-    /// No two rows with equal columns (in an index: none of them NULL)?
+    /// Returns whether the key columns identify at most one row, provided that none is NULL.
     pub(crate) fn is_unique(&self, which: Which) -> bool {
         match which {
             Which::Primary => !self.has_row_id(),
@@ -115,7 +115,7 @@ impl TableShape {
         }
     }
 
-    /// Has every row its entry?
+    /// Returns whether every row has an entry, that is, the index is not partial.
     pub(crate) fn is_total(&self, which: Which) -> bool {
         match which {
             Which::Primary => true,
@@ -123,7 +123,7 @@ impl TableShape {
         }
     }
 
-    /// Name of the primary key's or an index's constraint.
+    /// Returns the name of the primary key or index.
     pub(crate) fn name(&self, which: Which) -> &str {
         match (which, &self.table.key) {
             (Which::Index(index), _) => &self.indexes[index].index.name,
@@ -132,7 +132,7 @@ impl TableShape {
         }
     }
 
-    /// The secondary index.
+    /// Returns the secondary index, or `None` for the primary key.
     pub(crate) fn index(&self, which: Which) -> Option<&IndexShape> {
         match which {
             Which::Primary => None,
@@ -140,7 +140,7 @@ impl TableShape {
         }
     }
 
-    /// Appends the primary key of a row that has one.
+    /// Appends a row's primary key. The table must have one.
     pub(crate) fn primary_key(&self, row: &Source<'_>, out: &mut Vec<u8>) -> Result<(), SqlError> {
         let start = out.len();
         encode(&self.key, row, out)?;
@@ -149,8 +149,8 @@ impl TableShape {
 }
 
 impl TableShape {
-    /// Appends a unique key of this table whose values come from `columns` of another table's row. `false`: a value lies outside
-    /// the key's types, so no such key can exist.
+    /// Appends a unique key of this table, with values from `columns` of another table's row. Returns `false` if a
+    /// value is NULL or outside the key's type, so that no such key can exist.
     pub(crate) fn key_from(
         &self,
         which: Which,
@@ -169,7 +169,7 @@ impl TableShape {
 }
 
 impl IndexShape {
-    /// `expressions`: those of the table's indexes so far.
+    /// Builds the shape of an index. Its expressions are added to `expressions`, which the table's indexes share.
     pub(crate) fn new(
         table: &Arc<Table>,
         index: &Arc<Index>,
@@ -194,7 +194,7 @@ impl IndexShape {
         Self { index: index.clone(), parts, computed, exclusion }
     }
 
-    /// Appends the entry's key for a row with primary key `pk`.
+    /// Appends the index key of a row with primary key `pk`.
     pub(crate) fn entry(
         &self,
         row: &Source<'_>,
@@ -212,7 +212,8 @@ impl IndexShape {
         Ok(if unique { Entry::Unique } else { Entry::Shared })
     }
 
-    /// Appends what the index says about a row, and whether there is a NULL in it; `None`: nothing, it does not cover the row.
+    /// Appends the row's indexed values and returns whether one is NULL. Returns `None` if the row does not satisfy the
+    /// index predicate.
     pub(crate) fn values(
         &self,
         row: &Source<'_>,
@@ -225,19 +226,19 @@ impl IndexShape {
         }
     }
 
-    /// The condition of a partial index.
+    /// Returns the predicate of a partial index.
     pub(crate) fn predicate(&self) -> Option<&Stored> {
         self.computed.as_ref()?.predicate.as_ref()
     }
 
-    /// Can the entry be another one when this column has changed?
+    /// Returns whether a change of this column can change the entry.
     pub(crate) fn depends_on(&self, column: usize) -> bool {
         self.parts.iter().any(|part| part.column == column)
             || self.exclusion.as_ref().is_some_and(|exclusion| exclusion.compares(column))
             || self.computed.as_ref().is_some_and(|computed| computed.uses.contains(&column))
     }
 
-    /// The primary key that an entry leads to.
+    /// Returns the primary key that an entry points to.
     pub(crate) fn primary_of<'e>(&self, key: &'e [u8], value: &'e [u8]) -> Result<&'e [u8], SqlError> {
         if !value.is_empty() {
             return Ok(value);
@@ -249,14 +250,14 @@ impl IndexShape {
         Ok(reader.rest())
     }
 
-    /// Can every value of the entry be read back from its key?
+    /// Returns whether all indexed values can be decoded from an entry's key.
     pub(crate) fn keeps_values(&self) -> bool {
         let plain = self.computed.as_ref().is_none_or(|computed| computed.expressions.is_empty());
         plain && self.parts.iter().all(|part| keeps_value(part.encoding.ty))
     }
 }
 
-/// Do the values of this type survive the way into a key and back?
+/// Returns whether the key encoding of this type is lossless.
 pub(crate) fn keeps_value(ty: TypeId) -> bool {
     let ty = ty.element().unwrap_or(ty);
     !matches!(
@@ -276,7 +277,7 @@ fn primary_part(table: &Table, column: usize) -> KeyPart {
     KeyPart { column, encoding }
 }
 
-/// Appends the columns' values; says whether one was NULL.
+/// Appends the values of the key columns and returns whether one is NULL.
 fn encode(parts: &[KeyPart], row: &Source<'_>, out: &mut Vec<u8>) -> Result<bool, SqlError> {
     let mut has_null = false;
     for part in parts {
@@ -295,7 +296,7 @@ fn check_length(length: usize, index: &str) -> Result<(), SqlError> {
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
-/// Steps over one column of a key.
+/// Skips one column of a key.
 fn skip(column: &KeyColumn, reader: &mut KeyReader<'_>) -> Result<(), SqlError> {
     let damaged = |error: cairn_base::key::KeyError| SqlError::new(SqlState::DATA_CORRUPTED, error.to_string());
     if column.nullable && !reader.take_present(column.order).map_err(damaged)? {
@@ -314,7 +315,7 @@ fn skip(column: &KeyColumn, reader: &mut KeyReader<'_>) -> Result<(), SqlError> 
     .map_err(damaged)
 }
 
-/// Decodes the columns of a key into their places among the table's columns.
+/// Decodes a key into `values`, at the positions of its table columns.
 pub(crate) fn decode_key(parts: &[KeyPart], key: &[u8], values: &mut [Datum]) -> Result<(), SqlError> {
     let mut reader = KeyReader::new(key);
     for part in parts {

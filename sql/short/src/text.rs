@@ -1,4 +1,4 @@
-//! Values as text: casts through text, and the rows and keys in error messages.
+//! Formatting of values for constraint error messages.
 
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, TypeId, io};
@@ -6,7 +6,7 @@ use cairn_sql_types::{Datum, TypeId, io};
 /// Longest value in "Failing row contains", in bytes.
 const SHOWN_BYTES_MAX: usize = 64;
 
-/// A value in a key: `1`, `abc`, `null`.
+/// Formats a value of a key: `1`, `abc`, `null`.
 pub(crate) fn shown(value: &Datum, ty: TypeId, context: &EvalContext<'_>) -> String {
     match value {
         Datum::Null => "null".to_owned(),
@@ -14,7 +14,7 @@ pub(crate) fn shown(value: &Datum, ty: TypeId, context: &EvalContext<'_>) -> Str
     }
 }
 
-/// A value in a row: long ones are cut.
+/// Formats a value of a failing row, truncating long ones.
 pub(crate) fn shortened(value: &Datum, ty: TypeId, context: &EvalContext<'_>) -> String {
     let mut text = shown(value, ty, context);
     if text.len() > SHOWN_BYTES_MAX {

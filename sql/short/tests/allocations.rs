@@ -1,5 +1,5 @@
-//! How often the two hottest statements allocate. The log, the engine and the transaction are warmed up first; what they
-//! allocate is counted, too, by running the same calls without this crate.
+//! Counts the allocations of a point read and a one-row update, after warming up the log, the engine and the
+//! transaction. The allocations of those layers are measured by making the same calls without this crate.
 
 use std::alloc::System;
 
@@ -19,7 +19,7 @@ fn counted<T>(f: impl FnOnce() -> T) -> (T, u64) {
     (result, calls() - before)
 }
 
-/// Reads every cell, as the wire does, and keeps nothing.
+/// Reads every cell, as the wire protocol does, and discards it.
 struct Discard(u64);
 
 impl RowSink for Discard {
@@ -65,7 +65,7 @@ fn bank() -> World {
     world
 }
 
-/// The fewest allocations of some runs: buffers have grown by then.
+/// Returns the minimum allocation count of several runs, which excludes buffer growth.
 fn fewest(world: &mut World, text: &str, params: &[Datum]) -> u64 {
     let types: Vec<TypeId> = params.iter().map(|_| TypeId::INT4).collect();
     let bound = world.bind(text, &types).unwrap();

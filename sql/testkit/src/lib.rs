@@ -1,20 +1,21 @@
-//! # cairn-sql-testkit: a core to run statements on
+//! Test harness that runs statements on the short executor, without a session.
 //!
-//! A [`World`] is what a session stands on, without the session: a shard over one engine, a log that is durable at once, and
-//! a catalog that is changed by hand. Statements come as typed trees or as text, and go through the binder and the short
-//! executor.
+//! A [`World`] consists of a shard with one engine, a log that is durable immediately, and a catalog that tests edit
+//! directly. Statements are given as bound trees or as text.
 //!
 //! ```text
-//!   text --binder--> typed tree --short--> plan --execute--> rows as text
+//!   text --binder--> bound tree --short--> plan --execute--> rows as text
 //!                        ^                            |
-//!   hand-made tree ------+                            v
-//!                                      Shard (txn) over the model, or any engine
+//!   tree built by a test +                            v
+//!                                      Shard (txn) with the model engine or any other
 //! ```
-//! **Promises.** Deterministic: the clock stands still and random numbers are always the same one. One statement is one
-//! transaction unless a test opens one itself.
+//! Execution is deterministic: the clock is fixed and the random number is a constant. Each statement runs in its own
+//! transaction unless the test opens one.
 //!
-//! **Missing.** DDL as text, settings, portals and cursors are the session's; whatever needs analytics is refused with the
-//! planner's reason.
+//! DDL as text, settings, portals and cursors need a session and are not available. Running a statement that needs the
+//! analytics executor panics with the planner's reason.
+//!
+//! Read `world`, then `text`.
 
 mod text;
 mod world;

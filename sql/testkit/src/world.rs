@@ -1,4 +1,4 @@
-//! The core: a shard over one engine with a log that is durable at once, and a catalog.
+//! The test fixture: a shard with one engine, an immediately durable log, and a catalog.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -23,10 +23,10 @@ use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, io};
 use cairn_txn::{Access, CommitLog, CommitLogError, Engines, Isolation, NoApplier, Shard, ShardConfig, Txn, TxnError};
 
-/// The code of the one engine.
+/// The code of the fixture's engine.
 pub const ENGINE: EngineCode = EngineCode(1);
 
-/// Every record is durable when it was submitted.
+/// A log in which every record is durable on submission.
 struct InstantLog(Rc<RefCell<u64>>);
 
 impl CommitLog for InstantLog {
@@ -36,7 +36,7 @@ impl CommitLog for InstantLog {
     }
 }
 
-/// A host that knows no session: what only that can answer is refused with 0A000.
+/// A host without a session. Functions that need one raise 0A000.
 #[derive(Clone, Copy, Debug)]
 pub struct NoHost;
 
@@ -58,28 +58,28 @@ impl Host for NoHost {
     }
 }
 
-/// A core with its catalog, and what a session would lend to a statement.
+/// A shard, its catalog, and the state that a session would lend to a statement.
 pub struct World {
-    /// The core's transactions.
+    /// The shard.
     pub shard: Shard,
     log: Rc<RefCell<u64>>,
-    /// What the last change of a table left.
+    /// The current catalog.
     pub catalog: Catalog,
     /// Counters of hidden row ids.
     pub row_ids: RowIds,
-    /// Buffers of statements.
+    /// Reusable statement buffers.
     pub scratch: Scratch,
-    /// Deferrable constraints: as declared, whatever the transaction.
+    /// The state of deferrable constraints. It is not reset between transactions.
     pub deferrals: Deferrals,
     /// Time zone and formats.
     pub settings: EvalSettings,
-    /// How statements are planned.
+    /// Planner options.
     pub options: PlanOptions,
-    /// What a statement may cost.
+    /// Resource limits of statements.
     pub limits: Limits,
 }
 
-/// What a statement gave: its count, and its rows as text.
+/// The result of a statement: its row count and its rows as text.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Answer {
     /// Rows returned or written.
@@ -88,10 +88,10 @@ pub struct Answer {
     pub rows: Vec<String>,
 }
 
-/// Keeps every row.
+/// A sink that collects all rows.
 #[derive(Debug, Default)]
 pub struct Collect {
-    /// In the order in which they came.
+    /// The rows in output order.
     pub rows: Vec<Vec<Datum>>,
 }
 
@@ -102,7 +102,7 @@ impl RowSink for Collect {
     }
 }
 
-/// ISO dates, UTC, the beginning of time.
+/// Returns the default settings with the time zone UTC.
 pub fn settings() -> EvalSettings {
     EvalSettings { time_zone: Zone::Fixed(0), ..EvalSettings::default() }
 }
@@ -114,12 +114,12 @@ impl Default for World {
 }
 
 impl World {
-    /// A core over the model engine, in memory.
+    /// Creates a fixture with the in-memory model engine.
     pub fn new() -> Self {
         Self::over(Arc::new(ModelEngine::in_memory()))
     }
 
-    /// A core over one engine, which is [`ENGINE`].
+    /// Creates a fixture with this engine, registered as [`ENGINE`].
     pub fn over(engine: Arc<dyn Engine>) -> Self {
         let log = Rc::new(RefCell::new(0));
         let shard = Shard::new(
@@ -150,21 +150,21 @@ impl World {
         world
     }
 
-    /// A transaction, and its first statement.
+    /// Begins a transaction and its first statement.
     pub fn begin(&mut self, isolation: Isolation) -> Txn {
         let mut txn = self.shard.begin(isolation, Access::ReadWrite).unwrap();
         self.shard.begin_statement(&mut txn).unwrap();
         txn
     }
 
-    /// Commits; durable when this returns.
+    /// Commits a transaction and marks it durable.
     pub fn commit(&mut self, txn: Txn) -> Result<(), TxnError> {
         self.shard.commit(txn)?;
         self.shard.durable(LogIndex(*self.log.borrow()));
         Ok(())
     }
 
-    /// Creates a table from its columns `name type [not null]`, primary key, unique keys and other indexes (by column).
+    /// Creates a table with its keys and indexes.
     pub fn table(&mut self, new: NewTable<'_>) -> Arc<Table> {
         let mut txn = self.begin(Isolation::Serializable);
         let mut edit = Edit::new(&mut self.shard, &mut txn, &self.catalog);
@@ -257,12 +257,12 @@ impl World {
         self.find(new.name)
     }
 
-    /// The table of this name, as the catalog has it now.
+    /// Returns the current definition of a table.
     pub fn find(&self, name: &str) -> Arc<Table> {
         find(&self.catalog, name)
     }
 
-    /// Runs a statement in a transaction of its own.
+    /// Runs a statement in its own transaction.
     pub fn run(&mut self, statement: &Statement) -> Result<Answer, SqlError> {
         self.run_with(statement, &[])
     }
@@ -295,7 +295,7 @@ impl World {
         self.execute_rows(txn, plan, params, Vec::new())
     }
 
-    /// [`Self::execute`] for a write whose rows are given.
+    /// Like [`Self::execute`], for a write whose rows the caller supplies.
     pub fn execute_rows(
         &mut self,
         txn: &mut Txn,
@@ -330,7 +330,7 @@ impl World {
         Ok(Answer { count: done.rows, rows: rows.collect() })
     }
 
-    /// Why a statement is not for the short executor.
+    /// Returns the reason why the short executor rejects a statement, or "short".
     pub fn not_short(&self, statement: &Statement) -> &'static str {
         plan(statement, &self.catalog, self.options).err().map_or("short", |reason| reason.0)
     }
@@ -340,18 +340,18 @@ fn find(catalog: &Catalog, name: &str) -> Arc<Table> {
     catalog.tables().find(|table| &*table.name == name).unwrap_or_else(|| panic!("no table {name}")).clone()
 }
 
-/// What [`World::table`] makes a table of.
+/// The definition for [`World::table`].
 #[derive(Clone, Debug, Default)]
 pub struct NewTable<'a> {
     /// Its name, in schema `public`.
     pub name: &'a str,
     /// Name, type, NOT NULL.
     pub columns: Vec<(&'a str, TypeId, bool)>,
-    /// Columns of the primary key; none: a hidden row id.
+    /// Columns of the primary key. If empty, the table gets a hidden row id.
     pub key: Vec<&'a str>,
     /// Columns of each unique key.
     pub uniques: Vec<Vec<&'a str>>,
-    /// Columns of each other index; `name desc` runs backwards.
+    /// Columns of each non-unique index; `name desc` is a descending column.
     pub indexes: Vec<Vec<&'a str>>,
     /// Foreign keys.
     pub foreign_keys: Vec<NewKey<'a>>,
@@ -364,9 +364,9 @@ pub struct NewKey<'a> {
     pub name: &'a str,
     /// Its columns.
     pub columns: Vec<&'a str>,
-    /// The table it refers to.
+    /// The referenced table.
     pub target: &'a str,
-    /// That table's columns, by position.
+    /// The positions of the referenced columns.
     pub target_columns: Vec<usize>,
     /// ON DELETE.
     pub on_delete: ForeignAction,

@@ -1,5 +1,5 @@
-//! Aggregates as DataFusion aggregate functions: our states, one per group, fed row by row. DISTINCT, ORDER BY and FILTER
-//! of a call are ours, too.
+//! Cairn's aggregates as DataFusion aggregate functions, with one state per group. This module also implements the
+//! DISTINCT, ORDER BY and FILTER clauses of a call.
 
 mod typed;
 
@@ -25,20 +25,21 @@ use crate::error::wrap;
 use crate::function::any_arguments;
 use crate::value::{Reader, Writer, arrow_type};
 
-/// What an aggregate call computes.
+/// The function that an aggregate call computes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kernel {
-    /// A kernel of the library.
+    /// A built-in SQL aggregate.
     Library(&'static Aggregate),
-    /// The first value of the group, NULL or not: what stands for a group whose key is not shown by its bytes.
+    /// The group's first value, even if NULL. It represents a group whose key is compared by a sort key.
     First,
-    /// All values as an array, in order; its type. An empty group gives the empty array.
+    /// All values in order, as an array of this type. An empty group gives the empty array.
     Collect(TypeId),
     /// The number of rows (int8).
     Count,
 }
 
-/// Groups may be made of finer ones, whose states are one column.
+/// The stage of a two-stage aggregation, which merges finer groups into coarser ones. A state is passed as one struct
+/// column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Stage {
     /// From rows to results.
@@ -49,16 +50,16 @@ pub(crate) enum Stage {
     Last,
 }
 
-/// One aggregate call. Its arguments: the aggregate's own, the filter (if any), the sort expressions.
+/// One aggregate call. Its inputs are the aggregate's arguments, then the filter if any, then the sort expressions.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) kernel: Kernel,
     /// Types of the aggregate's own arguments.
     pub(crate) args: Vec<TypeId>,
     pub(crate) distinct: bool,
-    /// Is the argument after the aggregate's own a condition?
+    /// Whether a FILTER condition follows the arguments.
     pub(crate) filtered: bool,
-    /// (type, descending, nulls first) of the last arguments.
+    /// The (type, descending, nulls first) of each sort expression.
     pub(crate) order: Vec<(TypeId, bool, bool)>,
     /// Result type.
     pub(crate) ty: TypeId,
@@ -67,24 +68,24 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Are there states that can be merged?
+    /// Returns whether partial states can be merged.
     pub(crate) fn is_mergeable(&self) -> bool {
         slots(self).is_some()
     }
 
-    /// The states' columns within their one column.
+    /// Returns the fields of the state's struct column.
     fn state_columns(&self) -> Fields {
         let field = |(number, ty): (usize, &TypeId)| Field::new(format!("s{number}"), arrow_type(*ty), true);
         typed::state_types(self).iter().enumerate().map(field).collect()
     }
 
-    /// All values' types as passed.
+    /// Returns the types of all inputs.
     fn types(&self) -> Vec<TypeId> {
         let filter = self.filtered.then_some(TypeId::BOOL);
         self.args.iter().copied().chain(filter).chain(self.order.iter().map(|(ty, ..)| *ty)).collect()
     }
 
-    /// The call as an expression over these arguments.
+    /// Builds the DataFusion expression that applies the call to these inputs.
     pub(crate) fn over(self, args: Vec<Expr>) -> Expr {
         Expr::AggregateFunction(AggregateFunction::new_udf(self.function(), args, false, None, Vec::new(), None))
     }
@@ -109,13 +110,13 @@ impl Call {
     }
 }
 
-/// The rows of one group so far.
+/// The state of one group.
 enum Group {
     State(Box<dyn AggregateState>),
     First(Option<Datum>),
     Values(Vec<Datum>),
     Count(i64),
-    /// Rows to sort or to make distinct before the state sees them.
+    /// Rows buffered for DISTINCT or ORDER BY, before the aggregate sees them.
     Rows {
         rows: Vec<Vec<Datum>>,
         seen: FxHashSet<Vec<HashKey>>,
@@ -188,7 +189,7 @@ impl Group {
             }
             Group::Rows { rows, .. } => {
                 match call.order.is_empty() {
-                    // PostgreSQL sorts to find duplicates.
+                    // PostgreSQL sorts to remove duplicates, so the aggregate sees sorted input.
                     true => rows.sort_by(|a, b| compare_all(&call.args, a, b)),
                     false => rows.sort_by(|a, b| call.compare(a, b)),
                 }
@@ -218,7 +219,7 @@ fn compare_all(types: &[TypeId], a: &[Datum], b: &[Datum]) -> std::cmp::Ordering
     orders.into_iter().find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
 }
 
-/// About how many bytes a value holds.
+/// Estimates the memory used by a value.
 pub(crate) fn size_of_datum(datum: &Datum) -> usize {
     let heap = match datum {
         Datum::Text(text) => text.len() + 16,
@@ -230,7 +231,7 @@ pub(crate) fn size_of_datum(datum: &Datum) -> usize {
     size_of::<Datum>() + heap
 }
 
-/// Is its result the same for rows in any order?
+/// Returns whether the aggregate's result is independent of the input order.
 pub(crate) fn ignores_order(function: &AggregateUDF) -> bool {
     let Some(function) = function.inner().downcast_ref::<Udaf>() else { return false };
     let is_extreme = match function.call.kernel {
@@ -240,18 +241,18 @@ pub(crate) fn ignores_order(function: &AggregateUDF) -> bool {
     is_extreme || slots(&Call { distinct: false, ..Call::clone(&function.call) }).is_some()
 }
 
-/// Can several threads compute this aggregate, each over some of the rows?
+/// Returns whether several threads can compute partial results of this aggregate.
 pub(crate) fn is_mergeable(function: &AggregateUDF) -> bool {
     function.inner().downcast_ref::<Udaf>().is_some_and(|function| function.call.is_mergeable())
 }
 
-/// An aggregate of ours for another run; `None`: it is not ours.
+/// Rebinds one of Cairn's aggregates to another run. Returns `None` for any other function.
 pub(crate) fn in_run(function: &AggregateUDF, run: &Arc<Run>) -> Option<Arc<AggregateUDF>> {
     let function = function.inner().downcast_ref::<Udaf>()?;
     Some(Call { run: run.clone(), ..Call::clone(&function.call) }.function())
 }
 
-/// The DataFusion face of a [`Call`].
+/// Implements DataFusion's aggregate interface for a [`Call`].
 #[derive(Debug)]
 struct Udaf {
     call: Arc<Call>,
@@ -318,14 +319,14 @@ impl AggregateUDFImpl for Udaf {
     }
 }
 
-/// All groups of one aggregate.
+/// The states of all groups for one aggregate.
 struct Groups {
     call: Arc<Call>,
-    /// The states of those that have arrays for them; others have `groups`.
+    /// The columnar states, if the aggregate has them. Otherwise `groups` is used.
     typed: Option<Box<dyn Slots>>,
     groups: Vec<Group>,
     bytes: usize,
-    /// Rows so far, and after how many the bytes are counted again: counting looks at everything that is held.
+    /// The rows seen, and the count at which `bytes` is next recomputed. Recomputing visits every group.
     rows: usize,
     count_at: usize,
 }
@@ -342,7 +343,7 @@ impl Groups {
     }
 }
 
-/// States other than arrays stay where they are: they are not merged and not spilled.
+/// Returns the error for row-wise states, which can be neither merged nor spilled.
 fn no_partial_states<T>() -> Result<T> {
     Err(DataFusionError::ResourcesExhausted("the groups of an aggregation do not fit into the query's memory".into()))
 }
@@ -412,7 +413,8 @@ impl GroupsAccumulator for Groups {
         typed.merge(states, groups).map_err(wrap)
     }
 
-    /// Where nearly every row of a thread is a group of its own, it hands them on without looking for their groups.
+    /// Converts each row to a state. DataFusion uses this to skip partial aggregation when nearly every row is its own
+    /// group.
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
         let (mut each, rows) = (Self::new(&self.call), values[0].len());
         each.update_batch(values, &(0..rows).collect::<Vec<_>>(), filter, rows)?;
@@ -424,7 +426,7 @@ impl GroupsAccumulator for Groups {
     }
 }
 
-/// One group, for aggregation without GROUP BY. The lock is never contended: it makes a state shareable in name.
+/// The accumulator for aggregation without GROUP BY. The mutex only makes it `Sync` and is never contended.
 struct One {
     groups: Mutex<Groups>,
 }
@@ -434,7 +436,7 @@ impl One {
         self.groups.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The group, which is there also where no row was.
+    /// Returns the states after creating the single group, which exists even for empty input.
     fn group(&mut self) -> &mut Groups {
         let groups = self.groups();
         match &mut groups.typed {

@@ -1,6 +1,5 @@
-//! Aggregates whose states are arrays with one slot per group: counts, sums, means, extremes of numbers, and the first value.
-//!
-//! They take a column at a time. Everything else has a state of its own for each group, see [`super`].
+//! Vectorized aggregates, whose states are arrays with one slot per group: count, sum, avg, min and max of numbers, and
+//! the first value. They process a column at a time. [`super`] handles all other aggregates row by row.
 
 use cairn_sql_types::kernel::Aggregate;
 use cairn_sql_types::numeric::Numeric;
@@ -15,30 +14,30 @@ use crate::columns::{array_of, numbers_of, where_valid};
 use crate::decimal::Short;
 use crate::value::{Reader, Writer};
 
-/// The states of one aggregate.
+/// The states of one aggregate for all groups.
 pub(super) trait Slots: Send {
-    /// There are `groups` groups by now.
+    /// Grows the state arrays to `groups` groups.
     fn grow(&mut self, groups: usize);
-    /// Takes in the rows that count.
+    /// Accumulates the selected rows.
     fn update(&mut self, column: &ArrayRef, rows: &Rows<'_>) -> Result<(), SqlError>;
-    /// The results of the first groups, which are forgotten.
+    /// Removes the emitted groups and returns their results.
     fn finish(&mut self, emit: EmitTo) -> Result<ArrayRef, SqlError>;
-    /// What the first groups, which are forgotten, have come to: columns of [`state_types`].
+    /// Removes the emitted groups and returns their partial states, as columns of [`state_types`].
     fn state(&mut self, emit: EmitTo) -> Result<Vec<ArrayRef>, SqlError>;
-    /// Takes in what others have come to. They have no NULLs but for groups without anything that counts.
+    /// Merges partial states. A state is NULL only if its group accumulated nothing.
     fn merge(&mut self, states: &[ArrayRef], groups: &[usize]) -> Result<(), SqlError>;
     fn bytes(&self) -> usize;
 }
 
-/// Rows that count, and their groups.
+/// The rows to accumulate and the group of each.
 pub(super) struct Rows<'a> {
     groups: &'a [usize],
-    /// `None`: all.
+    /// The selected rows; `None` means all.
     counted: Option<BooleanBuffer>,
 }
 
 impl<'a> Rows<'a> {
-    /// Rows without NULL where the aggregate is strict, and those that its FILTER lets through.
+    /// Selects the rows that pass FILTER and, for a strict aggregate, are not NULL.
     pub(super) fn new(call: &Call, columns: &[ArrayRef], groups: &'a [usize]) -> Self {
         let strict = match call.kernel {
             Kernel::Library(aggregate) => aggregate.strict && !call.args.is_empty(),
@@ -66,7 +65,7 @@ impl<'a> Rows<'a> {
     }
 }
 
-/// Types of the columns that hold the states of one of these calls.
+/// Returns the types of the columns that hold a call's partial state.
 pub(super) fn state_types(call: &Call) -> Vec<TypeId> {
     match call.kernel {
         Kernel::Library(aggregate) if matches!(aggregate.name, "sum" | "avg") => vec![TypeId::NUMERIC, TypeId::INT8],
@@ -74,12 +73,12 @@ pub(super) fn state_types(call: &Call) -> Vec<TypeId> {
     }
 }
 
-/// Rows of states that are there, all of them for groups of their own.
+/// Selects the partial states that are not NULL.
 fn stated<'a>(state: &ArrayRef, groups: &'a [usize]) -> Rows<'a> {
     Rows { groups, counted: state.nulls().map(|nulls| nulls.inner().clone()) }
 }
 
-/// The states for this call, if it is one of these.
+/// Creates the states for a call, or returns `None` if it is not vectorized.
 pub(super) fn slots(call: &Call) -> Option<Box<dyn Slots>> {
     if call.distinct || !call.order.is_empty() {
         return None;
@@ -116,7 +115,7 @@ fn of_library(aggregate: &Aggregate, call: &Call) -> Option<Box<dyn Slots>> {
     }
 }
 
-/// The numbers of an int8 column.
+/// Returns the values of an int8 column.
 fn integers(column: &ArrayRef) -> Result<ScalarBuffer<i64>, SqlError> {
     let numbers = numbers_of(column, TypeId::INT8).map(|(values, _)| values);
     numbers.ok_or_else(|| SqlError::internal("numbers that are none"))
@@ -154,7 +153,7 @@ impl Slots for Counts {
     }
 }
 
-/// Totals: exact at the greatest scale seen.
+/// The states of `sum` and `avg`. Totals are exact, at the greatest scale seen.
 struct Sums {
     input: TypeId,
     result: TypeId,
@@ -162,12 +161,12 @@ struct Sums {
     slots: Vec<Sum>,
 }
 
-/// One total. Small, because there may be millions of them.
+/// One total. It is kept small, because there may be millions of groups.
 #[derive(Clone, Default)]
 struct Sum {
-    /// In units of 10^-`scale`.
+    /// The total in units of 10^-`scale`.
     units: i64,
-    /// What did not fit into `units`.
+    /// The part that did not fit into `units`.
     rest: Option<Box<Numeric>>,
     count: i64,
     scale: u8,
@@ -217,16 +216,16 @@ impl Sum {
         }
     }
 
-    /// The total in units of this scale, if it is a short one.
+    /// Returns the total in units, if it has this scale and fits into 64 bits.
     fn short(&self, scale: u8) -> Option<i64> {
         (self.scale == scale && self.rest.is_none()).then_some(self.units)
     }
 }
 
-/// Groups whose totals of a batch are added up in integers first.
+/// With at most this many groups, a batch is first summed into a local integer array.
 const FEW: usize = 32;
 
-/// Does the sum of these numbers fit into 64 bits, whichever of them it is made of?
+/// Returns whether the sum of every subset of these values fits into 64 bits.
 fn is_short(values: &[i64]) -> bool {
     let (least, greatest) =
         values.iter().fold((0, 0), |(least, greatest): (i64, i64), value| (least.min(*value), greatest.max(*value)));
@@ -234,7 +233,7 @@ fn is_short(values: &[i64]) -> bool {
     reach.checked_mul(values.len() as u64).is_some_and(|reach| reach <= i64::MAX.unsigned_abs())
 }
 
-/// Totals as values of a type, if all are short and of one scale; groups without values have none.
+/// Builds the array of totals, if all fit into 64 bits and share a scale. Empty groups are NULL.
 fn short_totals(slots: &[Sum], ty: TypeId) -> Option<ArrayRef> {
     let scale = slots.iter().find(|slot| slot.count > 0)?.scale;
     let short = |slot: &Sum| if slot.count > 0 { slot.short(scale) } else { Some(0) };
@@ -244,7 +243,7 @@ fn short_totals(slots: &[Sum], ty: TypeId) -> Option<ArrayRef> {
 }
 
 impl Sums {
-    /// Adds numbers of this type; `count` says how many values each stands for.
+    /// Adds a column of type `ty`. `count` returns how many input values each row represents.
     fn add(
         &mut self,
         column: &ArrayRef,
@@ -348,7 +347,7 @@ impl Slots for Sums {
     }
 }
 
-/// `min` and `max` of what travels as an integer.
+/// The states of `min` and `max`, for types represented as integers.
 struct Extremes {
     ty: TypeId,
     greatest: bool,
@@ -392,11 +391,11 @@ impl Slots for Extremes {
     }
 }
 
-/// The first value of each group, NULL or not.
+/// The first value of each group, even if NULL.
 struct Firsts {
     ty: TypeId,
     values: Vec<Option<Datum>>,
-    /// Groups without one.
+    /// The number of groups that have no value yet.
     open: usize,
     bytes: usize,
 }
@@ -441,7 +440,8 @@ impl Slots for Firsts {
         self.finish(emit).map(|firsts| vec![firsts])
     }
 
-    /// A first value that is NULL counts for none: what stands for a group is NULL in all its rows or in none, and a subquery's value is one row's.
+    /// Skips NULL states. This is correct, because a group key is NULL in all rows of its group or in none, and a
+    /// scalar subquery has one row.
     fn merge(&mut self, states: &[ArrayRef], groups: &[usize]) -> Result<(), SqlError> {
         self.update(&states[0], &stated(&states[0], groups))
     }
@@ -455,7 +455,7 @@ fn out_of_range() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range")
 }
 
-/// Results as an array.
+/// Builds an array from the result of each slot.
 fn written<T>(ty: TypeId, slots: Vec<T>, finish: impl Fn(T) -> Result<Datum, SqlError>) -> Result<ArrayRef, SqlError> {
     let mut out = Writer::new(ty, slots.len());
     slots.into_iter().try_for_each(|slot| out.push(&finish(slot)?))?;

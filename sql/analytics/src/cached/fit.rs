@@ -1,4 +1,5 @@
-//! One run's logical plan for another run: each part of ours gets that run and its parameters, and begins without state.
+//! Rebinds a logical plan to another run. Each of Cairn's nodes gets the new run and its parameters, and starts without
+//! state.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -19,17 +20,19 @@ use crate::leaf::Leaf;
 use crate::transform::Transform;
 use crate::{aggregate, function};
 
-/// Operators and expressions of a plan that is cached. A cached plan takes memory as long as its statement is known, and a core drops it.
+/// Maximum operators and expressions in a cached plan. The plan occupies memory as long as its statement is cached, and
+/// a core has to drop it.
 const PARTS_MAX: usize = 5000;
 
-/// Errors: the plan is too large, or has a part of which nobody here knows what it holds.
+/// Returns a copy of the plan for `run`. Fails if the plan is too large or contains an unknown node, which might hold
+/// state.
 pub(super) fn fitted(plan: &LogicalPlan, run: &Arc<Run>) -> Result<LogicalPlan> {
     Fitter { run, kept: FxHashMap::default(), parts: 0 }.plan(plan)
 }
 
 struct Fitter<'a> {
     run: &'a Arc<Run>,
-    /// Who has read the same rows goes on doing so.
+    /// Maps old materializations to new ones, so that their readers still share them.
     kept: FxHashMap<*const Kept, Arc<Kept>>,
     parts: usize,
 }

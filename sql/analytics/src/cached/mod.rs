@@ -1,13 +1,14 @@
-//! A query's optimized logical plan, for its next runs.
+//! Cache of a query's optimized logical plan.
 //!
 //! ```text
-//!  a second run --plans--> plan, and its premises: what planning has looked at
-//!                            |
-//!  the next run: do the premises hold for its parameters, settings and tables? -- no --> it plans, and replaces the plan
-//!                            | yes
-//!                          the plan, fitted to this run
+//!  second run --plans--> plan + assumptions (the values and estimates that planning used)
+//!                          |
+//!  later run: do they hold for its parameters, settings and tables? -- no --> plan again and replace the entry
+//!                          | yes
+//!                        the cached plan, rebound to this run
 //! ```
-//! So a plan serves other parameters as long as they lead to about as many rows. Physical plans are never used again: their operators have state.
+//! A plan therefore serves other parameters as long as they give similar row estimates. Physical plans are never
+//! reused, because their operators have state.
 
 mod fit;
 mod premises;
@@ -26,7 +27,7 @@ use crate::context::Run;
 /// A plan and its columns' types.
 pub(crate) type Planned = (LogicalPlan, Vec<TypeId>);
 
-/// The last plan of one query.
+/// The most recent plan of one query.
 #[derive(Debug, Default)]
 pub(crate) struct CachedPlan {
     last: Mutex<Option<Arc<Entry>>>,
@@ -35,14 +36,14 @@ pub(crate) struct CachedPlan {
 
 #[derive(Debug)]
 struct Entry {
-    /// Of a run without data: it holds on to no snapshot.
+    /// Bound to a run without data, so that it does not retain a snapshot.
     plan: LogicalPlan,
     types: Vec<TypeId>,
     premises: Vec<Premise>,
 }
 
 impl CachedPlan {
-    /// The last plan if it is right for this run, or else a new one.
+    /// Returns the cached plan if its assumptions hold for this run, and otherwise calls `plan`.
     pub(crate) fn or_plan(
         &self,
         run: &Arc<Run>,
@@ -54,7 +55,7 @@ impl CachedPlan {
         {
             return Ok((plan, last.types.clone()));
         }
-        // Most queries that are asked once are never asked again, and their plans would only take memory.
+        // The first plan is not cached, because most queries run only once.
         if self.made.fetch_add(1, Ordering::Relaxed) == 0 {
             return plan();
         }
@@ -68,7 +69,7 @@ impl CachedPlan {
         Ok((plan, types))
     }
 
-    /// How many runs had to plan.
+    /// Returns how many runs had to plan the query.
     pub(crate) fn made(&self) -> u64 {
         self.made.load(Ordering::Relaxed)
     }

@@ -1,4 +1,5 @@
-//! What planning wants to know of a run. It asks here, so that the next run can be asked the same.
+//! Planning assumptions. The planner reads run-specific values only through this module, which records them so that a
+//! later run can check whether the cached plan is still valid.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -13,14 +14,14 @@ use crate::leaf::source::Source;
 use crate::leaf::{estimate, key};
 use crate::lower::is_volatile;
 
-/// A question and its answer. Expressions have their parameters.
+/// A fact that the planner relied on. Its expressions still contain their parameters.
 #[derive(Debug)]
 pub(super) enum Premise {
-    /// An expression over this row has this value; `None`: it fails.
+    /// The expression has this value for this row; `None` means that it fails.
     Value(Tree, Vec<Datum>, Option<Datum>),
-    /// Two conditions are the same.
+    /// Two conditions are identical.
     Same(Tree, Tree),
-    /// About so many rows fulfil the conditions.
+    /// About this many rows satisfy the conditions.
     Rows(Source, Vec<Tree>, usize),
 }
 
@@ -39,22 +40,22 @@ impl Premise {
     }
 }
 
-/// Estimates that are no further apart lead to plans that are as good.
+/// Returns whether two estimates are close enough to share a plan.
 fn is_about(a: usize, b: usize) -> bool {
     a.abs_diff(b) <= a.min(b) / 4 + 10
 }
 
-/// What has been asked of a run.
+/// The assumptions recorded while planning a run.
 #[derive(Default)]
 pub(crate) struct Premises {
     is_planning: AtomicBool,
-    /// Something was computed that may not be computed again.
+    /// Whether planning evaluated a volatile expression.
     has_chance: AtomicBool,
     noted: Mutex<Vec<Premise>>,
 }
 
 impl Premises {
-    /// What `plan` asks; `None`: no other run will answer the same.
+    /// Runs `plan` and returns the assumptions that it recorded, or `None` if the plan cannot be reused.
     pub(super) fn of<T>(&self, plan: impl FnOnce() -> T) -> (T, Option<Vec<Premise>>) {
         self.is_planning.store(true, Ordering::Relaxed);
         let planned = plan();
@@ -67,7 +68,7 @@ impl Premises {
         self.is_planning.load(Ordering::Relaxed)
     }
 
-    /// The plan rests on an expression that has another value each time: no other run gets it.
+    /// Marks the plan as not reusable, because it depends on a volatile expression.
     fn note_chance(&self) {
         self.has_chance.store(true, Ordering::Relaxed);
     }
@@ -80,7 +81,7 @@ impl Premises {
 }
 
 impl Run {
-    /// The value of an expression without subqueries.
+    /// Evaluates an expression without subqueries, and records its value as an assumption.
     pub(crate) fn value_of(&self, tree: &Tree, row: &[Datum]) -> Result<Datum, SqlError> {
         let value = eval_once(&self.bound(tree.clone())?, &self.eval(), row);
         if self.premises.is_planning() && is_volatile(tree) {
@@ -91,7 +92,7 @@ impl Run {
         value
     }
 
-    /// While planning: somebody else computes an expression for the plan's sake. A volatile one must not be computed twice.
+    /// Records an expression that DataFusion's optimizer evaluates. A volatile one is not evaluated a second time.
     pub(crate) fn note_value(&self, tree: &Tree, row: &[Datum]) {
         match is_volatile(tree) {
             true => self.premises.note_chance(),
@@ -99,10 +100,11 @@ impl Run {
         }
     }
 
-    /// Are they the same for these parameters? (Literals of the text are parameters, too.) A plan that takes them for different is always right.
+    /// Returns whether two expressions are identical given this run's parameters, which include parameterized literals.
+    /// Only `true` is recorded, because a plan that treats them as different is always correct.
     pub(crate) fn is_same(&self, a: &Tree, b: &Tree) -> bool {
         let bound = |expr: &Tree| self.bound(expr.clone());
-        // A parameter that is not there is an error for whoever computes the condition.
+        // A missing parameter is reported later, when the condition is evaluated.
         let is_same = matches!((bound(a), bound(b)), (Ok(a), Ok(b)) if a.is_same(&b));
         if is_same {
             self.premises.note(|| Premise::Same(a.clone(), b.clone()));
@@ -110,7 +112,7 @@ impl Run {
         is_same
     }
 
-    /// The rows that are expected of a leaf; of a table, those that fulfil conditions on it alone.
+    /// Estimates the rows of a leaf. For a table, the estimate accounts for `conditions`, which must refer only to it.
     pub(crate) fn rows_of(&self, source: &Source, conditions: &[Tree]) -> Result<usize, SqlError> {
         let mut rows = estimate::rows(source, self);
         if let (Source::Table(table), [_, ..]) = (source, conditions) {

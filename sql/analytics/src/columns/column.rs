@@ -1,4 +1,4 @@
-//! A column of values on its way through an expression.
+//! Intermediate results of vectorized evaluation.
 
 use std::sync::Arc;
 
@@ -17,18 +17,18 @@ use super::{arrow, repeated};
 use crate::decimal::{SCALE_MAX, Short};
 use crate::value::{Reader, Writer, arrow_type};
 
-/// The values of some rows. Its type is known from where it comes.
+/// The values of an expression for a batch. The SQL type is tracked separately.
 pub(super) enum Column {
-    /// The same in all rows.
+    /// One value for all rows.
     Same(Datum),
-    /// Integers and what travels as such; numerics of one scale.
+    /// Values represented as integers, or numerics with a common scale.
     Numbers(Numbers),
-    /// As between operators.
+    /// An Arrow array, as exchanged between operators.
     Array(ArrayRef),
 }
 
 impl Column {
-    /// As between operators.
+    /// Converts the column to an Arrow array.
     pub(super) fn into_array(self, ty: TypeId, rows: usize) -> Result<ArrayRef, SqlError> {
         match self {
             Column::Array(array) => Ok(array),
@@ -41,7 +41,7 @@ impl Column {
         }
     }
 
-    /// As numbers, if all of them are short.
+    /// Returns the values as 64-bit numbers, if all fit.
     pub(super) fn numbers(&self, ty: TypeId) -> Option<Numbers> {
         match self {
             Column::Numbers(numbers) => Some(numbers.clone()),
@@ -50,7 +50,7 @@ impl Column {
         }
     }
 
-    /// One value.
+    /// Returns the value of one row.
     pub(super) fn get(&self, row: usize, ty: TypeId) -> Result<Datum, SqlError> {
         match self {
             Column::Same(value) => Ok(value.clone()),
@@ -59,7 +59,7 @@ impl Column {
         }
     }
 
-    /// The same column; arrays are not copied.
+    /// Returns a copy that shares the underlying buffers.
     pub(super) fn share(&self) -> Self {
         match self {
             Column::Same(value) => Column::Same(value.clone()),
@@ -68,12 +68,12 @@ impl Column {
         }
     }
 
-    /// NULL in all rows?
+    /// Returns whether the column is the constant NULL.
     pub(super) fn is_null(&self) -> bool {
         matches!(self, Column::Same(Datum::Null))
     }
 
-    /// Where the values are NULL; `None`: nowhere.
+    /// Returns the null mask, or `None` if there are no NULLs.
     pub(super) fn nulls(&self, rows: usize) -> Option<NullBuffer> {
         match self {
             Column::Same(value) => value.is_null().then(|| NullBuffer::new_null(rows)),
@@ -84,7 +84,7 @@ impl Column {
 }
 
 impl Numbers {
-    /// A constant that is not NULL.
+    /// Converts a non-NULL constant.
     fn same(value: &Datum) -> Option<Self> {
         let (value, scale) = match value {
             Datum::Int2(value) => (i64::from(*value), 0),
@@ -101,7 +101,7 @@ impl Numbers {
         Some(Self { values: Values::One(value), nulls: None, scale })
     }
 
-    /// The numbers of an array; `None`: some are too long, or their scales differ, or these are none.
+    /// Converts an array. Returns `None` if its type is not numeric, a value exceeds 64 bits, or scales differ.
     fn of(array: &ArrayRef, ty: TypeId) -> Option<Self> {
         let nulls = array.nulls().cloned();
         let many =
@@ -148,7 +148,7 @@ impl Numbers {
         }
         let value = self.values.get(row);
         match ty {
-            // It fits: it came from such a value, or the loop that made it has looked.
+            // The casts are lossless: the value came from this type, or the kernel checked its range.
             TypeId::INT2 => Datum::Int2(value as i16),
             TypeId::INT4 => Datum::Int4(value as i32),
             TypeId::DATE => Datum::Date(value as i32),
@@ -183,7 +183,8 @@ impl Numbers {
     }
 }
 
-/// The numbers of an array and their scale, where all are short and of one scale. What stands at a NULL means nothing.
+/// Returns an array's values and scale, if all fit into 64 bits and share a scale. Values at NULL positions are
+/// arbitrary.
 pub(crate) fn numbers_of(array: &ArrayRef, ty: TypeId) -> Option<(ScalarBuffer<i64>, u8)> {
     match Numbers::of(array, ty)? {
         Numbers { values: Values::Many(values), scale, .. } => Some((values, scale)),
@@ -191,13 +192,13 @@ pub(crate) fn numbers_of(array: &ArrayRef, ty: TypeId) -> Option<(ScalarBuffer<i
     }
 }
 
-/// Numbers as values of their type.
+/// Builds an array of type `ty` from 64-bit numbers.
 pub(crate) fn array_of(values: ScalarBuffer<i64>, nulls: Option<NullBuffer>, scale: u8, ty: TypeId) -> ArrayRef {
     let rows = values.len();
     Numbers { values: Values::Many(values), nulls, scale }.into_array(ty, rows)
 }
 
-/// Conditions.
+/// Converts a column to a boolean array.
 pub(super) fn truth(column: Column, rows: usize) -> Result<BooleanArray, SqlError> {
     match column {
         Column::Same(Datum::Bool(value)) => Ok(BooleanArray::from(vec![value; rows])),
@@ -209,7 +210,7 @@ pub(super) fn truth(column: Column, rows: usize) -> Result<BooleanArray, SqlErro
     }
 }
 
-/// `char(n)` without its blanks, which do not count in comparisons.
+/// Removes the trailing blanks of `char(n)` values, which comparisons ignore.
 pub(crate) fn trimmed(array: &StringViewArray) -> StringViewArray {
     if !array.bytes_iter().any(|text| text.last() == Some(&b' ')) {
         return array.clone();
@@ -219,7 +220,7 @@ pub(crate) fn trimmed(array: &StringViewArray) -> StringViewArray {
     out.finish()
 }
 
-/// Texts for Arrow's comparisons: an array, or one value for all rows.
+/// Returns a string operand for Arrow's comparisons, and whether it is a scalar.
 pub(super) fn texts(column: &Column, padded: bool) -> Result<(StringViewArray, bool), SqlError> {
     let trim = |array: &StringViewArray| if padded { trimmed(array) } else { array.clone() };
     match column {
@@ -235,7 +236,7 @@ pub(super) fn texts(column: &Column, padded: bool) -> Result<(StringViewArray, b
     }
 }
 
-/// The rows of `yes` where `mask` is true, else those of `no`.
+/// Selects `yes` where `mask` is true and `no` in the other rows.
 pub(super) fn choose(mask: &BooleanArray, yes: Column, no: Column, ty: TypeId) -> Result<Column, SqlError> {
     let rows = mask.len();
     if let (Some(a), Some(b)) = (yes.numbers(ty), no.numbers(ty))

@@ -1,7 +1,8 @@
-//! Units of numerics that this thread has had in its hands a moment ago.
+//! Thread-local cache of decoded numeric columns.
 //!
-//! Between operators a numeric is a view of sixteen bytes, and whoever computes with it wants eight. A column is mostly read by the next operator, and by
-//! several of its expressions: `sum(price), avg(price), sum(price * (1 - discount))`. So the last few columns are remembered in both forms.
+//! Between operators a numeric is a 16-byte view, but arithmetic needs 8-byte integers. A column is usually read by the
+//! next operator, often several times, as in `sum(price), avg(price), sum(price * (1 - discount))`. The most recent
+//! columns are therefore cached in both forms.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -10,13 +11,13 @@ use datafusion::arrow::buffer::ScalarBuffer;
 
 use crate::decimal::Short;
 
-/// Columns that are remembered.
+/// The number of cached columns.
 const COLUMNS: usize = 16;
 
-/// Longer ones are not, for their memory.
+/// Longer columns are not cached, to bound memory use.
 const ROWS_MAX: usize = 16 << 10;
 
-/// A column in both forms. It holds the views, so that no other column can come to lie where they are.
+/// A column in both forms. It retains the views, so that their address, which is the cache key, cannot be reused.
 struct Known {
     views: ScalarBuffer<u128>,
     units: ScalarBuffer<i64>,
@@ -27,7 +28,7 @@ thread_local! {
     static LAST: RefCell<VecDeque<Known>> = const { RefCell::new(VecDeque::new()) };
 }
 
-/// Remembers a column.
+/// Adds a column to the cache.
 pub(super) fn note(views: &ScalarBuffer<u128>, units: &ScalarBuffer<i64>, scale: u8) {
     if (1..=ROWS_MAX).contains(&views.len()) {
         LAST.with_borrow_mut(|last| {
@@ -37,7 +38,7 @@ pub(super) fn note(views: &ScalarBuffer<u128>, units: &ScalarBuffer<i64>, scale:
     }
 }
 
-/// The units of these views and their scale, where all are short and of one scale.
+/// Returns the units and scale of these views, if all fit into 64 bits and share a scale.
 pub(super) fn units(views: &ScalarBuffer<u128>) -> Option<(ScalarBuffer<i64>, u8)> {
     let is_same = |known: &&Known| known.views.ptr_eq(views);
     let known = LAST.with_borrow(|last| last.iter().find(is_same).map(|known| (known.units.clone(), known.scale)));

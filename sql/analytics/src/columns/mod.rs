@@ -1,16 +1,17 @@
-//! Expressions over whole columns: what [`crate::eval`] computes for one row, for a batch of them.
+//! Vectorized expression evaluation, with the same results as the row evaluator ([`crate::eval`]).
 //!
 //! ```text
-//!   typed tree --Program::new--> steps --values(batch)--> a column
+//!   bound tree --Program::new--> steps --values(batch)--> a column
 //!                                  |
-//!                                  |-- numbers, comparisons, AND, OR, CASE, LIKE: loops over arrays
-//!                                  '-- everything else: row by row, as in `eval`
+//!                                  |-- arithmetic, comparisons, AND, OR, CASE, LIKE: loops over arrays
+//!                                  '-- everything else: the row evaluator
 //! ```
-//! **An array loop never words an error.** Where a batch holds something that may overflow, or a numeric of more than 63 bits, the kernel of the
-//! row form runs over exactly the rows that count. So values, messages and SQLSTATEs cannot differ.
+//! **A vectorized kernel never raises an SQL error.** If a batch might overflow, or has a numeric of more than 63 bits,
+//! the scalar kernel runs on the live rows instead. Values, messages and SQLSTATEs therefore cannot differ.
 //!
-//! **Rows that count.** AND, OR and CASE compute each part only for rows that reach it: an error behind a false condition stays unseen. Loops
-//! over numbers run over all rows, because that is quicker, and what they find in rows that do not count is never looked at.
+//! **Live rows.** AND, OR and CASE evaluate each operand only for the rows that reach it, so an error guarded by a
+//! false condition is not raised. Numeric loops process all rows, which is faster, and their results for other rows are
+//! ignored.
 
 mod column;
 mod known;
@@ -33,16 +34,16 @@ pub(crate) use self::repeated::Repeated;
 use self::step::Step;
 use crate::context::Run;
 
-/// An expression, taken apart once for all batches.
+/// An expression compiled for vectorized evaluation.
 #[derive(Debug)]
 pub(crate) struct Program {
     step: Step,
     ty: TypeId,
-    /// The columns that it uses, in order.
+    /// The input columns that it reads, in ascending order.
     pub(crate) inputs: Vec<usize>,
 }
 
-/// Columns that an expression is computed over: [`crate::eval::INPUT`] column n is the nth.
+/// The input of an evaluation: column `n` of [`crate::eval::INPUT`] is `columns[n]`.
 #[derive(Clone, Copy)]
 pub(crate) struct Batch<'a> {
     pub(crate) columns: &'a [ArrayRef],
@@ -52,7 +53,7 @@ pub(crate) struct Batch<'a> {
 }
 
 impl Program {
-    /// Parameters must be constants by now.
+    /// Compiles an expression whose parameters have been replaced by constants.
     pub(crate) fn new(tree: &Tree) -> Self {
         let mut inputs: Vec<usize> = tree.columns().into_iter().map(|(_, column, _)| column).collect();
         inputs.sort_unstable();
@@ -60,29 +61,29 @@ impl Program {
         Self { step: Step::of(tree, 0), ty: tree.ty().id, inputs }
     }
 
-    /// The value in each row.
+    /// Evaluates the expression for all rows.
     pub(crate) fn values(&self, batch: &Batch<'_>) -> Result<ArrayRef, SqlError> {
         self.step.eval(batch, None)?.into_array(self.ty, batch.rows)
     }
 
-    /// The rows among `live` in which the condition is true.
+    /// Returns the rows among `live` for which the condition is true.
     pub(crate) fn holds(&self, batch: &Batch<'_>, live: &BooleanBuffer) -> Result<BooleanBuffer, SqlError> {
         let truth = self.step.truth(batch, Some(live))?;
         Ok(live & &where_valid(truth.values(), &truth))
     }
 }
 
-/// Those of `set` in which an array is not NULL.
+/// Returns `set` without the rows in which `array` is NULL.
 pub(crate) fn where_valid(set: &BooleanBuffer, array: &BooleanArray) -> BooleanBuffer {
     array.nulls().map_or_else(|| set.clone(), |nulls| set & nulls.inner())
 }
 
-/// Arrow's own loops fail for wrong types only.
+/// Converts an Arrow error, which can only be a type mismatch, to an internal error.
 fn arrow<T>(result: Result<T, datafusion::arrow::error::ArrowError>) -> Result<T, SqlError> {
     result.map_err(|error| SqlError::internal(error.to_string()))
 }
 
-/// The same value in this many rows.
+/// Repeats a single value for this many rows.
 fn repeated(value: &ArrayRef, rows: usize) -> Result<ArrayRef, SqlError> {
     let first = datafusion::arrow::array::UInt32Array::from_value(0, rows);
     let taken = arrow(datafusion::arrow::compute::take(value, &first, None))?;

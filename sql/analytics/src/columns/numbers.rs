@@ -1,10 +1,10 @@
-//! Loops over numbers of 64 bits.
+//! Vectorized arithmetic and comparisons on 64-bit numbers.
 
 use datafusion::arrow::buffer::{BooleanBuffer, NullBuffer, ScalarBuffer};
 
 use crate::decimal::SCALE_MAX;
 
-/// Numbers in units of 10^-`scale`; 0 for everything but numerics.
+/// Numbers in units of 10^-`scale`. The scale is 0 for all types except numeric.
 #[derive(Clone, Debug)]
 pub(super) struct Numbers {
     pub(super) values: Values,
@@ -14,7 +14,7 @@ pub(super) struct Numbers {
 
 #[derive(Clone, Debug)]
 pub(super) enum Values {
-    /// The same in all rows.
+    /// One value for all rows.
     One(i64),
     Many(ScalarBuffer<i64>),
 }
@@ -27,12 +27,12 @@ impl Values {
         }
     }
 
-    /// The greatest distance from 0.
+    /// Returns the greatest absolute value.
     fn reach(&self) -> u64 {
         match self {
             Values::One(value) => value.unsigned_abs(),
             Values::Many(values) => {
-                // Two plain loops in one: the compiler makes vectors of them.
+                // The compiler vectorizes this branch-free minimum and maximum.
                 let ends = values.iter().fold((0, 0), |(least, greatest), value| {
                     (value.min(&least).to_owned(), value.max(&greatest).to_owned())
                 });
@@ -69,7 +69,7 @@ impl Values {
     }
 }
 
-/// What is computed.
+/// An arithmetic operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Arithmetic {
     Add,
@@ -77,7 +77,7 @@ pub(super) enum Arithmetic {
     Multiply,
 }
 
-/// What is asked about two values.
+/// A comparison operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Test {
     Equal,
@@ -89,7 +89,7 @@ pub(super) enum Test {
 }
 
 impl Numbers {
-    /// The results, where none can be beyond `limit`.
+    /// Applies an arithmetic operator. Returns `None` if a result might exceed `limit` in absolute value.
     pub(super) fn compute(&self, other: &Self, what: Arithmetic, limit: u64) -> Option<Self> {
         let nulls = NullBuffer::union(self.nulls.as_ref(), other.nulls.as_ref());
         if what == Arithmetic::Multiply {
@@ -111,7 +111,7 @@ impl Numbers {
         (reach <= limit).then(|| Self { values: values(), nulls, scale })
     }
 
-    /// Which rows pass a test.
+    /// Compares all rows, and returns the results and the null mask. Returns `None` if rescaling might overflow.
     pub(super) fn test(&self, other: &Self, test: Test, rows: usize) -> Option<(BooleanBuffer, Option<NullBuffer>)> {
         let nulls = NullBuffer::union(self.nulls.as_ref(), other.nulls.as_ref());
         let scale = self.scale.max(other.scale);
@@ -127,7 +127,7 @@ impl Numbers {
         Some((passed, nulls))
     }
 
-    /// The same numbers with more digits behind the point.
+    /// Rescales the values to a greater scale. Returns `None` if that might overflow.
     fn at_scale(&self, scale: u8) -> Option<Values> {
         let factor = 10_i64.checked_pow(u32::from(scale - self.scale))?;
         if factor == 1 {
@@ -137,15 +137,15 @@ impl Numbers {
         (reach <= i64::MAX.unsigned_abs()).then(|| self.values.map(|value| value * factor))
     }
 
-    /// Midnight of each of these days; `None` where one is infinite.
+    /// Converts dates to timestamps. Returns `None` if a date is infinite or out of range.
     pub(super) fn midnights(&self) -> Option<Self> {
         const MICROS: i64 = 86_400_000_000;
-        // Infinite dates are the ends of 32 bits; what is far from them is a finite timestamp, too.
+        // Infinite dates are the extreme 32-bit values. Dates within this bound are valid timestamps.
         let finite = self.values.reach() < 100_000_000;
         finite.then(|| Self { values: self.values.map(|day| day * MICROS), nulls: self.nulls.clone(), scale: 0 })
     }
 
-    /// Those of `yes` where the mask is set, else those of `no`. Both have one scale.
+    /// Selects `yes` where the mask is set and `no` in the other rows. Both must have the same scale.
     pub(super) fn choose(mask: &BooleanBuffer, yes: &Self, no: &Self) -> Self {
         let pick = |(row, set): (usize, bool)| if set { yes.values.get(row) } else { no.values.get(row) };
         let values = mask.iter().enumerate().map(pick).collect();

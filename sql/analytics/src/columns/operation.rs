@@ -1,4 +1,4 @@
-//! Which kernels have a loop over arrays.
+//! Maps scalar kernels to their vectorized implementations.
 
 use std::sync::OnceLock;
 
@@ -8,25 +8,25 @@ use rustc_hash::FxHashMap;
 
 use super::numbers::{Arithmetic, Test};
 
-/// What a kernel does, for those that have a loop.
+/// A vectorized operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Operation {
-    /// Of integers up to this limit, or of numerics.
+    /// Arithmetic on integers or numerics, with the limit of the result type.
     Compute(Arithmetic, u64),
-    /// Of numbers.
+    /// A comparison of numbers.
     Compare(Test),
-    /// Of a date with a timestamp (or the other way round).
+    /// A comparison between a date and a timestamp, in either order.
     CompareMoments(Test),
-    /// Of texts; of `char(n)`.
+    /// A comparison of strings. The flag is set for `char(n)`.
     CompareTexts(Test, bool),
-    /// `LIKE`, `NOT LIKE`.
+    /// `LIKE` if true, otherwise `NOT LIKE`.
     Like(bool),
-    /// An integer as a numeric or as a wider integer.
+    /// A cast from an integer to a wider integer or to numeric.
     Widen,
 }
 
 impl Operation {
-    /// The operation of this kernel.
+    /// Returns the vectorized operation for a function, if there is one.
     pub(super) fn of(function: &'static Function) -> Option<Self> {
         static KNOWN: OnceLock<FxHashMap<u32, Operation>> = OnceLock::new();
         let known = KNOWN.get_or_init(|| {
@@ -137,7 +137,7 @@ mod tests {
             Some(Operation::CompareTexts(Test::NotEqual, true))
         );
         assert_eq!(operation("!~~", TypeId::TEXT, TypeId::TEXT), Some(Operation::Like(false)));
-        // Days and timestamps are not added as numbers.
+        // These operators need more than integer arithmetic.
         assert_eq!(operation("-", TypeId::DATE, TypeId::DATE), None);
         assert_eq!(operation("<", TypeId::DATE, TypeId::TIMESTAMPTZ), None);
     }

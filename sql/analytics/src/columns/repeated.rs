@@ -1,4 +1,4 @@
-//! What was computed for numbers that come again: the year of a date, the sort key of a price.
+//! Memoization of per-row results for a numeric column with many repeated values, such as the year of a date.
 
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::buffer::{NullBuffer, ScalarBuffer};
@@ -7,7 +7,7 @@ use cairn_sql_types::TypeId;
 
 use super::numbers_of;
 
-/// A place for each number between the least and the greatest of a column.
+/// A result slot for each number between a column's minimum and maximum.
 pub(crate) struct Repeated<T> {
     numbers: ScalarBuffer<i64>,
     nulls: Option<NullBuffer>,
@@ -16,7 +16,7 @@ pub(crate) struct Repeated<T> {
 }
 
 impl<T: Clone> Repeated<T> {
-    /// `None`: these are no numbers, or so far apart that few will come again.
+    /// Returns `None` if the column is not numeric, or if its range is too wide for many repetitions.
     pub(crate) fn new(column: &ArrayRef, ty: TypeId) -> Option<Self> {
         let (numbers, _) = numbers_of(column, ty)?;
         let least = *numbers.iter().min()?;
@@ -25,7 +25,7 @@ impl<T: Clone> Repeated<T> {
         Some(Self { numbers, nulls: column.nulls().cloned(), least, results: vec![None; range + 1] })
     }
 
-    /// Where the result for this row's number is, or belongs; `None` for NULL.
+    /// Returns the slot for this row's value, or `None` if the value is NULL.
     pub(crate) fn place(&mut self, row: usize) -> Option<&mut Option<T>> {
         let is_null = self.nulls.as_ref().is_some_and(|nulls| nulls.is_null(row));
         (!is_null).then(|| &mut self.results[(self.numbers[row] - self.least) as usize])

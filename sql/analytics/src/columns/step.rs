@@ -1,4 +1,4 @@
-//! The parts of an expression.
+//! The nodes of a vectorized expression, and their evaluation.
 
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::kernel::{Body, Function};
@@ -19,20 +19,20 @@ use crate::eval::RowExpr;
 use crate::lower::is_volatile;
 use crate::value::{Reader, Writer};
 
-/// Deeper expressions go row by row, on a stack that is watched.
+/// Deeper subexpressions use the row evaluator, which needs less stack per level.
 const DEPTH_MAX: usize = 64;
 
-/// Longer lists are hashed.
+/// Longer IN lists and ORs use the row evaluator, which hashes them.
 const LIST_MAX: usize = 7;
 
-/// One part.
+/// One node of a vectorized expression.
 #[derive(Debug)]
 pub(super) enum Step {
     Input(usize),
     Literal(Datum),
-    /// Without columns: computed once.
+    /// A non-volatile expression without columns, evaluated once per batch.
     Constant(RowExpr),
-    /// A kernel with a loop.
+    /// A call with a vectorized implementation.
     Call {
         operation: Operation,
         function: &'static Function,
@@ -43,9 +43,9 @@ pub(super) enum Step {
     And(Vec<Step>),
     Or(Vec<Step>),
     Not(Box<Step>),
-    /// IS NULL; IS NOT NULL.
+    /// IS NULL, or IS NOT NULL if the flag is set.
     IsNull(Box<Step>, bool),
-    /// `x IN (constants)`, `x NOT IN (constants)`: the equality with each of them.
+    /// `x [NOT] IN (constants)`, as one comparison per constant.
     Among {
         arg: Box<Step>,
         list: Vec<Datum>,
@@ -59,11 +59,11 @@ pub(super) enum Step {
         otherwise: Box<Step>,
         ty: TypeId,
     },
-    /// Everything else.
+    /// Any other expression.
     Rows(Box<ByRow>),
 }
 
-/// An expression that is computed row by row.
+/// An expression that the row evaluator computes.
 #[derive(Debug)]
 pub(super) struct ByRow {
     expr: RowExpr,
@@ -73,7 +73,7 @@ pub(super) struct ByRow {
 }
 
 impl Step {
-    /// Takes an expression apart.
+    /// Compiles an expression at this nesting depth.
     pub(super) fn of(tree: &Tree, depth: usize) -> Self {
         let of = |part: &Tree| Step::of(part, depth + 1);
         let all = |parts: &[Tree]| parts.iter().map(of).collect();
@@ -91,7 +91,7 @@ impl Step {
                 }
             }
             Tree::And(parts) => Step::And(all(parts)),
-            // Long lists of alternatives are hashed there.
+            // The row evaluator hashes long ORs of equalities.
             Tree::Or(parts) if parts.len() <= LIST_MAX => Step::Or(all(parts)),
             Tree::Not(arg) => Step::Not(Box::new(of(arg))),
             Tree::IsNull { arg, negated }
@@ -144,7 +144,7 @@ impl Step {
         }))
     }
 
-    /// The values; those of rows that are not `live` mean nothing.
+    /// Evaluates the node. Results for rows that are not `live` are arbitrary.
     pub(super) fn eval(&self, batch: &Batch<'_>, live: Option<&BooleanBuffer>) -> Result<Column, SqlError> {
         match self {
             Step::Input(column) => match batch.columns.get(*column) {
@@ -168,7 +168,7 @@ impl Step {
         }
     }
 
-    /// The same for a condition.
+    /// Like [`Self::eval`], for a condition.
     pub(super) fn truth(&self, batch: &Batch<'_>, live: Option<&BooleanBuffer>) -> Result<BooleanArray, SqlError> {
         match self {
             Step::And(parts) => connective(parts, false, batch, live),
@@ -201,7 +201,7 @@ impl Step {
     }
 }
 
-/// AND (`decisive` is false) or OR (true): each part sees the rows that are not decided.
+/// Evaluates AND (`decisive` is false) or OR (true). Each operand is evaluated for the rows that are still undecided.
 fn connective(
     parts: &[Step],
     decisive: bool,
@@ -247,7 +247,7 @@ fn case(
     results.into_iter().rev().try_fold(last, |rest, (mask, value)| choose(&mask, value, rest, ty))
 }
 
-/// A kernel over all rows: by its loop, or where that cannot be sure of the result, by itself.
+/// Evaluates a call with its vectorized kernel, or with the scalar kernel if the former might be inexact.
 fn call(
     operation: Operation,
     function: &'static Function,
@@ -296,7 +296,7 @@ fn compare_texts(test: Test, left: &Column, right: &Column, padded: bool, rows: 
     };
     let (left, right) = (texts(left, padded)?, texts(right, padded)?);
     let result = arrow(compare(&*operand(&left), &*operand(&right)))?;
-    // Two constants are compared once.
+    // Comparing two scalars yields a single value.
     match result.len() == rows {
         true => Ok(Column::Array(std::sync::Arc::new(result))),
         false => Ok(Column::Same(Datum::Bool(result.value(0)))),
@@ -307,7 +307,7 @@ fn operand((array, single): &(StringViewArray, bool)) -> Box<dyn Operand> {
     if *single { Box::new(Scalar::new(array.clone())) } else { Box::new(array.clone()) }
 }
 
-/// LIKE with one pattern for all rows. A pattern with escapes is left to its kernel.
+/// Evaluates LIKE with a constant pattern. Returns `None` for other patterns and for those with escapes.
 fn alike(text: &Column, pattern: &Column, wanted: bool) -> Result<Option<Column>, SqlError> {
     match (text, pattern) {
         (Column::Array(_), Column::Same(Datum::Text(pattern))) if !pattern.contains('\\') => {
@@ -327,13 +327,14 @@ fn matching(text: &StringViewArray, pattern: &str) -> Result<BooleanArray, SqlEr
     arrow(like(text, &Scalar::new(StringViewArray::from_iter_values([pattern]))))
 }
 
-/// Of `%one%other%` the longest part, which is found much more quickly than all of them; `None` for patterns that are as quick.
+/// Returns the longest literal of a pattern such as `%one%other%`, which is much faster to search for than the whole
+/// pattern. Returns `None` unless the pattern has several literals.
 fn longest_part(pattern: &str) -> Option<&str> {
     let parts = || pattern.split(['%', '_']).filter(|part| !part.is_empty());
     parts().max_by_key(|part| part.len()).filter(|_| parts().count() > 1)
 }
 
-/// Looks for the pattern only where one of its parts is.
+/// Matches the pattern only against the rows that contain `part`.
 fn alike_with(text: &StringViewArray, pattern: &str, part: &str) -> Result<BooleanArray, SqlError> {
     let has_part = matching(text, &format!("%{part}%"))?;
     let places = where_valid(has_part.values(), &has_part);
@@ -349,7 +350,7 @@ fn alike_with(text: &StringViewArray, pattern: &str, part: &str) -> Result<Boole
     Ok(BooleanArray::new(passed.finish(), has_part.nulls().cloned()))
 }
 
-/// Calls the kernel itself for the rows that count.
+/// Calls the scalar kernel for each live row.
 fn by_value(
     function: &'static Function,
     args: &[Column],
@@ -393,7 +394,7 @@ impl ByRow {
             _ => None,
         };
         for row in 0..batch.rows {
-            // One row may take long, and operators that go through pairs of rows look nowhere else.
+            // A single row can be expensive, and nested-loop joins have no other cancellation check.
             batch.run.check_cancel()?;
             if live.is_some_and(|live| !live.value(row)) {
                 out.push(&Datum::Null)?;

@@ -1,4 +1,4 @@
-//! Columns give what rows give: the same values, and errors where rows have them.
+//! Checks that vectorized evaluation gives the same values and errors as the row evaluator.
 
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::kernel::Function;
@@ -25,7 +25,7 @@ impl Dice {
     }
 }
 
-/// Values at the ends of a type, and ordinary ones.
+/// Returns boundary values and ordinary values of a type.
 fn values(ty: TypeId) -> Vec<Datum> {
     let whole = [0, 1, -1, 7, 100];
     let numeric = |coefficient: i128, scale: u16| Datum::Numeric(Numeric::Finite { coefficient, scale });
@@ -83,7 +83,7 @@ fn values(ty: TypeId) -> Vec<Datum> {
     all
 }
 
-/// Values of one kind, as tables have them, or anything.
+/// Generates a column from all sample values, or from only a few, as is typical of tables.
 fn column(dice: &mut Dice, ty: TypeId, rows: usize) -> Vec<Datum> {
     let mut pool = values(ty);
     if dice.roll(2) == 0 {
@@ -92,13 +92,13 @@ fn column(dice: &mut Dice, ty: TypeId, rows: usize) -> Vec<Datum> {
     (0..rows).map(|_| dice.pick(&pool)).collect()
 }
 
-/// Every kernel that has a loop.
+/// Returns every kernel that has a vectorized implementation.
 fn kernels() -> Vec<&'static Function> {
     let mut all: Vec<_> = operators::all()
         .map(|operator| operator.function)
         .filter(|function| Operation::of(function).is_some())
         .collect();
-    // The table has no order.
+    // Sort for determinism, because the operator table is unordered.
     all.sort_by_key(|function| function.oid);
     all.retain(|function| !function.args.contains(&TypeId::ANYENUM));
     all
@@ -108,7 +108,7 @@ fn input(place: usize, ty: TypeId) -> Tree {
     Tree::Column(INPUT, place, Type::plain(ty))
 }
 
-/// A call whose arguments are columns, or a constant and a column.
+/// Generates a call on columns, or on a constant and a column.
 fn call(dice: &mut Dice, function: &'static Function, first: usize) -> Tree {
     let constant = dice.roll(4);
     let arg = |dice: &mut Dice, place: usize, ty: TypeId| match constant == place {
@@ -123,7 +123,7 @@ fn shown(value: &Datum) -> String {
     format!("{value:?}")
 }
 
-/// Compares an expression over columns with itself over rows.
+/// Asserts that vectorized and row-wise evaluation agree.
 fn compare(tree: &Tree, types: &[TypeId], columns: &[Vec<Datum>], what: &str) {
     let run = Run::without_data(0);
     let rows = columns.first().map_or(0, Vec::len);

@@ -1,4 +1,4 @@
-//! A part of a table as columns: its rows between two keys, as one snapshot saw them.
+//! A key range of a table in columnar form, as of one snapshot.
 
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::{SqlError, TypeId};
@@ -8,7 +8,7 @@ use super::keys::Keys;
 use super::packed::Packed;
 use crate::leaf::{ROW_ID, StoredRows};
 
-/// The rows, in key order.
+/// Immutable rows in key order.
 #[derive(Debug)]
 pub(crate) struct Block {
     keys: Keys,
@@ -17,7 +17,7 @@ pub(crate) struct Block {
 }
 
 impl Block {
-    /// Reads all columns of these rows.
+    /// Decodes and packs all columns of these rows.
     pub(crate) fn new(rows: &StoredRows, table: &Table) -> Result<Self, SqlError> {
         let opened = rows.open(table)?;
         let all: Vec<u32> = (0..rows.len() as u32).collect();
@@ -40,18 +40,18 @@ impl Block {
         self.bytes
     }
 
-    /// The row with this key.
+    /// Returns the position of the row with this key.
     pub(crate) fn find(&self, key: &[u8]) -> Option<usize> {
         self.keys.find(key)
     }
 
-    /// One column of these rows.
+    /// Returns one column of the given rows.
     pub(crate) fn column(&self, column: usize, ty: TypeId, rows: &[u32]) -> Result<ArrayRef, SqlError> {
         self.packed(column)?.pick(rows, ty)
     }
 
-    /// Keeps those of `rows` whose text in this column passes a test, which is made once for each different text. `false`: the column has no
-    /// such list, and nothing was done.
+    /// Filters `rows` by a test on a dictionary-encoded column, evaluating it once per distinct value. Returns `false`,
+    /// leaving `rows` unchanged, if the column has no dictionary or the test fails.
     pub(crate) fn retain_coded(
         &self,
         column: usize,
@@ -59,7 +59,7 @@ impl Block {
         test: impl FnOnce(&ArrayRef) -> Result<datafusion::arrow::buffer::BooleanBuffer, SqlError>,
     ) -> Result<bool, SqlError> {
         let Some((texts, codes)) = self.packed(column)?.coded() else { return Ok(false) };
-        // An error may come from a text that none of these rows has any more.
+        // The error may come from a value that none of `rows` has, so the caller must test row by row.
         let Ok(passed) = test(texts) else { return Ok(false) };
         codes.retain(rows, &passed);
         Ok(true)

@@ -2,12 +2,12 @@
 
 use crate::leaf::StoredRows;
 
-/// In order, so that a key is found by halving.
+/// Sorted keys, searched by binary search.
 #[derive(Debug)]
 pub(super) enum Keys {
-    /// All of one length. Neighbours have most bytes in common: only those that differ are kept row by row.
+    /// Keys of equal length. Only the byte positions that differ between keys are stored per row.
     Even { first: Vec<u8>, differing: Vec<usize>, bytes: Vec<u8>, rows: usize },
-    /// Of any length.
+    /// Keys of varying length.
     Uneven { ends: Vec<u32>, bytes: Vec<u8> },
 }
 
@@ -45,7 +45,7 @@ impl Keys {
         }
     }
 
-    /// The row with this key.
+    /// Returns the position of the row with this key.
     pub(super) fn find(&self, key: &[u8]) -> Option<usize> {
         match self {
             Keys::Even { first, differing, bytes, rows } => {
@@ -71,7 +71,7 @@ impl Keys {
     }
 }
 
-/// The row that `compare` says is equal, among so many in order.
+/// Returns the row for which `compare` gives `Equal`, by binary search.
 fn search(rows: usize, compare: impl Fn(usize) -> std::cmp::Ordering) -> Option<usize> {
     let (mut low, mut high) = (0, rows);
     while low < high {

@@ -1,19 +1,20 @@
-//! Copies of large tables as columns, for queries that read all of a table.
+//! Column cache: columnar copies of large tables, for full scans.
 //!
 //! ```text
-//!   key order   |  part: 65,536 rows, packed  |  part  |  part  | ...
-//!                  as the snapshot `read_at` saw them
-//!                  keys written since, and when
+//!   key order   |  part: 65,536 packed rows  |  part  |  part  | ...
+//!                  as of the snapshot `read_at`,
+//!                  with the keys written since then and their commit times
 //!
-//!   rows at a snapshot  =  the part's rows, without keys written between `read_at` and the snapshot,
-//!                          and these keys, read through the snapshot's own view
+//!   rows at a snapshot  =  the part's rows, without the keys written between `read_at` and the snapshot,
+//!                          plus those keys, read through the snapshot's own view
 //! ```
-//! So a copy has no rules of its own about what a transaction sees. What was written comes through [`cairn_txn::Feed`], as far as the reader's own
-//! snapshot reaches. The transaction's own writes are keys like these. Nothing is stored: a copy may be thrown away at any time, and is when memory is
-//! short, when the feed ends, or when another form of the table is wanted.
+//! The cache therefore has no visibility rules of its own. It learns of commits from [`cairn_txn::Feed`], up to the
+//! reader's snapshot, and treats the transaction's own writes like changed keys. It is never persisted and can be
+//! discarded at any time, which happens when it exceeds its memory limit, the feed ends, or the table's column types
+//! change.
 //!
-//! A copy is made by the second query that reads all of a table (the first one asks for the feed), and a part is made anew by whoever finds
-//! that a sixteenth of it has changed.
+//! The first full scan requests the feed, and the second populates the cache. A scan rebuilds a part when it finds that
+//! a sixteenth of it has changed.
 
 mod block;
 mod keys;
@@ -33,30 +34,30 @@ use rustc_hash::FxHashMap;
 pub(crate) use self::block::Block;
 pub(crate) use self::scan::{CopyReader, CopyScan, Piece};
 
-/// What copies may take.
+/// The limits of the column cache.
 #[derive(Clone, Copy, Debug)]
 pub struct CopyLimits {
-    /// Most memory of all of them; 0: there are none.
+    /// Maximum total memory in bytes; 0 disables the cache.
     pub bytes_max: usize,
-    /// Smaller tables have none.
+    /// Tables with fewer rows are not cached.
     pub table_rows_min: u64,
-    /// Rows of a part.
+    /// Rows per part.
     pub part_rows: usize,
 }
 
 impl CopyLimits {
-    /// What a server does with so much memory.
+    /// Returns the server's default limits for this much memory.
     pub fn of_memory(bytes_max: usize) -> Self {
         Self { bytes_max, table_rows_min: 10_000, part_rows: 65_536 }
     }
 
-    /// Is a part with so many rows to be made anew because so many keys were written since?
+    /// Returns whether a part with `rows` rows should be rebuilt after `written` keys have changed.
     fn is_outdated(&self, written: usize, rows: usize) -> bool {
         written > rows / 16 + self.part_rows / 256
     }
 }
 
-/// All copies.
+/// The column cache of all tables.
 #[derive(Debug)]
 pub(crate) struct Copies {
     limits: CopyLimits,
@@ -65,18 +66,18 @@ pub(crate) struct Copies {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Who tells what was written. Copies are worth nothing without it.
+    /// The stream of committed writes. Cached tables are invalid without it.
     feed: Option<Arc<Feed>>,
-    /// Everything up to here was taken in.
+    /// The timestamp up to which the feed has been consumed.
     through: Timestamp,
     tables: FxHashMap<SpaceId, Copy>,
-    /// Tables that somebody is copying.
+    /// The tables that a scan is currently loading, with the keys written meanwhile.
     begun: FxHashMap<SpaceId, Changed>,
-    /// Rises with each use.
+    /// A counter for least-recently-used eviction.
     uses: u64,
 }
 
-/// Keys that were written after their rows were read: the first and the last time.
+/// The keys written after their rows were read, with the first and last commit time of each.
 type Changed = BTreeMap<Vec<u8>, [Timestamp; 2]>;
 
 #[derive(Debug)]
@@ -86,22 +87,22 @@ struct Copy {
     used: u64,
 }
 
-/// Rows of a table between two keys.
+/// The cached rows of one key range.
 #[derive(Debug)]
 pub(crate) struct Part {
     block: Block,
-    /// Behind this key, up to that one; `None`: from the beginning, to the end.
+    /// The range is `(after, upto]`; `None` is unbounded.
     after: Option<Vec<u8>>,
     upto: Option<Vec<u8>>,
     read_at: Timestamp,
     changed: Mutex<Changed>,
 }
 
-/// How a query gets at a table's rows.
+/// How a full scan reads a table.
 pub(crate) enum Way {
-    /// There is no copy, and none to be made.
+    /// From the engine, without the cache.
     Rows,
-    /// It makes the copy on its way.
+    /// From the engine, populating the cache.
     Make,
     Read(Vec<Arc<Part>>),
 }
@@ -111,7 +112,7 @@ impl Part {
         self.changed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keys that a snapshot sees as somebody wrote them after the part was read.
+    /// Returns the keys written after the part was read and no later than `at`.
     fn changed_until(&self, at: Timestamp) -> Vec<Vec<u8>> {
         self.changed().iter().filter(|(_, [first, _])| *first <= at).map(|(key, _)| key.clone()).collect()
     }
@@ -121,14 +122,14 @@ impl Part {
     }
 }
 
-/// Behind one key, up to another.
+/// Returns the key range `(after, upto]`.
 fn range<'a>(after: Option<&'a [u8]>, upto: Option<&'a [u8]>) -> KeyRange<'a> {
     let end = upto.map_or(Bound::Unbounded, Bound::Included);
     KeyRange { start: after.map_or(Bound::Unbounded, Bound::Excluded), end }
 }
 
 impl State {
-    /// Takes in what was written up to a view's snapshot.
+    /// Consumes the feed up to `at`.
     fn take_in(&mut self, at: Timestamp) {
         let Some(feed) = self.feed.clone() else { return };
         feed.take(at, |at, written| match written {
@@ -158,7 +159,7 @@ impl State {
         }
     }
 
-    /// Forgets the copies that were not used for longest until the others fit.
+    /// Evicts the least recently used tables until the rest fit.
     fn shrink(&mut self, bytes_max: usize) {
         let bytes = |copy: &Copy| copy.parts.iter().map(|part| part.block.bytes()).sum::<usize>();
         let mut total: usize = self.tables.values().map(bytes).sum();
@@ -177,7 +178,7 @@ impl Copies {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Whoever panicked while taking something in may have lost it.
+        // A thread that panicked while consuming the feed may have lost writes, so discard the cache.
         self.state.lock().unwrap_or_else(|poisoned| {
             let mut state = poisoned.into_inner();
             *state = State::default();
@@ -186,7 +187,7 @@ impl Copies {
         })
     }
 
-    /// How a query that reads all of a table gets at its rows.
+    /// Decides how a full scan reads the table.
     fn way(&self, view: &SnapshotView, table: &Table) -> Way {
         let CopyLimits { bytes_max, table_rows_min, .. } = self.limits;
         if bytes_max == 0 || view.is_own(table.space) || view.rows_about(table.space) < table_rows_min {
@@ -199,7 +200,7 @@ impl Copies {
         let mut state = self.state();
         match &state.feed {
             Some(known) if Arc::ptr_eq(known, feed) => {}
-            // An older view than that of whoever came first with the new feed.
+            // This view predates the feed that the cache uses.
             Some(known) if known.since() > feed.since() => return Way::Rows,
             _ => *state = State { feed: Some(feed.clone()), through: feed.since(), ..State::default() },
         }
@@ -215,7 +216,8 @@ impl Copies {
                 false => Way::Rows,
             };
         }
-        // What was written after this snapshot must still come by, and nobody else sees what this transaction has written.
+        // Populating requires that later commits are still in the feed, that no other scan is loading the table, and
+        // that this transaction has not written to it.
         if state.through > at
             || state.begun.contains_key(&table.space)
             || view.own_keys(table.space, KeyRange::ALL).next().is_some()
@@ -226,7 +228,7 @@ impl Copies {
         Way::Make
     }
 
-    /// Some parts of a table's copy, as old as they are: for estimates.
+    /// Returns a few parts of a cached table for estimates. They may be stale.
     pub(crate) fn sample(&self, table: &Table) -> Vec<Arc<Part>> {
         const PARTS: usize = 4;
         let state = self.state();
@@ -236,7 +238,7 @@ impl Copies {
         copy.parts.iter().step_by(copy.parts.len().div_ceil(PARTS)).cloned().collect()
     }
 
-    /// A table was read to its end: these are all its parts.
+    /// Installs the parts of a completely loaded table.
     fn made(&self, view: &SnapshotView, table: &Table, parts: Vec<Arc<Part>>) {
         let mut state = self.state();
         let is_same = |known: &Arc<Feed>| view.feed().is_some_and(|feed| Arc::ptr_eq(known, feed));
@@ -253,18 +255,19 @@ impl Copies {
         state.shrink(self.limits.bytes_max);
     }
 
-    /// Nobody is copying this table any more.
+    /// Records that the loading of a table was abandoned.
     fn given_up(&self, space: SpaceId) {
         self.state().begun.remove(&space);
     }
 
-    /// Parts that were read at `at` take the place of an older one.
+    /// Replaces an old part by parts that were read at `at`.
     fn renewed(&self, space: SpaceId, old: &Arc<Part>, parts: &[Arc<Part>], at: Timestamp) {
         let mut state = self.state();
         let Some(copy) = state.tables.get_mut(&space) else { return };
         let Some(place) = copy.parts.iter().position(|part| Arc::ptr_eq(part, old)) else { return };
         copy.parts.splice(place..=place, parts.iter().cloned());
-        // When exactly they were written for the first time after `at` is forgotten. To read them once more than needed is no fault.
+        // The time of a key's first write after `at` is unknown, so assume the earliest. Rereading a key unnecessarily
+        // is harmless.
         let later: Vec<_> = old
             .changed()
             .iter()

@@ -1,4 +1,4 @@
-//! A column of a block, packed.
+//! Compressed column encodings for the column cache.
 
 use std::sync::Arc;
 
@@ -14,26 +14,26 @@ use rustc_hash::FxHashMap;
 use super::squeezed::Squeezed;
 use crate::columns::{array_of, numbers_of};
 
-/// Different texts that a column has codes for, and their bytes in all. With more it keeps the texts one by one.
+/// Maximum distinct strings in a dictionary, and their maximum total size.
 const CODES_MAX: usize = 4096;
 const CODED_BYTES_MAX: usize = 64 << 10;
 
 /// The values of one column.
 #[derive(Debug)]
 pub(super) enum Packed {
-    /// Numbers, as distances from the least of them.
+    /// Numbers, stored as offsets from their minimum (frame of reference).
     Numbers { least: i64, distances: Distances, scale: u8, nulls: Option<NullBuffer> },
-    /// Each different text once; NULL is one of them.
+    /// Dictionary-encoded strings. NULL is a dictionary entry.
     Coded { texts: ArrayRef, codes: Distances },
-    /// Texts in codes for what they have in common.
+    /// FSST-compressed strings.
     Squeezed(Squeezed),
-    /// Texts side by side.
+    /// Uncompressed, contiguous strings.
     Texts(StringArray),
-    /// As they travel.
+    /// The Arrow array, unchanged.
     Plain(ArrayRef),
 }
 
-/// Whole numbers in as many bytes as the greatest needs.
+/// Unsigned integers, stored in the narrowest width that holds their maximum.
 #[derive(Debug)]
 pub(super) enum Distances {
     None,
@@ -45,7 +45,7 @@ pub(super) enum Distances {
 
 impl Distances {
     pub(super) fn new(values: impl Iterator<Item = u64> + Clone) -> Self {
-        // They fit: the greatest does.
+        // The casts are lossless, because the maximum fits.
         match values.clone().max().unwrap_or(0) {
             0 => Distances::None,
             1..0x100 => Distances::One(values.map(|value| value as u8).collect()),
@@ -55,7 +55,7 @@ impl Distances {
         }
     }
 
-    /// What `make` makes of the numbers in these rows.
+    /// Maps the numbers of these rows through `make`.
     fn pick<T: ArrowNativeType>(&self, rows: &[u32], make: impl Fn(u64) -> T) -> ScalarBuffer<T> {
         match self {
             Distances::None => rows.iter().map(|_| make(0)).collect(),
@@ -87,14 +87,14 @@ impl Distances {
     }
 }
 
-/// What `make` makes of some of the numbers.
+/// Maps the selected numbers through `make`.
 fn picked<N: Copy + Into<u64>, T: ArrowNativeType>(
     all: &[N],
     rows: &[u32],
     make: impl Fn(u64) -> T,
 ) -> ScalarBuffer<T> {
     match rows {
-        // Rows side by side are read without a look at each number of theirs: they are in order.
+        // `rows` is sorted, so a contiguous run can be read as a slice.
         [first, .., last] if (last - first) as usize + 1 == rows.len() => {
             all[*first as usize..=*last as usize].iter().map(|number| make((*number).into())).collect()
         }
@@ -102,7 +102,7 @@ fn picked<N: Copy + Into<u64>, T: ArrowNativeType>(
     }
 }
 
-/// More than such an array can have stays as it travels.
+/// Stores strings contiguously, unless they exceed the 32-bit offsets of a `StringArray`.
 fn side_by_side(texts: &StringViewArray) -> Packed {
     let bytes: usize = texts.iter().flatten().map(str::len).sum();
     if i32::try_from(bytes).is_err() {
@@ -128,7 +128,7 @@ impl Packed {
         let is_valid = |row: usize| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         let valid = values.iter().enumerate().filter(|(row, _)| is_valid(*row)).map(|(_, value)| *value);
         let least = valid.min().unwrap_or(0);
-        // What stands at a NULL is not looked at.
+        // The value at a NULL position is never read.
         let distance =
             |(row, value): (usize, &i64)| if is_valid(row) { value.wrapping_sub(least).cast_unsigned() } else { 0 };
         let distances = Distances::new(values.iter().enumerate().map(distance));
@@ -158,7 +158,7 @@ impl Packed {
         Packed::Coded { texts: Arc::new(each.finish()), codes: Distances::new(codes.iter().copied()) }
     }
 
-    /// The values of these rows.
+    /// Decodes the values of these rows.
     pub(super) fn pick(&self, rows: &[u32], ty: TypeId) -> Result<ArrayRef, SqlError> {
         let taken = |array: &dyn Array, rows: UInt32Array| {
             take(array, &rows, None).map_err(|error| SqlError::internal(error.to_string()))
@@ -187,7 +187,7 @@ impl Packed {
         }
     }
 
-    /// Each different text, and which row has which; `None` for other columns.
+    /// Returns the dictionary and each row's code, if the column is dictionary-encoded.
     pub(super) fn coded(&self) -> Option<(&ArrayRef, &Distances)> {
         match self {
             Packed::Coded { texts, codes } => Some((texts, codes)),
@@ -208,7 +208,7 @@ impl Packed {
 }
 
 impl Distances {
-    /// Those of `rows` whose number is set.
+    /// Keeps the rows whose number is in `set`.
     pub(super) fn retain(&self, rows: &mut Vec<u32>, set: &BooleanBuffer) {
         match self {
             Distances::None if set.value(0) => {}
@@ -221,7 +221,7 @@ impl Distances {
     }
 }
 
-/// Each row takes the next free place, and the place is free again if it does not count: nobody has to guess which rows will.
+/// Filters without branches: every row is written to the next output slot, which advances only if the row passes.
 fn retained<N: Copy + Into<u64>>(all: &[N], rows: &mut Vec<u32>, set: &BooleanBuffer) {
     let mut kept = 0;
     for at in 0..rows.len() {

@@ -1,4 +1,4 @@
-//! A query that reads all of a table, with its copy or while making it. Several threads may share the work.
+//! Full scans that read or populate the column cache. Several threads may share one scan.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,20 +12,20 @@ use crate::context::Run;
 use crate::error;
 use crate::leaf::StoredRows;
 
-/// Bytes of rows that end a part, however few they are.
+/// A part ends at this many bytes of rows, even if it has few rows.
 const PART_BYTES_MAX: usize = 64 << 20;
 
-/// Parts that are worth a thread.
+/// Minimum number of parts for which a prefetch thread pays off.
 const LONG: usize = 4;
 
-/// Keys that are read at a time.
+/// Changed keys that are read per batch.
 const KEYS: usize = 8192;
 
-/// Some of the table's rows.
+/// A batch of a table's rows.
 pub(crate) enum Piece {
-    /// These rows of a part.
+    /// These rows of a cached part.
     Packed(Arc<Part>, Vec<u32>),
-    /// Rows as the engine has them.
+    /// Rows in the engine's format.
     Stored(StoredRows),
 }
 
@@ -35,7 +35,7 @@ impl Part {
     }
 }
 
-/// The scan.
+/// The state of a scan that its threads share.
 pub(crate) struct CopyScan {
     copies: Arc<Copies>,
     table: Arc<Table>,
@@ -43,38 +43,38 @@ pub(crate) struct CopyScan {
 }
 
 enum Reading {
-    /// Parts to come.
+    /// The cached parts that remain to be read.
     Copy(VecDeque<Arc<Part>>),
     Making(Making),
 }
 
-/// A copy that is being made: one thread at a time reads rows, and packs them while the next one reads.
+/// The state of populating the cache. One thread at a time reads rows, and packs them while the next thread reads.
 #[derive(Default)]
 struct Making {
-    /// Those made so far, in order; `None`: a thread is at it.
+    /// The parts so far, in key order; `None` while a thread is packing one.
     parts: Vec<Option<Arc<Part>>>,
     /// The last key that was read.
     after: Option<Vec<u8>>,
     ended: bool,
-    /// Room for rows, used before.
+    /// Row buffers for reuse.
     spare: Vec<StoredRows>,
 }
 
-/// What a thread does next.
+/// The next unit of work for a thread.
 enum Task {
     Read(Arc<Part>),
-    /// The part of this number.
+    /// Pack these rows as the part with this number.
     Pack(usize, RowsRead),
 }
 
 impl CopyScan {
-    /// `None`: the table has no copy, and none is to be made.
+    /// Returns `None` if the scan should bypass the cache.
     pub(crate) fn new(copies: &Arc<Copies>, view: &SnapshotView, table: &Arc<Table>) -> Option<Self> {
         let state = match copies.way(view, table) {
             Way::Rows => return None,
             Way::Make => Reading::Making(Making::default()),
             Way::Read(parts) => {
-                // Before anything is read, and whatever is skipped: the answer rests on all of it.
+                // Add the whole table to the read set first, because the result also depends on rows that are skipped.
                 view.depends_on(table.space);
                 Reading::Copy(parts.into())
             }
@@ -86,7 +86,7 @@ impl CopyScan {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Is there so much to read that it is worth another thread?
+    /// Returns whether the scan is long enough for a prefetch thread.
     pub(crate) fn is_long(&self) -> bool {
         matches!(&*self.state(), Reading::Copy(parts) if parts.len() >= LONG)
     }
@@ -106,7 +106,7 @@ impl CopyScan {
         }
     }
 
-    /// A part of the copy is made; with the last one others may use it.
+    /// Records a packed part. After the last one, installs the table in the cache.
     fn packed(&self, number: usize, part: Arc<Part>, room: StoredRows, run: &Run) -> Result<(), SqlError> {
         let mut state = self.state();
         let Reading::Making(making) = &mut *state else { return Ok(()) };
@@ -134,9 +134,9 @@ impl Drop for CopyScan {
 /// One thread's share of a scan.
 pub(crate) struct CopyReader {
     scan: Arc<CopyScan>,
-    /// Parts that it has made anew.
+    /// Rebuilt parts that this thread has yet to read.
     parts: VecDeque<Arc<Part>>,
-    /// Rows that the copy does not have as the view sees them.
+    /// Changed keys, which must be read through the snapshot.
     written: VecDeque<Vec<u8>>,
 }
 
@@ -145,7 +145,7 @@ impl CopyReader {
         Self { scan, parts: VecDeque::new(), written: VecDeque::new() }
     }
 
-    /// The next rows.
+    /// Returns the next batch of rows.
     pub(crate) fn next(&mut self, run: &Run) -> Result<Option<Piece>, SqlError> {
         let view = run.view()?;
         if !self.written.is_empty() {
@@ -173,7 +173,7 @@ impl CopyReader {
         Ok(Some(self.read(part, view)))
     }
 
-    /// The part, or what takes its place where much of it has changed.
+    /// Returns the part, or its rebuilt replacements if much of it has changed.
     fn renewed(&self, part: Arc<Part>, run: &Run) -> Result<Vec<Arc<Part>>, SqlError> {
         let (view, copies) = (run.view()?, &self.scan.copies);
         let written = part.changed_until(view.at()).len();
@@ -203,7 +203,7 @@ impl CopyReader {
         Piece::Packed(part, rows)
     }
 
-    /// Rows that were written after their part was read.
+    /// Reads the next batch of changed keys through the snapshot.
     fn rewritten(&mut self, view: &SnapshotView) -> Result<StoredRows, SqlError> {
         let mut rows = StoredRows::default();
         let mut value = Vec::new();
@@ -217,20 +217,20 @@ impl CopyReader {
     }
 }
 
-/// To be asked after rows were read and before others may use them: the end of a transaction lets the engines forget what it saw, and a query is
-/// stopped before that.
+/// Checks that the transaction is still open. Call this after reading rows and before caching them: once the
+/// transaction ends, the engines may discard versions that it sees, and its queries are stopped before that.
 fn check_open(run: &Run) -> Result<(), SqlError> {
     run.check_cancel()
 }
 
-/// Rows as far as a part goes.
+/// The rows of one part and their key range.
 struct RowsRead {
     rows: StoredRows,
     after: Option<Vec<u8>>,
     upto: Option<Vec<u8>>,
 }
 
-/// Reads the rows behind a key, up to another one, as far as a part goes.
+/// Reads the rows in `(after, upto]`, stopping when a part is full.
 fn read_rows(
     view: &SnapshotView,
     table: &Table,
@@ -255,7 +255,7 @@ fn read_rows(
 }
 
 impl RowsRead {
-    /// The part, and the room that its rows took.
+    /// Packs the rows, and returns the part and the buffer for reuse.
     fn pack(self, view: &SnapshotView, table: &Table) -> Result<(Arc<Part>, StoredRows), SqlError> {
         let block = Block::new(&self.rows, table)?;
         let changed = Mutex::new(Changed::new());
@@ -263,7 +263,7 @@ impl RowsRead {
     }
 }
 
-/// Reads the rows of a part again.
+/// Rebuilds a part from the current snapshot.
 fn renew(copies: &Copies, run: &Run, table: &Table, old: &Arc<Part>) -> Result<Vec<Arc<Part>>, SqlError> {
     let view = run.view()?;
     let mut parts: Vec<Arc<Part>> = Vec::new();

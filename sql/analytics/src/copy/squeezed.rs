@@ -1,4 +1,4 @@
-//! Texts that are nearly all different, but have words in common.
+//! FSST compression, for strings that are mostly distinct but share substrings.
 
 use std::fmt;
 use std::str::from_utf8;
@@ -11,21 +11,21 @@ use fsst::{Compressor, CompressorParts, Decompressor};
 
 use super::packed::Distances;
 
-/// Texts whose lengths are added up, at most, to find one.
+/// An offset is stored for every this many strings. The others are found by summing lengths.
 const STRIDE: usize = 32;
 
-/// In codes of one byte for the pieces that come most often. Each can be read alone.
+/// Strings encoded with one-byte codes for frequent substrings. Each string can be decoded on its own.
 pub(super) struct Squeezed {
     pieces: Box<CompressorParts>,
     codes: Vec<u8>,
-    /// How many codes each text has, and where those of every [`STRIDE`]th begin.
+    /// The encoded length of each string, and the offset of every [`STRIDE`]th.
     lengths: Distances,
     starts: Vec<u32>,
     nulls: Option<NullBuffer>,
 }
 
 impl Squeezed {
-    /// `None`: it would not save a quarter.
+    /// Compresses the strings. Returns `None` if that saves less than a quarter.
     pub(super) fn new(texts: &StringViewArray) -> Option<Self> {
         let plain: Vec<&[u8]> = texts.iter().map(|text| text.unwrap_or_default().as_bytes()).collect();
         let bytes: usize = plain.iter().map(|text| text.len()).sum();
@@ -48,7 +48,7 @@ impl Squeezed {
         Some(Self { pieces, codes, lengths, starts, nulls: texts.nulls().cloned() })
     }
 
-    /// The texts of these rows.
+    /// Decodes the strings of these rows.
     pub(super) fn pick(&self, rows: &[u32]) -> Result<ArrayRef, SqlError> {
         let decompressor = Decompressor::new(&self.pieces.symbols, &self.pieces.lengths);
         let mut out = StringViewBuilder::with_capacity(rows.len());

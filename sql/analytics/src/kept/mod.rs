@@ -1,13 +1,13 @@
-//! Rows that are computed once and read several times: WITH items that are read twice, rows of volatile functions that a
-//! correlated subquery looks at again.
+//! Materialization: rows that are computed once and read several times, such as a CTE with two readers or the input of
+//! a correlated subquery.
 //!
 //! ```text
 //!  plan -- one stream --> store (memory, then a file) --> reader 1
 //!                           ^                         '-> reader 2
-//!                           '-- whoever wants the next batch drives the stream
+//!                           '-- the reader that needs the next batch polls the stream
 //! ```
-//! So nothing is computed before somebody asks, and no further than anybody asks: an endless recursion below a LIMIT ends. A
-//! plan that has only one reader is passed through; it is a fence then, which no condition crosses.
+//! Rows are computed only on demand, so an infinite recursion under LIMIT terminates. A plan with a single reader is
+//! streamed without being stored, and acts only as an optimization fence.
 
 mod narrow;
 mod step;
@@ -48,17 +48,17 @@ use crate::sides::Expected;
 
 /// A plan whose rows are computed once.
 pub(crate) struct Kept {
-    /// For EXPLAIN; `None`: not a WITH item.
+    /// The CTE's name for EXPLAIN, or `None` if this is not a CTE.
     pub(crate) name: Option<Arc<str>>,
     pub(crate) plan: LogicalPlan,
     schema: SchemaRef,
-    /// Only one reader, which reads once.
+    /// Whether there is only one reader, which reads once.
     single: AtomicBool,
-    /// What nobody reads need not be computed.
+    /// Whether unread columns may be pruned.
     may_lose_columns: bool,
-    /// The recursions whose last step it reads: its rows are those of one [`step`].
+    /// The recursive queries whose work table the plan reads. If there are any, its rows are valid for one [`step`].
     work_tables: FxHashSet<String>,
-    /// Columns that are read; unset: all.
+    /// The columns that any reader needs; all if unset.
     read: OnceLock<Vec<usize>>,
     physical: tokio::sync::OnceCell<Arc<dyn ExecutionPlan>>,
     expected: OnceLock<Expected>,
@@ -66,18 +66,18 @@ pub(crate) struct Kept {
     wakers: Arc<Wakers>,
 }
 
-/// What is there so far.
+/// The execution state of a materialization.
 #[derive(Default)]
 struct Work {
     store: Option<Store>,
     stream: Option<SendableRecordBatchStream>,
-    /// The stream's end was seen, or its error.
+    /// Whether the stream has ended.
     ended: bool,
     step: Step,
 }
 
 impl Kept {
-    /// Keeps the rows of a plan whose columns have different names.
+    /// Creates a materialization of a plan whose column names are distinct.
     pub(crate) fn new(plan: LogicalPlan, name: Option<Arc<str>>, single: bool) -> Self {
         let schema = Arc::new(plan.schema().as_arrow().clone());
         Self {
@@ -99,22 +99,22 @@ impl Kept {
         self.single.load(Ordering::Relaxed)
     }
 
-    /// Another reader has turned up while the query is planned.
+    /// Records that planning found another reader.
     pub(crate) fn share(&self) {
         self.single.store(false, Ordering::Relaxed);
     }
 
-    /// The same where it does not matter whether columns are computed that nobody reads.
+    /// Allows unread columns to be pruned.
     pub(crate) fn of_columns_read(self) -> Self {
         Self { may_lose_columns: true, ..self }
     }
 
-    /// The same for an equal plan, of which nothing has been computed.
+    /// Creates an unexecuted materialization with the same options for an equivalent plan.
     pub(crate) fn with_plan(&self, plan: LogicalPlan) -> Self {
         Self { may_lose_columns: self.may_lose_columns, ..Self::new(plan, self.name.clone(), self.is_single()) }
     }
 
-    /// The plan with some of its columns.
+    /// Returns the plan projected to these columns.
     fn only(&self, columns: &[usize]) -> Result<LogicalPlan> {
         if columns.len() == self.schema.fields().len() {
             return Ok(self.plan.clone());
@@ -123,12 +123,12 @@ impl Kept {
         LogicalPlanBuilder::from(self.plan.clone()).project(exprs.collect::<Vec<_>>())?.build()
     }
 
-    /// The columns that are kept.
+    /// Returns the stored columns.
     fn columns(&self) -> Vec<usize> {
         self.read.get().cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect())
     }
 
-    /// For EXPLAIN.
+    /// Returns the node title for EXPLAIN.
     pub(crate) fn title(&self) -> String {
         match &self.name {
             Some(name) => format!("CTE Scan on {name}"),
@@ -136,17 +136,17 @@ impl Kept {
         }
     }
 
-    /// Rows, once somebody has planned to read them.
+    /// Returns the row estimate, once the physical plan exists.
     pub(crate) fn expected(&self) -> Option<Expected> {
         self.physical.get().map(|plan| *self.expected.get_or_init(|| Expected::of(plan)))
     }
 
-    /// How it is computed, once somebody has planned to read it.
+    /// Returns the physical plan, which is created when the first reader is planned.
     pub(crate) fn physical(&self) -> Option<&Arc<dyn ExecutionPlan>> {
         self.physical.get()
     }
 
-    /// The batch of this number; whoever comes first computes it.
+    /// Returns the batch with this number. The first reader that needs it computes it.
     fn poll_batch(
         &self,
         number: usize,
@@ -172,7 +172,7 @@ impl Kept {
             }
         }
         let Some(stream) = &mut work.stream else { return Poll::Ready(None) };
-        // Every reader that waits is woken: the one that comes first drives the stream on.
+        // Wake all waiting readers. The first one to run polls the stream again.
         self.wakers.add(context.waker());
         let waker = Waker::from(self.wakers.clone());
         match stream.as_mut().poll_next(&mut Context::from_waker(&waker)) {
@@ -195,7 +195,7 @@ impl fmt::Debug for Kept {
     }
 }
 
-/// Who waits for the next batch.
+/// The readers that are waiting for the next batch.
 #[derive(Default)]
 struct Wakers(Mutex<Vec<Waker>>);
 
@@ -215,18 +215,18 @@ impl Wake for Wakers {
     }
 }
 
-/// The relation that a scan reads, if it is of this kind.
+/// Returns the table provider of a scan, if it has type `T`.
 pub(crate) fn scanned<T: TableProvider>(scan: &TableScan) -> Option<Arc<T>> {
     let provider: Arc<dyn Any + Send + Sync> = source_as_provider(&scan.source).ok()?;
     provider.downcast().ok()
 }
 
-/// Are its rows gone when one reader has had them?
+/// Returns whether the scanned rows can be read only once.
 pub(crate) fn is_read_once(scan: &TableScan) -> bool {
     scanned::<CteWorkTable>(scan).is_some() || scanned::<KeptTable>(scan).is_some_and(|table| table.0.is_single())
 }
 
-/// The rows as a relation.
+/// A materialization as a DataFusion table.
 #[derive(Debug)]
 pub(crate) struct KeptTable(pub(crate) Arc<Kept>);
 
@@ -263,7 +263,7 @@ fn lost_column() -> DataFusionError {
     wrap(SqlError::internal("a column of kept rows that nobody was seen to read"))
 }
 
-/// One reader.
+/// One reader of a materialization.
 #[derive(Debug)]
 pub(crate) struct KeptExec {
     kept: Arc<Kept>,
@@ -327,7 +327,7 @@ impl ExecutionPlan for KeptExec {
     }
 }
 
-/// Where a reader takes its rows from.
+/// The source of a reader's batches.
 enum Rows {
     Through(SendableRecordBatchStream),
     Kept { kept: Arc<Kept>, task: Arc<TaskContext>, next: usize },

@@ -1,7 +1,7 @@
-//! Kept rows without the columns that nobody reads.
+//! Column pruning for materializations.
 //!
-//! Rows are kept while a query is still being planned. Only when it is optimized can one see which of their columns are read, by all of their
-//! readers together, some of which may be kept themselves.
+//! A materialization is created during lowering, but the columns that its readers need are known only after
+//! optimization. Readers may themselves be inside materializations, so pruning iterates to a fixed point.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use rustc_hash::FxHashMap;
 
 use super::{Kept, KeptTable, scanned};
 
-/// What is read of whom.
+/// The needed columns of each materialization.
 type Read = FxHashMap<*const Kept, (Arc<Kept>, BTreeSet<usize>)>;
 
-/// Looks at who reads what, from an optimized plan on.
+/// Determines the needed columns of every materialization reachable from an optimized plan.
 pub(crate) fn narrow(plan: &LogicalPlan, session: &SessionState) -> Result<()> {
     let mut read = Read::default();
     let mut grown = look(plan, &mut read)?;
@@ -31,13 +31,13 @@ pub(crate) fn narrow(plan: &LogicalPlan, session: &SessionState) -> Result<()> {
         }
     }
     for (kept, columns) in read.into_values() {
-        // Whoever was first has said it.
+        // If the columns are already set, keep them.
         let _ = kept.read.set(columns.into_iter().collect());
     }
     Ok(())
 }
 
-/// Those of whom this plan reads columns that nobody has read so far.
+/// Adds the plan's reads to `read`, and returns the materializations whose needed columns grew.
 fn look(plan: &LogicalPlan, read: &mut Read) -> Result<Vec<Arc<Kept>>> {
     let mut grown: Vec<Arc<Kept>> = Vec::new();
     plan.apply(|node| {

@@ -1,8 +1,8 @@
-//! Rows that come from the last step of a recursion are kept for one step.
+//! Materializations that read the work table of a recursive query. Their rows are valid for one iteration.
 //!
-//! DataFusion's recursion hands its work table to the operators of the step when it is made, resets them before every step, and lets one of
-//! them read the table. A kept plan is none of these operators, so its readers pass both on. Thus the table may be read by one plan whose rows
-//! are read by many.
+//! DataFusion passes the work table to the operators of the recursive term, resets them before each iteration, and
+//! allows one reader of the table. A materialized plan is not a child of these operators, so its readers forward both
+//! calls. This also lets several readers share one scan of the work table.
 
 use std::any::Any;
 use std::sync::{Arc, PoisonError};
@@ -17,20 +17,20 @@ use rustc_hash::FxHashSet;
 
 use super::{Kept, KeptTable, Work, scanned};
 
-/// What goes on from step to step.
+/// The state that persists across iterations.
 #[derive(Default)]
 pub(super) struct Step {
-    /// The plan that knows the work table.
+    /// The physical plan, bound to the work table.
     pub(super) plan: Option<Arc<dyn ExecutionPlan>>,
-    /// Nobody has asked for rows since it was reset.
+    /// Whether no rows have been requested since the last reset.
     pub(super) is_fresh: bool,
-    /// The table that was handed over last.
+    /// The most recently bound work table.
     table: Option<Arc<dyn Any + Send + Sync>>,
-    /// Why that failed.
+    /// The error from binding it, raised at the next iteration.
     error: Option<DataFusionError>,
 }
 
-/// The names of the recursions around a plan whose last step it reads.
+/// Returns the names of the enclosing recursive queries whose work table the plan reads.
 pub(crate) fn work_tables(plan: &LogicalPlan) -> FxHashSet<String> {
     let mut names: FxHashSet<String> = plan.inputs().into_iter().flat_map(work_tables).collect();
     match plan {
@@ -49,7 +49,7 @@ pub(crate) fn work_tables(plan: &LogicalPlan) -> FxHashSet<String> {
 }
 
 impl Kept {
-    /// Hands a recursion's work table to the operator that reads it.
+    /// Binds a work table to the operator that reads it.
     pub(super) fn hand_over(&self, table: Arc<dyn Any + Send + Sync>) {
         if self.work_tables.is_empty() {
             return;
@@ -67,7 +67,7 @@ impl Kept {
         }
     }
 
-    /// Forgets the rows of the step before. Every reader says so; the first is heard.
+    /// Discards the rows of the previous iteration. Every reader calls this, and only the first call has an effect.
     pub(super) fn begin_step(&self) -> Result<()> {
         if self.work_tables.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Batches by number: in the query's memory as long as it lasts, then in a temporary file.
+//! Storage for materialized batches: in memory up to a limit, then in a temporary file.
 
 use std::fs::File;
 use std::io::{Cursor, Write};
@@ -16,16 +16,16 @@ use datafusion::execution::spill_file::SpillFile;
 
 use crate::memory::bytes_of;
 
-/// Kept rows take one part of so many of a query's memory at most.
+/// A store uses at most 1/`SHARE` of the query's memory.
 const SHARE: usize = 4;
 
-/// A batch, or where it is in the file.
+/// A batch in memory, or its location in the file.
 enum Stored {
     Memory(RecordBatch),
     File { offset: u64, length: usize },
 }
 
-/// The batches of one plan.
+/// The batches of one materialization.
 pub(super) struct Store {
     schema: SchemaRef,
     batches: Vec<Stored>,
@@ -47,7 +47,7 @@ impl Store {
         Self { schema, batches: Vec::new(), reservation, task: task.clone(), spill: None }
     }
 
-    /// The batch of this number, if it is there.
+    /// Returns the batch with this number, if it has been stored.
     pub(super) fn get(&self, number: usize) -> Result<Option<RecordBatch>> {
         match (self.batches.get(number), &self.spill) {
             (None, _) => Ok(None),
@@ -74,7 +74,7 @@ impl Store {
         Ok(())
     }
 
-    /// Takes memory, but leaves most of the query's to operators that cannot go on without.
+    /// Reserves memory, but leaves most of the query's limit to operators that cannot spill.
     fn reserve(&mut self, bytes: usize) -> bool {
         let has_room = match self.task.memory_pool().memory_limit() {
             MemoryLimit::Finite(limit) => self.reservation.size() + bytes <= limit / SHARE,

@@ -1,7 +1,7 @@
-//! Which relations a query of the system catalogs is about: `attrelid = 16390`, `relname = 'account'`. Their rows are computed, and
-//! those of the other thousands of relations are not.
+//! Restricts scans of system catalogs by conditions such as `attrelid = 16390` or `relname = 'account'`, so that rows
+//! are generated only for the matching relations.
 //!
-//! As with keys this only narrows what is looked at; every condition is checked again on every row.
+//! Like index ranges, this only narrows the scan. Every condition is rechecked on every row.
 
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::Catalog;
@@ -13,14 +13,15 @@ use super::condition::Condition;
 use super::key::{column, constant};
 use crate::context::Run;
 
-/// How a column names the relation that its row belongs to.
+/// How a catalog column identifies a relation.
 #[derive(Clone, Copy)]
 enum Named {
     ByNumber,
     ByName,
 }
 
-/// Columns that say which relation a row is about. Each relation's rows are made from that relation alone.
+/// Returns how the column identifies the relation that a row describes, if it does. In these catalogs, each row is
+/// generated from that relation alone.
 fn naming(relation: &SystemRelation, column: usize) -> Option<Named> {
     let (column, _) = relation.columns.get(column)?;
     match (relation.name, *column) {
@@ -41,7 +42,7 @@ fn naming(relation: &SystemRelation, column: usize) -> Option<Named> {
     }
 }
 
-/// The relations that can fulfil the conditions; `None`: any.
+/// Returns the relations that can satisfy the conditions, or `None` if any can.
 pub(super) fn relations(relation: &SystemRelation, conditions: &[Condition], run: &Run) -> Option<Vec<Oid>> {
     conditions.iter().find_map(|condition| of_tree(relation, &condition.tree, run))
 }
@@ -77,7 +78,7 @@ fn of_tree(relation: &SystemRelation, tree: &Tree, run: &Run) -> Option<Vec<Oid>
     Some(with_indexes(&run.catalog, found))
 }
 
-/// Rows about a table's indexes are also rows about the table.
+/// Adds the indexes of each table, because their rows also describe the table.
 fn with_indexes(catalog: &Catalog, mut relations: Vec<Oid>) -> Vec<Oid> {
     let indexes = relations.iter().filter_map(|oid| catalog.table(*oid)).flat_map(|table| table.index_oids());
     let indexes: Vec<Oid> = indexes.collect();

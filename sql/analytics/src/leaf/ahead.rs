@@ -1,4 +1,4 @@
-//! A large scan works ahead on a thread of its own, while the query is busy with what came before.
+//! Scan prefetching: a large scan runs on its own thread while the query processes earlier batches.
 
 use cairn_sql_types::SqlError;
 use tokio::sync::mpsc;
@@ -8,15 +8,15 @@ use super::source::{Columns, Scan};
 use crate::pool::STACK_BYTES;
 use crate::start_detached;
 
-/// Batches that wait for the query.
+/// Batches buffered for the consumer.
 const AHEAD: usize = 4;
 
-/// A scan, here or on its thread.
+/// A scan that runs on the consumer's thread or on a prefetch thread.
 pub(super) enum Batches {
     Here(Box<Scan>),
-    /// On its way to a thread of its own.
+    /// The prefetch thread starts at the first read.
     Leaving(Box<Scan>),
-    /// Rows, and `None` at their end: a thread that was torn down ends without it.
+    /// Receives batches, then `None`. A thread that panics sends no `None`.
     Ahead(mpsc::Receiver<Option<Result<Columns, SqlError>>>),
     Done,
 }
@@ -43,21 +43,21 @@ impl Batches {
         }
     }
 
-    /// Gives the scan to its thread, which has the priority of this one.
+    /// Moves the scan to a new thread, which inherits this thread's priority.
     fn go_ahead(&mut self) {
         let scan = match std::mem::replace(self, Batches::Done) {
             Batches::Leaving(scan) => scan,
             other => return *self = other,
         };
         let (batches, receiver) = mpsc::channel(AHEAD);
-        // Without a thread the scan stays here: it comes back through this channel.
+        // Send the scan only after the thread has started, so that it can run on this thread if spawning fails.
         let (hand, taken) = std::sync::mpsc::channel::<Box<Scan>>();
         let work = move || {
             let Ok(mut scan) = taken.recv() else { return };
             loop {
                 let batch = scan.batch(BATCH).transpose();
                 let is_last = !matches!(batch, Some(Ok(_)));
-                // Nobody wants more.
+                // Stop at the end, or when the consumer is gone.
                 if batches.blocking_send(batch).is_err() || is_last {
                     return;
                 }

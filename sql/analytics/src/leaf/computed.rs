@@ -1,5 +1,5 @@
-//! Rows of system relations that one run has computed. Programs that look around in the catalogs read the same few relations again and again
-//! in one query, and every subquery of theirs once more.
+//! Per-run cache of the generated rows of system relations. Introspection queries scan the same few catalogs many
+//! times, often once per subquery.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,12 +11,12 @@ use rustc_hash::FxHashMap;
 /// All rows of one relation.
 pub(crate) type Rows = Arc<Vec<Vec<Datum>>>;
 
-/// Relations by their numbers.
+/// The generated rows, by relation OID.
 #[derive(Default)]
 pub(crate) struct Computed(Mutex<FxHashMap<Oid, Rows>>);
 
 impl Computed {
-    /// The rows of this relation, computed the first time.
+    /// Returns the rows of a relation, calling `compute` on first use.
     pub(crate) fn rows(&self, relation: Oid, compute: impl FnOnce() -> Vec<Vec<Datum>>) -> Rows {
         let known = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(rows) = known().get(&relation) {

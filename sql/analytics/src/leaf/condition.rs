@@ -1,4 +1,4 @@
-//! Conditions that were pushed down to a leaf, over the leaf's columns.
+//! Filters that were pushed down into a scan.
 
 use std::sync::{Arc, OnceLock};
 
@@ -14,13 +14,13 @@ use crate::function::Eval;
 /// A condition whose inputs are columns of the leaf.
 #[derive(Clone, Debug)]
 pub(crate) struct Condition {
-    /// Over [`INPUT`] columns that are positions in the leaf.
+    /// The expression. Its [`INPUT`] columns are positions in the leaf.
     pub(crate) tree: Arc<Tree>,
     /// Compiled on first use. Only scans that filter row by row need it.
     compiled: Arc<OnceLock<RowExpr>>,
 }
 
-/// The expression behind a call of ours over plain columns, and those columns' names.
+/// If `expr` is an [`Eval`] call on plain columns, returns the function and the column names.
 fn open(expr: &Expr) -> Option<(&Eval, Vec<&str>)> {
     let Expr::ScalarFunction(call) = expr else { return None };
     let eval = call.func.inner().downcast_ref::<Eval>()?;
@@ -31,13 +31,13 @@ fn open(expr: &Expr) -> Option<(&Eval, Vec<&str>)> {
     Some((eval, names.collect::<Option<_>>()?))
 }
 
-/// Can a leaf check this condition by itself?
+/// Returns whether a scan can evaluate this filter.
 pub(crate) fn is_ours(expr: &Expr) -> bool {
     open(expr).is_some()
 }
 
 impl Condition {
-    /// A condition over a leaf's columns.
+    /// Wraps an expression over a leaf's columns.
     pub(crate) fn over(tree: Tree) -> Self {
         Self { tree: Arc::new(tree), compiled: Arc::default() }
     }
@@ -48,7 +48,7 @@ impl Condition {
         Ok(matches!(value, Datum::Bool(true)))
     }
 
-    /// A pushed condition over the columns of these names.
+    /// Converts a pushed-down filter, given the names of the leaf's columns.
     pub(crate) fn new(expr: &Expr, columns: &[String]) -> Result<Self, SqlError> {
         let (eval, names) = open(expr).ok_or_else(|| SqlError::internal("a foreign condition in a scan"))?;
         let place = |name: &str| columns.iter().position(|column| column == name);
@@ -57,12 +57,12 @@ impl Condition {
         Ok(Self::over(move_inputs((*eval.tree).clone(), &|input| places[input])?))
     }
 
-    /// The columns it uses.
+    /// Returns the columns that the condition reads.
     pub(crate) fn columns(&self) -> Vec<usize> {
         self.tree.columns().into_iter().map(|(_, column, _)| column).collect()
     }
 
-    /// The same over only some columns, ready to be tested.
+    /// Compiles the condition for vectorized evaluation, with its columns renumbered by `to`.
     pub(crate) fn program(&self, to: &dyn Fn(usize) -> usize) -> Result<Program, SqlError> {
         Ok(Program::new(&move_inputs((*self.tree).clone(), to)?))
     }

@@ -1,7 +1,7 @@
-//! How many rows a leaf is expected to give: for the choice among plans, no answer depends on it.
+//! Row estimates for scans. They affect only the choice of plan, never the result.
 //!
-//! The engine knows a table's rows. Where the table has a [copy](crate::copy), conditions are tried on some of its rows. Else nothing is known of
-//! values, and each condition keeps a share of them that is usual for its form.
+//! The engine supplies a table's row count. If the table is in the [column cache](crate::copy), selectivity is measured
+//! on a sample. Otherwise each condition gets a default selectivity for its form.
 
 use std::sync::Arc;
 
@@ -16,14 +16,15 @@ use super::source::{ROW_ID, Source, Wanted};
 use crate::context::Run;
 use crate::copy::Part;
 
-/// Rows of a table while a query is only planned.
+/// Assumed rows of a table when planning without a snapshot.
 const TABLE_ROWS: usize = 100_000;
-/// Rows of a system relation.
+/// Assumed rows of a system relation.
 const SYSTEM_ROWS: usize = 300;
-/// Rows behind one key of an index that is not unique.
+/// Assumed rows per key of a non-unique index.
 const ROWS_PER_KEY: usize = 20;
 
-/// All rows of a leaf: at least one, as in PostgreSQL (`clamp_row_est`). With none, any join with it would count for nothing.
+/// Estimates the rows of a leaf. The minimum is one, as in PostgreSQL's `clamp_row_est`, because zero would make every
+/// join with it look free.
 pub(crate) fn rows(source: &Source, run: &Run) -> usize {
     let rows = match source {
         Source::Values(rows) => rows.len(),
@@ -38,7 +39,7 @@ pub(crate) fn rows(source: &Source, run: &Run) -> usize {
     rows.max(1)
 }
 
-/// Those of a table's rows that fulfil all conditions: by a sample where it has a copy.
+/// Estimates the rows of a table that satisfy all conditions, by sampling if the table is cached.
 pub(crate) fn passing_of(table: &Table, all: usize, access: &Access, conditions: &[Condition], run: &Run) -> usize {
     let sampled = match conditions {
         [] => None,
@@ -50,10 +51,10 @@ pub(crate) fn passing_of(table: &Table, all: usize, access: &Access, conditions:
     }
 }
 
-/// Rows of each part that a condition is tried on.
+/// Rows sampled from each part.
 const SAMPLE: usize = 1024;
 
-/// The share of some rows that fulfils the conditions; `None`: there are no rows, or one of them is at fault.
+/// Returns the selectivity of the conditions on a sample, or `None` if it is empty or a condition raises an error.
 fn sampled(table: &Table, parts: &[Arc<Part>], conditions: &[Condition], run: &Run) -> Option<f64> {
     let mut types: Vec<TypeId> = table.columns.iter().map(|column| column.ty.id).collect();
     types.push(ROW_ID);
@@ -66,11 +67,11 @@ fn sampled(table: &Table, parts: &[Arc<Part>], conditions: &[Condition], run: &R
         wanted.retain(part.block(), &mut picked, run).ok()?;
         passed += picked.len();
     }
-    // None of them says that there are few, not that there is none.
+    // No match in the sample means few matches, not none.
     (tried > 0).then(|| (passed as f64).max(0.5) / tried as f64)
 }
 
-/// Those of `all` rows that fulfil all conditions, by what is usual.
+/// Estimates how many of `all` rows satisfy the conditions, using default selectivities.
 pub(crate) fn passing(all: usize, access: Option<&Access>, conditions: &[Condition]) -> usize {
     let found = match access {
         Some(access) if access.unique => access.ranges.len(),
@@ -78,12 +79,12 @@ pub(crate) fn passing(all: usize, access: Option<&Access>, conditions: &[Conditi
         _ => usize::MAX,
     };
     let share: f64 = conditions.iter().map(|condition| share(&condition.tree)).product();
-    // As exact as an estimate can be.
+    // The precision lost in the casts is irrelevant to an estimate.
     let passing = (all as f64 * share).ceil() as usize;
     passing.min(found)
 }
 
-/// The share of rows that fulfil a condition.
+/// Returns the default selectivity of a condition.
 fn share(condition: &Tree) -> f64 {
     match condition {
         Tree::And(parts) => parts.iter().map(share).product(),
@@ -102,7 +103,7 @@ fn share(condition: &Tree) -> f64 {
     }
 }
 
-/// The share of rows whose column has a given value.
+/// Selectivity of an equality with a constant.
 const EQUAL: f64 = 0.02;
-/// The share of rows that fulfil a condition of another form.
+/// Selectivity of any other condition.
 const OTHER: f64 = 0.33;

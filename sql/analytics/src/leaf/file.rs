@@ -1,4 +1,4 @@
-//! Rows of files on their way through a leaf.
+//! Scans of external files.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use crate::aggregate::size_of_datum;
 use crate::context::Run;
 use crate::value::Writer;
 
-/// Files being read.
+/// An open scan of files.
 pub(super) struct FileScan {
     rows: Box<dyn FileRows>,
-    /// Read, and not looked at yet.
+    /// Rows that have been read but not yet filtered.
     ready: std::vec::IntoIter<Vec<Datum>>,
 }
 
@@ -25,7 +25,7 @@ impl FileScan {
         Ok(Self { rows: file.clone().open(&columns, &run.eval())?, ready: Vec::new().into_iter() })
     }
 
-    /// The next rows that pass, up to so many; `None` at the end.
+    /// Returns up to `rows` rows that pass the filters, or `None` at the end.
     pub(super) fn batch(&mut self, wanted: &Wanted, run: &Run, rows: usize) -> Result<Option<Columns>, SqlError> {
         let context = run.eval();
         let mut writers: Vec<Writer> = wanted.types.iter().map(|ty| Writer::new(*ty, 64)).collect();

@@ -1,7 +1,7 @@
-//! From conditions to key ranges: which index, and where in it.
+//! Index selection: derives key ranges from the pushed-down conditions.
 //!
-//! Everything here narrows what is read, and nothing here decides what is returned: the scan checks every condition
-//! again on every row. So a range may be too wide, never too narrow.
+//! The ranges only narrow the scan, which rechecks every condition on every row. A range may therefore be too wide, but
+//! never too narrow.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -21,26 +21,26 @@ use super::condition::Condition;
 use crate::context::Run;
 use crate::eval::eval_once;
 
-/// Single keys that one scan looks up at most; longer lists read the whole range.
+/// Maximum keys that a scan looks up individually. A longer list is not used as an index condition.
 const KEYS_MAX: usize = 100_000;
 
-/// Where a table's rows are looked for.
+/// An access path: an index and key ranges in it.
 #[derive(Clone, Debug)]
 pub(crate) struct Access {
-    /// `None`: the rows' own space.
+    /// `None` for the primary key.
     pub(crate) index: Option<Arc<Index>>,
     pub(crate) space: SpaceId,
-    /// In key order, without overlaps.
+    /// Sorted and disjoint.
     pub(crate) ranges: Vec<OwnedRange>,
-    /// Leading columns with given values; 0 and `ranged` false: the whole table.
+    /// The number of leading columns with equality conditions.
     pub(crate) equal: usize,
     pub(crate) ranged: bool,
-    /// At most one row per range.
+    /// Whether each range has at most one row.
     pub(crate) unique: bool,
 }
 
 impl Access {
-    /// Every row of the table, in its own order?
+    /// Returns whether this is a full scan in primary key order.
     pub(crate) fn is_whole_table(&self) -> bool {
         self.index.is_none() && self.equal == 0 && !self.ranged
     }
@@ -52,7 +52,7 @@ struct Part {
     key: KeyColumn,
 }
 
-/// What conditions say about one column.
+/// The index conditions on one column.
 #[derive(Default)]
 struct Terms {
     equal: Option<Vec<Datum>>,
@@ -60,7 +60,7 @@ struct Terms {
     upper: Option<Datum>,
 }
 
-/// The best way to the rows that fulfil all conditions.
+/// Chooses the best access path for the conditions.
 pub(crate) fn choose(table: &Table, conditions: &[Condition], run: &Run) -> Result<Access, SqlError> {
     let mut terms: FxHashMap<usize, Terms> = FxHashMap::default();
     for condition in conditions {
@@ -85,7 +85,7 @@ fn merit(access: &Access) -> (bool, usize, bool) {
     (access.unique, access.equal, access.ranged)
 }
 
-/// Notes what a condition says about single columns. Values that cannot be computed now are left to the scan.
+/// Collects the index conditions in `tree`. A value that cannot be evaluated now is left to the scan's filter.
 fn collect(tree: &Tree, table: &Table, run: &Run, terms: &mut FxHashMap<usize, Terms>) {
     match tree {
         Tree::And(args) => args.iter().for_each(|arg| collect(arg, table, run, terms)),
@@ -152,7 +152,7 @@ fn note(
     if !comparable(column.ty.id, value.ty().id) {
         return;
     }
-    // A bound outside of the column's type does not narrow anything.
+    // Ignore a bound that is outside the column's type.
     let Some(datum) = fit(datum, column.ty.id) else { return };
     let terms = terms.entry(place).or_default();
     match comparison {
@@ -162,7 +162,7 @@ fn note(
 }
 
 fn note_values(place: usize, values: Vec<Datum>, ty: TypeId, table: &Table, terms: &mut FxHashMap<usize, Terms>) {
-    // A row id is no column of the table.
+    // The row id is not among the table's columns.
     let column = table.columns.get(place).map_or(TypeId::INT8, |column| column.ty.id);
     if !comparable(column, ty) {
         return;
@@ -175,7 +175,8 @@ fn note_values(place: usize, values: Vec<Datum>, ty: TypeId, table: &Table, term
     }
 }
 
-/// The value in the column's representation; `None`: NULL, or outside of the type, so it equals no value of the column.
+/// Converts a value to the column's type. Returns `None` if it is NULL or out of range, and so equals no value of the
+/// column.
 fn fit(value: Datum, column: TypeId) -> Option<Datum> {
     match KeyValue::of(value, column) {
         KeyValue::Exact(value) => Some(value),
@@ -250,7 +251,7 @@ fn starting_with(prefix: &[u8]) -> OwnedRange {
     OwnedRange { start: Bound::Included(prefix.to_vec()), end }
 }
 
-/// Both ends included; in a descending column the upper value comes first.
+/// Builds an inclusive range. In a descending column, the upper bound comes first.
 fn between(prefix: &[u8], part: &Part, terms: &Terms) -> Result<OwnedRange, SqlError> {
     let mut range = starting_with(prefix);
     let (first, last) = match part.key.order.descending {
@@ -272,7 +273,7 @@ fn between(prefix: &[u8], part: &Part, terms: &Terms) -> Result<OwnedRange, SqlE
     Ok(range)
 }
 
-/// The key of the row behind an index entry.
+/// Returns the primary key that an index entry points to.
 pub(crate) fn row_key<'a>(
     table: &Table,
     index: &Arc<Index>,

@@ -1,12 +1,12 @@
-//! Leaves of a plan: tables at a snapshot, system relations, rows at hand.
+//! Scans, the leaves of a plan: tables at a snapshot, system relations, sequences, files and VALUES.
 //!
 //! ```text
-//!  conditions pushed down (calls of ours over the leaf's columns)
-//!      |-- key.rs: ranges of the best index          narrows what is read
-//!      '-- source.rs: checked again on every row     decides what is returned; columns are decoded when needed
+//!  pushed-down conditions (`eval` calls on the leaf's columns)
+//!      |-- key.rs: ranges of the best index       narrows what is read
+//!      '-- source.rs: rechecked on every row      decides what is returned; columns are decoded on demand
 //! ```
-//! A batch is read with blocking reads on the pool's thread; between two batches no cursor is held, the scan seeks behind
-//! its last key again. What was read is remembered by the view itself, row by row, as it is pulled.
+//! Batches are read with blocking calls on a pool thread. No cursor stays open between batches; the scan seeks past its
+//! last key instead. The snapshot view records the read set as rows are read.
 
 mod about;
 mod ahead;
@@ -59,13 +59,13 @@ use crate::lower::is_volatile;
 use crate::threads::Threads;
 use crate::value::arrow_type;
 
-/// Rows of one batch.
+/// Rows per batch.
 pub(crate) const BATCH: usize = 8192;
 
-/// A relation that DataFusion can scan. Its columns have names that are unique in the query.
+/// A relation that DataFusion can scan. Its column names are unique within the query.
 #[derive(Clone, Debug)]
 pub(crate) struct Leaf {
-    /// With its parameters.
+    /// The source, whose expressions still contain their parameters.
     pub(crate) source: Source,
     types: Arc<[TypeId]>,
     names: Arc<[String]>,
@@ -74,7 +74,7 @@ pub(crate) struct Leaf {
 }
 
 impl Leaf {
-    /// A leaf with these columns.
+    /// Creates a leaf with these column names and types.
     pub(crate) fn new(source: Source, columns: Vec<(String, TypeId)>, run: &Arc<Run>) -> Self {
         let field = |(name, ty): &(String, TypeId)| Field::new(name, arrow_type(*ty), true);
         let schema = Arc::new(Schema::new(columns.iter().map(field).collect::<Vec<_>>()));
@@ -82,12 +82,12 @@ impl Leaf {
         Self { source, types: types.into(), names: names.into(), schema, run: run.clone() }
     }
 
-    /// The same for another run.
+    /// Rebinds the leaf to another run.
     pub(crate) fn in_run(&self, run: &Arc<Run>) -> Self {
         Self { run: run.clone(), ..self.clone() }
     }
 
-    /// Conditions over the leaf's columns, and the way to the rows that fulfil them.
+    /// Converts the pushed-down filters and chooses an access path.
     pub(crate) fn plan(&self, filters: &[Expr]) -> Result<(Vec<Condition>, Option<Access>)> {
         let conditions = filters.iter().map(|filter| Condition::new(filter, &self.names).map_err(wrap));
         let conditions = conditions.collect::<Result<Vec<_>>>()?;
@@ -147,21 +147,21 @@ pub(crate) struct LeafExec {
     source: Source,
     access: Option<Access>,
     wanted: Wanted,
-    /// By joins above.
+    /// Dynamic filters from joins above.
     offered: Vec<Offered>,
     estimate: usize,
     properties: Arc<PlanProperties>,
-    /// How far the threads are that share the work; `None`: one reads all.
+    /// The scan state shared by the threads of a parallel scan; `None` for a single thread.
     shared: Option<Arc<OnceLock<Arc<Reading>>>>,
     run: Arc<Run>,
 }
 
-/// One partition, no order.
+/// Returns the properties of an operator with one unordered partition.
 pub(crate) fn properties(schema: SchemaRef, emission: EmissionType) -> Arc<PlanProperties> {
     partitioned(schema, emission, 1)
 }
 
-/// The same with several partitions.
+/// Returns the properties of an operator with several unordered partitions.
 pub(crate) fn partitioned(schema: SchemaRef, emission: EmissionType, partitions: usize) -> Arc<PlanProperties> {
     let (equivalences, partitions) =
         (EquivalenceProperties::new(schema), Partitioning::UnknownPartitioning(partitions));
@@ -169,17 +169,17 @@ pub(crate) fn partitioned(schema: SchemaRef, emission: EmissionType, partitions:
 }
 
 impl LeafExec {
-    /// For EXPLAIN ANALYZE: its title, and its conditions.
+    /// Returns the title and filter lines for EXPLAIN ANALYZE.
     pub(crate) fn described(&self) -> (String, Vec<String>) {
         scanned(&self.source, self.access.as_ref(), &self.wanted.conditions)
     }
 
-    /// The rows expected, and those of the whole relation.
+    /// Returns the estimated rows after and before filtering.
     pub(crate) fn expected(&self) -> (usize, usize) {
         (self.estimate, estimate::rows(&self.source, &self.run).max(self.estimate))
     }
 
-    /// Do its rows come in the order of this column of its output, but for those written lately?
+    /// Returns whether the output is ordered by this column, apart from recently written rows.
     pub(crate) fn is_ordered_by(&self, column: usize) -> bool {
         let key = match &self.source {
             Source::Table(table) => match &table.key {
@@ -191,7 +191,7 @@ impl LeafExec {
         key.is_some() && self.wanted.columns.get(column).copied() == key
     }
 
-    /// The same rows in several partitions, in any order; `None`: it is not worth it, or the order counts.
+    /// Returns an unordered parallel version of the scan, or `None` if the table is small or the order matters.
     pub(crate) fn divided(&self) -> Option<Self> {
         let Threads { count, table_rows_min } = self.run.threads;
         let is_large = matches!(self.source, Source::Table(_))
@@ -236,7 +236,7 @@ impl ExecutionPlan for LeafExec {
         Ok(self)
     }
 
-    /// A join finds out which rows have a match only where it sees that somebody asks.
+    /// Exposes the dynamic filters. A join computes its filter only if it finds a consumer in the plan.
     fn apply_expressions(
         &self,
         visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
@@ -249,7 +249,7 @@ impl ExecutionPlan for LeafExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    /// Takes what joins offer, and lets them look at every row again.
+    /// Accepts the dynamic filters of joins, but reports them as unsupported so that the joins still check every row.
     fn handle_child_pushdown_result(
         &self,
         phase: FilterPushdownPhase,
@@ -264,14 +264,14 @@ impl ExecutionPlan for LeafExec {
         Ok(answer.with_updated_node(Arc::new(Self { offered: filters, ..self.clone() })))
     }
 
-    /// Before it is run again, for a recursive query. The join's keys are others then.
+    /// Resets the scan for the next iteration of a recursive query, in which the join keys differ.
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
         let shared = self.shared.as_ref().map(|_| Arc::default());
         Ok(Arc::new(Self { offered: Vec::new(), shared, ..(*self).clone() }))
     }
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        // Its rows must have been brought here: it would pass for empty.
+        // The session must have fetched the rows of a remote table. Scanning it locally would return no rows.
         if let Source::Table(table) = &self.source
             && !table.clusters.is_empty()
         {
@@ -293,7 +293,7 @@ impl ExecutionPlan for LeafExec {
             async move {
                 let Some(Columns { arrays, rows }) = scan.next().await.map_err(wrap)? else { return Ok(None) };
                 let batch = assembled(arrays, rows, &schema)?;
-                // The newest batch counts here. Who keeps batches counts them, too.
+                // The scan accounts only for its latest batch. Operators that buffer batches account for them.
                 memory.try_resize(batch.get_array_memory_size())?;
                 Ok(Some((batch, (scan, memory))))
             }
@@ -303,7 +303,7 @@ impl ExecutionPlan for LeafExec {
 
     fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
         let mut statistics = Statistics::new_unknown(&self.schema());
-        // Never exact: DataFusion would answer count(*) from it.
+        // Never exact, or DataFusion would answer count(*) from the estimate.
         statistics.num_rows = Precision::Inexact(self.estimate);
         statistics.total_byte_size =
             Precision::Inexact(self.estimate.saturating_mul(16 * self.wanted.columns.len().max(1)));
@@ -311,7 +311,7 @@ impl ExecutionPlan for LeafExec {
     }
 }
 
-/// Columns as a batch; the number of rows matters where there are none.
+/// Builds a batch. The explicit row count is needed when there are no columns.
 pub(crate) fn assembled(arrays: Vec<ArrayRef>, rows: usize, schema: &SchemaRef) -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(schema.clone(), arrays, &options)?)

@@ -1,6 +1,8 @@
-//! Filters that joins hand to the leaves while they run: once a join has read its smaller side, it knows which keys can have a match.
+//! Dynamic filters: once a hash join has read its build side, it passes a filter on the join keys to the probe-side
+//! scan.
 //!
-//! A leaf may use such a filter or not; the join looks at every row again. So it is asked only where it spares reading the other columns.
+//! Applying the filter is optional, because the join checks every row. The scan applies it only while it saves decoding
+//! the other columns.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -19,29 +21,30 @@ use crate::columns::where_valid;
 use crate::context::Run;
 use crate::error;
 
-/// Fewer rows say nothing about a filter's worth.
+/// Minimum batch size for judging a filter's selectivity.
 const ROWS_MIN: usize = 1024;
-/// A sieve is made when the filter has been asked about so many rows for each of its numbers: at worst that adds a half to the work.
+/// The bitmap is built once the filter has tested this many rows per value of its key range, which adds at most 50% to
+/// the work.
 const ROWS_PER_NUMBER: usize = 2;
 
-/// One of them.
+/// A dynamic filter that a join has pushed into a scan.
 #[derive(Clone, Debug)]
 pub(super) struct Offered {
     filter: Arc<dyn PhysicalExpr>,
-    /// A join says it once.
+    /// Set once the join has computed the filter.
     said: Arc<OnceLock<Said>>,
 }
 
-/// A filter whose join has read its smaller side.
+/// A dynamic filter whose join has read its build side.
 #[derive(Debug)]
 struct Said {
-    /// Over the leaf's columns at `places`, whose schema is this.
+    /// The filter, on the output columns at `places`, which `schema` describes.
     filter: Arc<dyn PhysicalExpr>,
     places: Vec<usize>,
     schema: SchemaRef,
-    /// Nearly all rows passed: it costs more than it spares.
+    /// Set if most rows passed, so that the filter costs more than it saves.
     is_idle: AtomicBool,
-    /// Rows that it was asked about without a sieve.
+    /// The number of rows tested without a bitmap.
     asked: AtomicUsize,
     span: Option<Span>,
     sieve: OnceLock<Sieve>,
@@ -56,7 +59,7 @@ impl Offered {
         &self.filter
     }
 
-    /// Keeps the rows that can have a match. `column` gives a column of the leaf's output for these rows.
+    /// Keeps the rows that can have a match. `column` decodes an output column for the given rows.
     pub(super) fn retain(
         &self,
         schema: &SchemaRef,
@@ -82,7 +85,7 @@ impl Offered {
         said.count(before, run)
     }
 
-    /// `None`: it says nothing yet.
+    /// Returns the filter, or `None` if the join has not computed it yet.
     fn said(&self, schema: &SchemaRef) -> Result<Option<&Said>, SqlError> {
         if let Some(said) = self.said.get() {
             return Ok(Some(said));
@@ -117,7 +120,8 @@ impl Said {
         Ok(where_valid(passed.values(), passed))
     }
 
-    /// It has been asked about so many more rows. The thread with whose rows a sieve begins to pay makes it; others go on without.
+    /// Counts tested rows. The thread that crosses the threshold builds the bitmap, while the others continue without
+    /// it.
     fn count(&self, rows: usize, run: &Run) -> Result<(), SqlError> {
         let Some(span) = self.span.as_ref().filter(|_| self.sieve.get().is_none()) else { return Ok(()) };
         let before = self.asked.fetch_add(rows, Ordering::Relaxed);

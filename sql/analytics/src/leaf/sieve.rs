@@ -1,7 +1,7 @@
-//! A join's filter over whole numbers, as one bit for each number from its least key to its greatest.
+//! A dynamic filter on integer keys, precomputed as one bit per value between the least and greatest key.
 //!
-//! The join's own table has four bytes for each number, or more for each key. Where keys come in no order and the table has outgrown the processor's
-//! cache, each look into it waits for memory. The bits still fit.
+//! The join's own table takes four bytes per value, or more per key. Once it outgrows the CPU cache, each lookup of an
+//! unordered key is a cache miss. The bitmap still fits into the cache.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
 
 use super::BATCH;
 
-/// Most numbers: their bits take 4 MB.
+/// Maximum size of the key range; its bitmap takes 4 MB.
 const NUMBERS_MAX: u64 = 1 << 25;
 
-/// The numbers that a filter can let pass.
+/// The range of values that a filter can accept.
 #[derive(Debug)]
 pub(super) struct Span {
     numbers: RangeInclusive<i64>,
@@ -28,8 +28,8 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// Of a filter over one column. `None` unless it names both ends, these are near enough, and it computes nothing of the column: that might
-    /// fail for a number which no row has.
+    /// Returns the range of a filter on one column. The filter must have both bounds, close enough together, and use
+    /// the column directly: an expression on it might fail for a value that no row has.
     pub(super) fn of(filter: &Arc<dyn PhysicalExpr>) -> Option<Self> {
         let parts = split_conjunction(filter);
         let is_plain = |value: &&Arc<dyn PhysicalExpr>| value.is::<Column>() || value.is::<Literal>();
@@ -45,13 +45,13 @@ impl Span {
         self.numbers.size_hint().0
     }
 
-    /// Asks the filter about each of the numbers.
+    /// Builds the bitmap by testing every value of the range.
     pub(super) fn sieve(&self, test: impl Fn(ArrayRef) -> Result<BooleanBuffer, SqlError>) -> Result<Sieve, SqlError> {
         let mut passes = BooleanBufferBuilder::new(self.len() + 1);
         for first in self.numbers.clone().step_by(BATCH) {
             let numbers = first..=first.saturating_add(BATCH as i64 - 1).min(*self.numbers.end());
             passes.append_buffer(&test(match self.ty {
-                // They fit: both ends do.
+                // The cast is lossless, because both bounds fit.
                 DataType::Int32 => Arc::new(Int32Array::from_iter_values(numbers.map(|number| number as i32))),
                 _ => Arc::new(Int64Array::from_iter_values(numbers)),
             })?);
@@ -61,7 +61,7 @@ impl Span {
     }
 }
 
-/// The number in `column OPERATOR number`, and its type.
+/// Matches `column OPERATOR number`, and returns the number and its type.
 fn bound(part: &Arc<dyn PhysicalExpr>, operator: Operator) -> Option<(i64, DataType)> {
     let comparison = part.downcast_ref::<BinaryExpr>().filter(|comparison| *comparison.op() == operator)?;
     match comparison.right().downcast_ref::<Literal>()?.value() {
@@ -71,16 +71,16 @@ fn bound(part: &Arc<dyn PhysicalExpr>, operator: Operator) -> Option<(i64, DataT
     }
 }
 
-/// The filter's answers.
+/// The precomputed results of a filter.
 #[derive(Debug)]
 pub(super) struct Sieve {
     least: i64,
-    /// The last bit stands for all numbers outside the span.
+    /// One bit per value, and a final zero bit for all values outside the range.
     passes: BooleanBuffer,
 }
 
 impl Sieve {
-    /// Which of these keys pass. NULL does not.
+    /// Returns which keys pass. NULL never does.
     pub(super) fn test(&self, keys: &ArrayRef) -> BooleanBuffer {
         let passed = match keys.as_primitive_opt::<Int32Type>() {
             Some(keys) => self.test_numbers(keys.values()),

@@ -1,4 +1,4 @@
-//! Where a leaf's rows come from.
+//! Scan execution: reads batches from a leaf's source and applies its filters.
 
 use std::collections::VecDeque;
 use std::ops::{Bound, Range};
@@ -35,33 +35,33 @@ use crate::error;
 use crate::eval::eval_once;
 use crate::value::Writer;
 
-/// Bytes of rows that end a batch, however few they are.
+/// A batch ends at this many bytes of rows, even if it has few rows.
 pub(super) const BYTES_MAX: usize = 4 << 20;
 
-/// A relation with rows of its own.
+/// The source of a leaf's rows.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
-    /// A table; the column after its last is the hidden row id.
+    /// A table. The hidden row id is numbered after its last column.
     Table(Arc<Table>),
     /// VALUES: one expression per column and row, without inputs.
     Values(Arc<Vec<Vec<Tree>>>),
-    /// A relation of the system catalogs, whose rows are computed when it is read.
+    /// A system catalog, whose rows are generated when it is read.
     System(&'static cairn_sql_catalog::schema::SystemRelation),
-    /// A sequence: one row with its position.
+    /// A sequence, as one row with its current state.
     Sequence(Arc<Sequence>),
-    /// Files of the server.
+    /// Files on the server.
     File(Arc<dyn FileRelation>),
 }
 
 impl Source {
-    /// With the values of its parameters.
+    /// Replaces the parameters by their values.
     pub(super) fn bound(&self, run: &Run) -> Result<Self, SqlError> {
         let Source::Values(rows) = self else { return Ok(self.clone()) };
         let bound = |row: &Vec<Tree>| row.iter().map(|value| run.bound(value.clone())).collect();
         Ok(Source::Values(Arc::new(rows.iter().map(bound).collect::<Result<_, SqlError>>()?)))
     }
 
-    /// 40001 when the snapshot is older than the table's present form.
+    /// Raises 40001 if the table was rewritten after the snapshot.
     pub(crate) fn check(&self, run: &Run) -> Result<(), SqlError> {
         match self {
             Source::Table(table) if run.view.as_ref().is_some_and(|view| is_newer(table, view.at())) => {
@@ -75,33 +75,33 @@ impl Source {
     }
 }
 
-/// Were the table's rows rewritten after the snapshot? A table that this transaction itself rewrote has no time yet.
+/// Returns whether the table was rewritten after the snapshot. A rewrite by this transaction has no timestamp yet.
 fn is_newer(table: &Table, snapshot: Timestamp) -> bool {
     table.rewritten_at != Timestamp::MAX && snapshot < table.rewritten_at
 }
 
-/// What a scan shall return.
+/// The projection, filters and limit of a scan.
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
-    /// Columns in their order, with their types.
+    /// The output columns in order; `types` has their types.
     pub(crate) columns: Vec<usize>,
     pub(crate) types: Vec<TypeId>,
-    /// Columns that conditions use.
+    /// The columns that the conditions read.
     pub(crate) tested: Vec<usize>,
     pub(crate) tested_types: Vec<TypeId>,
-    /// Over the leaf's columns.
+    /// The conditions, on the leaf's columns.
     pub(crate) conditions: Vec<Condition>,
-    /// The same over `tested`.
+    /// The vectorized conditions, on the columns in `tested`.
     pub(crate) programs: Arc<[Program]>,
-    /// At most so many rows.
+    /// The maximum number of rows to return.
     pub(crate) limit: Option<usize>,
-    /// What joins know of rows that they can use, over these columns.
+    /// Dynamic filters on the output columns, which `schema` describes.
     offered: Vec<Offered>,
     schema: SchemaRef,
 }
 
 impl Wanted {
-    /// These columns of the rows that fulfil all conditions (which are over the leaf's columns, of these types).
+    /// Creates the specification. `types` has the types of all of the leaf's columns.
     pub(crate) fn new(
         columns: Vec<usize>,
         conditions: Vec<Condition>,
@@ -128,12 +128,12 @@ impl Wanted {
         })
     }
 
-    /// The same with filters over the columns, whose schema is this.
+    /// Adds dynamic filters on the output columns, which `schema` describes.
     pub(super) fn offered(self, offered: Vec<Offered>, schema: SchemaRef) -> Self {
         Self { offered, schema, ..self }
     }
 
-    /// Keeps those of `rows` that fulfil all conditions. Each condition sees the rows that are left.
+    /// Keeps the rows that satisfy all conditions. Each condition is evaluated only for the remaining rows.
     pub(super) fn retain(&self, source: &dyn Rowset, rows: &mut Vec<u32>, run: &Run) -> Result<(), SqlError> {
         let none: ArrayRef = Arc::new(NullArray::new(0));
         for program in &*self.programs {
@@ -165,7 +165,7 @@ impl Wanted {
         self.offered.iter().try_for_each(|offered| offered.retain(&self.schema, rows, column, run))
     }
 
-    /// The wanted columns of these rows.
+    /// Decodes the output columns of these rows.
     fn columns(&self, source: &dyn Rowset, rows: &[u32]) -> Result<Columns, SqlError> {
         let columns = self.columns.iter().zip(&self.types);
         let arrays = columns.map(|(column, ty)| source.column(*column, *ty, rows)).collect::<Result<_, _>>()?;
@@ -173,12 +173,12 @@ impl Wanted {
     }
 }
 
-/// Rows whose columns can be read.
+/// A set of rows whose columns can be decoded.
 pub(super) trait Rowset {
-    /// A column of these rows.
+    /// Decodes one column of the given rows.
     fn column(&self, column: usize, ty: TypeId, rows: &[u32]) -> Result<ArrayRef, SqlError>;
 
-    /// Keeps those rows whose text passes a test that is made once for each different text; `false`: there is no list of them.
+    /// Filters `rows` by testing each value of the column's dictionary once. Returns `false` if that is not possible.
     fn retain_coded(&self, _column: usize, _rows: &mut Vec<u32>, _test: &OnTexts<'_>) -> Result<bool, SqlError> {
         Ok(false)
     }
@@ -202,36 +202,36 @@ impl Rowset for Block {
     }
 }
 
-/// Some rows, a column at a time.
+/// A batch of rows in columnar form.
 pub(crate) struct Columns {
     pub(crate) arrays: Vec<ArrayRef>,
     pub(crate) rows: usize,
 }
 
-/// A scan of a copy, and the rows that are left of the part it has come to.
+/// A reader of the column cache, and the remaining rows of its current part.
 struct Copied {
     reader: CopyReader,
     part: Option<(Arc<Part>, VecDeque<u32>)>,
 }
 
-/// How far a table has been read, by all threads that share the work.
+/// The state of a table scan that all of its threads share.
 pub(super) struct Reading {
-    /// Of a large table that is read as a whole.
+    /// Set for a full scan that uses the column cache.
     copy: Option<Arc<CopyScan>>,
     position: Mutex<Position>,
     is_expected: AtomicBool,
 }
 
-/// Where to go on. No cursor is held between two batches: the scan seeks behind the last key again.
+/// The position at which the next batch starts. No cursor stays open between batches.
 #[derive(Default)]
 struct Position {
     range: usize,
-    /// The last key of the range that was read.
+    /// The last key read in the current range.
     after: Option<Vec<u8>>,
 }
 
 impl Position {
-    /// What is left of a range.
+    /// Returns the unread part of a range.
     fn rest(&self, range: &OwnedRange) -> OwnedRange {
         match &self.after {
             Some(after) => OwnedRange { start: Bound::Excluded(after.clone()), end: range.end.clone() },
@@ -250,27 +250,27 @@ impl Reading {
         Arc::new(Self { copy: copy.map(Arc::new), position: Mutex::default(), is_expected: AtomicBool::new(false) })
     }
 
-    /// Is there so much to read from a copy that it is worth a thread?
+    /// Returns whether the scan reads enough cached parts for a prefetch thread.
     pub(super) fn is_long(&self) -> bool {
         self.copy.as_ref().is_some_and(|copy| copy.is_long())
     }
 }
 
-/// A scan under way: one thread's share of it.
+/// One thread's share of a running scan.
 pub(crate) struct Scan {
     source: Source,
     access: Option<Access>,
     wanted: Wanted,
     run: Arc<Run>,
     reading: Arc<Reading>,
-    /// The next of the rows at hand.
+    /// The position of the next row in `computed`.
     place: usize,
     returned: usize,
     computed: Option<Rows>,
     copied: Option<Copied>,
-    /// Rows being looked at.
+    /// The buffer for the current batch of stored rows.
     stored: StoredRows,
-    /// How many were looked at last; 0: nothing was read yet.
+    /// The size of the last read, or 0 before the first.
     ahead: usize,
     file: Option<FileScan>,
 }
@@ -300,14 +300,14 @@ impl Scan {
         }
     }
 
-    /// A table that is read as a whole counts for the query's progress.
+    /// Adds the table's rows to the query's expected total, once per full scan.
     fn expect(&self) {
         if !self.reading.is_expected.swap(true, Ordering::Relaxed) {
             self.run.progress.expect(estimate::rows(&self.source, &self.run));
         }
     }
 
-    /// The next rows, at most so many; `None` at the end.
+    /// Returns up to `rows` rows, or `None` at the end.
     pub(crate) fn batch(&mut self, rows: usize) -> Result<Option<Columns>, SqlError> {
         self.run.between_batches()?;
         let left = self.wanted.limit.map_or(usize::MAX, |limit| limit.saturating_sub(self.returned));
@@ -388,13 +388,13 @@ impl Scan {
         Ok(Some(Columns { arrays: writers.into_iter().map(Writer::finish).collect(), rows: found }))
     }
 
-    /// Looks at the next stored rows and answers the columns of those that fulfil the conditions.
+    /// Reads the next stored rows and returns those that satisfy the conditions.
     fn table_batch(&mut self, table: &Table, rows: usize, left: usize) -> Result<Option<Columns>, SqlError> {
         let reads_all = self.access.as_ref().is_some_and(Access::is_whole_table);
         if reads_all {
             self.expect();
         }
-        // Where few rows are wanted few are read, and more as long as they do not suffice.
+        // Under a small limit, start with few rows and double the amount until the limit is reached.
         self.ahead = rows.min(left.max(self.ahead * 2));
         let mut stored = std::mem::take(&mut self.stored);
         stored.clear();
@@ -407,7 +407,7 @@ impl Scan {
         }
         let opened = stored.open(table)?;
         let mut picked = match self.picked(&opened, 0..stored.len()) {
-            // The query may end before the row that is at fault.
+            // The limit may be reached before the failing row, so retry without reading ahead.
             Err(_) if stored.len() > left => {
                 let (mut picked, mut at) = (Vec::new(), 0);
                 while at < stored.len() && picked.len() < left {
@@ -425,14 +425,14 @@ impl Scan {
         Ok(Some(columns))
     }
 
-    /// Those of these rows that fulfil all conditions.
+    /// Returns the rows in this range that satisfy all conditions.
     fn picked(&self, opened: &Opened<'_>, rows: Range<usize>) -> Result<Vec<u32>, SqlError> {
         let mut rows = rows.map(|row| row as u32).collect();
         self.wanted.retain(opened, &mut rows, &self.run)?;
         Ok(rows)
     }
 
-    /// The next rows of a table that is read as a whole, from its copy where that has them.
+    /// Returns the next rows of a full scan that uses the column cache.
     fn copied_batch(&mut self, table: &Table, batch: usize) -> Result<Option<Columns>, SqlError> {
         self.expect();
         let run = self.run.clone();

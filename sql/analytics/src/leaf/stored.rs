@@ -1,7 +1,7 @@
-//! Stored rows, read a column at a time.
+//! Columnar decoding of stored rows.
 //!
-//! Rows are copied side by side first. Then each column that is wanted is read from all of them: one loop per type, without a value of its
-//! own for each field.
+//! Rows are first copied into one buffer. Each needed column is then decoded from all rows in a loop specialized for
+//! its type, without creating a `Datum` per field.
 
 use std::sync::Arc;
 
@@ -17,11 +17,11 @@ use datafusion::arrow::datatypes::{DataType, Int16Type, Int32Type, Int64Type, UI
 use crate::decimal::array_of_stored;
 use crate::value::{Writer, arrow_type};
 
-/// Rows with their keys, as the engine has them.
+/// Keys and rows in the engine's format.
 #[derive(Debug, Default)]
 pub(crate) struct StoredRows {
     bytes: Vec<u8>,
-    /// Where each key begins, its value begins, and ends.
+    /// For each row, the offsets of its key, its value and its end.
     places: Vec<[usize; 3]>,
 }
 
@@ -51,14 +51,14 @@ impl StoredRows {
         &self.bytes[start..end]
     }
 
-    /// The rows with their heads read.
+    /// Parses the row headers.
     pub(crate) fn open<'a>(&'a self, table: &'a Table) -> Result<Opened<'a>, SqlError> {
         let parts = self.places.iter().map(|[_, start, end]| table.layout.parts(&self.bytes[*start..*end]));
         Ok(Opened { table, rows: self, parts: parts.collect::<Result<_, _>>()? })
     }
 }
 
-/// Rows that are ready to be read.
+/// Rows with parsed headers.
 pub(crate) struct Opened<'a> {
     table: &'a Table,
     rows: &'a StoredRows,
@@ -66,7 +66,7 @@ pub(crate) struct Opened<'a> {
 }
 
 impl Opened<'_> {
-    /// One column of these rows; the one after the table's last is the row id.
+    /// Decodes one column of the given rows. The column after the table's last is the row id.
     pub(crate) fn column(&self, column: usize, ty: TypeId, rows: &[u32]) -> Result<ArrayRef, SqlError> {
         if column == self.table.columns.len() && matches!(self.table.key, TableKey::RowId) {
             return self.row_ids(rows);
@@ -86,7 +86,8 @@ impl Opened<'_> {
         }
     }
 
-    /// Hands `take` the column's bytes in each row; `None`: NULL. `false`: a row lacks the column, or holds it in another form.
+    /// Calls `take` with the column's bytes in each row, or `None` for NULL. Returns `false` if a row lacks the column
+    /// or `take` rejects its encoding.
     #[inline]
     fn each(&self, column: usize, rows: &[u32], mut take: impl FnMut(Option<&[u8]>) -> bool) -> Result<bool, SqlError> {
         for row in rows {

@@ -1,4 +1,4 @@
-//! Small steps on plans.
+//! Helpers that add single operators to a plan: projection, filter, join, aggregate and sort.
 
 use std::sync::Arc;
 
@@ -17,13 +17,14 @@ use crate::function::SortableKey;
 use crate::sortable;
 use crate::value::is_canonical;
 
-/// Only these columns, in this order.
+/// Projects the plan to these columns, in this order.
 pub(super) fn select(plan: LogicalPlan, slots: &[Slot]) -> Result<LogicalPlan, SqlError> {
     project(plan, slots.iter().map(Slot::expr).collect())
 }
 
 pub(super) fn project(plan: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPlan, SqlError> {
-    // DataFusion looks for each name in the whole plan: for a thousand columns that takes longer than the query.
+    // Skip validation for plain columns. DataFusion searches the whole plan for each name, which for a thousand columns
+    // takes longer than the query.
     let unqualified = plan.schema().iter().all(|(table, _)| table.is_none());
     let exprs =
         exprs.into_iter().map(|expr| (unqualified && is_column(&expr), expr)).map(|(known, expr)| (expr, !known));
@@ -31,7 +32,7 @@ pub(super) fn project(plan: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPlan
     projected.and_then(LogicalPlanBuilder::build).map_err(error::unwrap)
 }
 
-/// Is it nothing but a column of the plan below, perhaps under another name?
+/// Returns whether the expression is an unqualified column, possibly with an alias.
 fn is_column(expr: &Expr) -> bool {
     match expr {
         Expr::Column(column) => column.relation.is_none(),
@@ -52,18 +53,18 @@ pub(super) fn first_row(plan: LogicalPlan) -> Result<LogicalPlan, SqlError> {
     LogicalPlanBuilder::from(plan).limit(0, Some(1)).and_then(LogicalPlanBuilder::build).map_err(error::unwrap)
 }
 
-/// The rows of all plans, one after the other; their columns have the same names.
+/// Concatenates plans whose columns have the same names.
 pub(super) fn append_all(plans: Vec<LogicalPlan>) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(Append::new(plans)) })
 }
 
-/// One row without columns.
+/// Returns a plan with one row and no columns.
 pub(super) fn one_row() -> Plan {
     let plan = LogicalPlanBuilder::empty(true).build().expect("an empty relation");
     Plan { plan, scope: Default::default(), volatile: false, base: None }
 }
 
-/// Conditions joined by AND, as a tree that is no higher than it must be.
+/// Combines conditions with AND, as a balanced tree.
 pub(super) fn conjunction(mut conditions: Vec<Expr>) -> Option<Expr> {
     while conditions.len() > 1 {
         let mut pairs = Vec::with_capacity(conditions.len().div_ceil(2));
@@ -79,13 +80,14 @@ pub(super) fn conjunction(mut conditions: Vec<Expr>) -> Option<Expr> {
     conditions.pop()
 }
 
-/// Does it contain a subquery?
+/// Returns whether the expression contains a subquery.
 pub(super) fn has_subquery(expr: &Tree) -> bool {
     expr.any(Tree::is_subquery)
 }
 
-/// Must its rows be kept for a second reader? Computing them again would cost more than reading a table, or give others: LIMIT takes any of
-/// equal rows, and a sum of floats depends on their order. Some rows can be read only once.
+/// Returns whether a second reader requires the plan to be materialized. Recomputing it may cost more than a scan, or
+/// give different rows: LIMIT picks any of equal rows, and a sum of floats depends on their order. Some inputs can also
+/// be read only once.
 pub(super) fn needs_keeping(plan: &LogicalPlan) -> bool {
     use LogicalPlan::{Aggregate, Extension, Join, Limit, RecursiveQuery, TableScan};
     matches!(plan, Join(_) | Aggregate(_) | Limit(_) | Extension(_) | RecursiveQuery(_))
@@ -93,7 +95,7 @@ pub(super) fn needs_keeping(plan: &LogicalPlan) -> bool {
         || plan.inputs().into_iter().any(needs_keeping)
 }
 
-/// The relations that an expression uses.
+/// Returns the relations that an expression refers to.
 pub(super) fn rels(expr: &Tree) -> FxHashSet<RelId> {
     let mut rels: FxHashSet<RelId> = expr.columns().into_iter().map(|(rel, ..)| rel).collect();
     expr.walk(&mut |part| {
@@ -104,7 +106,7 @@ pub(super) fn rels(expr: &Tree) -> FxHashSet<RelId> {
     rels
 }
 
-/// The value to group, join and sort by: equal and ordered as values of the type are.
+/// Returns the expression to group, join and sort by, whose bytes compare as values of the type do.
 pub(super) fn key(value: Expr, ty: TypeId) -> Result<Expr, SqlError> {
     match is_canonical(ty) {
         true => Ok(value),
@@ -115,7 +117,7 @@ pub(super) fn key(value: Expr, ty: TypeId) -> Result<Expr, SqlError> {
     }
 }
 
-/// Rows in this order: (key, descending, nulls first).
+/// Sorts by these (key, descending, nulls first).
 pub(super) fn sort(plan: LogicalPlan, order: &[(Slot, bool, bool)]) -> Result<LogicalPlan, SqlError> {
     if order.is_empty() {
         return Ok(plan);
@@ -128,7 +130,7 @@ pub(super) fn sort(plan: LogicalPlan, order: &[(Slot, bool, bool)]) -> Result<Lo
 }
 
 impl Lowerer {
-    /// The plan with one more column.
+    /// Adds a computed column to the plan, unless `value` already is a column.
     pub(super) fn with_column(&mut self, plan: &mut Plan, value: Expr) -> Result<Column, SqlError> {
         if let Expr::Column(column) = value {
             return Ok(column);
@@ -140,7 +142,7 @@ impl Lowerer {
         Ok(Column::new_unqualified(name))
     }
 
-    /// An expression's value as a column of the plan.
+    /// Adds the value of an expression as a column.
     pub(super) fn column_of(&mut self, plan: &mut Plan, expr: &Tree) -> Result<Slot, SqlError> {
         let nullable = plan.is_nullable(expr);
         plan.volatile |= is_volatile(expr);
@@ -149,18 +151,18 @@ impl Lowerer {
         Ok(Slot { column, ty: expr.ty(), nullable })
     }
 
-    /// A column's key as a column of the plan.
+    /// Adds the sort key of a column as a column.
     pub(super) fn key_of(&mut self, plan: &mut Plan, slot: &Slot) -> Result<Column, SqlError> {
         let value = key(slot.expr(), slot.ty.id)?;
         self.with_column(plan, value)
     }
 
-    /// Rows that fulfil a condition without subqueries.
+    /// Filters by a condition without subqueries.
     pub(super) fn filter(&mut self, plan: &mut Plan, condition: &Tree) -> Result<(), SqlError> {
         self.filters(plan, std::slice::from_ref(condition))
     }
 
-    /// Rows that fulfil all of these conditions, none of which has subqueries.
+    /// Filters by several conditions without subqueries.
     pub(super) fn filters(&mut self, plan: &mut Plan, conditions: &[Tree]) -> Result<(), SqlError> {
         let mut all = Vec::with_capacity(conditions.len());
         for condition in conditions {
@@ -177,7 +179,7 @@ impl Lowerer {
         Ok(())
     }
 
-    /// A condition without columns lets all rows through or none.
+    /// Evaluates a condition without columns now, and replaces the plan by an empty one unless it is true.
     fn gate(&mut self, plan: &mut Plan, condition: &Tree) -> Result<(), SqlError> {
         if !matches!(self.run.value_of(condition, &[])?, Datum::Bool(true)) {
             let schema = plan.plan.schema().clone();
@@ -220,7 +222,7 @@ impl Lowerer {
         self.joined(left, right, kind, plan)
     }
 
-    /// The plan of a join and what its columns mean.
+    /// Wraps a join's logical plan with the combined scope of its sides.
     pub(super) fn joined(
         &mut self,
         mut left: Plan,
@@ -245,7 +247,7 @@ impl Lowerer {
         Ok(Plan { plan, scope, volatile, base: None })
     }
 
-    /// A copy of the domain with names of its own.
+    /// Returns a copy of the domain with fresh column names.
     pub(super) fn domain_plan(&mut self, domain: &Domain) -> Result<(Plan, Vec<Slot>), SqlError> {
         let mut plan = Plan { plan: domain.plan.clone(), scope: Default::default(), volatile: false, base: None };
         let mut slots = Vec::with_capacity(domain.columns.len());
@@ -261,14 +263,15 @@ impl Lowerer {
         Ok((plan, slots))
     }
 
-    /// The rows sorted as asked.
+    /// Applies the pending sort order.
     pub(super) fn sorted(&mut self, mut lowered: Lowered) -> Result<Lowered, SqlError> {
         let order = std::mem::take(&mut lowered.order);
         lowered.plan = sort(lowered.plan, &order)?;
         Ok(lowered)
     }
 
-    /// Every combination of these columns once: their new slots, in order. Further columns are dropped.
+    /// Removes duplicates over `slots`, compared by SQL equality, and `raw`, compared bytewise. Returns their new slots
+    /// in order and drops all other columns.
     pub(super) fn distinct(&mut self, plan: &mut Plan, slots: &[Slot], raw: &[Slot]) -> Result<Vec<Slot>, SqlError> {
         let mut keys = Vec::new();
         let mut calls = Vec::new();
@@ -295,25 +298,25 @@ impl Lowerer {
             shown.push(Slot { column: fresh, ..slot.clone() });
         }
         if keys.is_empty() {
-            // No columns at all: one row if there is any.
+            // Without columns, DISTINCT returns at most one row.
             plan.plan = first_row(plan.plan.clone())?;
             return Ok(shown);
         }
-        // The same column twice is one key.
+        // Remove duplicate keys.
         let mut seen = FxHashSet::default();
         keys.retain(|key| seen.insert(key.clone()));
         plan.plan = aggregate(plan.plan.clone(), keys, calls)?;
         Ok(shown)
     }
 
-    /// The first value of a group.
+    /// Builds an aggregate that returns the first value of a group.
     pub(super) fn first(&mut self, slot: &Slot) -> (Expr, Slot) {
         let call = self.own_call(Kernel::First, vec![slot.ty.id], slot.ty);
         let column = self.fresh_column();
         (call.over(vec![slot.expr()]).alias(&column.name), Slot { column, ..slot.clone() })
     }
 
-    /// The number of rows of a group.
+    /// Builds an aggregate that counts the rows of a group.
     pub(super) fn count(&mut self) -> (Expr, Slot) {
         let ty = Type::plain(TypeId::INT8);
         let call = self.own_call(Kernel::Count, Vec::new(), ty);
@@ -321,7 +324,7 @@ impl Lowerer {
         (call.over(vec![lit(true)]).alias(&column.name), Slot { column, ty, nullable: false })
     }
 
-    /// A call of one of our own aggregates, without DISTINCT, FILTER and ORDER BY.
+    /// Builds an aggregate call without DISTINCT, FILTER or ORDER BY.
     pub(super) fn own_call(&self, kernel: Kernel, args: Vec<TypeId>, ty: Type) -> Call {
         Call {
             kernel,
@@ -337,20 +340,20 @@ impl Lowerer {
 }
 
 impl Plan {
-    /// Is an expression about columns of this plan, and no others?
+    /// Returns whether the expression reads at least one column, and only columns of this plan.
     pub(super) fn has(&self, expr: &Tree) -> bool {
         !rels(expr).is_empty() && expr_names(expr).iter().all(|name| self.scope.contains_key(name))
     }
 }
 
-/// Names that an expression without subqueries uses.
+/// Returns the names that an expression without subqueries refers to.
 fn expr_names(expr: &Tree) -> Vec<super::scope::Name> {
     let mut names = Vec::new();
     expr.walk(&mut |part| names.extend(super::scope::name_of(part)));
     names
 }
 
-/// A join on key columns and a condition.
+/// Joins two plans on key columns and an optional condition.
 pub(super) fn join_plans(
     left: LogicalPlan,
     right: LogicalPlan,
@@ -364,7 +367,7 @@ pub(super) fn join_plans(
     let joined = match keys.0.is_empty() && condition.is_none() && kind == JoinType::Inner {
         true => builder.cross_join(right),
         false => {
-            // A join without any key needs a condition.
+            // DataFusion requires a condition if there are no keys.
             let condition = match keys.0.is_empty() {
                 true => Some(condition.unwrap_or_else(|| lit(true))),
                 false => condition,

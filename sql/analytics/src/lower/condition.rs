@@ -1,13 +1,11 @@
-//! Conditions as lists whose members must all hold.
-//!
-//! What every arm of an OR demands is a member of its own:
+//! Splits conditions into conjuncts, and factors out those that all arms of an OR share:
 //!
 //! ```text
 //! (a AND x) OR (a AND y)   =   a AND (x OR y)
 //! a OR (a AND y)           =   a
 //! ```
-//! Both hold with NULLs, too. An equality between tables that is only written inside of the arms joins them by hash then, not
-//! row by row.
+//! Both identities hold in three-valued logic. Factoring turns a join equality that is repeated in every arm into a
+//! hash key.
 
 use cairn_sql_binder::tree::{Expr as Tree, RelId};
 
@@ -15,7 +13,7 @@ use super::build::rels;
 use super::scope::is_volatile;
 use crate::context::Run;
 
-/// The parts of an AND, those that stand in every arm of an OR among them.
+/// Appends the conjuncts of an expression, including those factored out of ORs.
 pub(super) fn conjuncts(expr: &Tree, run: &Run, out: &mut Vec<Tree>) {
     match expr {
         Tree::And(args) => args.iter().for_each(|arg| conjuncts(arg, run, out)),
@@ -24,7 +22,7 @@ pub(super) fn conjuncts(expr: &Tree, run: &Run, out: &mut Vec<Tree>) {
     }
 }
 
-/// The parts that all arms of an OR have in common, and the OR of what is left of the arms.
+/// Appends the conjuncts that all arms of an OR share, then the OR of the remainders.
 fn factored(expr: &Tree, run: &Run, out: &mut Vec<Tree>) {
     let mut arms = Vec::new();
     disjuncts(expr, run, &mut arms);
@@ -40,13 +38,13 @@ fn factored(expr: &Tree, run: &Run, out: &mut Vec<Tree>) {
         arm.retain(|part| !common.iter().any(|common| run.is_same(part, common)));
     }
     out.extend(common);
-    // An arm that demands nothing more is fulfilled where the common parts are.
+    // If an arm has no remainder, the common conjuncts imply the whole OR.
     if arms.iter().all(|arm| !arm.is_empty()) {
         out.push(Tree::Or(arms.into_iter().map(conjunction).collect()));
     }
 }
 
-/// The arms of an OR, each as its parts.
+/// Appends the arms of an OR, each as a list of conjuncts.
 fn disjuncts(expr: &Tree, run: &Run, out: &mut Vec<Vec<Tree>>) {
     match expr {
         Tree::Or(args) => args.iter().for_each(|arg| disjuncts(arg, run, out)),
@@ -58,10 +56,11 @@ fn disjuncts(expr: &Tree, run: &Run, out: &mut Vec<Vec<Tree>>) {
     }
 }
 
-/// What an OR over several relations demands of each of them alone, so that few rows are joined:
+/// Returns the single-relation conditions that an OR over several relations implies, so that they can filter before the
+/// join:
 ///
 /// ```text
-/// (a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)   demands   a.x = 1 OR a.x = 3   and   b.y = 2 OR b.y = 4
+/// (a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)   implies   a.x = 1 OR a.x = 3   and   b.y = 2 OR b.y = 4
 /// ```
 pub(super) fn demanded(condition: &Tree, run: &Run) -> Vec<Tree> {
     let mut all: Vec<RelId> = rels(condition).into_iter().collect();

@@ -1,8 +1,8 @@
-//! WITH items where they are read.
+//! Planning of common table expressions.
 //!
-//! An item that is read once is planned in its place, as if it stood there. One that is read more often, or is MATERIALIZED,
-//! is planned once and its rows are [kept](crate::kept). An item may use columns from outside of the query with the WITH: then
-//! it is computed for all tuples of them at once, and whoever reads it joins it by them.
+//! A CTE with one reference is inlined. One with several references, or declared MATERIALIZED, is planned once and
+//! [materialized](crate::kept). A CTE that refers to columns of an outer query is computed for all tuples of its domain
+//! at once, and its readers join on those columns.
 
 use std::sync::Arc;
 
@@ -26,12 +26,12 @@ use crate::value::{arrow_type, is_canonical};
 /// Columns of outer queries, in the order of a domain.
 type OuterColumns = Vec<(RelId, usize)>;
 
-/// A WITH item in sight.
+/// A CTE in scope.
 pub(super) struct Item {
     cte: Arc<Cte>,
-    /// What the query with the WITH uses from outside.
+    /// The domain of the query that defines the CTE.
     domain: Option<Domain>,
-    /// Planned before.
+    /// The materialization, once it has been planned.
     kept: Option<KeptItem>,
 }
 
@@ -43,17 +43,17 @@ struct KeptItem {
     outer: OuterColumns,
 }
 
-/// A recursive item whose own rows are being planned.
+/// A recursive CTE whose recursive term is being planned.
 pub(super) struct Working {
     id: CteId,
     name: String,
     types: Vec<Type>,
-    /// Types of the outer columns, which stand behind the item's own.
+    /// The types of the outer columns, which follow the CTE's own.
     outer_types: Vec<Type>,
     outer: OuterColumns,
 }
 
-/// An item's rows.
+/// The plan and columns of one CTE reference.
 struct Rows {
     plan: LogicalPlan,
     columns: Vec<Slot>,
@@ -63,25 +63,25 @@ struct Rows {
 }
 
 impl Lowerer {
-    /// Brings items into sight; whoever does cuts `ctes` back.
+    /// Brings CTEs into scope. The caller truncates `ctes` afterwards.
     pub(super) fn bring_items(&mut self, items: &[Cte], domain: Option<&Domain>) {
         let item = |cte: &Cte| Item { cte: Arc::new(cte.clone()), domain: domain.cloned(), kept: None };
         self.ctes.extend(items.iter().map(item));
     }
 
-    /// Is an item in sight computed for each value of this relation's column?
+    /// Returns whether a correlated CTE in scope has this relation in its domain.
     pub(super) fn has_item_by(&self, rel: RelId) -> bool {
         let dependent = self.ctes.iter().filter(|item| !item.cte.outer.is_empty());
         dependent.flat_map(|item| outer_columns(item.domain.as_ref())).any(|(own, _)| own == rel)
     }
 
-    /// An item that uses nothing from outside, as a relation.
+    /// Plans a reference to an uncorrelated CTE.
     pub(super) fn cte(&mut self, rel: RelId, id: CteId) -> Result<Plan, SqlError> {
         let rows = self.item_rows(id)?;
         Ok(relation(rows.plan, rel, &rows.columns, rows.volatile))
     }
 
-    /// Every row with the item's rows for its outer columns.
+    /// Joins a correlated CTE to `plan` on its outer columns.
     pub(super) fn cte_beside(
         &mut self,
         plan: Plan,
@@ -109,7 +109,8 @@ impl Lowerer {
         let place = self.ctes.iter().rposition(|item| item.cte.id == id);
         let place = place.ok_or_else(|| SqlError::internal("a WITH item that is not in sight"))?;
         if let Some(kept) = self.ctes[place].kept.clone() {
-            // Also one that is named once: NULLIF, BETWEEN and the like repeat a subquery.
+            // Even a CTE with one reference can get here, because NULLIF, BETWEEN and similar constructs duplicate
+            // subqueries.
             kept.rows.share();
             return self.read_kept(&kept);
         }
@@ -134,7 +135,7 @@ impl Lowerer {
                 }
             }
         };
-        // Every step of a recursion reads anew.
+        // Each iteration of a recursive query reads the CTE again.
         let several = cte.references > 1 || !self.working.is_empty();
         let wanted = cte.materialized.unwrap_or(cte.references > 1);
         let is_unrepeatable = rows.volatile || !work_tables(&rows.plan).is_empty();
@@ -162,7 +163,7 @@ impl Lowerer {
         Ok(Rows { plan, columns, domain, outer: item.outer.clone(), volatile: false })
     }
 
-    /// Has a plan's rows computed only once, however often the plan is used. Its columns keep their names.
+    /// Materializes a plan, so that it is computed once however often it is used. Column names are preserved.
     pub(super) fn keep(&mut self, plan: &mut Plan) -> Result<(), SqlError> {
         let columns = plan.plan.schema().columns();
         let exprs = columns.iter().map(|column| Expr::Column(column.clone()).alias(&column.name)).collect();
@@ -182,7 +183,7 @@ impl Lowerer {
         Ok(())
     }
 
-    /// The rows of the last step of a recursion.
+    /// Plans a scan of a recursive query's work table.
     fn work_table(&mut self, place: usize) -> Result<Rows, SqlError> {
         let Working { name, types, outer_types, outer, .. } = &self.working[place];
         let (name, width, outer) = (name.clone(), types.len(), outer.clone());
@@ -202,7 +203,7 @@ impl Lowerer {
         Ok(Rows { plan, columns, domain, outer, volatile: false })
     }
 
-    /// A recursive item: the first term, then the step over the rows before, until there are none.
+    /// Plans a recursive CTE: the non-recursive term, then the recursive term until it returns no rows.
     fn recursion(&mut self, cte: &Cte, domain: Option<&Domain>) -> Result<Rows, SqlError> {
         let Body::SetOperation { kind: SetKind::Union, all, left, right } = &cte.query.body else {
             return Err(SqlError::internal("a recursive query that is no UNION"));
@@ -258,7 +259,7 @@ fn outer_columns(domain: Option<&Domain>) -> OuterColumns {
     domain.iter().flat_map(|domain| &domain.columns).map(|(column, _)| *column).collect()
 }
 
-/// The tuples of those outer columns that an item uses, and of the numbers of rows.
+/// Restricts a domain to the outer columns that the CTE uses, and to row numbers.
 fn narrowed(domain: &Domain, cte: &Cte, numbers: &[RelId]) -> Result<Domain, SqlError> {
     let uses = |(rel, column): &(RelId, usize)| {
         numbers.contains(rel) || cte.outer.iter().any(|(r, c, _)| r == rel && c == column)

@@ -1,7 +1,7 @@
-//! FROM: leaves, outer joins, LATERAL.
+//! Planning of FROM: scans, outer joins and LATERAL.
 //!
-//! Inner joins are flattened to a set of units and a set of conditions, which `order` puts in order. Outer joins are units; a
-//! LATERAL item waits until what it uses is there.
+//! Inner joins are flattened into units and conditions, which `order` then joins. An outer join is one unit. A LATERAL
+//! item is joined once the relations that it refers to are available.
 
 use std::sync::Arc;
 
@@ -24,13 +24,14 @@ use crate::error;
 use crate::leaf::Leaf;
 use crate::leaf::source::Source;
 
-/// Rows of a relation about which nothing is known.
+/// Assumed rows of a relation without an estimate.
 const UNKNOWN_ROWS: usize = 10_000;
-/// Tuples of outer columns.
+/// Assumed rows of a domain.
 const DOMAIN_ROWS: usize = 1000;
 
 impl Lowerer {
-    /// All items joined, and the conditions without subqueries applied. The conditions that are left hold subqueries.
+    /// Joins all items and applies the conditions without subqueries. Returns the conditions with subqueries that
+    /// remain.
     pub(super) fn from(
         &mut self,
         items: &[FromItem],
@@ -75,14 +76,14 @@ impl Lowerer {
             defined(right, &mut unit.rels);
             self.apply(&mut unit, &mut open)?;
         }
-        // What is left has no column of ours in it, or the unit would have taken it.
+        // The remaining conditions refer to no column of these items; otherwise a unit would have applied them.
         self.filters(&mut unit.plan, &open)?;
         let (volatile, late): (Vec<Tree>, Vec<Tree>) = late.into_iter().partition(|condition| !has_subquery(condition));
         self.filters(&mut unit.plan, &volatile)?;
         Ok((unit.plan, late))
     }
 
-    /// An item that uses nothing of the others. `open` only serves the estimate.
+    /// Plans an item that does not refer to other items. `open` is used only for the row estimate.
     fn unit(&mut self, item: &FromItem, rels: FxHashSet<RelId>, open: &[Tree]) -> Result<Unit, SqlError> {
         let (plan, rows) = match item {
             FromItem::Table { rel, table, .. } => {
@@ -123,7 +124,7 @@ impl Lowerer {
         Ok(Unit::new(plan, rels, rows))
     }
 
-    /// An item that uses columns of what is there.
+    /// Joins an item that refers to columns of `current`.
     pub(super) fn dependent(&mut self, current: Plan, item: &FromItem) -> Result<Plan, SqlError> {
         match item {
             FromItem::Subquery { rel, subquery, .. } => self.lateral(current, *rel, subquery, JoinType::Inner, &[]),
@@ -142,7 +143,8 @@ impl Lowerer {
         }
     }
 
-    /// LEFT, RIGHT, FULL. `base`: rows that stand beside the left side, whose columns both sides may use.
+    /// Plans a LEFT, RIGHT or FULL join. If `base` is given, it is joined to the left side, and both sides may refer to
+    /// its columns.
     fn outer_join(
         &mut self,
         base: Option<Plan>,
@@ -155,7 +157,7 @@ impl Lowerer {
         self.outer_join_to(left, kind, right, on)
     }
 
-    /// The same where the left side is there.
+    /// Plans an outer join whose left side is already planned.
     fn outer_join_to(
         &mut self,
         mut left_plan: Plan,
@@ -201,7 +203,7 @@ impl Lowerer {
             }
             conditions = on;
         }
-        // Conditions on the inner side alone narrow it before the join.
+        // Conditions on the nullable side alone can filter it before the join.
         if kind == JoinType::Left {
             let (mine, others): (Vec<Tree>, Vec<Tree>) = conditions.into_iter().partition(|condition| {
                 let rels = rels(condition);
@@ -268,7 +270,7 @@ impl Lowerer {
         Ok(plan)
     }
 
-    /// A scan of a leaf with these columns.
+    /// Plans a scan with columns of these types.
     pub(super) fn leaf(&mut self, source: Source, rel: RelId, columns: &[Type]) -> Result<Plan, SqlError> {
         let table = format!("r{}", self.fresh());
         let named: Vec<(String, TypeId)> = columns.iter().map(|ty| (self.fresh(), ty.id)).collect();
@@ -283,21 +285,21 @@ impl Lowerer {
         Ok(Plan { plan, scope, volatile: false, base: None })
     }
 
-    /// A subquery in FROM that uses nothing from outside.
+    /// Plans an uncorrelated subquery in FROM.
     fn derived(&mut self, rel: RelId, subquery: &Subquery) -> Result<Plan, SqlError> {
         let lowered = self.query(&subquery.query, None)?;
         let lowered = self.sorted(lowered)?;
         Ok(relation(lowered.plan, rel, &lowered.columns[..subquery.query.columns.len()], lowered.volatile))
     }
 
-    /// The same columns under fresh names.
+    /// Projects these columns under fresh names.
     pub(super) fn renamed(&mut self, plan: LogicalPlan, slots: &[Slot]) -> Result<(LogicalPlan, Vec<Slot>), SqlError> {
         let fresh: Vec<Slot> = slots.iter().map(|slot| Slot { column: self.fresh_column(), ..slot.clone() }).collect();
         let exprs = slots.iter().zip(&fresh).map(|(old, new)| old.expr().alias(&new.column.name));
         Ok((super::build::project(plan, exprs.collect())?, fresh))
     }
 
-    /// Every row with the rows that a subquery gives for it.
+    /// Joins a LATERAL subquery to `plan`.
     fn lateral(
         &mut self,
         mut plan: Plan,
@@ -321,7 +323,7 @@ impl Lowerer {
     }
 }
 
-/// A plan whose columns are those of a relation.
+/// Wraps a plan so that `slots` are the columns of `rel`.
 pub(super) fn relation(plan: LogicalPlan, rel: RelId, slots: &[Slot], volatile: bool) -> Plan {
     let named = |(number, slot): (usize, &Slot)| (Name::Column(rel, number), slot.clone());
     Plan { plan, scope: slots.iter().enumerate().map(named).collect(), volatile, base: None }
@@ -331,7 +333,7 @@ fn has_row_id(expr: &Tree) -> bool {
     expr.any(|part| matches!(part, Tree::RowId(_) | Tree::Column(_, ROW_ID_COLUMN, _)))
 }
 
-/// Inner joins become their operands and conditions.
+/// Flattens inner joins into their operands and conditions.
 pub(super) fn flatten<'a>(item: &'a FromItem, run: &Run, items: &mut Vec<&'a FromItem>, conditions: &mut Vec<Tree>) {
     match item {
         FromItem::Join { kind: JoinKind::Inner | JoinKind::Cross, left, right, on } => {
@@ -345,7 +347,7 @@ pub(super) fn flatten<'a>(item: &'a FromItem, run: &Run, items: &mut Vec<&'a Fro
     }
 }
 
-/// The relations that an item brings into sight.
+/// Collects the relations that an item defines.
 pub(super) fn defined(item: &FromItem, out: &mut FxHashSet<RelId>) {
     match item {
         FromItem::Table { rel, .. }
@@ -364,7 +366,7 @@ pub(super) fn defined(item: &FromItem, out: &mut FxHashSet<RelId>) {
     }
 }
 
-/// The relations whose columns an item uses (its own among them).
+/// Returns the relations whose columns an item refers to, which may include its own.
 pub(super) fn used(item: &FromItem) -> FxHashSet<RelId> {
     match item {
         FromItem::Subquery { subquery, .. } => subquery.outer.iter().map(|(rel, ..)| *rel).collect(),

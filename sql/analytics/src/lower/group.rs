@@ -1,8 +1,9 @@
-//! GROUP BY, grouping sets, aggregates.
+//! Planning of GROUP BY, grouping sets and aggregates.
 //!
-//! Keys and arguments become columns first. A key whose bytes do not say whether values are equal (numeric, float,
-//! char(n), ...) is grouped by its sort key and shown by the group's first value. Several grouping sets are the UNION ALL of
-//! one grouping each, over [groups by all keys](Lowerer::finest_groups) where these can be merged.
+//! Keys and arguments are first projected to columns. A key whose equality is not bytewise (numeric, float, `char(n)`
+//! and others) is grouped by its sort key and output as the group's first value. Grouping sets become a UNION ALL of
+//! one aggregation per set. If all states are mergeable, these aggregate the [groups over all
+//! keys](Lowerer::finest_groups) instead of the input rows.
 
 use cairn_sql_binder::tree::{AggregateCall, Expr as Tree, Grouping};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
@@ -26,7 +27,7 @@ struct Prepared {
     ty: Type,
 }
 
-/// An argument is computed only for rows that the aggregate's FILTER lets through: `sum(a / b) FILTER (WHERE b <> 0)`.
+/// Guards an argument with the aggregate's FILTER, so that `sum(a / b) FILTER (WHERE b <> 0)` does not divide by zero.
 fn only_where(condition: Option<&Tree>, arg: Tree) -> Tree {
     match condition {
         Some(condition) if !matches!(arg, Tree::Const(..) | Tree::Column { .. }) && !is_volatile(condition) => {
@@ -39,8 +40,8 @@ fn only_where(condition: Option<&Tree>, arg: Tree) -> Tree {
 }
 
 impl Lowerer {
-    /// The groups of a plan: afterwards only groups, aggregates and the domain's columns are in sight. `ids`: the calls of
-    /// GROUPING().
+    /// Adds the grouping stage. Afterwards only group keys, aggregates and the domain's columns are in scope. `ids`
+    /// lists the calls of GROUPING().
     pub(super) fn group(
         &mut self,
         mut plan: Plan,
@@ -53,7 +54,7 @@ impl Lowerer {
             trees.push(self.without_subqueries(&mut plan, key.clone())?);
         }
         if trees.iter().any(Tree::returns_set) {
-            // Sets among the keys give their rows before anything is grouped.
+            // Set-returning functions in the keys are expanded before grouping.
             trees = self.set_calls(&mut plan, trees)?;
         }
         let mut keys = Vec::with_capacity(trees.len());
@@ -70,7 +71,7 @@ impl Lowerer {
         if grouping.sets.len() > 1 {
             match outer.is_empty() && calls.iter().all(|call| call.call.is_mergeable()) {
                 true => self.finest_groups(&mut plan, &mut keys, &grouping.sets, &mut calls)?,
-                // Every set reads the rows once.
+                // Each grouping set reads the input again.
                 false if plan.volatile || needs_keeping(&plan.plan) => self.keep(&mut plan)?,
                 false => {}
             }
@@ -81,7 +82,7 @@ impl Lowerer {
         let domain = domain.filter(|domain| !domain.columns.is_empty());
         let mut groups = Vec::with_capacity(grouping.sets.len());
         for set in &grouping.sets {
-            // Only the empty set has a group where there are no rows.
+            // Only the empty grouping set produces a group for empty input.
             groups.push(match domain.filter(|_| set.is_empty()) {
                 None => self.group_set(&plan, &keys, set, &calls, &outer, ids)?,
                 Some(domain) => {
@@ -99,7 +100,7 @@ impl Lowerer {
                 result.scope.insert(Name::Column(rel, number), slot);
             }
         }
-        // A key that is a bare column is what subqueries behind the grouping stage refer to.
+        // Subqueries above the grouping stage refer to a bare-column key by its column name.
         for (number, key) in grouping.keys.iter().enumerate() {
             if let Some(name @ Name::Column(..)) = super::scope::name_of(key)
                 && let Some(slot) = result.scope.get(&Name::Group(number)).cloned()
@@ -110,7 +111,7 @@ impl Lowerer {
         Ok(result)
     }
 
-    /// Groups by all keys, of which the groups of each set are made: rows are read once, and there are fewer groups than rows.
+    /// Aggregates by all keys into partial states, which each grouping set then merges. The input is read only once.
     fn finest_groups(
         &mut self,
         plan: &mut Plan,
@@ -151,8 +152,8 @@ impl Lowerer {
         Ok(Prepared { call: own, args, filter, order, ty: call.ty })
     }
 
-    /// Aggregates without GROUP BY give a row for every tuple of the domain, also where nothing was found: the input is
-    /// joined to the whole domain, and rows that stand for "nothing" are filtered out of every aggregate.
+    /// Makes an aggregate without GROUP BY return a row for every domain tuple, even one without input rows. The domain
+    /// is left-joined to the input, and a filter hides the null-extended rows from every aggregate.
     fn keep_empty_groups(
         &mut self,
         plan: &mut Plan,
@@ -238,7 +239,7 @@ impl Lowerer {
             shown.push((Name::Aggregate(number), Slot { column, ty: call.ty, nullable: true }));
         }
         if grouped.is_empty() && aggregates.is_empty() {
-            // GROUP BY () without aggregates still is one row.
+            // GROUP BY () without aggregates still returns one row.
             let (call, _) = self.count();
             aggregates.push(call);
         }

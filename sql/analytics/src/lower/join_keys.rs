@@ -1,4 +1,4 @@
-//! The keys of a hash join: both sides of an equality, in one type.
+//! Hash join keys: converts both sides of an equality to a common type.
 
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::comparison::Comparison;
@@ -15,16 +15,16 @@ use super::scope::{Plan, is_volatile};
 use super::subquery::BOOL;
 use crate::sortable;
 
-/// How two types are joined by hash.
+/// The common key type of a join equality.
 #[derive(Clone, Copy)]
 enum Common {
-    /// Both sides as they are.
+    /// No conversion is needed.
     Same,
     /// Integers of different width.
     Int8,
     /// A `real` and a `double precision`.
     Float8,
-    /// Two of `date`, `timestamp` and `timestamptz`. `zoned`: the last is among them.
+    /// Two of `date`, `timestamp` and `timestamptz`. `zoned` is set if one is `timestamptz`.
     Moment { zoned: bool },
 }
 
@@ -46,7 +46,8 @@ fn common_key(a: Type, b: Type) -> Option<Common> {
 }
 
 impl Lowerer {
-    /// Key columns for a condition `a = b` with `a` from the one side and `b` from the other.
+    /// Adds key columns for a condition `a = b` whose operands come from different sides. Returns `None` for other
+    /// conditions.
     pub(super) fn equal_sides(
         &mut self,
         left: &mut Plan,
@@ -88,7 +89,7 @@ impl Lowerer {
     }
 }
 
-/// [`moment_key`] while the query runs.
+/// [`moment_key`] as a function that plans can call.
 static MOMENT_KEY: Function = Function {
     oid: 0,
     name: "moment_key",
@@ -101,8 +102,8 @@ static MOMENT_KEY: Function = Function {
     body: Body::Scalar(moment_key),
 };
 
-/// The microseconds of a date or a timestamp, with or without a time zone. NULL where a cast would fail: such a value equals none of the
-/// other type.
+/// Converts a date or timestamp to microseconds. Returns NULL if the cast would fail, because such a value equals no
+/// value of the other type.
 fn moment_key(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     let (local, zoned) = match args {
         [Datum::Date(date), Datum::Bool(zoned)] => (date_to_timestamp(*date).ok(), *zoned),

@@ -1,8 +1,8 @@
-//! Sets in a select list that come after sorting and DISTINCT ON.
+//! Set-returning functions in a select list that are expanded after sorting and DISTINCT ON.
 //!
-//! Where neither ORDER BY nor DISTINCT ON looks at them, PostgreSQL expands the sets last: `SELECT DISTINCT ON (k) k,
-//! generate_series(1, 3) ... ORDER BY k` has three rows for each `k`, and the series stays in its order within each row. Until
-//! then, what the calls need travels as further columns behind the targets.
+//! PostgreSQL expands them last if neither ORDER BY nor DISTINCT ON refers to them. `SELECT DISTINCT ON (k) k,
+//! generate_series(1, 3) ... ORDER BY k` thus returns three rows per `k`, in series order. Until then, the calls'
+//! inputs are carried as extra columns after the targets.
 
 use cairn_sql_binder::tree::{Distinct, Expr as Tree, Query, RelId, Select};
 use cairn_sql_types::{Datum, SqlError};
@@ -11,17 +11,17 @@ use super::build::project;
 use super::scope::{Name, Plan, Slot};
 use super::{Lowered, Lowerer};
 
-/// Sets of one select list.
+/// The postponed targets of one select list.
 #[derive(Default)]
 pub(super) struct LateSets {
-    /// (target, its expression over columns of `rel`)
+    /// Each target's position, and its expression over the columns of `rel`.
     targets: Vec<(usize, Tree)>,
-    /// The relation of what travels, and the columns' number.
+    /// The relation of the carried columns; `carried` is their number.
     rel: Option<RelId>,
     carried: usize,
 }
 
-/// Do this query's sets come last?
+/// Returns whether the query's set-returning functions are expanded after sorting.
 pub(super) fn come_last(query: &Query, select: &Select) -> bool {
     let is_set = |target: usize| select.targets.get(target).is_some_and(|target| target.expr.returns_set());
     let distinct = match &select.distinct {
@@ -36,7 +36,7 @@ pub(super) fn come_last(query: &Query, select: &Select) -> bool {
 }
 
 impl Lowerer {
-    /// Puts a target with sets off: what it needs is carried. Returns what stands in its place meanwhile.
+    /// Postpones a set-returning target and adds its inputs to `carried`. Returns a placeholder for the target.
     pub(super) fn put_off(
         &mut self,
         plan: &mut Plan,
@@ -68,13 +68,13 @@ impl Lowerer {
         Ok(Tree::Column(rel, carried.len() - 1, ty))
     }
 
-    /// Sorts, then expands what was put off.
+    /// Sorts the rows, then expands the postponed targets.
     pub(super) fn expand(&mut self, lowered: Lowered, late: LateSets) -> Result<Lowered, SqlError> {
         let Some(rel) = late.rel else { return Ok(lowered) };
         let mut lowered = self.sorted(lowered)?;
         let carried = lowered.columns.split_off(lowered.columns.len() - late.carried);
         let mut plan = super::from::relation(lowered.plan, rel, &carried, lowered.volatile);
-        // Named, so that the operator knows their types.
+        // Put the other columns in scope, so that the operator knows their types.
         let own = self.fresh_rel();
         for (number, slot) in lowered.columns.iter().chain(&lowered.domain).enumerate() {
             plan.scope.insert(Name::Column(own, number), slot.clone());

@@ -1,7 +1,8 @@
 //! LIMIT, OFFSET and FETCH FIRST.
 //!
-//! Counts that are known while planning go to DataFusion's limit. Otherwise, and with a domain or ties, rows are numbered and compared with
-//! the counts. Those are computed once for each tuple of the domain, never for each row: `OFFSET floor(random() * (SELECT count(*) ...))`.
+//! Counts known at planning time use DataFusion's limit operator. With other counts, a domain or WITH TIES, rows are
+//! numbered and filtered. A count is evaluated once per domain tuple, never per row, which matters for `OFFSET
+//! floor(random() * (SELECT count(*) ...))`.
 
 use cairn_sql_binder::tree::{Expr as Tree, Query};
 use cairn_sql_types::kernel::{Body, EvalContext, Function, Volatility};
@@ -15,11 +16,11 @@ use super::scope::{Slot, is_volatile};
 use super::{Domain, Lowered, Lowerer};
 use crate::error;
 
-/// The limit where there is none.
+/// The value of LIMIT ALL.
 const ALL: i64 = i64::MAX;
 
 impl Lowerer {
-    /// The rows that the query's LIMIT and OFFSET leave.
+    /// Applies the query's LIMIT and OFFSET.
     pub(super) fn limited(
         &mut self,
         query: &Query,
@@ -38,7 +39,7 @@ impl Lowerer {
         }
         lowered.single = false;
         if limit == 0 {
-            // Nothing is computed; and DataFusion's top-k takes no 0.
+            // Nothing needs to be computed, and DataFusion's top-k rejects 0.
             let schema = lowered.plan.schema().clone();
             lowered.plan = LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: false, schema });
         } else if has_tuples || query.with_ties {
@@ -57,7 +58,7 @@ impl Lowerer {
         Ok(lowered)
     }
 
-    /// The counts are a row of their own, which the query's rows are joined to.
+    /// Computes the counts as a separate row per domain tuple and joins it to the query's rows.
     fn limited_as_computed(
         &mut self,
         query: &Query,
@@ -81,7 +82,7 @@ impl Lowerer {
         Ok(Lowered { plan: select(joined, &slots)?, single: false, volatile, ..lowered })
     }
 
-    /// Numbers the rows; the condition for those that are wanted, if the limit is not 0.
+    /// Numbers the rows and returns the condition that selects the requested ones. The caller handles a limit of 0.
     fn within(&mut self, query: &Query, lowered: &mut Lowered, offset: Expr, limit: Expr) -> Result<Expr, SqlError> {
         let mut plan = bare(lowered);
         let number = self.numbered(&mut plan, &lowered.domain, Vec::new(), lowered.order.clone(), false)?;
@@ -90,21 +91,21 @@ impl Lowerer {
             false => number.clone(),
         };
         lowered.plan = plan.plan;
-        // The sum of both counts may be no bigint.
+        // Subtract instead of adding, because offset + limit may overflow.
         Ok(number.expr().gt(offset.clone()).and((place.expr() - offset).lt_eq(limit)))
     }
 
     fn known_count(&mut self, count: &Option<Tree>, is_limit: bool) -> Result<i64, SqlError> {
         match count {
             None => row_count(&Datum::Null, is_limit),
-            // Only planned: parameters have no values yet.
+            // When only planning, parameters have no values.
             Some(_) if self.run.view.is_none() => Ok(1),
             Some(count) => row_count(&self.run.value_of(count, &[])?, is_limit),
         }
     }
 }
 
-/// What the value of LIMIT, or else of OFFSET, means.
+/// Validates the value of LIMIT, or of OFFSET if `is_limit` is false, and converts it to a count.
 fn row_count(value: &Datum, is_limit: bool) -> Result<i64, SqlError> {
     let (clause, state, absent) = match is_limit {
         true => ("LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT, ALL),
@@ -118,7 +119,7 @@ fn row_count(value: &Datum, is_limit: bool) -> Result<i64, SqlError> {
     }
 }
 
-/// [`row_count`] while the query runs.
+/// [`row_count`] as a function that plans can call.
 static ROW_COUNT: Function = Function {
     oid: 0,
     name: "row_count",

@@ -1,32 +1,34 @@
-//! From the typed tree to a DataFusion plan.
+//! Lowering: translates the bound query tree to a DataFusion logical plan.
 //!
 //! ```text
-//!  query.rs      WITH, ORDER BY, set operations, VALUES
-//!  limit.rs      LIMIT and OFFSET
-//!  select.rs     WHERE with subqueries, targets, DISTINCT
-//!  from.rs       FROM: leaves, outer joins, LATERAL
-//!  order.rs      the order of inner joins
-//!  one_of.rs     joins on elements of arrays
-//!  group.rs      GROUP BY, grouping sets, aggregates
-//!  late_sets.rs  sets of the select list that come after sorting
-//!  subquery.rs   subqueries in expressions
-//!  quantified.rs ANY and ALL over subqueries
-//!  per_row.rs    subqueries with volatile functions
-//!  taken.rs      subqueries in CASE and COALESCE
-//!  outer.rs      outer joins that are inner ones, or can wait for others
-//!  outer_on.rs   subqueries in the ON of outer joins
-//!  cte.rs        WITH items where they are read
-//!  condition.rs  AND and OR
-//!  build.rs      small steps: project, filter, join, group
+//!  query.rs          WITH, ORDER BY, set operations, VALUES
+//!  limit.rs          LIMIT and OFFSET
+//!  select.rs         WHERE with subqueries, targets, DISTINCT
+//!  from.rs           scans, outer joins, LATERAL
+//!  order.rs          the order of inner joins
+//!  one_of.rs         hash joins on array elements
+//!  group.rs          GROUP BY, grouping sets, aggregates
+//!  late_sets.rs      set-returning functions that are expanded after sorting
+//!  subquery.rs       subqueries in expressions
+//!  quantified.rs     ANY and ALL over subqueries
+//!  per_row.rs        subqueries with volatile functions
+//!  lazy_branches.rs  subqueries in CASE and COALESCE
+//!  outer.rs          reduction and reordering of outer joins
+//!  outer_on.rs       subqueries in the ON clause of outer joins
+//!  cte.rs            common table expressions
+//!  condition.rs      conjuncts, and factoring of ORs
+//!  build.rs          single operators: project, filter, join, aggregate
 //! ```
-//! **Names.** Every column of every plan has a name that is used nowhere else in the query (`c17`); a [`scope::Plan`] says
-//! what it means. So DataFusion can never mix up two columns, whatever it moves.
+//! **Column names.** Every column has a name that is unique in the query, such as `c17`, and a [`scope::Plan`] maps the
+//! binder's references to these names. DataFusion therefore cannot confuse two columns when it moves operators.
 //!
-//! **Correlation** (after Neumann and Kemper, "Unnesting arbitrary queries"). A subquery that uses columns of the query
-//! around it is planned once, for all rows of it: its *domain* is the set of distinct tuples of those columns. The domain
-//! becomes one more relation of the subquery's FROM, and its columns go along through everything above: groups and
-//! windows are partitioned by them, LIMIT counts per tuple. At the end the result is joined back on them, with NULL equal to
-//! NULL. Tuples are the same where their bytes are: a subquery can tell `1.0` from `1.00`. EXISTS and IN in WHERE need no domain when the subquery is plain: they are semijoins on its conditions.
+//! **Decorrelation** follows Neumann and Kemper, "Unnesting arbitrary queries". A correlated subquery is planned once
+//! for all outer rows. Its *domain* is the set of distinct tuples of the outer columns that it uses. The domain is
+//! added to the subquery's FROM, and its columns are carried through all operators: groups and windows are partitioned
+//! by them, and LIMIT counts per tuple. The result is joined back on these columns, with NULL equal to NULL. Tuples are
+//! compared bytewise, because a subquery can distinguish `1.0` from `1.00`.
+//!
+//! EXISTS and IN in WHERE need no domain if the subquery is simple. They become semi-joins on its conditions.
 
 mod build;
 mod condition;
@@ -66,14 +68,14 @@ use crate::run::Tables;
 /// The first relation number that the binder does not use.
 const FIRST_OWN_REL: u32 = 1 << 30;
 
-/// Distinct tuples of the outer columns that a subquery uses.
+/// The distinct tuples of the outer columns that a subquery uses.
 #[derive(Clone, Debug)]
 struct Domain {
     plan: LogicalPlan,
     columns: Vec<((RelId, usize), Slot)>,
 }
 
-/// A query's plan.
+/// The plan of a query.
 #[derive(Clone, Debug)]
 struct Lowered {
     plan: LogicalPlan,
@@ -81,28 +83,28 @@ struct Lowered {
     columns: Vec<Slot>,
     /// The domain's columns, in its order.
     domain: Vec<Slot>,
-    /// The order that was asked for and is not applied yet: (key, descending, nulls first).
+    /// The requested order, not yet applied: (key, descending, nulls first).
     order: Vec<(Slot, bool, bool)>,
-    /// Exactly one row (per tuple of the domain).
+    /// Whether there is exactly one row per domain tuple.
     single: bool,
     volatile: bool,
 }
 
-/// Plans one query.
+/// The state of lowering one query.
 pub(crate) struct Lowerer {
     run: Arc<Run>,
     next_column: u32,
     next_rel: u32,
     ctes: Vec<cte::Item>,
     working: Vec<cte::Working>,
-    /// Relations whose one column is the number of a row, see [`per_row`].
+    /// The relations whose only column is a row number; see [`per_row`].
     row_numbers: Vec<RelId>,
-    /// What holds for the rows that will look at the subquery being planned, see [`taken`].
+    /// The conditions under which the current subquery's value is needed; see [`lazy_branches`].
     taken: Vec<Tree>,
     tables: Tables,
 }
 
-/// A whole query's plan, sorted, and the types of its columns.
+/// Returns the sorted plan of a top-level query and the types of its columns.
 pub(crate) fn lower(query: &Query, run: &Arc<Run>, tables: Tables) -> Result<(LogicalPlan, Vec<TypeId>), SqlError> {
     let mut lowerer = Lowerer {
         run: run.clone(),
@@ -122,13 +124,13 @@ pub(crate) fn lower(query: &Query, run: &Arc<Run>, tables: Tables) -> Result<(Lo
 }
 
 impl Lowerer {
-    /// A column name of its own.
+    /// Returns an unused column name.
     fn fresh(&mut self) -> String {
         self.next_column += 1;
         format!("c{}", self.next_column)
     }
 
-    /// A relation of its own.
+    /// Returns an unused relation id.
     fn fresh_rel(&mut self) -> RelId {
         self.next_rel += 1;
         RelId(self.next_rel)

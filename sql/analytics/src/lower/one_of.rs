@@ -1,6 +1,8 @@
-//! Joins on `x = ANY (array)`, `x IN (a, b)` or `x = a OR x = b`, by hash: the array's side gets a row for each different element.
+//! Hash joins on `x = ANY (array)`, `x IN (a, b)` and `x = a OR x = b`. The array's side is expanded to one row per
+//! distinct element.
 //!
-//! Where that side's rows must not double, as the left ones of an outer join, only their numbers do; and these join the other side first.
+//! If that side's rows must not be duplicated, as on the left of an outer join, only their row numbers are expanded and
+//! joined to the other side first.
 
 use cairn_sql_binder::quantified::Question;
 use cairn_sql_binder::tree::Expr as Tree;
@@ -18,7 +20,7 @@ use super::from::relation;
 use super::scope::{Name, Plan, is_volatile};
 use super::subquery::BOOL;
 
-/// A condition that holds where a value is one of an array's.
+/// A condition that tests whether a value equals an element of an array.
 pub(super) struct OneOf<'t> {
     pub(super) operand: &'t Tree,
     pub(super) array: Tree,
@@ -27,7 +29,7 @@ pub(super) struct OneOf<'t> {
 }
 
 impl<'t> OneOf<'t> {
-    /// `None`: it is another one, or the array has nothing to do with any table.
+    /// Returns `None` if the condition has another form, or if the array refers to no table.
     pub(super) fn of(condition: &'t Tree) -> Option<Self> {
         let found = match condition {
             Tree::Quantified { array, test, all: false } if !rels(array).is_empty() => {
@@ -61,7 +63,7 @@ impl<'t> OneOf<'t> {
         Some(Self { operand, array: Tree::Array { elements, ty, nested: false }, equal, element })
     }
 
-    /// Equalities of one type that have a side in common.
+    /// Matches equalities of one type that share an operand.
     fn either(arms: &'t [Tree]) -> Option<Self> {
         let Tree::Call { function: equal, args: first, .. } = arms.first()? else { return None };
         first.iter().find_map(|operand| {
@@ -84,7 +86,8 @@ impl<'t> OneOf<'t> {
 }
 
 impl Lowerer {
-    /// Changes the sides of a join so that an equality does for this condition. `None`: it cannot, and they are as they were.
+    /// Rewrites the join's inputs so that an equality can replace the condition, and returns that equality. Returns
+    /// `None`, with the inputs unchanged, if this is not possible.
     pub(super) fn as_equality(
         &mut self,
         left: &mut Plan,
@@ -104,7 +107,7 @@ impl Lowerer {
         }))
     }
 
-    /// Gives a plan a row for each element. Answers their column.
+    /// Expands a plan to one row per distinct element, and returns the element column.
     fn elements(&mut self, plan: &mut Plan, one_of: &OneOf<'_>) -> Result<Tree, SqlError> {
         let (rel, ty) = (self.fresh_rel(), one_of.element);
         let call = Tree::SetCall { function: &DIFFERENT_ELEMENTS, args: vec![one_of.array.clone()], ty };
@@ -112,7 +115,7 @@ impl Lowerer {
         Ok(Tree::Column(rel, 0, ty))
     }
 
-    /// Gives each right row the numbers of the left ones that it matches. Answers the condition on these.
+    /// Joins each right row to the numbers of the left rows that it matches, and returns the equality on these numbers.
     fn through_numbers(&mut self, left: &mut Plan, right: &mut Plan, one_of: &OneOf<'_>) -> Result<Tree, SqlError> {
         let (number, own, rel) = (self.counted(left)?, self.fresh_rel(), self.fresh_rel());
         left.scope.insert(Name::Column(own, 0), number.clone());
@@ -128,7 +131,7 @@ impl Lowerer {
     }
 }
 
-/// Those of an array's elements that equal none before them.
+/// Returns the distinct elements of an array as a set.
 static DIFFERENT_ELEMENTS: Function = Function {
     oid: 0,
     name: "different_elements",

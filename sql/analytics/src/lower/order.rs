@@ -1,12 +1,13 @@
-//! The order of inner joins.
+//! Greedy ordering of inner joins.
 //!
-//! Greedy: of all pairs of units that an equality connects, the pair with the fewest rows is joined, again and again; then those
-//! that [an array](super::one_of) connects. Others are multiplied last, the smallest first. How many rows a join gives:
+//! Of all pairs of units that an equality connects, the pair with the smallest estimated result is joined first. Pairs
+//! that [an array condition](super::one_of) connects come next, and cross joins last, smallest first. The estimates
+//! are:
 //!
 //! ```text
 //! equalities cover a unique key of one side     left * right / rows of the key's table
-//! other equalities                              left * right / 200, or the smaller side where it has fewer rows
-//! none                                          left * right
+//! other equalities                              left * right / min(200, left, right)
+//! no equality                                   left * right
 //! ```
 
 use cairn_sql_binder::tree::{Expr as Tree, FromItem, RelId};
@@ -21,29 +22,29 @@ use super::build::{has_subquery, one_row, rels};
 use super::one_of::OneOf;
 use super::scope::{Plan, is_volatile};
 
-/// Different values of a column about which nothing is known.
+/// Assumed number of distinct values in a column.
 const VALUES: usize = 200;
 
-/// Rows that an item gives for each row that it depends on.
+/// Assumed rows that a LATERAL item returns per outer row.
 const ROWS_PER_ROW: usize = 10;
 
-/// One operand of the join order.
+/// An operand of join ordering: a relation or a join of several.
 pub(super) struct Unit {
     pub(super) plan: Plan,
     pub(super) rels: FxHashSet<RelId>,
-    /// As expected.
+    /// The estimated row count.
     pub(super) rows: usize,
     keys: Vec<UniqueKey>,
 }
 
-/// A key of one of a unit's tables.
+/// A unique key of one of a unit's tables.
 struct UniqueKey {
     columns: Vec<(RelId, usize)>,
-    /// Of the whole table.
+    /// The row count of the whole table.
     rows: usize,
 }
 
-/// An item that uses columns of others.
+/// A FROM item that must wait for the relations that it refers to.
 pub(super) struct Waiting<'a> {
     pub(super) item: &'a FromItem,
     pub(super) needs: FxHashSet<RelId>,
@@ -51,12 +52,12 @@ pub(super) struct Waiting<'a> {
 }
 
 impl Unit {
-    /// A unit without keys.
+    /// Creates a unit without unique keys.
     pub(super) fn new(plan: Plan, rels: FxHashSet<RelId>, rows: usize) -> Self {
         Self { plan, rels, rows, keys: Vec::new() }
     }
 
-    /// The unit of a table that has `rows` rows in all.
+    /// Adds the unique keys of a table that has `rows` rows in total.
     pub(super) fn with_keys(mut self, table: &Table, rel: RelId, rows: usize) -> Self {
         let key = |columns: Vec<usize>| UniqueKey {
             columns: columns.into_iter().map(|column| (rel, column)).collect(),
@@ -71,7 +72,8 @@ impl Unit {
 }
 
 impl Lowerer {
-    /// All units and items joined; conditions are applied as soon as their columns are there. Those that are `late` stay, as a rule.
+    /// Joins all units and waiting items, applying each `open` condition as soon as its columns are available. A `late`
+    /// condition is consumed only if it is needed to connect two units.
     pub(super) fn in_order(
         &mut self,
         mut units: Vec<Unit>,
@@ -106,7 +108,8 @@ impl Lowerer {
         }
     }
 
-    /// Where only `b.id = (SELECT ... a.k)` connects two units, computes the subquery for its unit, which leaves a plain equality.
+    /// If a condition such as `b.id = (SELECT ... a.k)` connects two units, computes the subquery in its unit, which
+    /// leaves a plain equality.
     fn connect_by_subquery(
         &mut self,
         units: &mut [Unit],
@@ -129,7 +132,7 @@ impl Lowerer {
         Ok(true)
     }
 
-    /// Applies the conditions that a unit can answer alone.
+    /// Applies the conditions that refer only to this unit.
     pub(super) fn apply(&mut self, unit: &mut Unit, open: &mut Vec<Tree>) -> Result<(), SqlError> {
         let (mine, others): (Vec<Tree>, Vec<Tree>) = std::mem::take(open).into_iter().partition(|condition| {
             let rels = rels(condition);
@@ -139,8 +142,8 @@ impl Lowerer {
         self.filters(&mut unit.plan, &mine)
     }
 
-    /// Applies conditions over queries that stand for themselves to the unit whose columns they test, before anything is joined: most
-    /// of them leave few rows. The other conditions are returned.
+    /// Applies conditions with uncorrelated subqueries to the unit that they test, before any join, because they are
+    /// usually selective. Returns the other conditions.
     pub(super) fn early_semijoins(&mut self, units: &mut [Unit], conditions: Vec<Tree>) -> Result<Vec<Tree>, SqlError> {
         let mut late = Vec::new();
         for condition in conditions {
@@ -169,7 +172,7 @@ impl Lowerer {
         let right = units.remove(b);
         let left = units.remove(a);
         let rows = joined_rows(&left, &right, open).unwrap_or_else(|| left.rows.saturating_mul(right.rows));
-        // DataFusion builds its table from the left side.
+        // DataFusion builds the hash table from the left side.
         let (mut left, right) = if left.rows <= right.rows { (left, right) } else { (right, left) };
         left.rels.extend(&right.rels);
         left.keys.extend(right.keys);
@@ -183,13 +186,13 @@ impl Lowerer {
     }
 }
 
-/// The connected pair with the fewest rows after its join, in order of place.
+/// Returns the positions, in ascending order, of the connected pair with the smallest estimated join.
 fn best_pair(units: &[Unit], open: &[Tree]) -> Option<(usize, usize)> {
     let connected = pairs(units).filter_map(|(a, b)| Some((joined_rows(&units[a], &units[b], open)?, (a, b))));
     connected.min_by_key(|(rows, _)| *rows).map(|(_, pair)| pair)
 }
 
-/// The first pair of which one has an array, and the other what is looked for in it.
+/// Returns the first pair that an array condition connects.
 fn pair_by_elements(units: &[Unit], open: &[Tree]) -> Option<(usize, usize)> {
     let conditions: Vec<OneOf<'_>> = open.iter().filter_map(OneOf::of).collect();
     let looks =
@@ -201,7 +204,7 @@ fn pairs(units: &[Unit]) -> impl Iterator<Item = (usize, usize)> {
     (0..units.len()).flat_map(|a| (a + 1..units.len()).map(move |b| (a, b)))
 }
 
-/// An item whose needs one of the units has.
+/// Returns a unit and a waiting item whose references that unit satisfies.
 fn ready(units: &[Unit], waiting: &[Waiting<'_>]) -> Option<(usize, usize)> {
     waiting.iter().enumerate().find_map(|(number, item)| {
         let unit = units.iter().position(|unit| item.needs.is_subset(&unit.rels))?;
@@ -209,7 +212,7 @@ fn ready(units: &[Unit], waiting: &[Waiting<'_>]) -> Option<(usize, usize)> {
     })
 }
 
-/// Rows of the join of two units that an equality connects.
+/// Estimates the rows of a join, or returns `None` if no equality connects the units.
 fn joined_rows(left: &Unit, right: &Unit, open: &[Tree]) -> Option<usize> {
     let sides: Vec<(&Tree, &Tree)> = open.iter().filter_map(|condition| equal_sides(condition, left, right)).collect();
     if sides.is_empty() {
@@ -223,19 +226,19 @@ fn joined_rows(left: &Unit, right: &Unit, open: &[Tree]) -> Option<usize> {
     };
     let values = covered(left, &left_columns).max(covered(right, &right_columns));
     let values = values.unwrap_or_else(|| VALUES.min(left.rows).min(right.rows));
-    // Rows of two tables multiply beyond what a usize holds.
+    // The product of two row counts can overflow `usize`.
     let rows = left.rows as u128 * right.rows as u128 / values.max(1) as u128;
     Some(usize::try_from(rows).unwrap_or(usize::MAX))
 }
 
-/// The two sides of an equality between the two units.
+/// Returns the left and right operand of an equality that connects the two units.
 fn equal_sides<'a>(condition: &'a Tree, left: &Unit, right: &Unit) -> Option<(&'a Tree, &'a Tree)> {
     let Tree::Call { function, args, .. } = condition else { return None };
     let (Some(Comparison::Equal), [a, b]) = (Comparison::of(function), args.as_slice()) else { return None };
     [(a, b), (b, a)].into_iter().find(|(a, b)| is_split(a, b, left, right))
 }
 
-/// Is the first expression about the left unit alone, and the second about the right one?
+/// Returns whether `a` refers only to the left unit and `b` only to the right one.
 fn is_split(a: &Tree, b: &Tree, left: &Unit, right: &Unit) -> bool {
     [(a, left), (b, right)].iter().all(|(side, unit)| {
         let used = rels(side);
@@ -251,13 +254,14 @@ fn column(side: &Tree) -> Option<(RelId, usize)> {
     }
 }
 
-/// The unit that has all columns that a condition tests.
+/// Returns the unit that has all columns of a condition.
 fn tested(condition: &Tree, units: &[Unit]) -> Option<usize> {
     let rels = rels(condition);
     units.iter().position(|unit| !rels.is_empty() && rels.is_subset(&unit.rels))
 }
 
-/// Is it (NOT) IN or the like over a query that uses nothing from outside, or a comparison with the value of such queries?
+/// Returns whether the condition is ANY or ALL over an uncorrelated subquery, or a comparison with an uncorrelated
+/// scalar subquery.
 fn is_alone(condition: &Tree) -> bool {
     match condition {
         Tree::Not(inner) => is_alone(inner),
@@ -272,7 +276,7 @@ fn is_alone(condition: &Tree) -> bool {
     }
 }
 
-/// One row of how many is expected to fulfil such a condition.
+/// Returns the inverse of the assumed selectivity of such a condition.
 fn share_of(condition: &Tree) -> usize {
     match condition {
         Tree::Call { function, .. } if Comparison::of(function) == Some(Comparison::Equal) => 50,

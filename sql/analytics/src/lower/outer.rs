@@ -1,8 +1,8 @@
-//! Outer joins beside other items of FROM.
+//! Reduction of outer joins to inner joins, and postponement of left joins.
 //!
 //! ```text
-//! (a LEFT JOIN b ON p) JOIN c ON b.x = c.x    =   a JOIN b ON p JOIN c ON b.x = c.x       the condition would fail for NULLs
-//! (a LEFT JOIN b ON p) JOIN c ON a.x = c.x    =   (a JOIN c ON a.x = c.x) LEFT JOIN b ON p     c may leave few rows of a
+//! (a LEFT JOIN b ON p) JOIN c ON b.x = c.x  =  a JOIN b ON p JOIN c ON b.x = c.x         the condition rejects NULLs
+//! (a LEFT JOIN b ON p) JOIN c ON a.x = c.x  =  (a JOIN c ON a.x = c.x) LEFT JOIN b ON p  c may filter a first
 //! ```
 
 use cairn_sql_binder::tree::{Expr as Tree, FromItem, JoinKind, RelId};
@@ -14,13 +14,13 @@ use super::from::{defined, flatten, used};
 use super::scope::is_volatile;
 use crate::context::Run;
 
-/// A LEFT JOIN that comes behind the inner ones.
+/// A LEFT JOIN that is applied after the inner joins.
 pub(super) struct Late<'a> {
     pub(super) right: &'a FromItem,
     pub(super) on: &'a Tree,
 }
 
-/// Outer joins that are inner ones, because a condition drops the rows without a partner.
+/// Converts outer joins to inner joins if a condition rejects their null-extended rows.
 pub(super) fn make_inner(items: &mut Vec<&FromItem>, conditions: &mut Vec<Tree>, run: &Run) {
     let is_inner = |item: &&FromItem, conditions: &[Tree]| {
         let FromItem::Join { kind, left, right, .. } = item else { return false };
@@ -42,7 +42,8 @@ pub(super) fn make_inner(items: &mut Vec<&FromItem>, conditions: &mut Vec<Tree>,
     }
 }
 
-/// Takes LEFT JOINs apart whose optional side no other item and no condition over other items uses. The last comes first.
+/// Extracts the LEFT JOINs whose nullable side is used by no other item and by no condition on other items. Returns
+/// them in the order in which they must be applied.
 pub(super) fn put_off<'a>(items: &mut Vec<&'a FromItem>, conditions: &mut Vec<Tree>, run: &Run) -> Vec<Late<'a>> {
     let mut late = Vec::new();
     while items.len() > 1
@@ -72,7 +73,7 @@ fn can_wait(items: &[&FromItem], place: usize, conditions: &[Tree]) -> bool {
         && conditions.iter().map(rels).all(|used| used.is_disjoint(&optional) || used.is_subset(&own))
 }
 
-/// Is it never true where all columns of these relations are NULL?
+/// Returns whether the condition cannot be true when all columns of these relations are NULL.
 fn fails_for_nulls(condition: &Tree, optional: &FxHashSet<RelId>) -> bool {
     match condition {
         Tree::And(parts) => parts.iter().any(|part| fails_for_nulls(part, optional)),
@@ -82,7 +83,7 @@ fn fails_for_nulls(condition: &Tree, optional: &FxHashSet<RelId>) -> bool {
     }
 }
 
-/// Is it NULL where all columns of these relations are?
+/// Returns whether the expression is NULL when all columns of these relations are NULL.
 fn is_null(expr: &Tree, optional: &FxHashSet<RelId>) -> bool {
     match expr {
         Tree::Column(rel, ..) => optional.contains(rel),

@@ -1,10 +1,10 @@
-//! Subqueries in the ON of an outer join.
+//! Subqueries in the ON clause of an outer join.
 //!
-//! One that looks at one side only becomes a column of that side before the join. Where a subquery needs columns of both, the
-//! pairs that fulfil ON are found first, by an inner join of numbered rows, and the outer join follows their numbers:
+//! A subquery that refers to one side becomes a column of that side before the join. If it refers to both, an inner
+//! join of numbered rows finds the matching pairs, and the outer join uses their numbers:
 //!
 //! ```text
-//! a LEFT JOIN b ON (SELECT ... a.x ... b.y)   =   a' LEFT JOIN (SELECT number, b FROM a', b WHERE ...) USING (number)
+//! a LEFT JOIN b ON (SELECT ... a.x ... b.y)  =  a' LEFT JOIN (SELECT number, b FROM a', b WHERE ...) USING (number)
 //! ```
 
 use cairn_sql_binder::tree::Expr as Tree;
@@ -17,7 +17,8 @@ use super::build::{has_subquery, join_plans, rels};
 use super::scope::{Name, Plan, Slot};
 
 impl Lowerer {
-    /// The conditions with subqueries as columns of one side, and those that need both sides.
+    /// Moves single-side subqueries into their side. Returns the rewritten conditions, and those whose subqueries need
+    /// both sides.
     pub(super) fn on_without_subqueries(
         &mut self,
         left: &mut Plan,
@@ -43,7 +44,7 @@ impl Lowerer {
         }
     }
 
-    /// An outer join by the pairs of rows that fulfil all conditions.
+    /// Plans an outer join through the row numbers of the pairs that satisfy all conditions.
     pub(super) fn join_by_pairs(
         &mut self,
         mut left: Plan,
@@ -58,7 +59,7 @@ impl Lowerer {
         difficult.into_iter().try_for_each(|condition| self.condition(&mut pairs, condition))?;
         let (pairs, numbers) = self.renamed(pairs.plan, &[left_number.clone(), right_number.clone()])?;
         let keys = |a: &Slot, b: &Slot| (vec![a.column.clone()], vec![b.column.clone()]);
-        // Rows without a partner are added on the sides that keep them.
+        // Add the unmatched rows of the preserved sides.
         let keep_left = if kind == JoinType::Right { JoinType::Inner } else { JoinType::Left };
         let keep_right = if kind == JoinType::Left { JoinType::Left } else { JoinType::Full };
         let with_left = join_plans(left.plan.clone(), pairs, keep_left, keys(&left_number, &numbers[0]), None, false)?;
@@ -67,7 +68,7 @@ impl Lowerer {
         self.joined(left, right, kind, joined)
     }
 
-    /// Numbers the rows, which are kept so that every reader sees the same numbers.
+    /// Numbers the rows and materializes them, so that every reader sees the same numbers.
     pub(super) fn counted(&mut self, plan: &mut Plan) -> Result<Slot, SqlError> {
         let number = self.numbered(plan, &[], Vec::new(), Vec::new(), false)?;
         self.keep(plan)?;
@@ -75,7 +76,7 @@ impl Lowerer {
     }
 }
 
-/// Does every subquery in it look at one side only?
+/// Returns whether each subquery in the expression refers to only one side.
 fn separable(expr: &Tree, left: &Plan, right: &Plan) -> bool {
     if !has_subquery(expr) || is_within(expr, left) || is_within(expr, right) {
         return true;

@@ -1,5 +1,5 @@
-//! Subqueries that are computed for each row, not for each tuple of the columns that they use: `ORDER BY random() LIMIT 1` has another answer
-//! for the next row, however alike the two are. The row's number then belongs to the domain.
+//! Correlated subqueries with volatile functions, such as `ORDER BY random() LIMIT 1`. They must be evaluated for each
+//! outer row, even for rows with equal values, so the row number is added to the domain.
 
 use cairn_sql_binder::tree::{Body, Expr as Tree, FromItem, Query, RelId, Select, Subquery};
 use cairn_sql_types::SqlError;
@@ -9,7 +9,8 @@ use super::scope::{Name, Plan, is_volatile};
 use super::window::operands;
 
 impl Lowerer {
-    /// The numbers of rows that belong to a subquery's domain: the plan's, and those that a WITH item in sight is computed for.
+    /// Returns the row number columns of a subquery's domain: the plan's own if the subquery is volatile, and those on
+    /// which a CTE in scope depends.
     pub(super) fn numbers_for(
         &mut self,
         plan: &mut Plan,
@@ -30,7 +31,7 @@ impl Lowerer {
     }
 }
 
-/// Does it use columns from outside, and a function whose every call counts?
+/// Returns whether the subquery is correlated and calls a volatile function.
 pub(super) fn is_per_row(subquery: &Subquery) -> bool {
     !subquery.outer.is_empty() && in_query(&subquery.query)
 }

@@ -1,9 +1,9 @@
-//! ANY and ALL over a subquery whose rows are the same for all rows around it. Trying each with each would take the product of their numbers,
-//! so only these pairs are tried:
+//! ANY and ALL over subqueries. For an uncorrelated subquery, only these pairs are compared instead of the cross
+//! product:
 //!
 //! ```text
-//!   x IN (y), x NOT IN (y)     those that are equal, by hash; and those with a NULL, which may leave the answer open
-//!   x > ALL (y) and the like   the least y, the greatest, and a NULL
+//!   x IN (y), x NOT IN (y)     equal pairs, by hash join, and pairs with a NULL, which may give NULL
+//!   x > ALL (y) and similar    the least y, the greatest y, and one NULL
 //! ```
 
 use cairn_sql_binder::quantified::{Compared, Question};
@@ -26,7 +26,7 @@ struct Rows {
 }
 
 impl Rows {
-    /// A part of the test as an expression over them.
+    /// Rewrites a part of the test to refer to this relation.
     fn bind(&self, part: &Tree) -> Tree {
         with_columns(part.clone(), self.rel)
     }
@@ -37,7 +37,7 @@ impl Rows {
 }
 
 impl Lowerer {
-    /// `op ANY` and `op ALL` as a value.
+    /// Plans `op ANY` or `op ALL` as a boolean value.
     pub(super) fn quantified(
         &mut self,
         plan: &mut Plan,
@@ -50,7 +50,7 @@ impl Lowerer {
         self.truth(plan, subquery, rows, &test, all)
     }
 
-    /// Keeps the rows for which `op ANY` or `op ALL` over an uncorrelated subquery is true, or false.
+    /// Keeps the rows for which `op ANY` or `op ALL` over an uncorrelated subquery equals `wanted`.
     pub(super) fn filter_quantified(
         &mut self,
         plan: &mut Plan,
@@ -83,7 +83,8 @@ impl Lowerer {
         Ok(Rows { plan: relation(plan, rel, &columns, lowered.volatile), rel, columns })
     }
 
-    /// Whether a row's test decides, else whether one's is unknown. `rows`: those of an uncorrelated subquery.
+    /// Builds the three-valued result from whether any row's test is decisive and whether any is NULL. `rows` is set
+    /// for an uncorrelated subquery.
     fn truth(
         &mut self,
         plan: &mut Plan,
@@ -117,7 +118,7 @@ impl Lowerer {
         Ok(Tree::Case { branches, otherwise: Box::new(Tree::Const(Datum::Bool(all), BOOL)), ty: BOOL })
     }
 
-    /// Plans of the pairs that are equal, and of those with a NULL on one side.
+    /// Returns plans for the equal pairs and for the pairs with a NULL on either side.
     fn equal_or_open(
         &mut self,
         mut tuples: Plan,
@@ -127,7 +128,7 @@ impl Lowerer {
         let open_tuple = any_null(&tuples, pairs.iter().map(|pair| pair.operand.clone()));
         let open_row = any_null(&rows.plan, pairs.iter().map(|pair| rows.bind(pair.member)));
         if open_tuple.is_some() || open_row.is_some() {
-            // There may be any number of NULLs.
+            // Remove duplicates, because every NULL is joined to all rows of the other side.
             rows.plan.plan = aggregate(rows.plan.plan, rows.columns.iter().map(Slot::expr).collect(), Vec::new())?;
             self.keep(&mut rows.plan)?;
             if !tuples.scope.is_empty() {
@@ -147,7 +148,7 @@ impl Lowerer {
         Ok(found)
     }
 
-    /// The rows with the least value, the greatest, and one with NULL.
+    /// Returns the rows with the least value, the greatest value and, if there is one, a NULL.
     fn extremes(&mut self, mut rows: Rows, member: &Tree) -> Result<Plan, SqlError> {
         let member = rows.bind(member);
         let value = self.column_of(&mut rows.plan, &member)?;
@@ -161,13 +162,13 @@ impl Lowerer {
     }
 }
 
-/// These columns of the rows of all plans.
+/// Concatenates these columns of all plans.
 fn together(plans: impl IntoIterator<Item = LogicalPlan>, columns: &[Slot]) -> Result<LogicalPlan, SqlError> {
     let mut plans = plans.into_iter().map(|plan| select(plan, columns)).collect::<Result<Vec<_>, _>>()?;
     Ok(if plans.len() == 1 { plans.remove(0) } else { append_all(plans) })
 }
 
-/// The condition that one of these values is NULL; `None`: none can be.
+/// Builds the condition that one of the values is NULL, or returns `None` if none is nullable.
 fn any_null(plan: &Plan, values: impl Iterator<Item = Tree>) -> Option<Tree> {
     let tests: Vec<Tree> = values.filter(|value| plan.is_nullable(value)).map(|value| is_null(value, false)).collect();
     (!tests.is_empty()).then_some(Tree::Or(tests))

@@ -1,4 +1,4 @@
-//! Whole queries: WITH, the body, ORDER BY; set operations and VALUES.
+//! Planning of whole queries: WITH, the body, ORDER BY, set operations and VALUES.
 
 use std::sync::Arc;
 
@@ -13,17 +13,17 @@ use super::scope::{Name, Plan, Slot, is_volatile};
 use super::{Domain, Lowered, Lowerer};
 use crate::leaf::source::Source;
 
-/// Nesting of queries that one plan takes.
+/// Maximum number of generated column names, which bounds the size of a plan.
 const DEPTH_MAX: u32 = 1 << 20;
 
 impl Lowerer {
-    /// Plans a query. Its order is returned and not applied, unless LIMIT needs it.
+    /// Plans a query. The sort order is returned instead of applied, unless LIMIT needs it.
     pub(super) fn query(&mut self, query: &Query, domain: Option<&Domain>) -> Result<Lowered, SqlError> {
         if self.next_column > DEPTH_MAX {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "the query is too complex"));
         }
         if query.locking.iter().any(|locking| !locking.relations.is_empty()) {
-            // Whoever runs the statement locks rows before; here nobody would.
+            // The session rewrites locking queries beforehand, because this executor takes no locks.
             return Err(SqlError::unsupported("FOR UPDATE/SHARE in this place"));
         }
         let depth = self.ctes.len();
@@ -97,7 +97,7 @@ impl Lowerer {
         Ok(Lowered { plan, columns, domain: Vec::new(), order: Vec::new(), single, volatile })
     }
 
-    /// VALUES whose rows use columns or subqueries: UNION ALL of one SELECT per row.
+    /// Plans VALUES with column references or subqueries, as a UNION ALL of one SELECT per row.
     pub(super) fn values_as_selects(
         &mut self,
         rows: &[Vec<Tree>],
@@ -145,7 +145,7 @@ impl Lowerer {
         self.matched(left, right, kind, all)
     }
 
-    /// The rows of all terms, one after the other.
+    /// Concatenates the rows of all terms.
     fn union_all(&mut self, terms: Vec<Lowered>) -> Result<Lowered, SqlError> {
         let mut terms = terms.into_iter();
         let first = terms.next().ok_or_else(|| SqlError::internal("a union of nothing"))?;
@@ -166,7 +166,7 @@ impl Lowerer {
         Ok(Lowered { plan: append_all(plans), columns, domain, order: Vec::new(), single: false, volatile })
     }
 
-    /// Every row once.
+    /// Removes duplicate rows.
     pub(super) fn distinct_rows(&mut self, lowered: Lowered) -> Result<Lowered, SqlError> {
         let mut plan = bare(&lowered);
         let mut columns = self.distinct(&mut plan, &lowered.columns, &lowered.domain)?;
@@ -174,8 +174,8 @@ impl Lowerer {
         Ok(Lowered { plan: plan.plan, columns, domain, ..lowered })
     }
 
-    /// INTERSECT and EXCEPT: rows of the left side that have (or have not) an equal one on the right. With ALL the
-    /// `n`th of equal rows is matched with the `n`th.
+    /// Plans INTERSECT as a semi-join and EXCEPT as an anti-join. With ALL, duplicates are numbered, and the `n`th on
+    /// the left matches the `n`th on the right.
     fn matched(&mut self, left: Lowered, right: Lowered, kind: JoinType, all: bool) -> Result<Lowered, SqlError> {
         let left = if all { left } else { self.distinct_rows(left)? };
         let (mut left_plan, left_keys) = self.matching_keys(&left, all)?;
@@ -203,7 +203,7 @@ impl Lowerer {
     }
 }
 
-/// The terms of unions within a union: `(a UNION b) UNION ALL c` keeps the inner one.
+/// Flattens nested unions. A UNION inside a UNION ALL stays one term.
 fn union_terms<'q>(query: &'q Query, all: bool, terms: &mut Vec<&'q Query>) {
     let bare = query.with.is_empty() && query.order_by.is_empty() && query.limit.is_none() && query.offset.is_none();
     match &query.body {
@@ -215,7 +215,7 @@ fn union_terms<'q>(query: &'q Query, all: bool, terms: &mut Vec<&'q Query>) {
     }
 }
 
-/// A query's plan with nothing named.
+/// Returns a query's plan with an empty scope.
 pub(super) fn bare(lowered: &Lowered) -> Plan {
     Plan { plan: lowered.plan.clone(), scope: Default::default(), volatile: lowered.volatile, base: None }
 }

@@ -1,4 +1,4 @@
-//! Plans under construction: a DataFusion plan and what its columns mean.
+//! Plans under construction: a DataFusion plan and the mapping from bound references to its columns.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::eval::INPUT;
 use crate::function::Eval;
 use crate::value::Writer;
 
-/// What an expression may name.
+/// A value that a bound expression can refer to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Name {
     Column(RelId, usize),
@@ -30,7 +30,7 @@ pub(super) enum Name {
 pub(super) struct Slot {
     pub(super) column: Column,
     pub(super) ty: Type,
-    /// May it be NULL? `false` only where that is certain.
+    /// `false` only if the column is certainly not NULL.
     pub(super) nullable: bool,
 }
 
@@ -40,19 +40,19 @@ impl Slot {
     }
 }
 
-/// A plan and the meaning of its columns.
+/// A logical plan and the names in its scope.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) plan: LogicalPlan,
     pub(super) scope: FxHashMap<Name, Slot>,
-    /// Something in it gives another answer when it is computed again.
+    /// Whether executing the plan again may give a different result.
     pub(super) volatile: bool,
-    /// The plan before subqueries were joined to it: tuples of its columns are taken from there, or every further subquery
-    /// would compute those before it again.
+    /// The plan before subqueries were joined to it. Domains are computed from it, so that each further subquery does
+    /// not recompute the earlier ones.
     pub(super) base: Option<LogicalPlan>,
 }
 
-/// The name that an expression is, if it is one.
+/// Returns the name that the expression refers to, if it is a plain reference.
 pub(super) fn name_of(expr: &Tree) -> Option<Name> {
     Some(match expr {
         Tree::Column(rel, column, _) => Name::Column(*rel, *column),
@@ -73,7 +73,7 @@ impl Plan {
         })
     }
 
-    /// An expression (without subqueries) over this plan's columns.
+    /// Translates an expression without subqueries to a DataFusion expression on this plan.
     pub(super) fn scalar(&self, expr: &Tree, run: &Arc<Run>) -> Result<Expr, SqlError> {
         match expr {
             Tree::Const(value, ty) => literal(value, ty.id),
@@ -85,7 +85,7 @@ impl Plan {
         }
     }
 
-    /// A condition for a filter or a join.
+    /// Translates a condition for a filter or a join.
     pub(super) fn condition(&self, expr: &Tree, run: &Arc<Run>) -> Result<Expr, SqlError> {
         let mut names = false;
         expr.walk(&mut |part| names = names || name_of(part).is_some());
@@ -116,7 +116,7 @@ impl Plan {
         expr.map_children(&mut |child| self.open(child, inputs))
     }
 
-    /// May this expression be NULL?
+    /// Returns whether the expression may be NULL.
     pub(super) fn is_nullable(&self, expr: &Tree) -> bool {
         match expr {
             Tree::Const(value, _) => value.is_null(),
@@ -125,19 +125,19 @@ impl Plan {
         }
     }
 
-    /// What [`Plan::base`] is after a subquery has been joined to this plan.
+    /// Returns the value of [`Plan::base`] for the join of this plan with a subquery.
     pub(super) fn tuples(&mut self) -> Option<LogicalPlan> {
         let base = self.base.take();
         base.or_else(|| (!self.volatile).then(|| self.plan.clone()))
     }
 
-    /// Every column may be NULL now: this was the inner side of an outer join.
+    /// Marks all columns as nullable, for the nullable side of an outer join.
     pub(super) fn make_nullable(&mut self) {
         self.scope.values_mut().for_each(|slot| slot.nullable = true);
     }
 }
 
-/// Does every evaluation count?
+/// Returns whether the expression calls a volatile function or reads the operand of one.
 pub(crate) fn is_volatile(expr: &Tree) -> bool {
     expr.any(|part| match part {
         Tree::Call { function, .. } | Tree::SetCall { function, .. } => function.volatility == Volatility::Volatile,
@@ -146,7 +146,7 @@ pub(crate) fn is_volatile(expr: &Tree) -> bool {
     })
 }
 
-/// A constant.
+/// Builds a DataFusion literal.
 pub(super) fn literal(value: &Datum, ty: TypeId) -> Result<Expr, SqlError> {
     let mut writer = Writer::new(ty, 1);
     writer.push(value)?;

@@ -1,4 +1,4 @@
-//! SELECT: the stages in their order.
+//! Planning of the stages of a SELECT: FROM, WHERE, grouping, HAVING, windows, targets and DISTINCT.
 
 use cairn_sql_binder::tree::{Distinct, Expr as Tree, Select};
 use cairn_sql_types::SqlError;
@@ -13,7 +13,8 @@ impl Lowerer {
         self.select_until_sets(select, domain, None)
     }
 
-    /// A SELECT. With `sets_late` its sets are put off; their columns stand behind the targets.
+    /// Plans a SELECT. With `sets_late`, set-returning targets are postponed, and their inputs follow the targets as
+    /// extra columns.
     pub(super) fn select_until_sets(
         &mut self,
         select: &Select,
@@ -98,7 +99,7 @@ impl Lowerer {
     }
 }
 
-/// The calls of GROUPING() behind the grouping stage.
+/// Collects the distinct calls of GROUPING().
 fn grouping_ids(select: &Select) -> Vec<Vec<usize>> {
     let windows = select.windows.iter().flat_map(super::window::operands);
     let mut ids = Vec::new();

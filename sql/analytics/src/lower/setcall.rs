@@ -18,7 +18,8 @@ use crate::project_set::{Member, ProjectSet, SetCall};
 use crate::transform::{Place, Role, RowTransform, Transform};
 
 impl Lowerer {
-    /// Appends the columns of a transform to a plan; returns their slots. Those that it asks for have this role.
+    /// Adds a row transform to a plan and returns the slots of its output columns. The input columns that `transform`
+    /// requests get `role`.
     pub(super) fn transformed(
         &mut self,
         plan: &mut Plan,
@@ -51,7 +52,7 @@ impl Lowerer {
         Ok(slots)
     }
 
-    /// Functions in FROM, for every row of `plan`.
+    /// Plans functions in FROM, evaluated for every row of `plan`.
     pub(super) fn function(
         &mut self,
         plan: Plan,
@@ -63,7 +64,7 @@ impl Lowerer {
         self.function_rows(plan, rel, calls, columns, ordinality, false)
     }
 
-    /// LEFT JOIN LATERAL function(...) ON ...: the conditions narrow the function's rows, and a row without any stays.
+    /// Plans `LEFT JOIN LATERAL function(...) ON ...`. An input row without a matching function row is null-extended.
     pub(super) fn function_beside(
         &mut self,
         plan: Plan,
@@ -102,7 +103,7 @@ impl Lowerer {
     ) -> Result<Plan, SqlError> {
         let slots = match calls {
             [plain] if !matches!(plain, Tree::SetCall { .. }) => {
-                // One row, one column.
+                // A scalar function gives one row with one column.
                 let plain = self.without_subqueries(&mut plan, plain.clone())?;
                 let mut slots = vec![self.column_of(&mut plan, &plain)?];
                 if ordinality {
@@ -150,21 +151,22 @@ impl Lowerer {
     pub(super) fn set_argument(&mut self, plan: &mut Plan, arg: &Tree) -> Result<Slot, SqlError> {
         let mut arg = self.without_subqueries(plan, arg.clone())?;
         if arg.returns_set() {
-            // The inner set's rows come first, then this one's for each of them.
+            // Expand the inner set first, then this one for each of its rows.
             arg = self.set_calls(plan, vec![arg])?.remove(0);
         }
         self.column_of(plan, &arg)
     }
 
-    /// The same as a column of its own, which ends at the call.
+    /// Like [`Self::set_argument`], but copies the value to a new column, which the call consumes.
     fn taken_argument(&mut self, plan: &mut Plan, arg: &Tree) -> Result<Slot, SqlError> {
         let (slot, own) = (self.set_argument(plan, arg)?, self.fresh());
         let column = self.with_column(plan, slot.expr().alias(own))?;
         Ok(Slot { column, ..slot })
     }
 
-    /// Set-returning calls in a select list: the targets over their rows. Calls inside others' arguments come first, all in step, then
-    /// those around them: `generate_series(generate_series(1, 2), generate_series(2, 3))` is 1, 2, then 2, 3.
+    /// Expands the set-returning calls of a select list and returns the rewritten targets. Calls of the same nesting
+    /// level run in lockstep, innermost first: `generate_series(generate_series(1, 2), generate_series(2, 3))` gives 1,
+    /// 2, then 2, 3.
     pub(super) fn set_calls(&mut self, plan: &mut Plan, mut targets: Vec<Tree>) -> Result<Vec<Tree>, SqlError> {
         while targets.iter().any(Tree::returns_set) {
             targets = self.innermost_set_calls(plan, targets)?;

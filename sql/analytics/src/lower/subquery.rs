@@ -1,7 +1,8 @@
 //! Subqueries in expressions.
 //!
-//! As a condition of WHERE, EXISTS and ANY are semijoins, NOT EXISTS and ALL antijoins. Anywhere else the subquery becomes
-//! columns of the plan around it, by a join that neither loses nor doubles rows: one row per tuple of its domain.
+//! As WHERE conditions, EXISTS and ANY become semi-joins, and NOT EXISTS and ALL anti-joins. Any other subquery is
+//! reduced to one row per domain tuple and joined to the outer plan as extra columns, so that no outer row is lost or
+//! duplicated.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use crate::aggregate::Kernel;
 use crate::context::Run;
 use crate::eval::SINGLE_ROW;
 
-/// Does a test read the row under test? What stands inside another test means that one's.
+/// Returns whether the expression reads the subquery row of the current test. Nested tests refer to their own rows.
 fn reads_subquery(expr: &Tree) -> bool {
     match expr {
         Tree::SubColumn(..) => true,
@@ -39,8 +40,8 @@ pub(super) const BOOL: Type = Type::plain(TypeId::BOOL);
 const INT8: Type = Type::plain(TypeId::INT8);
 
 impl Lowerer {
-    /// The distinct tuples of the plan's columns that a subquery and its test use. They may be more than the plan has by now: what is joined
-    /// to them is joined back.
+    /// Builds the domain: the distinct tuples of the outer columns that a subquery and its test use. It may include
+    /// tuples that the plan has already filtered out, which the join back discards.
     pub(super) fn domain(
         &mut self,
         plan: &mut Plan,
@@ -67,7 +68,7 @@ impl Lowerer {
         let rows = match &plan.base {
             Some(base) if has_all(base) && !needs_keeping(base) => base.clone(),
             _ => {
-                // They are read again by whoever wants the subquery's values.
+                // The join with the subquery's result reads the plan a second time.
                 if plan.volatile || needs_keeping(&plan.plan) {
                     self.keep(plan)?;
                 }
@@ -78,7 +79,7 @@ impl Lowerer {
         Ok(Domain { plan: aggregate(rows, keys, Vec::new())?, columns: domain })
     }
 
-    /// Rows that fulfil a condition that may hold subqueries.
+    /// Filters by a condition that may contain subqueries.
     pub(super) fn condition(&mut self, plan: &mut Plan, condition: Tree) -> Result<(), SqlError> {
         let (inner, negated) = match condition {
             Tree::Not(inner) => (*inner, true),
@@ -92,12 +93,12 @@ impl Lowerer {
                 self.filter_quantified(plan, &subquery, (*test, all), !negated)
             }
             Tree::QuantifiedSubquery { subquery, test, all } if all == negated => {
-                // ANY, or NOT ALL: some row's test is true (or false).
+                // ANY needs a row whose test is true, and NOT ALL one whose test is false.
                 let test = if negated { Tree::Not(test) } else { *test };
                 self.semijoin(plan, &subquery, Some(test), false)
             }
             Tree::QuantifiedSubquery { subquery, test, .. } => {
-                // ALL, or NOT ANY: no row's test is anything but true (or false).
+                // ALL needs every test to be true, and NOT ANY needs every test to be false.
                 let test = Tree::IsBool { arg: test, value: Some(!negated), negated: true };
                 self.semijoin(plan, &subquery, Some(test), true)
             }
@@ -109,7 +110,7 @@ impl Lowerer {
         }
     }
 
-    /// Keeps the rows for which the subquery has a row (or has none), with `test` true if there is one.
+    /// Keeps the rows for which the subquery has a row that satisfies `test`, or has none if `anti` is set.
     fn semijoin(
         &mut self,
         plan: &mut Plan,
@@ -119,7 +120,7 @@ impl Lowerer {
     ) -> Result<(), SqlError> {
         let kind = if anti { JoinType::LeftAnti } else { JoinType::LeftSemi };
         let test = test.map(|test| self.own_operands(plan, test)).transpose()?;
-        // Where all rows ask the same, one row answers.
+        // An uncorrelated EXISTS needs only the subquery's first row.
         let is_same_for_all = test.is_none() && subquery.outer.is_empty();
         if let Body::Select(select) = &subquery.query.body
             && !is_same_for_all
@@ -159,7 +160,7 @@ impl Lowerer {
         Ok(())
     }
 
-    /// FROM and WHERE of a plain subquery; the conditions that use columns from outside are returned.
+    /// Plans FROM and WHERE of a simple subquery, and returns the correlated conditions separately.
     fn plain_subquery(&mut self, subquery: &Subquery, select: &Select) -> Result<(Plan, Vec<Tree>), SqlError> {
         let outer: FxHashSet<RelId> = subquery.outer.iter().map(|(rel, ..)| *rel).collect();
         let mut conditions = Vec::new();
@@ -179,7 +180,7 @@ impl Lowerer {
         result
     }
 
-    /// An expression whose subqueries have become columns of the plan.
+    /// Joins the expression's subqueries to the plan, and returns the expression with column references in their place.
     pub(super) fn without_subqueries(&mut self, plan: &mut Plan, expr: Tree) -> Result<Tree, SqlError> {
         if !has_subquery(&expr) {
             return Ok(expr);
@@ -220,7 +221,7 @@ impl Lowerer {
         let domain = self.domain(plan, subquery, None)?;
         let mut lowered = self.query(&subquery.query, Some(&domain))?;
         let value = lowered.columns[0].clone();
-        // Arrays become one more dimension.
+        // ARRAY over a subquery of arrays adds a dimension.
         let kernel = match value.ty.id.nests() {
             true => array_agg_of_arrays().map(Kernel::Library),
             false => Some(Kernel::Collect(ty.id)),
@@ -238,7 +239,7 @@ impl Lowerer {
         Ok(Tree::Coalesce(vec![Tree::Column(rel, 0, ty), Tree::Const(empty, ty)], ty))
     }
 
-    /// For every test (`None`: any row) a column that is NULL where no row of the subquery fulfils it.
+    /// Adds a column per test, which is NULL if no subquery row satisfies the test. A test of `None` accepts any row.
     pub(super) fn found(
         &mut self,
         plan: &mut Plan,
@@ -267,7 +268,7 @@ impl Lowerer {
         Ok((0..slots.len()).map(|column| Tree::Column(rel, column, BOOL)).collect())
     }
 
-    /// A subquery's columns under `rel`, and the domain's under their own names.
+    /// Wraps a subquery's plan with its columns under `rel` and the domain's columns under their outer names.
     fn beside_domain(&self, lowered: &Lowered, domain: &Domain, rel: RelId) -> Plan {
         let mut plan = relation(lowered.plan.clone(), rel, &lowered.columns, lowered.volatile);
         for (((rel, column), _), slot) in domain.columns.iter().zip(&lowered.domain) {
@@ -276,7 +277,7 @@ impl Lowerer {
         plan
     }
 
-    /// Joins a subquery's columns to the plan, by its domain. Without one it is a single row.
+    /// Joins a subquery's columns to the plan on the domain. Without a domain, the subquery must have exactly one row.
     fn attach(
         &mut self,
         plan: &mut Plan,
@@ -295,7 +296,7 @@ impl Lowerer {
         Ok(rel)
     }
 
-    /// A test whose operands from outside are columns of the plan.
+    /// Computes the outer operands of a test as columns of the plan, and returns the rewritten test.
     pub(super) fn own_operands(&mut self, plan: &mut Plan, test: Tree) -> Result<Tree, SqlError> {
         if reads_subquery(&test) {
             return match test {
@@ -327,7 +328,8 @@ fn domain_keys(
     (outer.collect(), lowered.domain.iter().map(|slot| slot.column.clone()).collect())
 }
 
-/// Is it FROM and WHERE alone, with everything from outside in conditions of WHERE?
+/// Returns whether the subquery has only FROM and WHERE, and its outer references are only in WHERE conditions without
+/// subqueries.
 fn is_plain(subquery: &Subquery, select: &Select, run: &Run) -> bool {
     let query = &subquery.query;
     let outer: FxHashSet<RelId> = subquery.outer.iter().map(|(rel, ..)| *rel).collect();
@@ -352,7 +354,7 @@ fn is_plain(subquery: &Subquery, select: &Select, run: &Run) -> bool {
         && !is_per_row(subquery)
 }
 
-/// A test over a subquery's columns as a test over what they compute.
+/// Replaces the subquery columns in a test by their target expressions.
 fn with_targets(test: Tree, select: &Select) -> Result<Tree, SqlError> {
     match test {
         Tree::SubColumn(column, _) => {
@@ -363,7 +365,7 @@ fn with_targets(test: Tree, select: &Select) -> Result<Tree, SqlError> {
     }
 }
 
-/// A test over a subquery's columns as a test over columns of `rel`.
+/// Replaces the subquery columns in a test by the columns of `rel`.
 pub(super) fn with_columns(test: Tree, rel: RelId) -> Tree {
     let rebuilt = match test {
         Tree::SubColumn(column, ty) => return Tree::Column(rel, column, ty),
@@ -372,8 +374,8 @@ pub(super) fn with_columns(test: Tree, rel: RelId) -> Tree {
     rebuilt.expect("nothing here fails")
 }
 
-/// `(a <> b) IS NOT TRUE` is `a = b` where neither can be NULL: a hash join instead of a nested loop. Likewise with
-/// `(a = b) IS NOT FALSE`, which NOT (a = ANY ...) leads to.
+/// Simplifies `(a <> b) IS NOT TRUE` and `(a = b) IS NOT FALSE` to `a = b` if neither operand is nullable, which allows
+/// a hash join. They arise from `<> ALL` and `NOT (a = ANY ...)`.
 fn simplified(test: Tree, left: &Plan, right: &Plan) -> Tree {
     let Tree::IsBool { arg, value: Some(value), negated: true } = &test else { return test };
     let Tree::Call { function, args, ty } = &**arg else { return test };
@@ -390,10 +392,11 @@ fn simplified(test: Tree, left: &Plan, right: &Plan) -> Tree {
     }
 }
 
-/// `x = ANY (ARRAY(SELECT y ...))` asks what `x = ANY (SELECT y ...)` does, which is a join and not a search in a list for each row.
+/// Rewrites `x = ANY (ARRAY(SELECT y ...))` to `x = ANY (SELECT y ...)`, which is a join instead of an array search per
+/// row.
 fn set_of_array(expr: Tree) -> Result<Tree, SqlError> {
     let Tree::Quantified { array, test, all } = expr else { return Ok(expr) };
-    // The elements of arrays would be those of all of them.
+    // If `y` is itself an array, ANY ranges over its elements, so the rewrite does not apply.
     let is_set = |array: &Tree| match array {
         Tree::ArraySubquery(subquery, _) => !subquery.query.columns[0].ty.id.nests(),
         _ => false,
@@ -413,11 +416,11 @@ fn set_of_array(expr: Tree) -> Result<Tree, SqlError> {
     Ok(Tree::QuantifiedSubquery { subquery, test: Box::new(with_element(*test, &value)?), all })
 }
 
-/// The expression with `value` for the element in sight.
+/// Replaces the current array element in the expression by `value`.
 fn with_element(expr: Tree, value: &Tree) -> Result<Tree, SqlError> {
     match expr {
         Tree::Element(_) => Ok(value.clone()),
-        // They have elements of their own.
+        // These bind their own element.
         inner @ (Tree::ArrayCast { .. } | Tree::Quantified { .. }) => Ok(inner),
         other => other.map_children(&mut |child| with_element(child, value)),
     }

@@ -1,5 +1,6 @@
-//! Which rows will look at a subquery's value: a branch of CASE is computed only for the rows that take it, an argument of COALESCE only where
-//! those before it are NULL. The tuples that a subquery is planned for ([`Lowerer::domain`]) come from these rows alone.
+//! Subqueries in CASE and COALESCE. A CASE branch is evaluated only for the rows that take it, and a COALESCE argument
+//! only if the earlier ones are NULL. The subquery's domain ([`Lowerer::domain`]) is therefore restricted to those
+//! rows.
 
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::SqlError;
@@ -10,7 +11,7 @@ use super::build::{filter, has_subquery};
 use super::scope::{Plan, is_volatile};
 
 impl Lowerer {
-    /// CASE or COALESCE with its subqueries made columns of the plan.
+    /// Joins the subqueries of a CASE or COALESCE to the plan, and returns the rewritten expression.
     pub(super) fn without_lazy_subqueries(&mut self, plan: &mut Plan, expr: Tree) -> Result<Tree, SqlError> {
         let depth = self.taken.len();
         let lowered = match expr {
@@ -51,24 +52,24 @@ impl Lowerer {
         branches.into_iter().map(lower).collect()
     }
 
-    /// Notes what holds for the rows that come this far. What may be another value the next time says nothing.
+    /// Records a condition that holds for all rows that reach the current branch. Volatile conditions are ignored.
     fn take(&mut self, condition: Tree) {
         if !is_volatile(&condition) {
             self.taken.push(condition);
         }
     }
 
-    /// Of these rows of the plan those that come this far, as far as their columns tell.
+    /// Filters `rows` by the recorded conditions whose columns it has.
     pub(super) fn rows_taken(&self, plan: &Plan, rows: LogicalPlan) -> Result<LogicalPlan, SqlError> {
         let mut known = Vec::new();
         for condition in &self.taken {
-            // In the ON of an outer join only one side may be in sight.
+            // In the ON clause of an outer join, only one side may be in scope.
             let Ok(needed) = plan.condition(condition, &self.run) else { continue };
             if needed.column_refs().iter().all(|column| rows.schema().has_column(column)) {
                 known.push(condition.clone());
             }
         }
-        // One expression, because a condition may fail for rows that one before it keeps away.
+        // Use one AND expression, because an earlier condition may guard a later one against errors.
         match known.is_empty() {
             true => Ok(rows),
             false => filter(rows, plan.condition(&Tree::And(known), &self.run)?),

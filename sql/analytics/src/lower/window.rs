@@ -1,4 +1,4 @@
-//! Window calls: their arguments become columns, the computation is [`crate::window`]'s.
+//! Planning of window calls. Their arguments become columns, and [`crate::window`] computes the results.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::transform::Role;
 use crate::value::{arrow_type, is_canonical};
 use crate::window::{Bound, Call, Distance, Exclude, Function, Offset, Order, Units, Windows};
 
-/// The type to carry a column as whose meaning nobody needs.
+/// Returns an SQL type with this Arrow representation, for columns that are only passed through.
 pub(super) fn raw_type(ty: &DataType) -> TypeId {
     match ty {
         DataType::Boolean => TypeId::BOOL,
@@ -32,7 +32,7 @@ pub(super) fn raw_type(ty: &DataType) -> TypeId {
     }
 }
 
-/// What a call computes for each row.
+/// Returns the expressions that a window call evaluates for each row.
 pub(super) fn operands(call: &WindowCall) -> impl Iterator<Item = &Tree> {
     let sorts = call.order_by.iter().map(|sort| &sort.expr);
     call.args.iter().chain(&call.partition_by).chain(&call.filter).chain(sorts)
@@ -72,7 +72,8 @@ impl Lowerer {
         Ok(())
     }
 
-    /// The columns of a domain as such to partition by. `1.0` and `1.00` are equal, but two tuples, each with rows of its own.
+    /// Returns the domain columns in a form that partitions bytewise. `1.0` and `1.00` are equal, but are different
+    /// domain tuples.
     fn told_apart(&mut self, plan: &mut Plan, domain: &[Slot]) -> Result<Vec<Slot>, SqlError> {
         let as_bytes = |slot: &Slot| {
             let ty = match slot.ty.id {
@@ -86,7 +87,7 @@ impl Lowerer {
         domain.iter().map(as_bytes).collect()
     }
 
-    /// The number of every row (or its rank) within its partition, for each tuple of the domain.
+    /// Adds the row number, or the rank, within each partition and domain tuple.
     pub(super) fn numbered(
         &mut self,
         plan: &mut Plan,
@@ -197,7 +198,7 @@ impl Lowerer {
             return Err(SqlError::unsupported("a frame offset that is no constant"));
         }
         if self.run.view.is_none() {
-            // Only planned: parameters have no values yet.
+            // When only planning, parameters have no values.
             return Ok(Bound::Current);
         }
         let value = self.run.value_of(expr, &[])?;

@@ -10,7 +10,7 @@ use super::{Bound, Call, Exclude, Offset, Units};
 pub(super) struct Partition<'a> {
     call: &'a Call,
     pub(super) rows: Vec<&'a [Datum]>,
-    /// Where each group of peers begins; the last entry is the number of rows.
+    /// The first row of each peer group, followed by the row count.
     groups: Vec<usize>,
 }
 
@@ -23,24 +23,24 @@ impl<'a> Partition<'a> {
         Self { call, rows, groups }
     }
 
-    /// The number of the row's group of peers.
+    /// Returns the number of the row's peer group.
     pub(super) fn group(&self, row: usize) -> usize {
         self.groups.partition_point(|start| *start <= row) - 1
     }
 
-    /// The row's peers.
+    /// Returns the range of the row's peers.
     pub(super) fn peers(&self, row: usize) -> (usize, usize) {
         let group = self.group(row);
         (self.groups[group], self.groups[group + 1])
     }
 
-    /// The row's frame, possibly empty.
+    /// Returns the row's frame, which may be empty.
     pub(super) fn frame(&self, row: usize, context: &EvalContext<'_>) -> Result<(usize, usize), SqlError> {
         let start = self.start(row, context)?;
         Ok((start, self.end(row, context)?.max(start)))
     }
 
-    /// The frame without what it excludes: ranges of rows in order, possibly empty.
+    /// Applies the frame exclusion, and returns the remaining row ranges in order. They may be empty.
     pub(super) fn parts(&self, row: usize, (start, end): (usize, usize)) -> [(usize, usize); 3] {
         let within = |from: usize, to: usize| (from.clamp(start, end), to.clamp(start, end));
         let (first, after) = self.peers(row);
@@ -90,7 +90,8 @@ impl<'a> Partition<'a> {
         self.groups.get(group).copied().unwrap_or(self.rows.len())
     }
 
-    /// The first row of a RANGE's start, or the first behind its end. Rows without a sort key are among themselves.
+    /// Returns the first row of a RANGE frame, or the first row after it if `is_end` is set. A row with a NULL sort key
+    /// has only its peers in range.
     fn bound(&self, row: usize, by: &Distance, is_end: bool, context: &EvalContext<'_>) -> Result<usize, SqlError> {
         let [key] = self.call.order.as_slice() else {
             return Err(SqlError::internal("a RANGE offset has one sort key"));

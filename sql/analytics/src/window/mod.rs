@@ -1,12 +1,13 @@
 //! Window functions over rows of datums.
 //!
 //! ```text
-//!  all rows --sort by partition, order--> partitions --> per row: peers, frame [start, end) --> value
+//! sort by partition and order keys --> partitions --> per row: peers, frame [start, end) --> value
 //! ```
-//! Aggregates over frames that begin at the partition's beginning keep one state that only grows, and long frames that move on keep
-//! [several](sliding). Sums of floats, aggregates that collect, and frames with EXCLUDE are computed anew for every row.
+//! An aggregate whose frame starts at the partition's first row keeps one running state, and one over a long moving
+//! frame keeps [several](sliding). Sums of floats, collecting aggregates and frames with EXCLUDE are recomputed for
+//! every row of a moving frame.
 //!
-//! Where all rows do not fit into the query's memory they come sorted, and are worked on [in pieces](pieces).
+//! If the input does not fit into the query's memory, it is sorted first and processed [in pieces](pieces).
 
 mod frame;
 mod pieces;
@@ -28,10 +29,10 @@ use self::sliding::Sliding;
 use crate::context::Run;
 use crate::transform::{RowTransform, Work};
 
-/// Shorter frames are computed anew sooner than their states are merged.
+/// For shorter frames, recomputing is faster than merging states.
 const SLIDING_MIN: usize = 8;
 
-/// What a call computes.
+/// A window function.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Function {
     Aggregate(&'static Aggregate),
@@ -49,7 +50,7 @@ pub(crate) enum Function {
 }
 
 impl Function {
-    /// The function of this name.
+    /// Returns the window function with this name.
     pub(crate) fn named(name: &str) -> Option<Self> {
         Some(match name {
             "row_number" => Self::RowNumber,
@@ -84,7 +85,7 @@ impl Order {
     }
 }
 
-/// What frame bounds count.
+/// The unit of frame offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Units {
     Rows,
@@ -92,16 +93,16 @@ pub(crate) enum Units {
     Groups,
 }
 
-/// How far a bound is away.
+/// The offset of a frame bound.
 #[derive(Clone, Debug)]
 pub(crate) enum Offset {
-    /// Rows or peer groups.
+    /// A number of rows or peer groups.
     Count(usize),
-    /// Applied to the sort key by this operator.
+    /// A distance from the current row's sort key.
     Value(Distance),
 }
 
-/// Rows that a frame leaves out.
+/// The frame exclusion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Exclude {
     Nothing,
@@ -112,7 +113,7 @@ pub(crate) enum Exclude {
     Ties,
 }
 
-/// One end of a frame. Which end it is tells in which direction it is unbounded.
+/// One bound of a frame. `Unbounded` means PRECEDING for the start and FOLLOWING for the end.
 #[derive(Clone, Debug)]
 pub(crate) enum Bound {
     Unbounded,
@@ -121,7 +122,7 @@ pub(crate) enum Bound {
     Following(Offset),
 }
 
-/// One window call over places of a row.
+/// One window call. Its arguments and keys are positions in the input row.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) function: Function,
@@ -141,7 +142,7 @@ pub(crate) struct Call {
 pub(crate) struct Windows {
     pub(crate) calls: Vec<Call>,
     pub(crate) run: Arc<Run>,
-    /// Rows come in the order of the first call's partitions and sort keys.
+    /// Whether the input is sorted by the first call's partition and order keys.
     pub(crate) sorted: bool,
 }
 
@@ -160,9 +161,9 @@ impl RowTransform for Windows {
 }
 
 impl Windows {
-    /// All rows at once.
+    /// Computes all calls over a complete input.
     fn apply(&self, mut rows: Vec<Vec<Datum>>) -> Result<Vec<Vec<Datum>>, SqlError> {
-        // Sorted by the first call, as PostgreSQL's output usually comes.
+        // Sort by the first call's window, which is usually PostgreSQL's output order.
         if let Some(first) = self.calls.first() {
             rows.sort_by(|a, b| first.compare(a, b));
         }
@@ -175,24 +176,24 @@ impl Windows {
     }
 }
 
-/// Each call's results, behind the rows that they are for.
+/// Appends each call's results to their rows.
 fn append(rows: &mut [Vec<Datum>], results: Vec<Vec<Datum>>) {
     for result in results {
         rows.iter_mut().zip(result).for_each(|(row, value)| row.push(value));
     }
 }
 
-/// What a call remembers of a partition whose rows come in pieces.
+/// The state that a call carries between pieces of one partition.
 #[derive(Default)]
 struct Before {
     rows: usize,
-    /// Groups of peers.
+    /// The number of peer groups so far.
     groups: usize,
-    /// An aggregate over all of these rows.
+    /// The aggregate over all rows so far.
     state: Option<Box<dyn kernel::AggregateState>>,
 }
 
-/// The `nth` row (from 0) of these ranges.
+/// Returns the `nth` row, counted from 0, of these ranges.
 fn place_of(parts: &[(usize, usize)], mut nth: usize) -> Option<usize> {
     for (from, to) in parts {
         if nth < to - from {
@@ -209,7 +210,7 @@ impl Call {
         orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
     }
 
-    /// The call's value for every row.
+    /// Computes the call for every row.
     fn compute(&self, rows: &[Vec<Datum>], run: &Run) -> Result<Vec<Datum>, SqlError> {
         let mut sorted: Vec<usize> = (0..rows.len()).collect();
         sorted.sort_by(|a, b| self.compare(&rows[*a], &rows[*b]));
@@ -224,7 +225,7 @@ impl Call {
         Ok(values)
     }
 
-    /// The value for every row of a partition, or of a piece of one.
+    /// Computes the call for every row of a partition, or of a piece of one.
     fn over(&self, partition: &Partition<'_>, before: &mut Before, run: &Run) -> Result<Vec<Datum>, SqlError> {
         let context = run.eval();
         let count = partition.rows.len();
@@ -234,7 +235,7 @@ impl Call {
         }
     }
 
-    /// Does the frame begin with the partition?
+    /// Returns whether the frame always starts at the partition's first row and excludes nothing.
     fn grows(&self) -> bool {
         matches!(self.start, Bound::Unbounded) && self.exclude == Exclude::Nothing
     }
@@ -261,7 +262,7 @@ impl Call {
             let value = if is_whole && last == Some((start, end)) {
                 results[row - 1].clone()
             } else if self.grows() {
-                // Ends of a growing frame never go back.
+                // The end of such a frame never moves backward.
                 (taken..end).try_for_each(|member| take(&mut *state, member))?;
                 taken = taken.max(end);
                 state.finish(&context)?
@@ -347,7 +348,7 @@ impl Call {
         })
     }
 
-    /// The larger buckets come first.
+    /// Computes `ntile`. The larger buckets come first.
     fn ntile(&self, partition: &Partition<'_>, row: usize) -> Result<Datum, SqlError> {
         let buckets = match self.arg(partition.rows[0], 0) {
             Datum::Null => return Ok(Datum::Null),

@@ -1,10 +1,10 @@
-//! Window functions over sorted rows, some at a time: for more rows than fit into the query's memory.
+//! Piecewise evaluation of window functions over sorted input that does not fit into memory.
 //!
 //! ```text
 //!   all calls have PARTITION BY a              pieces end between partitions
-//!   running sums, row_number() and rank(),     pieces end anywhere between two groups of peers,
-//!   all over the same window                   and a call remembers what came before
-//!   anything else                              all rows are one piece
+//!   running sums, row_number() and rank(),     pieces end between any two peer groups,
+//!   all over the same window                   and each call carries state between pieces
+//!   anything else                              the whole input is one piece
 //! ```
 
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use super::frame::Partition;
 use super::{Before, Bound, Call, Function, Order, Units, Windows, append};
 use crate::transform::Pieces;
 
-/// The operator at work.
+/// The running window operator.
 pub(super) struct InPieces {
     windows: Arc<Windows>,
-    /// Rows with different values here are in different partitions of every call.
+    /// The number of leading partition keys that all calls share.
     apart: usize,
-    /// What each call knows of the partition that goes on, if that is enough for it.
+    /// The carried state of each call, if all calls can continue a partition across pieces.
     before: Option<Vec<Before>>,
-    /// The last row of the piece before.
+    /// The last row of the previous piece.
     last: Option<Vec<Datum>>,
 }
 
 impl InPieces {
     pub(super) fn new(windows: Arc<Windows>) -> Self {
-        // Rows that come in no order are one piece.
+        // Unsorted input is one piece.
         let calls = if windows.sorted { windows.calls.as_slice() } else { &[] };
         let in_all = |key: &&Order| calls.iter().all(|call| call.partition.contains(key));
         let apart = calls.first().map_or(0, |first| first.partition.iter().take_while(in_all).count());
@@ -42,7 +42,7 @@ impl InPieces {
 }
 
 impl Call {
-    /// Does the value of a row depend on nothing behind its peers, and on what is quickly said of the rows before?
+    /// Returns whether a row's value depends only on its peers and a summary of the preceding rows.
     fn runs(&self) -> bool {
         match self.function {
             Function::RowNumber | Function::Rank | Function::DenseRank => true,
@@ -51,7 +51,7 @@ impl Call {
         }
     }
 
-    /// Does it see peers as different rows?
+    /// Returns whether the call distinguishes between peers.
     fn counts_rows(&self) -> bool {
         match self.function {
             Function::RowNumber => true,
@@ -152,7 +152,7 @@ mod tests {
         call
     }
 
-    /// The same rows at once and in pieces.
+    /// Asserts that piecewise evaluation matches evaluation of the whole input.
     fn check(seed: u64) {
         let random = &mut Random(seed);
         let partition = (0..random.below(3)).map(|_| Order { descending: false, nulls_first: false, ..key(random) });

@@ -1,6 +1,7 @@
-//! RANGE with a distance: is a row's sort key within it of the present row's? PostgreSQL's `in_range` functions.
+//! RANGE frames with an offset, like PostgreSQL's `in_range` functions: tests whether a row's sort key is within a
+//! distance of the current row's.
 //!
-//! A sum beyond the type's end, or beyond infinity, is no error: everything is on one side of it.
+//! A numeric bound that overflows is not an error. All values lie on one side of it.
 
 use std::cmp::Ordering;
 
@@ -11,7 +12,7 @@ use cairn_sql_types::{Datum, Interval, Numeric, SqlError, SqlState, TypeId, cast
 /// A distance in the sort key's own unit.
 #[derive(Clone, Debug)]
 pub(crate) struct Distance {
-    /// Against the order of the type: PRECEDING, or FOLLOWING in a descending window.
+    /// Whether the distance is subtracted: PRECEDING, or FOLLOWING in a descending window.
     subtract: bool,
     by: By,
 }
@@ -21,20 +22,20 @@ enum By {
     Integer(i64),
     Float(f64),
     Numeric(Numeric),
-    /// Microseconds of a `time`, which does not wrap here.
+    /// Microseconds for a `time` key, which does not wrap around at midnight.
     Micros(i64),
-    /// Applied to the key by this operator; keys are cast to its result's type before they are compared with it.
+    /// An interval that `operator` applies to the key. `cast` converts other keys to the result type for comparison.
     Interval {
         operator: &'static Function,
         amount: Interval,
         cast: Option<&'static Function>,
     },
-    /// Negative or NaN: an error as soon as there is a row.
+    /// A negative or NaN distance, which raises an error at the first row.
     Invalid,
 }
 
 impl Distance {
-    /// The distance `amount` for a sort key of type `key`; `None`: there is none for this type.
+    /// Creates the distance for a sort key of type `key`, or returns `None` if the types are not supported.
     pub(crate) fn new(key: TypeId, amount: Datum, subtract: bool) -> Option<Self> {
         let by = match amount {
             Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) => match integer(&amount)? {
@@ -64,7 +65,8 @@ impl Distance {
         Some(Self { subtract, by })
     }
 
-    /// `less`: is `value <= base + distance`? Else: is `value >= base + distance`? (Or `-`.) Neither key is NULL.
+    /// Returns `value <= base ± distance` if `less` is set, and `value >= base ± distance` otherwise. Neither key may
+    /// be NULL.
     pub(super) fn reaches(
         &self,
         value: &Datum,
@@ -84,7 +86,7 @@ impl Distance {
                 if value.is_nan() || base.is_nan() {
                     return Ok(with_nan(value.is_nan(), base.is_nan(), less));
                 }
-                // Infinitely before +inf, or behind -inf: everything is.
+                // The bound would be NaN (+inf - inf or -inf + inf). As in PostgreSQL, every value is in range.
                 if amount.is_infinite() && if self.subtract { base > 0.0 } else { base < 0.0 } && base.is_infinite() {
                     return Ok(true);
                 }
@@ -125,7 +127,7 @@ impl Distance {
     }
 }
 
-/// NaN is the greatest value, and no distance leads there or away.
+/// Compares keys of which one is NaN. NaN is greater than all other values, at any distance.
 fn with_nan(value: bool, base: bool, less: bool) -> bool {
     match (value, base) {
         (true, true) => true,

@@ -1,11 +1,12 @@
-//! An aggregate over a frame that moves on, at the same cost for each row however long the frame is.
+//! Aggregates over a moving frame, in amortized constant time per row (the two-stacks algorithm).
 //!
 //! ```text
 //!   start          middle          end
-//!     [ ------------ )                     `heads`: a state for the rows from each one up to the middle
-//!                    [ ------------ )      `tail`: one state, which grows
+//!     [ ------------ )                     `heads`: for each row, the state from that row to the middle
+//!                    [ ------------ )      `tail`: one growing state
 //! ```
-//! A frame's value is that of its first head and the tail. When the start passes the middle, the end becomes the middle.
+//! A frame's value merges the head of its first row with the tail. When the start passes the middle, the end becomes
+//! the new middle.
 
 use std::ops::Range;
 
@@ -14,11 +15,11 @@ use cairn_sql_types::{Datum, SqlError};
 
 type State = Box<dyn AggregateState>;
 
-/// The states for the last frame.
+/// The states for the most recent frame.
 pub(super) struct Sliding {
-    /// Of no rows.
+    /// The state of an empty frame.
     empty: State,
-    /// The one of the last row before the middle is the first.
+    /// In reverse order: the first head is that of the last row before the middle.
     heads: Vec<State>,
     middle: usize,
     tail: State,
@@ -26,12 +27,12 @@ pub(super) struct Sliding {
 }
 
 impl Sliding {
-    /// `None`: the aggregate has to see all rows one after the other.
+    /// Returns `None` if the aggregate's states cannot be merged.
     pub(super) fn new(empty: State) -> Option<Self> {
         Some(Self { tail: empty.copy()?, empty, heads: Vec::new(), middle: 0, end: 0 })
     }
 
-    /// The aggregate over these rows. `take` gives a state one of them.
+    /// Returns the aggregate over a frame. `take` adds one row to a state.
     pub(super) fn value(
         &mut self,
         frame: Range<usize>,

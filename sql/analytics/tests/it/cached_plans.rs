@@ -1,10 +1,11 @@
-//! A plan serves later runs, but only those for which it is right.
+//! A cached plan is reused only by runs for which it is valid.
 
 use cairn_sql_types::TypeId;
 
 use crate::world::*;
 
-/// Runs one query with these parameters in turn. Each step: the rows or the SQLSTATE, and how many plans have been made to be kept by then.
+/// Runs one query with each set of parameters. Asserts its rows or SQLSTATE, and the number of cacheable plans made so
+/// far.
 #[track_caller]
 fn steps(world: &mut World, text: &str, types: &[TypeId], steps: &[(&[&str], &str, u64)]) {
     let prepared = world.prepare(text, types).unwrap();
@@ -51,12 +52,12 @@ fn what_a_plan_was_made_of_is_asked_again() {
     steps(&mut world, "SELECT count(*) FROM dept WHERE 10 / $1 > 0", &int, &gated);
     let framed: [(&[&str], _, _); 3] = [(&["1"], "1;3;5", 1), (&["1"], "1;3;5", 1), (&["2"], "1;3;6", 2)];
     steps(&mut world, "SELECT sum(id) OVER (ORDER BY id ROWS $1 PRECEDING) FROM dept", &int, &framed);
-    // What both arms have in common is taken out of them.
+    // The conjunct common to both arms is factored out.
     let text = "SELECT id FROM emp WHERE dept = $1 AND name < 'b' OR dept = $2 AND name > 'd' ORDER BY id";
     steps(&mut world, text, &two, &[(&["1", "1"], "11", 1), (&["2", "2"], "22;23", 1), (&["1", "2"], "11;22;23", 2)]);
 }
 
-/// Whether a condition above an outer join holds for the other side, too, depends on what it says of NULL.
+/// Whether a condition above an outer join also applies to the other side depends on its result for NULL.
 #[test]
 fn what_the_optimizer_has_tried_is_tried_again() {
     let text = "SELECT id FROM (SELECT d.id, e.dept FROM dept d LEFT JOIN emp e ON e.dept = d.id) j \
@@ -77,7 +78,7 @@ fn parameters_that_leave_many_more_rows_get_another_plan() {
     let rows: Vec<[&str; 2]> = numbers.iter().map(|number| [&**number, &**number]).collect();
     let rows: Vec<&[&str]> = rows.iter().map(|row| &row[..]).collect();
     world.table("many", &[("id", TypeId::INT4), ("n", TypeId::INT4)], &["id"], &[], &rows);
-    // It has a copy from here on.
+    // This scan populates the column cache.
     world.rows("SELECT sum(n) FROM many", &["1999000"]);
     let text = "SELECT count(*) FROM many a JOIN many b ON a.id = b.id WHERE a.n < $1";
     steps(&mut world, text, &[TypeId::INT4], &[(&["100"], "100", 1), (&["110"], "110", 1), (&["1900"], "1900", 2)]);

@@ -122,7 +122,7 @@ fn joins_on_keys_come_before_joins_that_multiply() {
         &[("d", int), ("db", int), ("dm", int)],
         rows(800, &|n| vec![n.to_string(), (n % 400).to_string(), (n * 7 % 40).to_string()]),
     );
-    // The buyers and the makers of a land would be 16,000 pairs.
+    // Joining buyers and makers of one country first would give 16,000 pairs.
     let text =
         "SELECT count(*) FROM land, maker, buyer, deal WHERE b = db AND m = dm AND bl = ml AND ml = l AND part = 1";
     let expected = (0..800).filter(|n| {

@@ -1,4 +1,4 @@
-//! LIMIT, OFFSET and FETCH FIRST whose counts are no constants.
+//! LIMIT, OFFSET and FETCH FIRST with non-constant counts.
 
 use crate::world::*;
 
@@ -48,7 +48,7 @@ fn a_volatile_count_is_one_for_all_rows() {
     for _ in 0..20 {
         world.rows(&format!("SELECT count(*) FROM (SELECT id FROM emp {any_row}) s"), &["1"]);
     }
-    // And another for the next outer row, however alike it is.
+    // The count is evaluated again for each outer row, even an identical one.
     for count in [any_row, "OFFSET floor(random() * 6) LIMIT 1"] {
         let outer = "(SELECT g / 1000 FROM generate_series(1, 100) g) d(id)";
         let inner = format!("SELECT e.id FROM emp e WHERE e.id > d.id {count}");

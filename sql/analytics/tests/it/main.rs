@@ -1,4 +1,4 @@
-//! Queries as text, through the binder, on the pool; answers as PostgreSQL gives them.
+//! Integration tests that run SQL text on the analytics pool and expect PostgreSQL's results.
 
 mod cached_plans;
 mod joins;

@@ -1,8 +1,8 @@
-//! What psql asks.
+//! The catalog queries that psql sends.
 
 use crate::world::*;
 
-/// Every query of psql's backslash commands runs; where the host is no real one, only that it runs is checked.
+/// Checks only that the queries of psql's backslash commands run, because the host returns stub results.
 #[test]
 fn every_backslash_query_runs() {
     let mut world = company();

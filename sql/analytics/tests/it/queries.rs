@@ -1,4 +1,4 @@
-//! One relation: filters, order, groups, windows, sets.
+//! Queries on one relation: filters, sorting, aggregation, windows and set-returning functions.
 
 use crate::world::*;
 use cairn_sql_types::TypeId;
@@ -72,7 +72,7 @@ fn groups_and_aggregates() {
     world.rows("SELECT upper(name) || '!' FROM emp GROUP BY name HAVING name < 'c'", &["ANN!", "BOB!"]);
 }
 
-/// More rows than a batch has.
+/// Uses more rows than fit into one batch.
 #[test]
 fn constants_below_outer_joins_are_none_above() {
     let mut world = company();
@@ -118,7 +118,7 @@ fn windows_over_more_rows_than_fit_into_memory() {
         &format!("SELECT sum(n - g), max(s) FROM (SELECT g, row_number() OVER w n, sum(g) OVER w s {from}) s"),
         &["0|20000100000"],
     );
-    // One window that has to be seen whole.
+    // A single partition must fit into memory.
     let whole = "SELECT max(c) FROM (SELECT count(*) OVER () c, g FROM generate_series(1, 200000) g) s WHERE g > 0";
     assert_eq!(world.run(whole, &[]).unwrap_err().state().as_str(), "53200");
 }
@@ -189,7 +189,7 @@ fn errors_come_out_unchanged() {
     world.ordered("SELECT CASE WHEN true THEN 1 ELSE 1 / 0 END FROM dept WHERE id = 1", &["1"]);
 }
 
-/// One group, one partition.
+/// A single group or partition cannot spill.
 #[test]
 fn memory_is_limited() {
     let mut world = company();
@@ -248,7 +248,7 @@ fn operators_say_what_they_did() {
         (actual.rows, actual.loops)
     };
     assert_eq!(rows("Gather Merge"), (2, 1));
-    // Three threads; rows are those of each on average.
+    // There are three threads, and row counts are averaged over them.
     assert_eq!(rows("Sort"), (1, 3));
     assert_eq!(rows("Partial HashAggregate").1, 3);
     assert_eq!(rows("Seq Scan on emp"), (1, 3));

@@ -1,8 +1,8 @@
-//! What the step of a recursive query reads more than once.
+//! Recursive queries whose recursive term reads a relation more than once.
 
 use crate::world::*;
 
-/// The rows of `r(i)`, which begins with 1 and goes on by this step, behind these other items.
+/// Builds a recursive query `r(i)` that starts at 1, with this recursive term and these preceding CTEs.
 fn steps(items: &str, step: &str) -> String {
     format!("WITH RECURSIVE {items} r(i) AS (SELECT 1::bigint UNION ALL {step}) SELECT i FROM r")
 }

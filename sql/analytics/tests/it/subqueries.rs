@@ -47,7 +47,7 @@ fn exists_and_in() {
     );
     world.rows("SELECT EXISTS (SELECT 1 FROM emp WHERE id = 0), NOT EXISTS (SELECT 1 FROM emp WHERE id = 0)", &["f|t"]);
     world.rows("SELECT id FROM dept WHERE id IN (SELECT dept FROM emp)", &["1", "2"]);
-    // NULL among the candidates: nothing is surely not in.
+    // With a NULL among the candidates, NOT IN is never true.
     world.rows("SELECT id FROM dept WHERE id NOT IN (SELECT dept FROM emp)", &[]);
     world.rows("SELECT id FROM dept WHERE NOT (id = ANY (SELECT dept FROM emp WHERE dept IS NOT NULL))", &["3"]);
     world.rows("SELECT id FROM dept WHERE id NOT IN (SELECT id FROM dept WHERE id < 3)", &["3"]);
@@ -107,7 +107,7 @@ fn a_numeric_finds_its_answer_wherever_it_comes_from() {
         "SELECT id FROM dept d WHERE d.id::numeric IN (SELECT e.dept FROM emp e WHERE e.id > d.id LIMIT 9)",
         &["1", "2"],
     );
-    // While one scan makes the copy, the other reads rows.
+    // One scan populates the column cache while the other reads stored rows.
     world.table("price", &[("v", TypeId::NUMERIC)], &[], &[], &[&["0.00"], &["1.50"], &["-2.25"], &["2.50"]]);
     world.rows(
         "SELECT v, (SELECT count(*) FROM dept d WHERE d.id > p.v) FROM price p",
@@ -150,7 +150,7 @@ fn equal_values_that_are_not_the_same_have_an_answer_each() {
     }
 }
 
-/// Computed again for the subquery's sake, they could be other rows than those that ask.
+/// If LIMIT were recomputed for the subquery's domain, it could choose different rows than the outer query.
 #[test]
 fn rows_that_limit_has_chosen_among_equal_ones_are_chosen_once() {
     let mut world = company();
@@ -201,7 +201,7 @@ fn a_volatile_function_is_called_for_each_of_alike_rows() {
 fn a_volatile_condition_is_asked_for_each_row_where_it_stands() {
     let mut world = company();
     let (many, chance) = ("generate_series(1, 200)", "random() < 0.5");
-    // Asked further down, each of them would keep all of its 200 rows or none.
+    // If pushed down, each condition would keep all of its 200 rows or none.
     for rows in [
         format!(
             "(SELECT g / 1000 + 1 FROM {many} g) o(k) WHERE EXISTS (SELECT FROM dept d WHERE d.id = o.k AND {chance})"

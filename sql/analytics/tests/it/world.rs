@@ -1,4 +1,4 @@
-//! A shard over the model engine with tables in it, and a pool that answers queries on them.
+//! The test fixture: a shard with the model engine, and an analytics pool.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -35,7 +35,7 @@ impl CommitLog for InstantLog {
     }
 }
 
-/// Answers what psql asks, in few words.
+/// Gives stub results for the host functions that psql calls.
 pub(crate) struct TestHost;
 
 impl Host for TestHost {
@@ -83,7 +83,7 @@ pub(crate) struct World {
     pub(crate) catalog: Arc<Catalog>,
     analytics: Analytics,
     runtime: tokio::runtime::Runtime,
-    /// For the next query.
+    /// The EXPLAIN ANALYZE receiver for the next query.
     measured: Option<Arc<Measured>>,
 }
 
@@ -92,7 +92,7 @@ impl World {
         Self::with_memory(64 << 20)
     }
 
-    /// One whose queries may use so much memory.
+    /// Creates a fixture with this memory limit per query.
     pub(crate) fn with_memory(query_memory_bytes_max: usize) -> Self {
         let log = Rc::new(RefCell::new(0));
         let engine: Arc<dyn Engine> = Arc::new(ModelEngine::in_memory());
@@ -113,7 +113,7 @@ impl World {
         shard.commit(txn).unwrap();
         let config = AnalyticsConfig {
             query_memory_bytes_max,
-            // Every table has a copy, of many parts.
+            // Cache every table, in many small parts.
             copies: CopyLimits { bytes_max: 64 << 20, table_rows_min: 1, part_rows: 3 },
             threads: Threads { count: 3, table_rows_min: 1 },
             queries_max: 4,
@@ -245,15 +245,15 @@ impl World {
         self.shard.durable(LogIndex(*self.log.borrow()));
     }
 
-    /// Runs a query; rows as texts separated by bars.
+    /// Runs a query and returns its rows as text, with columns separated by `|`.
     pub(crate) fn run(&mut self, text: &str, params: &[(TypeId, &str)]) -> Result<Vec<String>, SqlError> {
         let (types, values): (Vec<_>, Vec<_>) = params.iter().copied().unzip();
         let query = self.prepare(text, &types)?;
         let from_rows = self.execute(&query, &values);
-        // The second time tables are copied, the third time they are read from their copies, by the second's plan.
+        // The second run populates the column cache. The third reads it and reuses the second run's plan.
         for _ in 0..2 {
             let copied = self.execute(&query, &values);
-            // Threads mix up what has no order.
+            // Parallel execution may reorder unsorted rows.
             let shown = |rows: &Result<Vec<String>, SqlError>| match rows {
                 Ok(rows) if !text.contains("ORDER BY") => {
                     let mut rows = rows.clone();
@@ -267,7 +267,7 @@ impl World {
         from_rows
     }
 
-    /// The same, with the cancel flag raised after a while.
+    /// Runs a query and cancels it after a delay.
     pub(crate) fn run_until(&mut self, text: &str, after: std::time::Duration) -> Result<Vec<String>, SqlError> {
         let cancel = Arc::<AtomicBool>::default();
         let flag = cancel.clone();
@@ -279,7 +279,7 @@ impl World {
         self.execute_until(&query, &[], cancel)
     }
 
-    /// A query with parameters of these types.
+    /// Prepares a query with parameters of these types.
     pub(crate) fn prepare(&self, text: &str, params: &[TypeId]) -> Result<Prepared, SqlError> {
         let settings = settings();
         let context = EvalContext { settings: &settings, host: &TestHost };
@@ -293,7 +293,7 @@ impl World {
         Ok(Prepared { query, params: params.to_vec(), types })
     }
 
-    /// Runs it once.
+    /// Runs a prepared query once.
     pub(crate) fn execute(&mut self, query: &Prepared, params: &[&str]) -> Result<Vec<String>, SqlError> {
         self.execute_until(query, params, Arc::default())
     }
@@ -345,7 +345,7 @@ impl World {
         result.map(|rows: Vec<Vec<Datum>>| rows.iter().map(line).collect())
     }
 
-    /// The plan's lines with what each operator did.
+    /// Returns the EXPLAIN ANALYZE output.
     pub(crate) fn measured(&mut self, text: &str) -> Vec<PlanLine> {
         let measured = Arc::<Measured>::default();
         self.measured = Some(measured.clone());
@@ -354,12 +354,12 @@ impl World {
         measured.lines()
     }
 
-    /// The plan's lines.
+    /// Returns the EXPLAIN output.
     pub(crate) fn explain(&mut self, text: &str) -> Vec<String> {
         self.analytics.explain(&self.prepare(text, &[]).unwrap().query)
     }
 
-    /// Rows in the query's order.
+    /// Asserts the rows in the query's order.
     #[track_caller]
     pub(crate) fn ordered(&mut self, text: &str, expected: &[&str]) {
         match self.run(text, &[]) {
@@ -368,7 +368,7 @@ impl World {
         }
     }
 
-    /// Rows in any order.
+    /// Asserts the rows in any order.
     #[track_caller]
     pub(crate) fn rows(&mut self, text: &str, expected: &[&str]) {
         match self.run(text, &[]) {
@@ -382,7 +382,7 @@ impl World {
         }
     }
 
-    /// SQLSTATE of the failure.
+    /// Asserts the SQLSTATE of the failure.
     #[track_caller]
     pub(crate) fn fails(&mut self, text: &str, state: &str) {
         match self.run(text, &[]) {

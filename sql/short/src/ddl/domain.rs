@@ -1,4 +1,4 @@
-//! Existing values and the rules of their domain.
+//! Validation of existing column values against their domain.
 
 use std::sync::Arc;
 
@@ -10,8 +10,7 @@ use cairn_sql_types::{SqlError, SqlState};
 use super::{DataContext, Place, Step, check_rows};
 use crate::api::Stop;
 
-/// 23514 or 23502 when a row has a value in this column that its domain forbids. `altered`: the domain has changed, and the message
-/// speaks of that.
+/// Raises 23514 or 23502 if a value of the column violates its domain. `altered` selects the messages of ALTER DOMAIN.
 pub(super) fn check_domain(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
@@ -21,7 +20,7 @@ pub(super) fn check_domain(
 ) -> Result<Step, Stop> {
     let definition = &table.columns[column];
     let Some(domain) = definition.domain else { return Ok(Step::Done) };
-    // The cast to the domain raises its error; the condition around it is always true.
+    // The condition is always true. It only serves to evaluate the cast to the domain, which raises the error.
     let name = quote_ident(&definition.name);
     let domain = match domain.element() {
         Some(element) => format!("{}[]", marked(element)),

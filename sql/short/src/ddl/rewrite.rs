@@ -1,4 +1,4 @@
-//! Rows written anew because columns have another type, or a value that follows from the others.
+//! Table rewrites for ALTER COLUMN TYPE and for new generated columns.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ use crate::plan::{PlanOptions, Planner};
 use crate::row_ids;
 use crate::shape::{TableShape, Which};
 
-/// New values of columns, computed from the row as it was.
+/// Expressions that compute new column values from the old row.
 #[derive(Debug)]
 pub struct NewValues {
-    /// The old row in the expressions.
+    /// The relation by which the expressions refer to the old row.
     pub rel: RelId,
-    /// (column, value)
+    /// Pairs of column position and expression.
     pub values: Vec<(usize, Expr)>,
 }
 
@@ -33,7 +33,7 @@ impl NewValues {
     }
 }
 
-/// ALTER COLUMN TYPE: writes the rows of `old` into the spaces of `new`. 23502 and 23505 as PostgreSQL.
+/// ALTER COLUMN TYPE: rewrites the rows of `old` into the spaces of `new`. Raises 23502 and 23505 as PostgreSQL does.
 pub(super) fn retype_rows(
     data: &mut DataContext<'_>,
     old: &Arc<Table>,
@@ -87,7 +87,7 @@ pub(super) fn retype_rows(
     })
 }
 
-/// ADD COLUMN ... GENERATED: the column is there, its rows are not.
+/// ADD COLUMN ... GENERATED: copies the rows of `from` into `table`, computing the new column.
 pub(super) fn fill_generated(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,

@@ -1,4 +1,4 @@
-//! What a change of the schema leaves to do on rows.
+//! The row-processing tasks that schema changes schedule.
 
 use std::sync::Arc;
 
@@ -15,113 +15,113 @@ use super::{
 };
 use crate::api::Stop;
 
-/// Work on all rows of a table, done step by step when the catalog has been changed. The tables are as they were, or had
-/// become, when the change asked for it.
+/// Work on all rows of a table, executed in steps after the catalog has been changed. A task holds the table
+/// definitions as of the subcommand that scheduled it.
 #[derive(Debug)]
 pub enum Task {
-    /// CREATE INDEX: an entry for every row. 23505 `could not create unique index`.
+    /// CREATE INDEX: inserts an entry for every row. A duplicate raises 23505.
     FillIndex {
-        /// Whose rows.
+        /// The indexed table.
         table: Arc<Table>,
-        /// Where to.
+        /// The index to build.
         index: Arc<Index>,
     },
-    /// ADD or DROP PRIMARY KEY: the rows of `old` go into the spaces of `new`, which differs in its key. 23505 and 23502
-    /// as PostgreSQL.
+    /// ADD or DROP PRIMARY KEY: copies the rows under their new keys. May raise 23505 or 23502.
     MoveRows {
-        /// From.
+        /// The table before the change.
         old: Arc<Table>,
-        /// To.
+        /// The table after the change, with new spaces.
         new: Arc<Table>,
-        /// Spaces that nobody needs when the rows have moved.
+        /// The old spaces, dropped after the copy.
         spaces: Vec<SpaceId>,
     },
-    /// ADD COLUMN with a default that differs from row to row.
+    /// ADD COLUMN with a volatile default.
     FillColumn {
-        /// The table with the column.
+        /// The table with the new column.
         table: Arc<Table>,
-        /// Its rows as they were. Nobody needs them afterwards.
+        /// The space of the old rows, dropped after the copy.
         from: SpaceId,
-        /// Which column.
+        /// The position of the new column.
         position: usize,
-        /// Its values.
+        /// The default expression.
         default: Box<Expr>,
     },
-    /// ALTER COLUMN TYPE: the rows of `old` go into the spaces of `new` with other values.
+    /// ALTER COLUMN TYPE: rewrites the rows with converted values.
     RetypeRows {
-        /// From.
+        /// The table before the change.
         old: Arc<Table>,
-        /// To.
+        /// The table after the change, with new spaces.
         new: Arc<Table>,
-        /// What changes.
+        /// The conversions.
         changes: NewValues,
-        /// Spaces that nobody needs when the rows have moved.
+        /// The old spaces, dropped after the rewrite.
         spaces: Vec<SpaceId>,
     },
     /// ADD COLUMN ... GENERATED: computes the column in every row.
     FillGenerated {
-        /// The table with the column.
+        /// The table with the new column.
         table: Arc<Table>,
-        /// Its rows as they were. Nobody needs them afterwards.
+        /// The space of the old rows, dropped after the rewrite.
         from: SpaceId,
-        /// Its values.
+        /// The generation expressions.
         values: NewValues,
     },
-    /// SET NOT NULL: 23502 when a row has NULL there.
+    /// SET NOT NULL: raises 23502 if the column contains a NULL.
     CheckNotNull {
         /// The table.
         table: Arc<Table>,
-        /// Which column.
+        /// The position of the column.
         column: usize,
     },
-    /// ADD COLUMN ... NOT NULL without a default: 23502 when there is a row.
+    /// ADD COLUMN ... NOT NULL without a default: raises 23502 unless the table is empty.
     CheckEmpty {
         /// The table.
         table: Arc<Table>,
-        /// The column that would be NULL.
+        /// The new column.
         column: Box<Column>,
     },
-    /// ADD CHECK: 23514 when a row violates it.
+    /// ADD CHECK: raises 23514 if a row violates the constraint.
     Check {
         /// The table.
         table: Arc<Table>,
-        /// What must hold.
+        /// The constraint.
         check: Check,
     },
-    /// A column's domain has become stricter, or the column is new: 23514 or 23502 when a row has a value that the domain forbids.
+    /// Validates a column against a new or changed domain. May raise 23514 or 23502.
     CheckDomain {
         /// The table.
         table: Arc<Table>,
-        /// Which column.
+        /// The position of the column.
         column: usize,
-        /// ALTER DOMAIN, which has its own words for it.
+        /// Whether to use the error messages of ALTER DOMAIN.
         altered: bool,
     },
-    /// ADD FOREIGN KEY: 23503 when a row has no parent. The parents stay until the transaction ends.
+    /// ADD FOREIGN KEY: raises 23503 if a row has no referenced row. The referenced keys are guarded against changes
+    /// until the transaction ends.
     CheckForeignKey {
-        /// The referring table.
+        /// The referencing table.
         table: Arc<Table>,
-        /// What must hold.
+        /// The constraint.
         key: ForeignKey,
     },
-    /// CREATE DATABASE ... TEMPLATE: everything in one space, as it is, into a new one.
+    /// CREATE DATABASE ... TEMPLATE: copies a space unchanged.
     CopySpace {
-        /// From.
+        /// The source space.
         from: SpaceId,
-        /// To.
+        /// The new space.
         to: SpaceId,
     },
-    /// CREATE TABLE AS: rows, one value per column, into a table that has neither key nor indexes.
+    /// CREATE TABLE AS: inserts rows into a table without a primary key or indexes.
     InsertRows {
         /// The new table.
         table: Arc<Table>,
-        /// Its rows.
+        /// The rows, with one value per column.
         rows: Arc<Vec<Vec<Datum>>>,
     },
 }
 
 impl Task {
-    /// The table of which it must not miss a row.
+    /// Returns the table that the task scans, all of whose rows it must see.
     pub fn source(&self) -> Option<&Table> {
         match self {
             Task::MoveRows { old, .. } | Task::RetypeRows { old, .. } => Some(old),
@@ -137,8 +137,8 @@ impl Task {
         }
     }
 
-    /// Does the next step. After a [`Stop`] that is no error the same step can be done again, once what it wrote has been
-    /// taken back.
+    /// Runs the next step. After a [`Stop`] other than an error, the caller rolls back the step's writes and repeats
+    /// it.
     pub fn step(&self, data: &mut DataContext<'_>, place: &mut Place) -> Result<Step, Stop> {
         match self {
             Task::FillIndex { table, index } => fill_index(data, table, index, place),

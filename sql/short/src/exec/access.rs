@@ -1,8 +1,9 @@
-//! Walking the rows that an access leads to.
+//! Index scans. An access path is evaluated to sorted, disjoint key spans, so rows are returned in index order even for
+//! IN lists.
 //!
 //! ```text
 //!   equal: a = $1, b IN (3, 1)    range: c > 5
-//!   spans  [a1 b1 c5+, a1 b1 end)  [a1 b3 c5+, a1 b3 end)        sorted, disjoint: index order over all of them
+//!   spans  [a1 b1 c5+, a1 b1 end)  [a1 b3 c5+, a1 b3 end)
 //! ```
 
 use std::ops::Bound;
@@ -19,25 +20,25 @@ use crate::plan::{Access, Equal, Range};
 use crate::scratch::StepBuffers;
 use crate::shape::{KeyPart, TableShape, Which, decode_key};
 
-/// Most combinations of IN lists on several columns.
+/// Maximum number of key combinations from IN lists on several columns.
 const COMBINATIONS_MAX: usize = 1_000_000;
 
-/// What a row is handed to.
+/// A callback that receives each scanned row.
 pub(crate) type SourceFn<'f> = dyn FnMut(Source<'_>) -> Result<Flow, Stop> + 'f;
 
-/// Keys from `start` on, below `end`. For points, exactly `start`.
+/// The keys in `start..end`, or exactly `start` for a point lookup.
 struct Span {
     start: Vec<u8>,
     end: Option<Vec<u8>>,
     is_point: bool,
 }
 
-/// The spans of an access that is walked in several turns: computed in the first, for they may be as many as an IN list is long.
+/// The spans of a scan that takes several turns. They are computed once, because an IN list can produce many.
 #[derive(Default)]
 pub(crate) struct KeptSpans(Option<Vec<Span>>);
 
 impl Run<'_> {
-    /// Hands every row of an access to `f`, in index order (or against it).
+    /// Calls `f` for every row of an access path, in forward or backward index order.
     pub(crate) fn each_row(
         &self,
         access: &Access,
@@ -60,8 +61,8 @@ impl Run<'_> {
         self.each_of(&spans, access, shape, buffers, f)
     }
 
-    /// [`Self::each_row`] from behind a place on: the key of a row, or an entry's in the index that the access walks over, forwards.
-    /// The place only moves on from one call with the same `kept` to the next.
+    /// Like [`Self::each_row`] for a forward scan, but resumes after `last`, a key of the scanned index. `last` must
+    /// not decrease between calls that share `kept`.
     pub(crate) fn each_row_behind(
         &self,
         (last, kept): (Option<&[u8]>, &mut KeptSpans),
@@ -82,7 +83,7 @@ impl Run<'_> {
             false => span.end.as_deref().is_some_and(|end| end <= last),
         });
         if let Some(span) = spans.get_mut(first).filter(|span| span.start.as_slice() <= last) {
-            // The next possible key.
+            // The smallest key greater than `last`.
             span.start = [last, &[0]].concat();
         }
         self.each_of(&spans[first..], access, shape, buffers, f)
@@ -112,7 +113,7 @@ impl Run<'_> {
         Ok(Flow::More)
     }
 
-    /// The row behind the unique key in `buffers.key`.
+    /// Calls `f` for the row with the unique key in `buffers.key`, if it exists.
     fn point(
         &self,
         access: &Access,
@@ -128,7 +129,8 @@ impl Run<'_> {
         }
     }
 
-    /// Reads that row. After an error, `buffers.key` is the key that could not be read, of the index or of the table.
+    /// Reads the row with the unique key in `buffers.key`. After an error, `buffers.key` holds the index key or primary
+    /// key that could not be read.
     fn look_up(&self, access: &Access, shape: &TableShape, buffers: &mut StepBuffers) -> Result<bool, Stop> {
         if access.which == Which::Primary {
             return self.row(access, shape, buffers);
@@ -143,7 +145,7 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// Reads the row of an index entry: its key is in `buffers.key`.
+    /// Reads the row that an index entry points to. Its primary key is in `buffers.key`.
     fn row_behind(&self, access: &Access, shape: &TableShape, buffers: &mut StepBuffers) -> Result<(), Stop> {
         match self.row(access, shape, buffers)? {
             true => Ok(()),
@@ -151,7 +153,7 @@ impl Run<'_> {
         }
     }
 
-    /// Reads the row under the primary key in `buffers.key`, as far as it is used.
+    /// Reads the row with the primary key in `buffers.key`, and records only the used columns in the read set.
     fn row(&self, access: &Access, shape: &TableShape, buffers: &mut StepBuffers) -> Result<bool, Stop> {
         buffers.row.clear();
         let sight = access.sight.as_ref();
@@ -206,7 +208,7 @@ fn dangling(shape: &TableShape) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, message)
 }
 
-/// Appends the one key of a full match; `false` when no row can match.
+/// Appends the key of a single-row lookup. Returns `false` if no row can match.
 pub(crate) fn encode_single(
     access: &Access,
     shape: &TableShape,
@@ -237,7 +239,7 @@ fn spans(access: &Access, shape: &TableShape, frame: &Frame<'_>) -> Result<Vec<S
     prefixes.into_iter().map(span).filter_map(Result::transpose).collect()
 }
 
-/// Extends every prefix by every value that a column may have.
+/// Extends every prefix by every value that the next key column may have.
 fn extend(prefixes: &mut Vec<Vec<u8>>, equal: &Equal, part: &KeyPart, frame: &Frame<'_>) -> Result<(), SqlError> {
     let encode = |value: Datum| -> Result<Option<Vec<u8>>, SqlError> {
         let KeyValue::Exact(value) = KeyValue::of(value, part.encoding.ty) else { return Ok(None) };
@@ -275,7 +277,7 @@ fn extend(prefixes: &mut Vec<Vec<u8>>, equal: &Equal, part: &KeyPart, frame: &Fr
     Ok(())
 }
 
-/// One end of a range on a column.
+/// One bound of a range on a column.
 enum End {
     Open,
     At { value: Datum, inclusive: bool },
@@ -291,17 +293,17 @@ fn end_of(end: &Option<(Code, bool)>, is_lower: bool, part: &KeyPart, frame: &Fr
     })
 }
 
-/// The keys with this prefix whose next column lies in the range; `None`: there can be none.
+/// Returns the span of keys with this prefix whose next column is in the range, or `None` if it is empty.
 fn range_span(prefix: Vec<u8>, range: &Range, part: &KeyPart, frame: &Frame<'_>) -> Result<Option<Span>, SqlError> {
     let lower = end_of(&range.lower, true, part, frame)?;
     let upper = end_of(&range.upper, false, part, frame)?;
-    // In a descending column the keys run the other way.
+    // A descending column reverses the order of the bounds.
     let (first, last) = if part.encoding.order.descending { (upper, lower) } else { (lower, upper) };
     let key = |value: &Datum| {
         let mut key = prefix.clone();
         part.encoding.encode(value, &mut KeyWriter::new(&mut key)).map(|()| key)
     };
-    // Ranges are about values: NULLs lie outside.
+    // A range never matches NULL.
     let mut present = prefix.clone();
     if part.encoding.nullable {
         KeyWriter::new(&mut present).put_present(part.encoding.order);

@@ -1,4 +1,4 @@
-//! GROUP BY, and aggregates over all rows.
+//! Hash aggregation, with or without GROUP BY.
 
 use std::collections::hash_map::Entry;
 
@@ -13,22 +13,22 @@ use crate::api::{Flow, Stop};
 use crate::eval::Frame;
 use crate::plan::{AggregatePlan, GroupingPlan};
 
-/// Rows with equal keys.
+/// The state of one group.
 struct Group<'p> {
-    /// As the first of them has them.
+    /// The key values of the group's first row.
     keys: Vec<Datum>,
     calls: SmallVec<[Call<'p>; 4]>,
 }
 
-/// One call in progress.
+/// The state of one aggregate call in one group.
 struct Call<'p> {
     plan: &'p AggregatePlan,
     state: Box<dyn AggregateState>,
-    /// Arguments met so far, for DISTINCT.
+    /// The arguments seen so far, for DISTINCT.
     seen: Option<FxHashSet<Vec<HashKey>>>,
 }
 
-/// Groups `rows`: of each group, in the order in which they were met, its keys and what the aggregates gave.
+/// Aggregates `rows`. Returns the keys and aggregate results of each group, in order of first appearance.
 pub(super) fn run(
     plan: &GroupingPlan,
     run: &Run<'_>,
@@ -62,7 +62,7 @@ pub(super) fn run(
     Ok(groups.into_iter().map(|group| group.finish(run)).collect::<Result<_, _>>()?)
 }
 
-/// Values as they are compared.
+/// Wraps values so that they hash and compare by SQL equality.
 pub(super) fn hash_keys(types: &[TypeId], values: &[Datum]) -> Vec<HashKey> {
     values.iter().zip(types).map(|(datum, ty)| HashKey { ty: *ty, datum: datum.clone() }).collect()
 }

@@ -1,7 +1,8 @@
-//! SELECT ... FOR UPDATE and friends.
+//! Queries with row locks (`SELECT ... FOR UPDATE` and the weaker modes).
 //!
-//! Rows are found first and locked then, in result order and no more of them than LIMIT wants. One row that is named by its
-//! primary key is locked before it is read, so that whoever waited for it reads its newest version at once.
+//! Rows are found first and then locked in result order, no more than LIMIT needs. A single row selected by its primary
+//! key is locked before it is read, so a statement that waited for the lock reads the newest version without another
+//! restart.
 
 use cairn_sql_binder::NamedLock;
 use cairn_sql_binder::tree::{LockStrength, LockWait};
@@ -19,7 +20,7 @@ use crate::plan::{LockPlan, Locks, Ordering, QueryPlan, StepKind};
 use crate::shape::{TableShape, Which};
 use crate::write::encode_given;
 
-/// Rows looked at in one round when SKIP LOCKED may leave some out.
+/// Minimum number of candidates per round under SKIP LOCKED.
 const ROUND_ROWS_MIN: usize = 16;
 
 /// Runs a query with row locks.
@@ -40,8 +41,8 @@ pub(super) fn run(plan: &QueryPlan, context: &mut ExecContext<'_>, sink: &mut dy
     }
 }
 
-/// Locks the rows that a query named by their keys. Answers for each whether it is locked now; `false`: somebody else has it,
-/// and it is to be skipped.
+/// Locks the rows whose keys a query returned. Returns `true` for each row that is now locked, and `false` for each
+/// that SKIP LOCKED skipped.
 pub fn lock_named(locks: &[NamedLock], rows: &[Vec<Datum>], context: &mut ExecContext<'_>) -> Result<Vec<bool>, Stop> {
     let shapes: Vec<TableShape> = locks.iter().map(|lock| TableShape::new(&lock.table, context.catalog)).collect();
     let mut key = Vec::new();
@@ -59,7 +60,7 @@ pub fn lock_named(locks: &[NamedLock], rows: &[Vec<Datum>], context: &mut ExecCo
     rows.iter().map(&mut one).collect()
 }
 
-/// Runs subqueries, those with row locks among them: `WHERE id = (SELECT ... FOR UPDATE SKIP LOCKED LIMIT 1)`.
+/// Runs subqueries, including locking ones such as `WHERE id = (SELECT ... FOR UPDATE SKIP LOCKED LIMIT 1)`.
 pub(crate) fn subs(subs: &[SubPlan], context: &mut ExecContext<'_>) -> Result<SubqueryResults, Stop> {
     if subs.iter().all(|sub| sub.plan.locks.is_none()) {
         return match subs.is_empty() {
@@ -78,7 +79,7 @@ pub(crate) fn subs(subs: &[SubPlan], context: &mut ExecContext<'_>) -> Result<Su
     subs.iter().map(one).collect()
 }
 
-/// Rows of a subquery.
+/// A sink that collects the rows of a subquery.
 struct Collected {
     rows: Vec<Vec<Datum>>,
     rows_max: usize,
@@ -91,7 +92,7 @@ impl RowSink for Collected {
     }
 }
 
-/// One row by its primary key.
+/// Locks and returns a single row selected by its primary key.
 fn one(
     plan: &QueryPlan,
     lock: &LockPlan,
@@ -126,7 +127,7 @@ fn one(
     Ok(Done { rows: 1 })
 }
 
-/// A row that was found: per table its key and bytes (`None`: the empty side of an outer join).
+/// A row to lock: the key and encoded row of each table, or `None` on the null-extended side of an outer join.
 struct Candidate {
     rows: Vec<Option<(Vec<u8>, Vec<u8>)>>,
 }
@@ -140,7 +141,7 @@ fn many(
     sink: &mut dyn RowSink,
 ) -> Result<Done, Stop> {
     let needed = window.keep(false);
-    // Rows that turn out to be locked do not count: look at more in ever larger rounds.
+    // Skipped rows do not count towards LIMIT, so each round fetches four times as many candidates.
     let mut round = needed.map(|needed| if locks.skips { needed.max(ROUND_ROWS_MIN) } else { needed });
     let mut done = Done::default();
     let mut looked_at = 0;
@@ -171,7 +172,7 @@ fn many(
     }
 }
 
-/// The first `most` rows in result order.
+/// Returns the first `most` rows in result order.
 fn candidates(
     plan: &QueryPlan,
     subs: &SubqueryResults,
@@ -190,7 +191,7 @@ fn candidates(
         let candidate = Candidate::of(frame.sources)?;
         run.hold(candidate.bytes())?;
         if let Some(sorter) = &mut sorter {
-            // The candidate's number rides along behind the sort columns.
+            // Append the candidate's index to the sort columns.
             let mut row = plan.targets.iter().map(|target| target.eval(frame)).collect::<Result<Vec<_>, _>>()?;
             row.push(Datum::Int8(found.len() as i64));
             run.hold(bytes_of(&row))?;
@@ -213,7 +214,7 @@ fn candidates(
     Ok(in_order.take(most.unwrap_or(usize::MAX)).collect())
 }
 
-/// Locks a candidate's rows; `false`: one of them was to be skipped.
+/// Locks a candidate's rows. Returns `false` if SKIP LOCKED skipped one.
 fn lock(plan: &QueryPlan, locks: &Locks, candidate: &Candidate, context: &mut ExecContext<'_>) -> Result<bool, Stop> {
     for lock in &locks.plans {
         let shape = &plan.steps[lock.step].shape;
@@ -262,7 +263,7 @@ impl Candidate {
     }
 }
 
-/// Was the lock taken? `false`: skipped.
+/// Returns `true` if the lock was granted and `false` if the row was skipped.
 fn taken(answer: Result<Lock, cairn_txn::TxnError>, table: &str) -> Result<bool, Stop> {
     match answer {
         Ok(Lock::Granted) => Ok(true),

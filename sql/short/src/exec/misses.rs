@@ -1,10 +1,11 @@
-//! Rows that are looked up and are not in memory: asked for together, so that the statement starts again once for all of them
-//! and not once for each. Those behind the entries of an index are read ahead; those of a join are gathered:
+//! Batched fetches of rows that are not in memory, so that a statement restarts once per batch instead of once per row.
+//!
+//! An index scan prefetches the rows of the following entries. A join collects its misses:
 //!
 //! ```text
-//!   outer row 1 -> look up: there               first turn: what is not in memory counts as absent, and is remembered
-//!   outer row 2 -> look up: not in memory       at its end one fetch for all; what was found is thrown away
-//!   outer row 3 -> look up: not in memory       second turn: every row is there
+//!   outer row 1 -> lookup: in memory    first attempt: a miss counts as no match, and its key is recorded
+//!   outer row 2 -> lookup: miss         then one fetch reads all keys, and the attempt's output is discarded
+//!   outer row 3 -> lookup: miss         second attempt: all rows are in memory
 //! ```
 
 use cairn_base::SpaceId;
@@ -14,10 +15,10 @@ use super::Run;
 use crate::api::{Flow, Stop};
 use crate::shape::IndexShape;
 
-/// Keys that are fetched together.
+/// Maximum keys per fetch.
 const KEYS_MAX: usize = 512;
 
-/// What a turn has missed.
+/// The misses of one attempt.
 #[derive(Default)]
 pub(crate) struct Misses {
     first: Option<Box<ReadTask>>,
@@ -31,8 +32,8 @@ impl Misses {
 }
 
 impl Run<'_> {
-    /// Runs `join`. If rows were [missed](Self::missed), what it answers (an error, too) is worth nothing: the answer is to
-    /// fetch them. Only for statements whose rows can be taken back until they have come to their end.
+    /// Runs `join` and collects its [misses](Self::missed). If there are any, its result or error is discarded and a
+    /// fetch is requested instead. The statement's output must be discardable until it completes.
     pub(crate) fn gathering<T>(&self, join: impl FnOnce() -> Result<T, Stop>) -> Result<T, Stop> {
         *self.misses.borrow_mut() = Some(Misses::default());
         let result = join();
@@ -42,7 +43,8 @@ impl Run<'_> {
         }
     }
 
-    /// A row could not be looked up, because of `stop`. If that is a miss and misses are gathered, it counts as absent.
+    /// Handles a failed lookup. If `stop` is a miss and misses are being collected, records the key and treats the row
+    /// as absent.
     pub(crate) fn missed(&self, stop: Stop, key: &[u8]) -> Result<Flow, Stop> {
         let mut misses = self.misses.borrow_mut();
         let Some(misses) = misses.as_mut() else { return Err(stop) };
@@ -55,7 +57,7 @@ impl Run<'_> {
         Ok(Flow::More)
     }
 
-    /// A row behind an index entry is not in memory, because of `stop`. Those behind the next entries may not be either.
+    /// Extends the fetch in `stop` to the rows of the following index entries, which are probably not in memory either.
     pub(super) fn read_ahead(&self, stop: Stop, cursor: &mut TxnCursor<'_>, index: &IndexShape, first: &[u8]) -> Stop {
         let Stop::Fetch(task) = stop else { return stop };
         let mut keys = vec![first.to_vec()];
@@ -68,7 +70,7 @@ impl Run<'_> {
         self.fetch_together(task, keys)
     }
 
-    /// The fetch of these keys, the first of which `first` would fetch alone.
+    /// Builds one fetch for all keys. Falls back to `first`, which fetches only the first key.
     fn fetch_together(&self, first: Box<ReadTask>, keys: Vec<Vec<u8>>) -> Stop {
         match self.shard.prefetch_keys(self.txn, first.space(), keys) {
             Ok(Some(together)) => Stop::Fetch(Box::new(together)),

@@ -1,4 +1,4 @@
-//! Running plans.
+//! Plan execution.
 
 mod access;
 mod aggregate;
@@ -22,12 +22,13 @@ pub(crate) use query::{holds, rows};
 pub(crate) use run::{Run, bytes_of};
 
 impl ShortPlan {
-    /// Runs the statement once. Rows go to `sink`; on a [`Stop`] that is no error see there.
+    /// Executes the statement once, sending its rows to `sink`. [`Stop`] describes how to continue after an
+    /// interruption.
     pub fn execute(&self, context: &mut ExecContext<'_>, sink: &mut dyn RowSink) -> Result<Done, Stop> {
         self.run(context, &[], sink)
     }
 
-    /// Runs a write whose rows came from [`ShortPlan::row_query`].
+    /// Executes a write with the rows that [`ShortPlan::row_query`] returned.
     pub fn execute_with_rows(
         &self,
         context: &mut ExecContext<'_>,

@@ -1,4 +1,4 @@
-//! What becomes of result rows: DISTINCT, ORDER BY, LIMIT and OFFSET.
+//! The output stage of a query: DISTINCT, ORDER BY, LIMIT and OFFSET.
 
 use cairn_sql_types::compare::HashKey;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -12,12 +12,12 @@ use crate::api::{Cells, Flow, RowView, Stop};
 use crate::eval::{Code, Frame};
 use crate::plan::{Ordering, QueryPlan};
 
-/// Result rows on their way to `f`.
+/// Processes result rows and passes them to `f`.
 pub(super) struct Output<'p, 'f> {
     plan: &'p QueryPlan,
     run: &'p Run<'p>,
     window: Window,
-    /// Rows met so far, for DISTINCT.
+    /// The rows seen so far, for DISTINCT.
     seen: Option<FxHashSet<Vec<HashKey>>>,
     sorter: Option<Sorter<'p>>,
     f: &'f mut ViewFn<'p>,
@@ -32,7 +32,7 @@ impl<'p, 'f> Output<'p, 'f> {
         Self { plan, run, window, seen: plan.distinct.as_ref().map(|_| FxHashSet::default()), sorter, f }
     }
 
-    /// Takes a row, as its targets.
+    /// Processes one row, given as its target expressions.
     #[inline]
     pub(super) fn take(&mut self, targets: &[Code], frame: &Frame<'_>) -> Result<Flow, Stop> {
         if self.seen.is_some() || self.sorter.is_some() {
@@ -67,7 +67,7 @@ impl<'p, 'f> Output<'p, 'f> {
         }
     }
 
-    /// All rows are there.
+    /// Emits the sorted rows after the input has ended.
     pub(super) fn finish(mut self) -> Result<(), Stop> {
         let Some(sorter) = self.sorter.take() else { return Ok(()) };
         let (rows, order) = sorter.finish();
@@ -92,14 +92,14 @@ impl<'p, 'f> Output<'p, 'f> {
     }
 }
 
-/// LIMIT and OFFSET, counting down.
+/// The remaining OFFSET and LIMIT counts.
 #[derive(Clone, Copy)]
 pub(crate) struct Window {
     skip: u64,
     left: Option<u64>,
 }
 
-/// What to do with the next row.
+/// The action for the next row: skip it, emit it, or stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Take {
     Skip,
@@ -123,12 +123,12 @@ impl Window {
         Ok(Self { skip, left })
     }
 
-    /// Nothing more to take?
+    /// Returns whether the limit has been reached.
     pub(crate) fn is_empty(&self) -> bool {
         self.left == Some(0)
     }
 
-    /// Counts one row.
+    /// Counts one row and returns the action for it.
     pub(crate) fn take(&mut self) -> Take {
         if self.is_empty() {
             return Take::Nothing;
@@ -141,7 +141,7 @@ impl Window {
         Take::Row
     }
 
-    /// How many rows of the sorted input are needed; `None`: all.
+    /// Returns how many rows a top-N sort must keep, or `None` for all.
     pub(crate) fn keep(&self, with_ties: bool) -> Option<usize> {
         let left = self.left.filter(|_| !with_ties)?;
         usize::try_from(left.saturating_add(self.skip)).ok()

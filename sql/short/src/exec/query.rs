@@ -1,4 +1,4 @@
-//! Running queries without row locks.
+//! Execution of queries without row locks, as nested loops.
 
 use cairn_sql_types::SqlError;
 
@@ -10,11 +10,11 @@ use crate::eval::{Code, Frame, Source, SubqueryResults};
 use crate::plan::{QueryPlan, Step, StepKind, TABLES_MAX};
 use crate::scratch::StepBuffers;
 
-/// Runs a statement's query.
+/// Runs a top-level query.
 pub(super) fn run(plan: &QueryPlan, context: &mut ExecContext<'_>, sink: &mut dyn RowSink) -> Result<Done, Stop> {
     let subs = locked::subs(&plan.subs, context)?;
     let mut buffers = std::mem::take(&mut context.scratch.steps);
-    // Analytics cannot take over what has taken row locks.
+    // A query whose subqueries took row locks cannot escalate to the analytics executor.
     let run = Run::new(context, !plan.subs.iter().any(|sub| sub.plan.locks.is_some()));
     let mut count = 0;
     let result = rows_with(plan, &run, &subs, &mut buffers, &mut |row| {
@@ -25,10 +25,10 @@ pub(super) fn run(plan: &QueryPlan, context: &mut ExecContext<'_>, sink: &mut dy
     result.map(|()| Done { rows: count })
 }
 
-/// What result rows are handed to.
+/// A callback that receives each result row.
 pub(crate) type ViewFn<'f> = dyn FnMut(&RowView<'_>) -> Result<Flow, Stop> + 'f;
 
-/// Hands every result row to `f`.
+/// Runs a query and its subqueries, and calls `f` for every result row.
 pub(crate) fn rows(
     plan: &QueryPlan,
     run: &Run<'_>,
@@ -38,7 +38,7 @@ pub(crate) fn rows(
     rows_with(plan, run, &run.subs(&plan.subs)?, buffers, f)
 }
 
-/// The same when the query's subqueries have been run already.
+/// Like [`rows`], with the subquery results already computed.
 fn rows_with(
     plan: &QueryPlan,
     run: &Run<'_>,
@@ -54,7 +54,7 @@ fn rows_with(
     })
 }
 
-/// The rows in their order, and no more than LIMIT wants.
+/// Produces the rows after ORDER BY and LIMIT, before the plan's `late` projection.
 fn in_place(
     plan: &QueryPlan,
     run: &Run<'_>,
@@ -90,7 +90,7 @@ fn in_place(
     output.finish()
 }
 
-/// Hands every joined and filtered row to `f`.
+/// Calls `f` for every joined row that passes the filters.
 pub(crate) fn from_rows(
     plan: &QueryPlan,
     run: &Run<'_>,
@@ -118,7 +118,7 @@ pub(crate) fn from_rows(
     }
 }
 
-/// One level of the nested loops.
+/// Runs one level of the nested loops.
 fn step(
     run: &Run<'_>,
     steps: &[Step],
@@ -157,7 +157,7 @@ fn step(
     }
 }
 
-/// Are all conditions true?
+/// Returns whether all conditions are true.
 pub(crate) fn holds(conditions: &[Code], frame: &Frame<'_>) -> Result<bool, SqlError> {
     for condition in conditions {
         if !condition.test(frame)? {

@@ -1,4 +1,4 @@
-//! What every read of a statement shares.
+//! The state that all reads of a statement share: work counters, memory accounting and subquery execution.
 
 use std::cell::{Cell, RefCell};
 use std::time::Instant;
@@ -12,34 +12,34 @@ use crate::api::{ExecContext, Flow, Limits, Stop};
 use crate::eval::{Frame, Source, SubPlan, SubqueryKind, SubqueryResult, SubqueryResults};
 use crate::plan::TABLES_MAX;
 
-/// Rows between two looks at the clock.
+/// Rows visited between two checks of the clock.
 const ROWS_PER_LOOK: u64 = 32;
 
-/// The reading side of a statement.
+/// The read context of a statement.
 pub(crate) struct Run<'a> {
     pub(crate) shard: &'a Shard,
     pub(crate) txn: &'a Txn,
     pub(crate) context: &'a EvalContext<'a>,
     pub(crate) params: &'a [Datum],
     pub(crate) limits: Limits,
-    /// Can it be run by analytics as well, so that nothing happens by running it?
+    /// Whether the statement has no side effects, so that it can be abandoned and run in the analytics executor.
     pub(crate) escalates: bool,
-    /// `None`: rows that are not in memory end the turn at once.
+    /// The collected misses. With `None`, the first row that is not in memory stops the attempt.
     pub(crate) misses: RefCell<Option<Misses>>,
     visited: Cell<u64>,
-    /// When the first rows had been visited.
+    /// The time of the first clock check.
     began: Cell<Option<Instant>>,
     bytes: Cell<usize>,
 }
 
-/// What a row in sight is handed to.
+/// A callback that receives the frame of each joined row.
 pub(crate) type RowFn<'f> = dyn FnMut(&Frame<'_>) -> Result<Flow, Stop> + 'f;
 
-/// The rows in sight, one per table.
+/// The current row of each table.
 pub(crate) type Sources<'f> = [Source<'f>; TABLES_MAX];
 
 impl<'a> Run<'a> {
-    /// The reading side of `context`. Only a read-only statement can go on in analytics.
+    /// Creates the read context. `escalates` may be set only for read-only work.
     pub(crate) fn new(context: &'a ExecContext<'_>, escalates: bool) -> Self {
         let rows_visited_max = context.limits.rows_visited_max.filter(|_| escalates);
         Self {
@@ -56,7 +56,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Counts a row that was read.
+    /// Counts a visited row and enforces the row and time limits.
     #[inline]
     pub(crate) fn visit(&self) -> Result<(), Stop> {
         let visited = self.visited.get() + 1;
@@ -68,7 +68,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Rows differ in what they cost.
+    /// Enforces the time limit, which catches queries with few but expensive rows.
     #[cold]
     fn look_at_clock(&self) -> Result<(), Stop> {
         match (self.limits.time_max, self.began.get()) {
@@ -81,7 +81,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Counts memory that the statement holds.
+    /// Accounts for buffered bytes and raises 53200 above the limit.
     pub(crate) fn hold(&self, bytes: usize) -> Result<(), SqlError> {
         let held = self.bytes.get() + bytes;
         self.bytes.set(held);
@@ -92,12 +92,12 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Runs the subqueries of one query level; those that lock rows were run before.
+    /// Runs the subqueries of one query level. None of them may lock rows.
     pub(crate) fn subs(&self, subs: &[SubPlan]) -> Result<SubqueryResults, Stop> {
         subs.iter().map(|sub| self.sub(sub)).collect()
     }
 
-    /// A frame for expressions without rows.
+    /// Returns a frame without rows.
     pub(crate) fn frame<'b>(&'b self, subs: &'b SubqueryResults) -> Frame<'b> {
         Frame::new(self.context, self.params, Some(subs))
     }
@@ -116,7 +116,7 @@ impl<'a> Run<'a> {
 }
 
 impl SubPlan {
-    /// How many rows are worth reading.
+    /// Returns how many rows are needed to determine the result.
     pub(crate) fn rows_max(&self) -> usize {
         match self.kind {
             SubqueryKind::Exists => 1,
@@ -125,7 +125,7 @@ impl SubPlan {
         }
     }
 
-    /// What the subquery's rows amount to.
+    /// Converts the subquery's rows to its result.
     pub(crate) fn result(&self, rows: Vec<Vec<Datum>>) -> Result<SubqueryResult, SqlError> {
         Ok(match self.kind {
             SubqueryKind::Exists => SubqueryResult::Exists(!rows.is_empty()),
@@ -146,7 +146,7 @@ fn array_of(rows: Vec<Vec<Datum>>, element: cairn_sql_types::TypeId) -> Datum {
     Datum::Array(std::sync::Arc::new(cairn_sql_types::Array { element, dimensions, elements }))
 }
 
-/// About how much memory values take.
+/// Estimates the memory used by a row of values.
 pub(crate) fn bytes_of(values: &[Datum]) -> usize {
     let own = |value: &Datum| match value {
         Datum::Text(text) => text.len(),

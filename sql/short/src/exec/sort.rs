@@ -1,4 +1,4 @@
-//! Sorting in memory; of a limited query only the rows that can still be wanted are kept.
+//! In-memory sort. Under LIMIT, it keeps only the rows that can still be in the result (top-N).
 
 use std::cmp::Ordering;
 
@@ -10,26 +10,26 @@ use super::run::{Run, bytes_of};
 use crate::api::Stop;
 use crate::plan::SortSpec;
 
-/// Collects rows and sorts them. Rows that compare equal keep the order in which they came.
+/// A stable sort of rows.
 pub(crate) struct Sorter<'p> {
     order: SortOrder<'p>,
     rows: Vec<Vec<Datum>>,
     keep: Option<usize>,
 }
 
-/// The order of rows.
+/// A row comparator.
 #[derive(Clone, Copy)]
 pub(crate) struct SortOrder<'p>(&'p [SortSpec]);
 
 impl<'p> Sorter<'p> {
-    /// A sorter that needs to keep only the first `keep` rows.
+    /// Creates a sorter that needs to return only the first `keep` rows.
     pub(crate) fn new(specs: &'p [SortSpec], keep: Option<usize>) -> Self {
         Self { order: SortOrder(specs), rows: Vec::new(), keep }
     }
 
-    /// Takes a row: the values of all targets.
+    /// Adds a row with the values of all targets.
     pub(crate) fn push(&mut self, row: Vec<Datum>, run: &Run<'_>) -> Result<(), Stop> {
-        // Rows that are cut off again are not counted twice: a limited sort holds at most twice what it keeps.
+        // A top-N sort buffers about twice `keep` rows, so only the first `keep` are accounted for, at double size.
         if self.keep.is_none_or(|keep| self.rows.len() < keep) {
             run.hold(2 * bytes_of(&row))?;
         }
@@ -41,7 +41,7 @@ impl<'p> Sorter<'p> {
         Ok(())
     }
 
-    /// The sorted rows, and their order.
+    /// Returns the sorted rows and the comparator.
     pub(crate) fn finish(mut self) -> (Vec<Vec<Datum>>, SortOrder<'p>) {
         let order = self.order;
         self.rows.sort_by(|a, b| order.compare(a, b));
@@ -56,13 +56,13 @@ impl<'p> Sorter<'p> {
 }
 
 impl SortOrder<'_> {
-    /// The order of two rows.
+    /// Compares two rows.
     pub(crate) fn compare(&self, a: &[Datum], b: &[Datum]) -> Ordering {
         let columns = self.0.iter().map(|spec| spec.compare(&a[spec.target], &b[spec.target]));
         columns.into_iter().find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
     }
 
-    /// Do two rows share one place?
+    /// Returns whether two rows have equal sort keys.
     pub(crate) fn ties(&self, a: &[Datum], b: &[Datum]) -> bool {
         self.compare(a, b).is_eq()
     }

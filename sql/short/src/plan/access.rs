@@ -1,15 +1,15 @@
-//! How the rows of one table are found: which index, and what of the condition it answers.
+//! Access path selection: chooses the index for one table and the conditions that the index enforces.
 //!
 //! ```text
 //!   index (a, b, c)     a = $1 AND b > 5 AND d = 2
-//!                       equal: [a]  range: b    left over: d = 2  ->  filter
+//!                       equal: [a]  range: b    residual filter: d = 2
 //! ```
-//! Preferred in this order: a full match of a unique key, then the longest prefix of equalities, then a range on the column
-//! after it, then an index that gives the wanted order. There are no statistics here: what an index prefix selects is
-//! bounded by the data, and [`crate::Limits::rows_visited_max`] catches the rest.
+//! The order of preference is a full match of a unique key, the longest equality prefix, a range on the next column,
+//! and an index that provides the requested order. There are no statistics; [`crate::Limits::rows_visited_max`] stops a
+//! scan that turns out to be large.
 //!
-//! A partial index is considered only where its predicate follows from the conditions; what an index is over may also be an
-//! expression, which [`terms`] recognises in the conditions.
+//! A partial index is considered only if the conditions imply its predicate. An indexed expression is treated like a
+//! column, see [`terms`].
 
 use std::sync::Arc;
 
@@ -22,25 +22,25 @@ use super::terms::{self, Term, Test};
 use crate::eval::{Code, Compiler};
 use crate::shape::{TableShape, Which};
 
-/// The way to the rows of one table.
+/// An access path to the rows of one table.
 pub(crate) struct Access {
     pub(crate) which: Which,
     /// Equalities on the leading columns.
     pub(crate) equal: Vec<Equal>,
-    /// A range on the column after them.
+    /// A range on the next column.
     pub(crate) range: Option<Range>,
-    /// Every column of a unique key is given: at most one row per combination.
+    /// Whether all columns of a unique key are constrained, so that each combination of values matches at most one row.
     pub(crate) point: bool,
-    /// Against key order.
+    /// Whether to scan in reverse key order.
     pub(crate) backward: bool,
-    /// The entry's key holds every column that is needed: the row is not read.
+    /// Whether the index key contains all used columns (an index-only scan).
     pub(crate) covering: bool,
-    /// What is used of a row that is looked up; `None`: all of it.
+    /// The columns of a looked-up row that enter the read set; `None` means the whole row.
     pub(crate) sight: Option<Arc<dyn Sight>>,
 }
 
 impl Access {
-    /// Every expression in it.
+    /// Returns all expressions of the access path.
     pub(crate) fn codes(&self) -> impl Iterator<Item = &Code> {
         let equal = self.equal.iter().flat_map(|equal| match equal {
             Equal::One(code) | Equal::Array(code) => std::slice::from_ref(code),
@@ -52,7 +52,7 @@ impl Access {
     }
 }
 
-/// What one leading column must equal.
+/// The equality condition on one leading column.
 pub(crate) enum Equal {
     One(Code),
     OneOf(Box<[Code]>),
@@ -60,58 +60,58 @@ pub(crate) enum Equal {
     Null,
 }
 
-/// What lies between two values.
+/// A range condition. Each bound has a flag for whether it is inclusive.
 #[derive(Default)]
 pub(crate) struct Range {
     pub(crate) lower: Option<(Code, bool)>,
     pub(crate) upper: Option<(Code, bool)>,
 }
 
-/// One wanted order: (column, descending, nulls first).
+/// One requested sort key: (column, descending, nulls first).
 pub(crate) type Wanted = (usize, bool, bool);
 
-/// A choice of index, before anything is compiled.
+/// A candidate access path, before its expressions are compiled.
 struct Candidate<'e> {
     which: Which,
     equal: Vec<Term<'e>>,
     lower: Option<Term<'e>>,
     upper: Option<Term<'e>>,
     point: bool,
-    /// `Some(backward)`: walking it gives the wanted order.
+    /// `Some(backward)` if scanning in that direction provides the requested order.
     order: Option<bool>,
-    /// It has entries only for rows that the conditions are about.
+    /// Whether the index is partial, with a predicate that the conditions imply.
     partial: bool,
 }
 
-/// What a table's access was chosen for.
+/// The inputs of access path selection for one table.
 pub(crate) struct Request<'r, 'e> {
     pub(crate) shape: &'r TableShape,
     pub(crate) rel: RelId,
     pub(crate) conjuncts: &'r [&'e Expr],
-    /// Relations whose columns have values already.
+    /// The outer relations, whose columns are available as key values.
     pub(crate) placed: &'r [RelId],
-    /// Empty: any order.
+    /// The requested order; empty if any order will do.
     pub(crate) wanted: &'r [Wanted],
-    /// The query stops early, so that order is worth more than a range.
+    /// Whether the query stops early, in which case order is worth more than a range.
     pub(crate) limited: bool,
 }
 
-/// A chosen access and what came of the conditions.
+/// The chosen access path and its properties.
 pub(crate) struct Chosen {
     pub(crate) access: Access,
-    /// Conjuncts that the access answers by itself.
+    /// The positions of the conjuncts that the access path enforces.
     pub(crate) answered: Vec<usize>,
-    /// Its rows come in the wanted order.
+    /// Whether it returns rows in the requested order.
     pub(crate) ordered: bool,
     pub(crate) bound: Bound,
 }
 
-/// How much of a table an access can touch.
+/// How much of a table an access path can read, from most to least.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Bound {
-    /// All of it, or half of it.
+    /// The whole table, or a range with one bound.
     Unbounded,
-    /// A range with both ends.
+    /// A range with both bounds.
     Range,
     /// Rows with equal leading columns.
     Prefix,
@@ -119,7 +119,7 @@ pub(crate) enum Bound {
     Point,
 }
 
-/// How good the best access would be, without compiling it.
+/// Returns the bound of the best access path, without compiling it.
 pub(crate) fn bound(request: &Request<'_, '_>) -> Bound {
     best(request).bound()
 }
@@ -132,7 +132,7 @@ pub(crate) fn choose(request: &Request<'_, '_>, compiler: &mut Compiler<'_>) -> 
 fn best<'e>(request: &Request<'_, 'e>) -> Candidate<'e> {
     let mut candidates = std::iter::once(Which::Primary).chain((0..request.shape.indexes.len()).map(Which::Index));
     let first = Candidate::new(request, candidates.next().expect("the primary space"));
-    // On equal merit the first wins: the primary key, whose rows need no second lookup.
+    // The primary key wins a tie, because its rows need no second lookup.
     candidates.map(|which| Candidate::new(request, which)).fold(first, |best, other| {
         match other.merit(request) > best.merit(request) {
             true => other,
@@ -173,7 +173,7 @@ impl<'e> Candidate<'e> {
         candidate
     }
 
-    /// Never better than the primary space.
+    /// Returns a candidate that never beats the primary key.
     fn unusable(which: Which) -> Self {
         Self { which, equal: Vec::new(), lower: None, upper: None, point: false, order: None, partial: false }
     }
@@ -187,7 +187,7 @@ impl<'e> Candidate<'e> {
         }
     }
 
-    /// Greater is better.
+    /// Returns a rank; greater is better.
     fn merit(&self, request: &Request<'_, '_>) -> (bool, usize, bool, usize, bool) {
         let ends = usize::from(self.lower.is_some()) + usize::from(self.upper.is_some());
         let ordered = self.order.is_some() && !request.wanted.is_empty();
@@ -198,7 +198,7 @@ impl<'e> Candidate<'e> {
         }
     }
 
-    /// Does a walk give the wanted order, and in which direction?
+    /// Returns `Some(backward)` if a scan in that direction provides the requested order.
     fn order_given(&self, request: &Request<'_, '_>) -> Option<bool> {
         let parts = request.shape.parts(self.which);
         let is_one = |term: &Term<'_>| matches!(term.test, Test::Equal(_) | Test::IsNull);
@@ -206,7 +206,7 @@ impl<'e> Candidate<'e> {
         if self.point && fixed.len() == parts.len() {
             return Some(false);
         }
-        // After a non-unique entry's columns comes the primary key.
+        // The entries of a non-unique index end in the primary key.
         let tail = match self.which {
             Which::Index(index) if !request.shape.indexes[index].index.unique => request.shape.key.as_slice(),
             _ => &[],
@@ -218,7 +218,7 @@ impl<'e> Candidate<'e> {
                 continue;
             }
             let Some(part) = sequence.next() else {
-                // All columns of the primary key are used up: no two rows left to order.
+                // The primary key is exhausted, so further sort keys cannot affect the order.
                 let unique =
                     self.which == Which::Primary && request.shape.is_unique(Which::Primary) || !tail.is_empty();
                 return unique.then_some(backward.unwrap_or(false));
@@ -261,7 +261,8 @@ impl<'e> Candidate<'e> {
     }
 }
 
-/// Does an index have entries for all rows that the conditions let through? `Some(true)`: and not for all others.
+/// Returns `Some(is_partial)` if the index has an entry for every row that satisfies the conditions, and `None` if it
+/// is unusable.
 fn covers(request: &Request<'_, '_>, which: Which) -> Option<bool> {
     let Which::Index(index) = which else { return Some(false) };
     if request.shape.indexes[index].exclusion.is_some() {
@@ -284,7 +285,7 @@ fn compile_equal(term: &Term<'_>, compiler: &mut Compiler<'_>) -> Result<Equal, 
     })
 }
 
-/// A single value is better than a list.
+/// Ranks an equality test; lower is better, and a single value beats a list.
 fn rank_equal(test: &Test<'_>, nullable: bool) -> Option<u8> {
     match test {
         Test::Equal(_) => Some(0),
@@ -296,7 +297,7 @@ fn rank_equal(test: &Test<'_>, nullable: bool) -> Option<u8> {
     }
 }
 
-/// Takes out the best term on a column.
+/// Removes and returns the best-ranked term on a column.
 fn take<'e>(terms: &mut Vec<Term<'e>>, column: usize, rank: impl Fn(&Test<'_>) -> Option<u8>) -> Option<Term<'e>> {
     let ranked = terms.iter().enumerate().filter(|(_, term)| term.column == column);
     let best = ranked.filter_map(|(at, term)| Some((rank(&term.test)?, at))).min()?;

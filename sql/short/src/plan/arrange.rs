@@ -1,4 +1,4 @@
-//! The order of the tables: which first, and how each further one is reached from those before it.
+//! Join ordering: greedily picks the table with the best access path, given the tables already joined.
 
 use cairn_sql_binder::tree::{Expr, RelId};
 
@@ -10,7 +10,7 @@ use crate::eval::{Code, Compiler};
 use crate::shape::{TableShape, Which};
 
 impl Planner<'_> {
-    /// Puts the tables into an order in which each is reached by an index.
+    /// Orders the tables and chooses an access path for each.
     pub(crate) fn tables(
         &self,
         flat: &Flat<'_>,
@@ -52,26 +52,26 @@ impl Planner<'_> {
     }
 }
 
-/// What the query around wants of its tables.
+/// The ordering and limit that a query requires of its scans.
 pub(crate) struct Wish<'w> {
-    /// The order as columns of one table; `None`: it is not an order of columns.
+    /// The sort keys as columns, or `None` if one is an expression.
     pub(crate) wanted: Option<&'w [(RelId, Wanted)]>,
-    /// It stops after some rows.
+    /// Whether the query stops after some rows.
     pub(crate) limited: bool,
-    /// It has an order.
+    /// Whether the query needs sorted rows.
     pub(crate) sorts: bool,
 }
 
-/// Arranged tables.
+/// The planned nested loops.
 pub(crate) struct Tables {
     pub(crate) gates: Box<[Code]>,
     pub(crate) steps: Vec<Step>,
     pub(crate) order: Vec<RelId>,
-    /// Rows come in the wanted order.
+    /// Whether they return rows in the requested order.
     pub(crate) ordered: bool,
 }
 
-/// Tables being put in order.
+/// The state of join ordering.
 struct Arrangement<'p, 'e> {
     planner: &'p Planner<'p>,
     flat: &'p Flat<'e>,
@@ -80,7 +80,7 @@ struct Arrangement<'p, 'e> {
 }
 
 impl<'e> Arrangement<'_, 'e> {
-    /// The table to read next: the one that can be reached best.
+    /// Returns the remaining table with the best access path.
     fn next(&self, wish: &Wish<'_>) -> Result<usize, NotShort> {
         let open = self.flat.items.iter().enumerate().filter(|(_, item)| {
             let ready = item.left.as_ref().is_none_or(|left| left.after.iter().all(|rel| self.placed.contains(rel)));
@@ -92,12 +92,12 @@ impl<'e> Arrangement<'_, 'e> {
             let bound = access::bound(&self.request(item, &shape, &self.conditions(item), wanted.as_deref(), wish));
             (bound, wanted.is_some_and(|wanted| !wanted.is_empty()))
         };
-        // `max_by_key` keeps the last of equals; FROM's order shall win.
+        // Ties go to the table that comes first in FROM.
         let best = open.map(|(at, item)| (merit(item), std::cmp::Reverse(at))).max();
         best.map(|(_, at)| at.0).ok_or(NotShort("an outer join that needs a later table"))
     }
 
-    /// Conditions that may help to reach a table.
+    /// Returns the conditions that an access path to the table may use.
     fn conditions(&self, item: &Item<'e>) -> Vec<&'e Expr> {
         match &item.left {
             Some(left) => left.on.clone(),
@@ -105,7 +105,7 @@ impl<'e> Arrangement<'_, 'e> {
         }
     }
 
-    /// The wanted order, if it is one of this table's columns alone and the table comes first.
+    /// Returns the requested order if the table is the outermost one and all sort keys are its columns.
     fn wanted(&self, rel: RelId, wish: &Wish<'_>) -> Option<Vec<Wanted>> {
         let wanted = wish.wanted?;
         let own = self.placed.is_empty() && wanted.iter().all(|(owner, _)| *owner == rel);
@@ -171,14 +171,14 @@ impl<'e> Arrangement<'_, 'e> {
         Ok((step, ordered, chosen.bound))
     }
 
-    /// The conditions that can be tested now and were not yet.
+    /// Compiles the conditions that have become evaluable and are not yet assigned to a step.
     fn ready_conjuncts(&mut self, compiler: &mut Compiler<'_>) -> Result<(Box<[Code]>, Vec<Expr>), NotShort> {
         let mut ready = Vec::new();
         let all_placed = self.placed.len() == self.flat.items.len();
         for (at, conjunct) in self.flat.conjuncts.iter().enumerate() {
             let mut bound = true;
             walk::relations(conjunct, &mut |rel| bound = bound && self.placed.contains(&rel));
-            // A volatile condition is tested for every row, at the end.
+            // A volatile condition must be evaluated once per joined row, so it goes into the last step.
             let bound = bound && (all_placed || !walk::is_volatile(conjunct));
             if bound && !std::mem::replace(&mut self.tested[at], true) {
                 ready.push(*conjunct);

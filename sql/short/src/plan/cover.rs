@@ -1,10 +1,10 @@
-//! Index-only access: where an index's key holds every column that a query uses, the rows need not be read.
+//! Index-only scans: if an index key contains every column that a query uses, the table rows are not read.
 
 use super::uses::{Uses, uses};
 use super::{QueryPlan, Step};
 use crate::shape::{Which, keeps_value};
 
-/// Marks the steps whose index covers what the plan uses of them.
+/// Marks the steps that can use an index-only scan.
 pub(super) fn cover(plan: &mut QueryPlan) {
     for at in 0..plan.steps.len() {
         let locked = plan.locks.as_ref().is_some_and(|locks| locks.plans.iter().any(|lock| lock.step == at));

@@ -1,4 +1,4 @@
-//! `min` and `max` of an indexed column: the first row of a walk instead of all rows.
+//! `min` and `max` of an indexed column, computed from the first row of an index scan.
 
 use cairn_sql_binder::tree::{Expr, RelId, Select};
 
@@ -8,7 +8,8 @@ use super::arrange::{Tables, Wish};
 use super::join::Flat;
 use crate::eval::{Code, Compiler};
 
-/// The order whose first row answers the query: it asks for one `min` or `max` of a column of its one table.
+/// Returns the order whose first row gives the result, if the query computes a single `min` or `max` of a column of its
+/// only table.
 pub(super) fn wanted(select: &Select, flat: &Flat<'_>) -> Option<(RelId, Wanted)> {
     let grouping = select.grouping.as_ref().filter(|grouping| grouping.keys.is_empty())?;
     let ([call], [_]) = (grouping.aggregates.as_slice(), flat.items.as_slice()) else { return None };
@@ -25,7 +26,7 @@ pub(super) fn wanted(select: &Select, flat: &Flat<'_>) -> Option<(RelId, Wanted)
 }
 
 impl Planner<'_> {
-    /// The table, walked in the wanted order and without NULLs; `None` when no index gives that order.
+    /// Plans a scan in that order that skips NULLs. Returns `None` if no index provides the order.
     pub(super) fn first_row(&self, flat: &Flat<'_>, wanted: (RelId, Wanted)) -> Option<(Tables, Compiler<'_>)> {
         let mut compiler = Compiler::new(self);
         let wish = Wish { wanted: Some(&[wanted]), limited: true, sorts: true };
@@ -34,7 +35,7 @@ impl Planner<'_> {
         let step = tables.steps.first_mut()?;
         let next = step.shape.parts(step.access.which).get(step.access.equal.len());
         if step.access.range.is_none() && next.is_some_and(|part| part.column == column) {
-            // A range without ends: NULLs lie outside of it.
+            // An unbounded range excludes NULLs.
             step.access.range = Some(Range::default());
         }
         if !step.shape.table.columns[column].not_null {

@@ -1,4 +1,4 @@
-//! FROM, flattened: tables that can be reached one after the other by index lookups.
+//! Flattens FROM into a list of tables and conditions for nested-loop joins.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ pub(crate) struct Item<'e> {
     pub(crate) rel: RelId,
     pub(crate) table: &'e Arc<Table>,
     pub(crate) alias: &'e Arc<str>,
-    /// `Some`: the right side of a LEFT JOIN with these conditions, which needs these relations first.
+    /// Set if the table is the right side of a LEFT JOIN.
     pub(crate) left: Option<LeftJoin<'e>>,
 }
 
-/// What a LEFT JOIN asks.
+/// The ON conditions of a LEFT JOIN, and the relations that must be joined before it.
 pub(crate) struct LeftJoin<'e> {
     pub(crate) on: Vec<&'e Expr>,
     pub(crate) after: Vec<RelId>,
@@ -27,12 +27,12 @@ pub(crate) struct LeftJoin<'e> {
 #[derive(Default)]
 pub(crate) struct Flat<'e> {
     pub(crate) items: Vec<Item<'e>>,
-    /// Instead of tables: what the session lists.
+    /// Set instead of `items` if FROM is a system view of session state.
     pub(crate) listed: Option<(RelId, &'static SystemRelation)>,
     pub(crate) conjuncts: Vec<&'e Expr>,
 }
 
-/// Are its rows few, and at hand wherever its session is?
+/// Returns whether the relation is small and the session can produce its rows on any core.
 fn is_listed(relation: &SystemRelation) -> bool {
     matches!(relation.rows, SystemRows::Session) && !shows_sessions(relation)
 }

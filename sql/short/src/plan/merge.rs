@@ -1,4 +1,4 @@
-//! Planning MERGE: analytics says which clause each row gets, and its values; here is what the clauses write.
+//! Planning of MERGE. The analytics executor determines each row's clause and values; this plan applies them.
 
 use cairn_sql_binder::merge::{Merge, MergeAction as TreeAction};
 use cairn_sql_catalog::trigger::Event;
@@ -8,24 +8,24 @@ use super::write::{checks, lock_for, pairs};
 use super::{Check, NotShort, Planner, WriteSchema};
 use crate::eval::{Code, Compiler};
 
-/// MERGE, planned. Source 0 is the table's new row.
+/// The plan of a MERGE. In `checks`, source 0 is the new row.
 pub(crate) struct MergePlan {
     pub(crate) schema: WriteSchema,
     pub(crate) checks: Vec<Check>,
-    /// One per clause.
+    /// One action per WHEN clause.
     pub(crate) actions: Vec<MergeAction>,
 }
 
-/// What one clause does with the values that it is given.
+/// The action of one WHEN clause. In its expressions, source 0 holds the values from the row query.
 pub(crate) enum MergeAction {
     Nothing,
-    /// Assigns to these columns. Source 0 is what was given.
+    /// Assigns these columns.
     Update {
         columns: Vec<(usize, Code)>,
         lock: LockMode,
     },
     Delete,
-    /// A new row of these columns, and the defaults of others.
+    /// Inserts a row with these columns and the defaults of the others.
     Insert {
         columns: Vec<(usize, Code)>,
         defaults: Vec<(usize, Code)>,

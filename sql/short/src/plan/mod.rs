@@ -1,6 +1,6 @@
-//! From a typed statement to a plan, or to the reason why analytics has to run it.
+//! The planner: turns a bound statement into a plan, or returns the reason why the analytics executor must run it.
 //!
-//! Nothing of a parameter's value goes into a plan: it can be cached by statement text and run with any values.
+//! A plan never depends on parameter values, so it can be cached by statement text.
 
 mod access;
 mod arrange;
@@ -40,28 +40,29 @@ pub(crate) use write::{
     Check, ConflictAction, ConflictPlan, DeletePlan, Find, InsertPlan, InsertRows, UpdatePlan, lock_for,
 };
 
-/// How plans are made.
+/// Planner options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PlanOptions {
-    /// Accept whatever can be run at all: full scans, sorts in memory. For tests that run one statement on both back ends.
+    /// Accept unbounded scans too. Tests use this to run one statement on both executors.
     pub force: bool,
-    /// Let analytics find the rows of a write, also where the core could.
+    /// Let the analytics executor find the rows of a write even if the core could.
     pub away: bool,
-    /// Whoever runs the write calls the triggers.
+    /// The caller fires the triggers, so tables with triggers are accepted.
     pub triggers_called: bool,
 }
 
-/// A statement, ready to run any number of times on the catalog version that it was planned with.
+/// A planned statement. It can be executed repeatedly with the catalog version that it was planned for.
 pub struct ShortPlan {
     pub(crate) kind: Kind,
     pub(crate) columns: Vec<OutputColumn>,
     pub(crate) tables: Vec<Oid>,
     pub(crate) row_query: Option<Query>,
-    /// Tables that are read from end to end.
+    /// The tables that are scanned without a bound.
     pub(crate) walked: Vec<SpaceId>,
 }
 
-/// Rows of tables that are read from end to end. With more of them analytics is faster, although it begins later.
+/// Maximum total rows of tables that are scanned without a bound. Above it, the analytics executor is faster despite
+/// its startup cost.
 pub(crate) const WALKED_MAX: u64 = 2_000;
 
 pub(crate) enum Kind {
@@ -74,10 +75,11 @@ pub(crate) enum Kind {
 
 /// Plans a statement.
 ///
-/// Queries: `Err` names what makes it a matter for analytics. Writes are always planned (unless something in them is
-/// unsupported altogether); where finding their rows is a matter for analytics, [`ShortPlan::row_query`] says what to run.
+/// For a query, `Err` names the construct that needs the analytics executor. A write is planned unless it uses an
+/// unsupported construct. If the analytics executor must find its rows, [`ShortPlan::row_query`] returns the query to
+/// run.
 pub fn plan(statement: &Statement, catalog: &Catalog, options: PlanOptions) -> Result<ShortPlan, NotShort> {
-    // Analytics can take over a query without locks, whatever it turns out to read.
+    // A query without row locks can escalate, so it may scan without a bound.
     let walks = matches!(statement, Statement::Query(query) if query.locking.is_empty());
     let planner = Planner { walks, ..Planner::new(catalog, options) };
     let (kind, columns, row_query) = match statement {
@@ -102,7 +104,7 @@ pub fn plan(statement: &Statement, catalog: &Catalog, options: PlanOptions) -> R
     Ok(ShortPlan { kind, columns, tables, row_query, walked: planner.walked.into_inner() })
 }
 
-/// Plans an INSERT whose rows are all handed in, whatever its source says.
+/// Plans an INSERT whose rows the caller supplies, ignoring the statement's own source.
 pub(crate) fn plan_given(insert: &Insert, catalog: &Catalog, options: PlanOptions) -> Result<ShortPlan, NotShort> {
     let planner = Planner::new(catalog, options);
     let kind = Kind::Insert(planner.insert_given(insert)?);
@@ -111,28 +113,28 @@ pub(crate) fn plan_given(insert: &Insert, catalog: &Catalog, options: PlanOption
 }
 
 impl ShortPlan {
-    /// What it returns: the query's columns, or RETURNING's.
+    /// Returns the output columns of the query or of RETURNING.
     pub fn columns(&self) -> &[OutputColumn] {
         &self.columns
     }
 
-    /// Every table that a run reads, writes or checks: the session locks them against DDL.
+    /// Returns every table that an execution reads, writes or checks. The session locks them against DDL.
     pub fn tables(&self) -> &[Oid] {
         &self.tables
     }
 
-    /// `Some`: a write whose rows analytics has to find. Run this query in the statement's transaction and hand its rows to
-    /// [`ShortPlan::execute_with_rows`].
+    /// Returns the query that finds the rows of a write, if the analytics executor must run one. Run it in the
+    /// statement's transaction and pass its rows to [`ShortPlan::execute_with_rows`].
     pub fn row_query(&self) -> Option<&Query> {
         self.row_query.as_ref()
     }
 
-    /// Are the tables small that it reads from end to end? `rows` says how many rows a space has.
+    /// Returns whether the tables that are scanned without a bound are small. `rows` returns the row count of a space.
     pub fn is_small(&self, rows: impl Fn(SpaceId) -> u64) -> bool {
         self.walked.iter().map(|space| rows(*space)).sum::<u64>() <= WALKED_MAX
     }
 
-    /// Are all rows found by full unique keys, or none looked for? Then no other index could be better.
+    /// Returns whether every access is a lookup by a full unique key, so that no new index could improve the plan.
     pub fn finds_by_key(&self) -> bool {
         let all = |steps: &[Step]| steps.iter().all(|step| step.access.point);
         let here = |find: &Find| matches!(find, Find::Here { step, .. } if step.access.point);
@@ -149,17 +151,18 @@ impl ShortPlan {
         }
     }
 
-    /// Does it write or lock?
+    /// Returns whether the statement is a query without a locking clause.
     pub fn is_read_only(&self) -> bool {
         matches!(&self.kind, Kind::Query(query) if query.locks.is_none())
     }
 
-    /// Can analytics take it over, before or after [`Stop::Escalate`](crate::Stop::Escalate)?
+    /// Returns whether the analytics executor can run the statement, for example after
+    /// [`Stop::Escalate`](crate::Stop::Escalate).
     pub fn can_escalate(&self) -> bool {
         self.is_read_only()
     }
 
-    /// Does every run either fail before its first row or come to its end? Then rows may leave the session while it runs.
+    /// Returns whether an execution never restarts after its first output row, so that rows can be sent immediately.
     pub fn rows_are_final(&self) -> bool {
         matches!(&self.kind, Kind::Query(query) if query.rows_are_final())
     }
@@ -171,14 +174,14 @@ impl fmt::Debug for ShortPlan {
     }
 }
 
-/// Plans the parts of one statement.
+/// The planner state for one statement.
 pub(crate) struct Planner<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) options: PlanOptions,
     shapes: RefCell<FxHashMap<Oid, Arc<TableShape>>>,
-    /// May tables be read from end to end?
+    /// Whether unbounded scans are allowed.
     walks: bool,
-    /// Those that are.
+    /// The tables that are scanned without a bound.
     walked: RefCell<Vec<SpaceId>>,
 }
 
@@ -187,7 +190,7 @@ impl<'a> Planner<'a> {
         Self { catalog, options, shapes: RefCell::default(), walks: false, walked: RefCell::default() }
     }
 
-    /// Notes that a table is read from end to end.
+    /// Records an unbounded scan, or rejects it.
     pub(crate) fn walk(&self, space: SpaceId) -> Result<(), NotShort> {
         if !self.walks {
             return Err(NotShort("no index bounds what is read"));
@@ -196,7 +199,7 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// The shape of a table, made once per statement.
+    /// Returns the shape of a table, which is built once per statement.
     pub(crate) fn shape(&self, table: &Arc<Table>) -> Arc<TableShape> {
         let mut shapes = self.shapes.borrow_mut();
         shapes.entry(table.oid).or_insert_with(|| Arc::new(TableShape::new(table, self.catalog))).clone()

@@ -1,4 +1,4 @@
-//! Planning queries: which table first, how each is reached, what is left to filter, sort and count.
+//! Planning of queries: scans and joins, grouping, sorting, limits and row locks.
 
 use std::sync::Arc;
 
@@ -17,31 +17,31 @@ use super::{Access, NotShort, Planner, extreme};
 use crate::eval::{Code, Compiler, SubPlan};
 use crate::shape::TableShape;
 
-/// Most tables of a query on the core.
+/// Maximum number of tables in a query on the core.
 pub(crate) const TABLES_MAX: usize = 3;
 
-/// A query, planned.
+/// The plan of a query.
 pub(crate) struct QueryPlan {
     pub(crate) subs: Vec<SubPlan>,
-    /// Conditions without columns: tested once.
+    /// Conditions without columns, evaluated once.
     pub(crate) gates: Box<[Code]>,
     pub(crate) steps: Vec<Step>,
-    /// Instead of tables; `gates` are about each of its rows.
+    /// A scan of session state, instead of `steps`. `one_time_filters` then apply to each of its rows.
     pub(crate) listed: Option<Box<Listed>>,
-    /// VALUES, instead of a select list.
+    /// The rows of VALUES, instead of `targets`.
     pub(crate) values: Option<Vec<Box<[Code]>>>,
     pub(crate) grouping: Option<Box<GroupingPlan>>,
     pub(crate) having: Option<Code>,
-    /// The visible ones first, then those that only ORDER BY needs.
+    /// The output columns, followed by those that only ORDER BY needs.
     pub(crate) targets: Box<[Code]>,
     pub(crate) visible: usize,
-    /// DISTINCT: the types of the targets.
+    /// For DISTINCT, the types of the targets.
     pub(crate) distinct: Option<Box<[TypeId]>>,
     pub(crate) ordering: Ordering,
     pub(crate) limit: Option<Code>,
     pub(crate) offset: Option<Code>,
     pub(crate) with_ties: bool,
-    /// What is returned instead, computed over each row when it has its place (source 0): calls with an effect.
+    /// A final projection for calls with side effects, evaluated after ORDER BY and LIMIT. Source 0 holds the targets.
     pub(crate) late: Option<Box<[Code]>>,
     pub(crate) locks: Option<Locks>,
 }
@@ -52,22 +52,22 @@ pub(crate) struct Step {
     pub(crate) alias: Arc<str>,
     pub(crate) access: Access,
     pub(crate) kind: StepKind,
-    /// What decides whether a row matches (ON of a LEFT JOIN; for others, WHERE as far as it can be decided here).
+    /// The join conditions: ON for a LEFT JOIN, otherwise all conditions that become evaluable at this step.
     pub(crate) matches: Box<[Code]>,
-    /// What is tested after a LEFT JOIN has been filled up with NULLs.
+    /// Conditions evaluated after a LEFT JOIN's null extension.
     pub(crate) filter: Box<[Code]>,
-    /// The typed conditions, for EXPLAIN.
+    /// The bound conditions, for EXPLAIN.
     pub(crate) shown: Shown,
 }
 
-/// A relation of pg_catalog whose rows the session has at hand.
+/// A scan of a `pg_catalog` relation whose rows the session supplies.
 pub(crate) struct Listed {
     pub(crate) relation: &'static SystemRelation,
     /// Its conditions, for EXPLAIN.
     pub(crate) shown: Shown,
 }
 
-/// Conditions as EXPLAIN shows them.
+/// The conditions of a scan, for EXPLAIN.
 #[derive(Default)]
 pub(crate) struct Shown {
     pub(crate) index: Vec<Expr>,
@@ -75,20 +75,20 @@ pub(crate) struct Shown {
     pub(crate) rel: u32,
 }
 
-/// Does a row without partner stay?
+/// The join type of a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum StepKind {
     Inner,
     Left,
 }
 
-/// GROUP BY, and aggregates.
+/// The plan of GROUP BY and aggregates.
 pub(crate) struct GroupingPlan {
-    /// Empty: one group over all rows, even if there are none.
+    /// The group keys. Without keys there is exactly one group, even for empty input.
     pub(crate) keys: Box<[Code]>,
     pub(crate) types: Box<[TypeId]>,
     pub(crate) aggregates: Vec<AggregatePlan>,
-    /// The first row is enough for the aggregate.
+    /// Whether the first input row determines the result (`min` or `max` by index).
     pub(crate) first_row: bool,
     /// The keys, for EXPLAIN.
     pub(crate) shown: Vec<Expr>,
@@ -103,9 +103,9 @@ pub(crate) struct AggregatePlan {
     pub(crate) filter: Option<Code>,
 }
 
-/// How the rows get into order.
+/// How the output gets its order.
 pub(crate) enum Ordering {
-    /// They come in order, or in none.
+    /// The scan provides the order, or none is required.
     AsTheyCome,
     /// Sorted in memory by these targets.
     Sort(Vec<SortSpec>),
@@ -126,23 +126,23 @@ pub(crate) struct Locks {
     pub(crate) skips: bool,
 }
 
-/// The lock on one table's rows.
+/// The row lock to take on one table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LockPlan {
-    /// Which step's rows.
+    /// The position of the table's step.
     pub(crate) step: usize,
     pub(crate) strength: LockStrength,
     pub(crate) wait: LockWait,
 }
 
 impl QueryPlan {
-    /// A join of several rows that finds the others by their keys.
+    /// Returns whether the join has both multi-row scans and single-row lookups, whose misses are worth batching.
     pub(crate) fn looks_up(&self) -> bool {
         let singles = self.steps.iter().filter(|step| step.access.is_single()).count();
         singles > 0 && singles < self.steps.len()
     }
 
-    /// At most one row, whose last read comes before it is handed out; or rows that were all computed before the first.
+    /// Returns whether all reads precede the first output row: there is at most one row, or rows are grouped or sorted.
     pub(crate) fn rows_are_final(&self) -> bool {
         let single = self.steps.iter().all(|step| step.access.is_single());
         self.locks.is_none() && (single || self.grouping.is_some() || matches!(self.ordering, Ordering::Sort(_)))
@@ -150,13 +150,14 @@ impl QueryPlan {
 }
 
 impl Access {
-    /// At most one row?
+    /// Returns whether the access path yields at most one row.
     pub(crate) fn is_single(&self) -> bool {
         self.point && self.equal.iter().all(|equal| matches!(equal, super::Equal::One(_)))
     }
 }
 
-/// `SELECT targets FROM (query) rel`, where the query is sorted: how the binder puts off calls with an effect.
+/// Matches `SELECT targets FROM (sorted query) rel`, which the binder generates to evaluate calls with side effects
+/// after sorting.
 fn behind_order(query: &Query) -> Option<(RelId, &Query, &[Target])> {
     let Body::Select(select) = &query.body else { return None };
     let [FromItem::Subquery { rel, subquery, lateral: false, .. }] = select.from.as_slice() else { return None };
@@ -179,7 +180,7 @@ impl Planner<'_> {
         self.query_for(query, false)
     }
 
-    /// Plans a query. `first_only`: whoever asks stops after the first row (EXISTS).
+    /// Plans a query. `first_only` is set if the consumer stops after the first row, as EXISTS does.
     pub(crate) fn query_for(&self, query: &Query, first_only: bool) -> Result<QueryPlan, NotShort> {
         if !query.with.is_empty() {
             return Err(NotShort("WITH"));
@@ -201,7 +202,7 @@ impl Planner<'_> {
         };
         plan.with_ties = query.with_ties;
         if query.with_ties && query.limit.is_some() && matches!(plan.ordering, Ordering::AsTheyCome) {
-            // Ties are found by comparing sort columns, which only a sort keeps.
+            // WITH TIES compares sort columns, which only the sorter retains.
             plan.ordering = Ordering::Sort(sort_specs(&query.order_by, &plan_types(query)));
         }
         Ok(plan)
@@ -249,7 +250,7 @@ impl Planner<'_> {
             true => Some(Vec::new()),
             false => wanted(&query.order_by, &select.targets),
         };
-        // The one group over all rows is in order.
+        // An aggregate without GROUP BY returns one row, which needs no sort.
         let sorts = !query.order_by.is_empty() && select.grouping.as_ref().is_none_or(|all| !all.keys.is_empty());
         let limited = (query.limit.is_some() || first_only) && !grouped;
         let extreme = extreme::wanted(select, &flat).and_then(|wanted| self.first_row(&flat, wanted));
@@ -306,7 +307,7 @@ impl Planner<'_> {
     }
 }
 
-/// ORDER BY as columns, if it is nothing else.
+/// Returns the sort keys as columns, or `None` if one is an expression.
 fn wanted(order_by: &[SortKey], targets: &[Target]) -> Option<Vec<(RelId, Wanted)>> {
     let column = |key: &SortKey| match &targets[key.target].expr {
         Expr::Column(rel, column, _) => Some((*rel, (*column, key.descending, key.nulls_first))),
@@ -363,7 +364,8 @@ fn aggregate(call: &AggregateCall, compiler: &mut Compiler<'_>) -> Result<Aggreg
     })
 }
 
-/// One lock a table: the strongest strength and the most impatient wait of all clauses that name it, as in PostgreSQL.
+/// Merges the locking clauses. As in PostgreSQL, each table gets the strongest mode and the strictest wait policy of
+/// the clauses that name it.
 fn locks(locking: &[Locking], order: &[RelId]) -> Result<Option<Locks>, NotShort> {
     let mut plans: Vec<LockPlan> = Vec::new();
     for clause in locking {
@@ -382,7 +384,7 @@ fn locks(locking: &[Locking], order: &[RelId]) -> Result<Option<Locks>, NotShort
     Ok((!plans.is_empty()).then_some(Locks { plans, skips }))
 }
 
-/// NOWAIT beats SKIP LOCKED beats waiting.
+/// Returns the stricter policy: NOWAIT, then SKIP LOCKED, then waiting.
 fn stricter(a: LockWait, b: LockWait) -> LockWait {
     let rank = |wait| match wait {
         LockWait::Wait => 0,

@@ -1,4 +1,5 @@
-//! Foreign keys around a table that is written: what its rows refer to, and who refers to them.
+//! Planning of the foreign keys from and to a written table. A *parent* is a referenced table and a *child* a
+//! referencing one.
 
 use std::sync::Arc;
 
@@ -11,23 +12,23 @@ use crate::eval::{Code, Compiler};
 use crate::neutral;
 use crate::shape::{TableShape, Which};
 
-/// The written table (first) and all tables that its foreign keys can make the statement write as well.
+/// The written table, followed by all tables that referential actions can modify.
 pub(crate) struct WriteSchema {
     pub(crate) tables: Vec<WriteTable>,
 }
 
-/// One table and its foreign keys.
+/// A table with its compiled constraints.
 pub(crate) struct WriteTable {
     pub(crate) shape: Arc<TableShape>,
-    /// Keys of this table's rows into others.
+    /// The foreign keys from this table.
     pub(crate) parents: Vec<ParentKey>,
-    /// Keys of other tables' rows into this one.
+    /// The foreign keys that reference this table.
     pub(crate) children: Vec<ChildKey>,
     /// Columns that are NOT NULL.
     pub(crate) not_null: Vec<usize>,
-    /// CHECK constraints, for rows that a foreign key's action changes.
+    /// CHECK constraints, for rows that a referential action updates.
     pub(crate) checks: Vec<Check>,
-    /// Generated columns, over the new row as source 0.
+    /// Generated columns. Source 0 is the new row.
     pub(crate) generated: Vec<(usize, Code)>,
 }
 
@@ -35,9 +36,9 @@ pub(crate) struct WriteTable {
 pub(crate) struct ParentKey {
     pub(crate) key: ForeignKey,
     pub(crate) parent: Arc<TableShape>,
-    /// The unique key that is looked up.
+    /// The parent's unique key.
     pub(crate) which: Which,
-    /// For each column of that key, which column of the referencing table gives its value.
+    /// For each column of that key, the referencing column that supplies its value.
     pub(crate) columns: Vec<usize>,
 }
 
@@ -46,21 +47,22 @@ pub(crate) struct ChildKey {
     pub(crate) key: ForeignKey,
     /// Position of the referencing table in [`WriteSchema::tables`].
     pub(crate) child: usize,
-    /// The way to the referencing rows; `None`: a walk over all of them.
+    /// The index for finding referencing rows. Without one, the table is scanned.
     pub(crate) index: Option<ChildIndex>,
-    /// Defaults of its columns, for SET DEFAULT.
+    /// The defaults of the referencing columns, for SET DEFAULT.
     pub(crate) defaults: Vec<(usize, Code)>,
 }
 
 /// An index that begins with a foreign key's columns.
 pub(crate) struct ChildIndex {
     pub(crate) which: Which,
-    /// For each of its leading columns, which column of the referenced table gives its value.
+    /// For each leading column of the index, the referenced column that supplies its value.
     pub(crate) columns: Vec<usize>,
 }
 
 impl Planner<'_> {
-    /// The tables around `table`. `removes`: keys of its rows can go away, so that those who refer to them matter.
+    /// Collects the tables that a write to `table` can affect. `removes` is set if the write can delete or change keys,
+    /// so that referencing tables matter.
     pub(crate) fn write_schema(&self, table: &Arc<Table>, removes: bool) -> Result<WriteSchema, NotShort> {
         let mut schema = WriteSchema { tables: Vec::new() };
         let mut pending = vec![table.oid];
@@ -78,7 +80,8 @@ impl Planner<'_> {
             let looked_at = table.foreign_keys.iter().filter(|key| !table.references_off && !key.apart);
             let parents = looked_at.map(|key| self.parent(key)).collect::<Result<_, _>>()?;
             let not_null = table.live_columns().filter(|(_, column)| column.not_null).map(|(at, _)| at).collect();
-            // The written table's own checks come with its statement; a foreign key into itself can change other rows.
+            // The statement carries the checks of its own table. Referential actions need them for other tables, and
+            // for a self-referencing one.
             let follows = at > 1 || table.referenced_by.iter().any(|(child, _)| *child == table.oid);
             let checks = if removes && follows { self.table_checks(table)? } else { Vec::new() };
             let generated = self.generated(table)?;
@@ -87,7 +90,7 @@ impl Planner<'_> {
         Ok(schema)
     }
 
-    /// The core calls no triggers.
+    /// Rejects a write that would fire triggers, unless the caller fires them.
     pub(crate) fn check_triggers(&self, table: &Table, event: Event, changed: &[usize]) -> Result<(), NotShort> {
         let calls = || table.calls_triggers(event) || !self.catalog.keys_to_triggers(table, event, changed).is_empty();
         match !self.options.triggers_called && calls() {
@@ -135,7 +138,7 @@ impl Planner<'_> {
         Ok(checks)
     }
 
-    /// How generated columns are computed.
+    /// Compiles the expressions of the table's generated columns.
     pub(crate) fn generated(&self, table: &Arc<Table>) -> Result<Vec<(usize, Code)>, NotShort> {
         let settings = BindSettings::default();
         let compile = |(column, _)| {
@@ -150,7 +153,7 @@ impl Planner<'_> {
         table.live_columns().filter(|(_, column)| column.generated).map(compile).collect()
     }
 
-    /// The defaults that SET DEFAULT sets.
+    /// Compiles the defaults for a SET DEFAULT action.
     fn set_defaults(&self, child: &Table, key: &ForeignKey) -> Result<Vec<(usize, Code)>, NotShort> {
         if key.on_delete != ForeignAction::SetDefault && key.on_update != ForeignAction::SetDefault {
             return Ok(Vec::new());

@@ -1,5 +1,6 @@
-//! What a query sees of the rows that it looks up: the columns that it uses. A change of the others is no conflict with it
-//! ([`Sight`]). TPC-C's New-Order reads a warehouse's tax while every Payment adds to that warehouse's turnover.
+//! Column read sets ([`Sight`]). A query depends only on the columns that it uses of a looked-up row, so a concurrent
+//! change of other columns is not a conflict. For example, TPC-C's New-Order reads a warehouse's tax rate while every
+//! Payment updates the same row's year-to-date total.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use cairn_txn::Sight;
 use super::QueryPlan;
 use super::uses::uses;
 
-/// Some columns of a row.
+/// A set of columns of a row.
 #[derive(Debug)]
 struct Columns {
     layout: Arc<RowLayout>,
@@ -22,7 +23,7 @@ impl Sight for Columns {
     }
 }
 
-/// Tells every step what it sees of its rows. A row that is locked is handed on as a whole.
+/// Sets the column read set of each step. Queries with row locks depend on whole rows.
 pub(super) fn sight(plan: &mut QueryPlan) {
     if plan.locks.is_some() {
         return;

@@ -1,4 +1,4 @@
-//! What a condition says about one column of one table, as far as an index can use it.
+//! Extraction of index conditions on single columns from a list of conjuncts.
 
 use cairn_sql_binder::quantified::{Compared, Question};
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Subquery};
@@ -8,23 +8,23 @@ use cairn_sql_types::comparison::{Comparison, comparable};
 use super::walk;
 use crate::shape::TableShape;
 
-/// One usable condition on one column.
+/// A condition on one column that an index can enforce.
 pub(crate) struct Term<'e> {
-    /// Position of the condition among its conjuncts.
+    /// The position of the condition among the conjuncts.
     pub(crate) conjunct: usize,
     pub(crate) column: usize,
     pub(crate) test: Test<'e>,
 }
 
-/// What is asked of the column.
+/// The test that a term applies to its column.
 pub(crate) enum Test<'e> {
     /// Equal to this value.
     Equal(&'e Expr),
-    /// Equal to one of these.
+    /// Equal to one of these values.
     OneOf(Vec<&'e Expr>),
     /// Equal to an element of this array.
     InArray(&'e Expr),
-    /// Among the values of a subquery of one column, which make an array of this type.
+    /// Equal to a value of a one-column subquery, whose values are collected into an array of this type.
     InRows(&'e Subquery, Type),
     IsNull,
     Lower {
@@ -38,14 +38,15 @@ pub(crate) enum Test<'e> {
 }
 
 impl Test<'_> {
-    /// May every value of this one be tried with every value of another? Nobody knows how many a subquery has.
+    /// Returns whether the cross product of both tests' values may be enumerated. The size of a subquery is unknown, so
+    /// it combines only with single values.
     pub(crate) fn combines_with(&self, other: &Test<'_>) -> bool {
         let is_one = |test: &Test<'_>| matches!(test, Test::Equal(_) | Test::IsNull);
         is_one(self) || is_one(other) || ![self, other].iter().any(|test| matches!(test, Test::InRows(..)))
     }
 }
 
-/// Finds the terms on `rel`, given which relations' columns have values already.
+/// Returns the terms on `rel` whose values depend only on the relations in `placed`.
 pub(crate) fn terms<'e>(conjuncts: &[&'e Expr], rel: RelId, placed: &[RelId], shape: &TableShape) -> Vec<Term<'e>> {
     let columns = shape.table.columns.len();
     let indexed = shape.expressions.iter().enumerate().map(|(at, stored)| (columns + at, stored.over(rel)));
@@ -89,7 +90,7 @@ impl Finder<'_> {
         }
     }
 
-    /// `column = ANY (array)`
+    /// Matches `column = ANY (array)`.
     fn any_of<'e>(&self, array: &'e Expr, test: &'e Expr) -> Option<(usize, Test<'e>)> {
         let Expr::Call { function, args, .. } = test else { return None };
         let [left, right] = args.as_slice() else { return None };
@@ -99,7 +100,7 @@ impl Finder<'_> {
         usable.then_some((column.0, Test::InArray(array)))
     }
 
-    /// `column IN (subquery)`
+    /// Matches `column IN (subquery)`.
     fn among_rows<'e>(&self, subquery: &'e Subquery, test: &'e Expr) -> Option<(usize, Test<'e>)> {
         let Some(Question::Among(pairs)) = Question::of(test, false) else { return None };
         let [Compared { operand, member, .. }] = pairs[..] else { return None };
@@ -112,7 +113,7 @@ impl Finder<'_> {
         Some((column.0, Test::InRows(subquery, Type::plain(own.array().filter(|_| usable && !own.nests())?))))
     }
 
-    /// `column = a OR column = b OR ...`
+    /// Matches `column = a OR column = b OR ...`.
     fn alternatives<'e>(&self, args: &'e [Expr]) -> Option<(usize, Test<'e>)> {
         let mut column = None;
         let mut values = Vec::with_capacity(args.len());
@@ -130,7 +131,8 @@ impl Finder<'_> {
         Some((column?, Test::OneOf(values)))
     }
 
-    /// The column or indexed expression (position, type) that this expression is, whatever name its type goes by.
+    /// Returns the position and type of the column or indexed expression that `expr` is, ignoring binary-compatible
+    /// casts.
     fn column(&self, expr: &Expr) -> Option<(usize, cairn_sql_types::TypeId)> {
         if let Some((column, _)) = self.expressions.iter().find(|(_, indexed)| indexed.is_same(expr)) {
             return Some((*column, expr.ty().id));
@@ -147,7 +149,7 @@ impl Finder<'_> {
         comparable(column.1, value.ty().id) && self.has_value(value)
     }
 
-    /// Is the value known before the table is read, and the same for the whole read?
+    /// Returns whether the value is known before the scan starts and stays constant during it.
     fn has_value(&self, value: &Expr) -> bool {
         let mut known = true;
         walk::relations(value, &mut |rel| known = known && self.placed.contains(&rel));

@@ -1,18 +1,18 @@
-//! Which columns of a table a query uses.
+//! Collects the columns of a table that a plan reads.
 
 use super::QueryPlan;
 use crate::eval::Code;
 
-/// What a plan uses of one step's rows.
+/// The parts of one step's rows that a plan reads.
 #[derive(Default)]
 pub(super) struct Uses {
-    /// As often as they are named.
+    /// The columns, with duplicates.
     pub(super) columns: Vec<usize>,
-    /// The hidden row id, which stands in the key.
+    /// Whether the hidden row id, which is stored in the key, is read.
     pub(super) row_id: bool,
 }
 
-/// What the plan uses of a step's rows, beyond what the step's own access asks of a key.
+/// Returns what the plan reads of a step's rows, apart from the step's own index conditions.
 pub(super) fn uses(plan: &QueryPlan, step: u16) -> Uses {
     let mut used = Uses::default();
     let mut look = |code: &Code| {

@@ -1,4 +1,4 @@
-//! Looking through typed expressions.
+//! Helpers that inspect bound expressions.
 
 use cairn_sql_binder::tree::{Expr, RelId};
 use cairn_sql_types::kernel::Volatility;
@@ -20,7 +20,7 @@ pub(crate) fn relations(expr: &Expr, f: &mut dyn FnMut(RelId)) {
     expr.for_each_child(&mut |child| relations(child, f));
 }
 
-/// May two evaluations give different values, or have an effect?
+/// Returns whether the expression calls a volatile function.
 pub(crate) fn is_volatile(expr: &Expr) -> bool {
     expr.any(|part| match part {
         Expr::Call { function, .. } | Expr::SetCall { function, .. } => function.volatility == Volatility::Volatile,

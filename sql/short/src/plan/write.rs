@@ -1,8 +1,8 @@
-//! Planning INSERT, UPDATE and DELETE.
+//! Planning of INSERT, UPDATE and DELETE.
 //!
-//! One table's rows are found on the core, whatever the condition: the rows have to be locked and written here anyway.
-//! Where other tables take part (FROM, USING, WITH, correlated subqueries), analytics computes the keys and new values; what
-//! it has to run is a query over the same typed expressions, made here:
+//! A write to one table finds its rows on the core, whatever its condition, because the core must lock and write them
+//! anyway. If other tables take part (FROM, USING, WITH, correlated subqueries), the analytics executor computes the
+//! keys and new values with a *row query*:
 //!
 //! ```text
 //!   UPDATE t SET a = u.x FROM u WHERE ...     SELECT t.key, u.x, <u's columns in RETURNING> FROM t, u WHERE ...
@@ -25,52 +25,52 @@ use super::{NotShort, Planner, QueryPlan, Step, WriteSchema};
 use crate::eval::{Code, Compiler, SubPlan};
 use crate::shape::{TableShape, Which};
 
-/// INSERT, planned. In its frames source 0 is the new row (in ON CONFLICT the existing one), source 1 is `excluded`.
+/// The plan of an INSERT. Source 0 is the new row, or the existing one in ON CONFLICT; source 1 is `excluded`.
 pub(crate) struct InsertPlan {
     pub(crate) schema: WriteSchema,
     pub(crate) subs: Vec<SubPlan>,
     pub(crate) rows: InsertRows,
-    /// Target columns of the rows' values.
+    /// The columns that the input rows supply.
     pub(crate) columns: Vec<usize>,
-    /// Values of the other columns.
+    /// The defaults of the other columns.
     pub(crate) defaults: Vec<(usize, Code)>,
     pub(crate) checks: Vec<Check>,
     pub(crate) conflict: Option<ConflictPlan>,
     pub(crate) returning: Box<[Code]>,
 }
 
-/// Where an INSERT's rows come from.
+/// The source of an INSERT's rows.
 pub(crate) enum InsertRows {
     Values(Vec<Box<[Code]>>),
     Query(Box<QueryPlan>),
-    /// The session hands them in.
+    /// The session supplies the rows.
     Given,
 }
 
 /// One CHECK constraint.
 pub(crate) struct Check {
     pub(crate) name: Arc<str>,
-    /// WITH CHECK OPTION of the view of this name.
+    /// Whether this is the WITH CHECK OPTION of the view `name`.
     pub(crate) view: bool,
     pub(crate) code: Code,
 }
 
-/// ON CONFLICT, planned.
+/// The plan of ON CONFLICT.
 pub(crate) struct ConflictPlan {
     /// The unique keys whose conflicts are handled.
     pub(crate) arbiters: Vec<Which>,
-    /// EXCLUDE constraints whose conflicts are handled: positions among the indexes.
+    /// The index positions of the exclusion constraints whose conflicts are handled.
     pub(crate) exclusions: Vec<usize>,
     pub(crate) action: ConflictAction,
 }
 
-/// What ON CONFLICT does.
+/// The action of ON CONFLICT.
 pub(crate) enum ConflictAction {
     Nothing,
     Update { assignments: Vec<(usize, Code)>, filter: Option<Code>, lock: LockMode },
 }
 
-/// UPDATE, planned. Source 0 is the table's row; source 1, for rows that were handed in, what came along.
+/// The plan of an UPDATE. Source 0 is the table's row, and source 1 is the row from the row query, if any.
 pub(crate) struct UpdatePlan {
     pub(crate) schema: WriteSchema,
     pub(crate) subs: Vec<SubPlan>,
@@ -81,7 +81,7 @@ pub(crate) struct UpdatePlan {
     pub(crate) lock: LockMode,
 }
 
-/// DELETE, planned.
+/// The plan of a DELETE.
 pub(crate) struct DeletePlan {
     pub(crate) schema: WriteSchema,
     pub(crate) subs: Vec<SubPlan>,
@@ -91,9 +91,10 @@ pub(crate) struct DeletePlan {
 
 /// How the rows to change are found.
 pub(crate) enum Find {
-    /// On the core: conditions without columns, then the table.
+    /// By a scan on the core, if the conditions without columns hold.
     Here { gates: Box<[Code]>, step: Box<Step> },
-    /// The session hands in the key's values, then (UPDATE) one value per assignment, then what RETURNING wants of others.
+    /// The session supplies rows: the key values, then one value per assignment of an UPDATE, then the columns of other
+    /// relations that RETURNING uses.
     Given,
 }
 
@@ -114,7 +115,7 @@ impl Planner<'_> {
             InsertSource::Values(rows) => {
                 match rows.iter().map(|row| compiler.all(row)).collect::<Result<_, _>>() {
                     Ok(rows) => (InsertRows::Values(rows), None),
-                    // A subquery among the values is too large for the core.
+                    // The core cannot run a subquery among the values.
                     Err(reason) => {
                         compiler = Compiler::new(self);
                         (InsertRows::Given, Some(values_query(rows).ok_or(reason)?))
@@ -144,7 +145,7 @@ impl Planner<'_> {
         Ok((InsertPlan { schema, subs, rows, columns, defaults, checks, conflict, returning }, row_query))
     }
 
-    /// Plans an INSERT whose rows are handed in.
+    /// Plans an INSERT whose rows the caller supplies.
     pub(crate) fn insert_given(&self, insert: &Insert) -> Result<InsertPlan, NotShort> {
         let empty = Insert { source: InsertSource::Values(Vec::new()), ..insert.clone() };
         let (plan, _) = self.insert(&empty)?;
@@ -225,10 +226,10 @@ impl Planner<'_> {
         })
     }
 
-    /// The way to one table's rows, however many they are.
+    /// Plans the scan of the target table, however many rows it reads.
     fn find(&self, from: &[FromItem], filter: Option<&Expr>, compiler: &mut Compiler<'_>) -> Result<Find, NotShort> {
         let flat = Flat::new(from, filter)?;
-        // As if it stopped early: any way to the rows is accepted.
+        // Setting `limited` makes the planner accept an unbounded scan.
         let wish = Wish { wanted: Some(&[]), limited: true, sorts: false };
         let Tables { gates, mut steps, .. } = self.tables(&flat, &wish, compiler)?;
         let step = steps.pop().ok_or(NotShort("no table"))?;
@@ -236,7 +237,7 @@ impl Planner<'_> {
     }
 }
 
-/// What RETURNING uses of other relations comes behind the new values, as columns of source 1.
+/// Maps the columns of other relations that RETURNING uses to source 1, where they follow the new values.
 fn bring_others(found: &KeyQuery, compiler: &mut Compiler<'_>) {
     let first = found.key_columns + found.assigned.len();
     for (at, (rel, column, _)) in found.others.iter().enumerate() {
@@ -248,7 +249,7 @@ fn table_item(rel: RelId, table: &Arc<Table>, alias: &Arc<str>) -> FromItem {
     FromItem::Table { rel, table: table.clone(), alias: alias.clone() }
 }
 
-/// VALUES as a query of its own; `None` without a row.
+/// Wraps VALUES in a query. Returns `None` if there is no row.
 fn values_query(rows: &[Vec<Expr>]) -> Option<Query> {
     let column = |(at, value): (usize, &Expr)| OutputColumn {
         name: format!("column{}", at + 1).into(),
@@ -259,11 +260,11 @@ fn values_query(rows: &[Vec<Expr>]) -> Option<Query> {
     Some(Query::of(Body::Values(rows.to_vec()), columns))
 }
 
-/// Columns of other relations that RETURNING uses.
-/// The row lock of an UPDATE: columns that a foreign key could refer to need the strongest.
+/// Returns the row lock mode of an UPDATE. Changing a column that a foreign key could reference needs the strongest
+/// mode.
 pub(crate) fn lock_for(shape: &TableShape, changed: &[usize]) -> LockMode {
     let unique = shape.indexes.iter().filter(|index| index.index.key().is_some()).flat_map(|index| &index.parts);
-    // A generated column may change with any other.
+    // A generated column may change whenever another column does.
     let touched = |column: usize| changed.contains(&column) || shape.table.columns[column].generated;
     match shape.key.iter().chain(unique).any(|part| touched(part.column)) {
         true => LockMode::Update,
@@ -300,7 +301,7 @@ fn conflict(on: &OnConflict, shape: &TableShape, compiler: &mut Compiler<'_>) ->
     Ok(ConflictPlan { arbiters, exclusions, action })
 }
 
-/// CHECK constraints, in the order in which PostgreSQL tests them: by name; then those of views.
+/// Compiles CHECK constraints in PostgreSQL's order: the table's by name, then the check options of views.
 pub(super) fn checks(checks: &[BoundCheck], compiler: &mut Compiler<'_>) -> Result<Vec<Check>, NotShort> {
     let compile = |check: &BoundCheck| {
         Ok(Check { name: check.name.clone(), view: check.view, code: compiler.expr(&check.expr)? })

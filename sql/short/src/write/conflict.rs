@@ -1,7 +1,7 @@
-//! ON CONFLICT.
+//! INSERT ... ON CONFLICT.
 //!
-//! DO NOTHING looks without a lock first, so that inserting what is already there disturbs nobody. DO UPDATE locks first: the
-//! row that many sessions count up is the usual case.
+//! DO NOTHING checks for the key before locking it, so inserting an existing key blocks no other transaction. DO UPDATE
+//! locks first, because it typically updates a contended row such as a counter.
 
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::LockMode;
@@ -15,30 +15,30 @@ use crate::plan::{Check, ConflictAction, ConflictPlan};
 use crate::scratch::WriteBuffers;
 use crate::shape::{Entry, Which};
 
-/// What became of a proposed row.
+/// The outcome for a proposed row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Outcome {
-    /// No conflict: insert it.
+    /// There is no conflict, so the caller inserts the row.
     Free,
-    /// Nothing is to be done.
+    /// The row is skipped.
     Skipped,
-    /// The existing row was updated; it is in `buffers.new`.
+    /// The existing row was updated. Its new version is in `buffers.new`.
     Updated,
 }
 
-/// Keys of the rows that this command has inserted or updated.
+/// The keys of the rows that this command has inserted or updated.
 #[derive(Default)]
 pub(super) struct Conflicts {
     pub(super) touched: KeySet,
 }
 
 impl Conflicts {
-    /// Notes that the command wrote this row.
+    /// Records that the command wrote this row.
     pub(super) fn touched(&mut self, key: &[u8]) {
         self.touched.insert(key);
     }
 
-    /// Looks for a conflicting row and does what the plan says.
+    /// Looks for a conflicting row and applies the conflict action.
     pub(super) fn resolve(
         &mut self,
         plan: &ConflictPlan,
@@ -68,7 +68,7 @@ impl Conflicts {
         for index in &plan.exclusions {
             let row = Source::Values(values);
             buffers.entry.clear();
-            // No row has this key.
+            // The proposed row has no key yet. The empty key matches no existing row.
             if writer.shape(0).indexes[*index].entry(&row, &[], writer.context, &mut buffers.entry)? == Entry::None {
                 continue;
             }
@@ -80,7 +80,7 @@ impl Conflicts {
         Ok(Outcome::Free)
     }
 
-    /// Updates the locked row: its key is in `buffers.key`.
+    /// Updates the locked row whose key is in `buffers.key`.
     fn update(
         &mut self,
         (assignments, filter): (&[(usize, Code)], Option<&Code>),
@@ -115,7 +115,8 @@ impl Conflicts {
     }
 }
 
-/// The arbiter's key of a proposed row, into `out`; `false` when it cannot conflict: a NULL is in it, or the index does not cover it.
+/// Encodes the arbiter key of a proposed row into `out`. Returns `false` if the row cannot conflict, because the key
+/// has a NULL or the row does not satisfy the index predicate.
 fn encode(writer: &Writer<'_>, which: Which, values: &[Datum], out: &mut Vec<u8>) -> Result<bool, SqlError> {
     let shape = writer.shape(0);
     out.clear();
@@ -128,7 +129,8 @@ fn encode(writer: &Writer<'_>, which: Which, values: &[Datum], out: &mut Vec<u8>
     }
 }
 
-/// Is the key in `buffers.entry` taken? Where it is not, it is locked, so that it stays free for us.
+/// Returns whether the key in `buffers.entry` exists. If not, the key is locked so that no other transaction inserts
+/// it.
 fn look(writer: &mut Writer<'_>, which: Which, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
     let space = writer.shape(0).space(which);
     buffers.found.clear();
@@ -140,7 +142,8 @@ fn look(writer: &mut Writer<'_>, which: Which, buffers: &mut WriteBuffers) -> Re
     Ok(writer.shard.get(writer.txn, space, &buffers.entry, &mut buffers.found)?)
 }
 
-/// Is the key in `buffers.entry` taken? Then the row is locked, its key in `buffers.key`, its bytes in `buffers.old`.
+/// Locks the key in `buffers.entry` and returns whether it exists. If so, its row is locked too, with its key in
+/// `buffers.key` and its bytes in `buffers.old`.
 fn lock_and_look(
     writer: &mut Writer<'_>,
     which: Which,

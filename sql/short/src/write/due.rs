@@ -1,12 +1,12 @@
-//! What was left for the end of the transaction: deferred constraints, checked over the transaction's own writes.
+//! Deferred constraint checks, which scan the transaction's write set.
 //!
 //! ```text
-//!   Refers       every row written to the referencing table    has it its parent?
-//!   IsReferred   every row written to the referenced table     was its key another before, and does anybody refer to that?
-//!   Unique       every entry written to the key                are there others with its values?
+//!   Refers       each row written to the referencing table    must have a referenced row
+//!   IsReferred   each row written to the referenced table     its old key, if removed, must be unreferenced
+//!   Unique       each entry written to the index              no other entry may have its values
 //! ```
-//! The writes are in memory already, whatever their number; they are walked through in steps, so that others have the core in between.
-//! The locks are those of immediate checks and stay until the transaction ends: what was found true is true when it commits.
+//! The write set is scanned in steps, so that the session can yield the core between them. The checks take the same
+//! locks as immediate checks and hold them until the transaction ends, so their results still hold at commit.
 
 use std::ops::Bound;
 
@@ -23,33 +23,33 @@ use crate::eval::Source;
 use crate::plan::{PlanOptions, Planner, WriteSchema};
 use crate::scratch::WriteBuffers;
 
-/// Writes looked at in one step: about a millisecond.
+/// Writes checked per step, which takes about a millisecond.
 const STEP_ROWS: usize = 512;
 
-/// One thing that is due, being looked at.
+/// A deferred check in progress.
 pub struct DueCheck {
     schema: WriteSchema,
     what: What,
-    /// Key of the last write that was looked at.
+    /// The key of the last checked write.
     last: Option<Vec<u8>>,
 }
 
-/// Positions in the schema's first table: of the foreign key among its parents or children, of the unique index.
+/// The phase of a check, with the position of its foreign key or index in the schema's first table.
 #[derive(Clone, Copy, Debug)]
 enum What {
     Parent(usize),
     Child(usize),
-    /// Rows that the transaction itself wrote to the referencing table: they may refer to a row that it wrote and took away
-    /// again, of which nothing is left to find them by.
+    /// Checks the rows that the transaction wrote to the referencing table. They may reference a row that it inserted
+    /// and deleted again, whose key the `Child` phase cannot find.
     OwnChildren(usize),
     Unique(usize),
 }
 
-/// Some writes: keys with their rows, `None` where they were deleted.
+/// Keys and rows from the write set; `None` is a deletion.
 type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 impl DueCheck {
-    /// Begins to look at what is due. `None`: the constraint has gone.
+    /// Starts a pending check. Returns `None` if the constraint no longer exists.
     pub fn new(due: &Due, catalog: &Catalog) -> Result<Option<Self>, SqlError> {
         let Some(table) = catalog.table(due.table) else { return Ok(None) };
         let planner = Planner::new(catalog, PlanOptions::default());
@@ -67,7 +67,7 @@ impl DueCheck {
         Ok(what.map(|what| Self { schema, what, last: None }))
     }
 
-    /// Looks at the next writes. After a [`Stop`] that is no error the same step can be done again.
+    /// Checks the next batch of writes. After a [`Stop`] other than an error, the step can be repeated.
     pub fn step(&mut self, context: &mut ExecContext<'_>) -> Result<Step, Stop> {
         let mut buffers = std::mem::take(&mut context.scratch.write);
         let result = self.look(context, &mut buffers);
@@ -86,7 +86,7 @@ impl DueCheck {
         }
     }
 
-    /// The key of the last write that was looked at, if there may be more behind it.
+    /// Checks one batch, and returns its last key if more writes may follow.
     fn look(&self, context: &mut ExecContext<'_>, buffers: &mut WriteBuffers) -> Result<Option<Vec<u8>>, Stop> {
         let writer = &mut Writer::new(context, &self.schema);
         let writes = self.writes(writer)?;
@@ -102,7 +102,7 @@ impl DueCheck {
         Ok(writes.into_iter().nth(STEP_ROWS - 1).map(|(key, _)| key))
     }
 
-    /// The next writes, copied: nothing can be locked while the transaction lends them.
+    /// Copies the next batch of writes, because no lock can be taken while the write set is borrowed.
     fn writes(&self, writer: &Writer<'_>) -> Result<Writes, Stop> {
         let own = &self.schema.tables[0];
         let space = match self.what {
@@ -116,7 +116,7 @@ impl DueCheck {
             let written = writer.txn.written(space, range);
             return Ok(written.take(STEP_ROWS).map(|(key, row)| (key.to_vec(), row.map(<[u8]>::to_vec))).collect());
         }
-        // All its rows are the transaction's own, wherever they are.
+        // After a bulk load, all rows of the space belong to this transaction, but not all are in its write set.
         let mut writes = Writes::new();
         let mut cursor = writer.shard.scan(writer.txn, space, range, Direction::Forward)?;
         while writes.len() < STEP_ROWS
@@ -134,7 +134,7 @@ impl std::fmt::Debug for DueCheck {
     }
 }
 
-/// A written row must have its parent.
+/// Checks that a written row has a referenced row.
 fn check_parent(
     writer: &mut Writer<'_>,
     parent: usize,
@@ -147,7 +147,7 @@ fn check_parent(
     let source = Source::Row { layout: &shape.layout, key, row };
     let Some(values) = writer.referring(0, &reference.key, &source)? else { return Ok(()) };
     if reference.key.not_valid {
-        // A row from before the constraint may refer to nothing, as long as it refers to what it did.
+        // A row that predates a NOT VALID constraint is not checked unless its key changed.
         buffers.old.clear();
         if writer.shard.get_committed(writer.txn, shape.table.space, key, &mut buffers.old)? {
             let before = Source::Row { layout: &shape.layout, key, row: &buffers.old };
@@ -165,7 +165,7 @@ fn check_parent(
     Err(writer.no_parent(0, parent, &values).into())
 }
 
-/// Nobody may refer to the key that a written row had before the transaction and has no more.
+/// Checks that no row references a key that the transaction deleted or changed.
 fn check_children(
     writer: &mut Writer<'_>,
     child: usize,
@@ -195,7 +195,7 @@ fn check_children(
     Err(writer.still_referenced(0, reference, &old).into())
 }
 
-/// A row that the transaction wrote to the referencing table must have its parent, too.
+/// Checks that a row which the transaction wrote to the referencing table has a referenced row.
 fn check_own_child(
     writer: &mut Writer<'_>,
     child: usize,
@@ -214,7 +214,7 @@ fn check_own_child(
     Err(writer.still_referenced(0, reference, &old).into())
 }
 
-/// The values of the referencing columns as the referenced columns have them; `None`: they cannot.
+/// Converts referencing values to the types of the referenced columns. Returns `None` if one does not fit.
 fn as_target(writer: &Writer<'_>, reference: &crate::plan::ChildKey, values: Vec<Datum>) -> Option<Vec<Datum>> {
     use cairn_sql_types::comparison::KeyValue;
     let table = &writer.shape(0).table;
@@ -226,7 +226,7 @@ fn as_target(writer: &Writer<'_>, reference: &crate::plan::ChildKey, values: Vec
     pairs.map(fit).collect()
 }
 
-/// No other row may have the values of a written entry.
+/// Checks that no other row conflicts with a written index entry.
 fn check_unique(
     writer: &mut Writer<'_>,
     index: usize,

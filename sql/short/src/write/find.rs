@@ -1,4 +1,4 @@
-//! Finding the rows that a write is about.
+//! Finds the target rows of UPDATE and DELETE.
 
 use cairn_base::key::KeyWriter;
 use cairn_sql_types::comparison::KeyValue;
@@ -13,7 +13,7 @@ use crate::row_ids;
 use crate::scratch::StepBuffers;
 use crate::shape::{TableShape, Which};
 
-/// Keys of rows, one after the other in one buffer.
+/// Row keys, concatenated in one buffer.
 #[derive(Default)]
 pub(crate) struct Keys {
     bytes: Vec<u8>,
@@ -27,40 +27,40 @@ impl Keys {
         self.ends.push(self.bytes.len());
     }
 
-    /// Memory held.
+    /// Returns the memory used.
     fn bytes(&self) -> usize {
         self.bytes.len() + self.ends.len() * size_of::<usize>()
     }
 
-    /// Forgets all but the first `count` keys.
+    /// Keeps only the first `count` keys.
     fn truncate(&mut self, count: usize) {
         self.ends.truncate(count);
         self.bytes.truncate(self.ends.last().copied().unwrap_or(0));
     }
 
-    /// How many.
+    /// Returns the number of keys.
     pub(crate) fn len(&self) -> usize {
         self.ends.len()
     }
 
-    /// The key that was added at this place.
+    /// Returns the key at this position.
     pub(crate) fn get(&self, at: usize) -> &[u8] {
         let start = if at == 0 { 0 } else { self.ends[at - 1] };
         &self.bytes[start..self.ends[at]]
     }
 }
 
-/// What was found.
+/// The result of the search for target rows.
 pub(crate) enum Found {
     /// No row can match.
     Nothing,
-    /// One primary key was given in full: lock it, then read it, then test `Step::matches`.
+    /// The condition gives one full primary key. The caller locks the row, reads it, and tests `Step::matches`.
     Key(Vec<u8>),
     /// These rows matched when they were read.
     Rows(Keys),
 }
 
-/// Finds the rows of one table.
+/// Finds the matching rows of one table in a single pass.
 pub(crate) fn find(
     context: &mut ExecContext<'_>,
     gates: &[crate::eval::Code],
@@ -96,26 +96,26 @@ pub(crate) fn find(
     result
 }
 
-/// Can the search for a step's rows be broken off and taken up again? It must walk over rows, forwards.
+/// Returns whether the scan can be suspended and resumed. It must be a forward scan that reads table rows.
 pub(crate) fn can_search(step: &Step) -> bool {
     !step.access.backward && !step.access.is_single() && !step.access.covering
 }
 
-/// Rows between two looks at the clock.
+/// Rows visited between two checks of the clock.
 const ROWS_PER_LOOK: usize = 16;
 
-/// How far the search for rows has come.
+/// A resumable search for target rows.
 #[derive(Default)]
 pub(crate) struct Search {
-    /// What was found.
+    /// The keys found so far.
     pub(crate) keys: Keys,
-    /// Where the last row looked at stands, in the index that is walked over.
+    /// The index key of the last visited row.
     last: Option<Vec<u8>>,
     spans: KeptSpans,
 }
 
 impl Search {
-    /// Looks at the next `rows` rows. `true`: there are more. After an error it stands where it stood.
+    /// Visits up to `rows` more rows and returns whether any may remain. After an error, the state is unchanged.
     pub(crate) fn go_on(
         &mut self,
         context: &mut ExecContext<'_>,
@@ -140,7 +140,7 @@ impl Search {
         }
     }
 
-    /// The last row's place, if there may be more behind it.
+    /// Scans one batch, and returns the index key of its last row if more may follow.
     fn look(
         &mut self,
         context: &ExecContext<'_>,
@@ -184,7 +184,7 @@ impl Search {
     }
 }
 
-/// Appends the key that the first values of a row from analytics name.
+/// Appends the key encoded from the leading values of a row-query row.
 pub(crate) fn encode_given(shape: &TableShape, row: &[Datum], out: &mut Vec<u8>) -> Result<(), SqlError> {
     let missing = || SqlError::internal("the row does not begin with its table's key");
     if shape.has_row_id() {

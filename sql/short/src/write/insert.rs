@@ -1,4 +1,4 @@
-//! INSERT.
+//! Execution of INSERT.
 
 use cairn_sql_types::{Datum, SqlError};
 
@@ -51,7 +51,7 @@ fn insert_with(
     Ok(insert.out.done)
 }
 
-/// Rows of a query, or rows that were given: possibly very many.
+/// Inserts any number of rows, in turns.
 fn insert_many(
     plan: &InsertPlan,
     context: &mut ExecContext<'_>,
@@ -64,7 +64,7 @@ fn insert_many(
         Some(turns) => turns,
         None => {
             let subs = run_subs(&plan.subs, context)?;
-            // All rows of a query are read before the first is written: it may read the table that is written.
+            // Read all rows of the query before the first write, because it may read the target table.
             let input = match &plan.rows {
                 InsertRows::Query(query) => Input::Rows(select(query, context)?),
                 _ => Input::Given,
@@ -144,7 +144,7 @@ fn select(query: &crate::plan::QueryPlan, context: &mut ExecContext<'_>) -> Resu
 #[derive(Clone, Copy)]
 enum Rows<'a> {
     Known(&'a [Vec<Datum>]),
-    /// VALUES.
+    /// The expressions of VALUES.
     Computed(&'a [Box<[Code]>]),
 }
 
@@ -186,7 +186,7 @@ impl Insert<'_, '_> {
         self.one(buffers)
     }
 
-    /// A fresh row: NULLs and defaults.
+    /// Initializes `buffers.values` with NULLs and defaults.
     fn begin(&self, buffers: &mut WriteBuffers) -> Result<(), SqlError> {
         buffers.values.clear();
         buffers.values.resize(self.writer.shape(0).table.columns.len(), Datum::Null);
@@ -197,7 +197,7 @@ impl Insert<'_, '_> {
         Ok(())
     }
 
-    /// Inserts the row in `buffers.values`, or does what ON CONFLICT says.
+    /// Inserts the row in `buffers.values`, or applies ON CONFLICT.
     fn one(&mut self, buffers: &mut WriteBuffers) -> Result<(), Stop> {
         let mut values = std::mem::take(&mut buffers.values);
         let generated = self.writer.generate(0, &mut values);

@@ -1,8 +1,8 @@
-//! Unique keys that are checked late: DEFERRABLE ones, with the statement or at the end of the transaction. Their entries are
-//! kept like those of an ordinary index, so that several rows can have the same values for a while.
+//! DEFERRABLE unique and exclusion constraints, which are checked at the end of the statement or transaction. Their
+//! entries are stored like those of a non-unique index, so duplicates can exist until then.
 //!
-//! Whoever checks holds the lock on the bare values until the transaction ends. So of two transactions that bring the same
-//! values the second looks when the first has committed, and finds its row.
+//! The check locks the indexed values until the transaction ends. Of two transactions that insert the same values, the
+//! second therefore waits for the first to commit and then finds its row.
 
 use std::ops::Bound;
 
@@ -19,7 +19,7 @@ use crate::scratch::WriteBuffers;
 use crate::shape::{Entry, Which};
 
 impl Writer<'_> {
-    /// Notes a row that has come into the deferrable key at `index`.
+    /// Schedules the check of a row that was added to the deferrable index at `index`.
     pub(super) fn note_late_key(
         &mut self,
         table: usize,
@@ -34,7 +34,7 @@ impl Writer<'_> {
             return Ok(());
         }
         if own.exclusion.is_some() {
-            // It is looked for again by its entry.
+            // The check finds the row again through its index entry.
             let mut entry = Vec::new();
             if own.entry(row, key, self.context, &mut entry)? == Entry::Shared {
                 self.events.push(Event::Late { table, index, values: entry });
@@ -50,7 +50,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// 23P01 if another row is in the way of the one with this entry, if it is still there.
+    /// Raises 23P01 if the row with this index entry still exists and conflicts with another.
     pub(super) fn settle_exclusion(
         &mut self,
         table: usize,
@@ -73,7 +73,7 @@ impl Writer<'_> {
         }
     }
 
-    /// 23505 if more than one row has these values.
+    /// Raises 23505 if more than one row has these values.
     pub(super) fn settle_late_key(
         &mut self,
         table: usize,

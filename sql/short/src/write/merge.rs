@@ -1,4 +1,5 @@
-//! MERGE: each row comes with the key of its partner in the table, and a record of the clause and its values.
+//! Execution of MERGE. Each input row has the key of the matched target row, followed by a record with the number of
+//! the WHEN clause and its values.
 
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::LockMode;
@@ -11,7 +12,7 @@ use crate::eval::{Frame, Source, SubqueryResults};
 use crate::plan::{MergeAction, MergePlan};
 use crate::scratch::WriteBuffers;
 
-/// Runs MERGE over the rows that its query has given.
+/// Applies MERGE to the rows of its row query.
 pub(crate) fn merge(plan: &MergePlan, context: &mut ExecContext<'_>, rows: &[Vec<Datum>]) -> Result<Done, Stop> {
     let mut buffers = std::mem::take(&mut context.scratch.write);
     let rows_per_turn = context.limits.rows_per_turn;
@@ -23,7 +24,7 @@ pub(crate) fn merge(plan: &MergePlan, context: &mut ExecContext<'_>, rows: &[Vec
     done
 }
 
-/// The next rows of possibly very many.
+/// Processes the rows of one turn.
 fn turn(
     plan: &MergePlan,
     context: &mut ExecContext<'_>,
@@ -103,7 +104,7 @@ fn one(
     Ok(())
 }
 
-/// Locks and reads the partner of a source row. 21000: another one has changed it.
+/// Locks and reads the matched target row. Raises 21000 if another source row has already affected it.
 fn find(
     writer: &mut Writer<'_>,
     row: &[Datum],

@@ -1,4 +1,4 @@
-//! Constraint violations in PostgreSQL's words.
+//! Constraint violation errors, with PostgreSQL's messages and fields.
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::index_key_text;
@@ -10,14 +10,14 @@ use crate::eval::Source;
 use crate::shape::{IndexShape, KeyPart, TableShape, Which};
 use crate::text::{shortened, shown};
 
-/// What every message is made with.
+/// The catalog and settings needed to format an error.
 #[derive(Clone, Copy)]
 pub(crate) struct Words<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) context: &'a EvalContext<'a>,
 }
 
-/// 23502
+/// Builds a not-null violation (23502).
 pub(crate) fn not_null(words: Words<'_>, table: &Table, column: usize, row: &Source<'_>) -> SqlError {
     let name = &table.columns[column].name;
     let message =
@@ -27,20 +27,20 @@ pub(crate) fn not_null(words: Words<'_>, table: &Table, column: usize, row: &Sou
     with_table(words, failing_row(words, error, table, row), table, None)
 }
 
-/// 23514
+/// Builds a check violation (23514).
 pub(crate) fn check(words: Words<'_>, table: &Table, constraint: &str, row: &Source<'_>) -> SqlError {
     let message = format!("new row for relation \"{}\" violates check constraint \"{constraint}\"", table.name);
     let error = failing_row(words, SqlError::new(SqlState::CHECK_VIOLATION, message), table, row);
     with_table(words, error, table, Some(constraint))
 }
 
-/// 44000
+/// Builds a check option violation (44000).
 pub(crate) fn check_option(words: Words<'_>, table: &Table, view: &str, row: &Source<'_>) -> SqlError {
     let message = format!("new row violates check option for view \"{view}\"");
     failing_row(words, SqlError::new(SqlState::of(b"44000"), message), table, row)
 }
 
-/// 23505
+/// Builds a unique violation (23505).
 pub(crate) fn duplicate(words: Words<'_>, shape: &TableShape, which: Which, row: &Source<'_>) -> SqlError {
     let constraint = shape.name(which);
     let message = format!("duplicate key value violates unique constraint \"{constraint}\"");
@@ -52,7 +52,7 @@ pub(crate) fn duplicate(words: Words<'_>, shape: &TableShape, which: Which, row:
     with_table(words, error, &shape.table, Some(constraint))
 }
 
-/// 23503 for a key that is partly NULL, where MATCH FULL forbids it.
+/// Builds a foreign key violation (23503) for a partly NULL key under MATCH FULL.
 pub(crate) fn mixed_nulls(words: Words<'_>, table: &Table, constraint: &str) -> SqlError {
     let message =
         format!("insert or update on table \"{}\" violates foreign key constraint \"{constraint}\"", table.name);
@@ -61,7 +61,7 @@ pub(crate) fn mixed_nulls(words: Words<'_>, table: &Table, constraint: &str) -> 
     with_table(words, error, table, Some(constraint))
 }
 
-/// 23503, on the referencing side.
+/// Builds a foreign key violation (23503) for a write to the referencing table.
 pub(crate) fn no_parent(
     words: Words<'_>,
     table: &Table,
@@ -78,7 +78,7 @@ pub(crate) fn no_parent(
     with_table(words, error, table, Some(constraint))
 }
 
-/// 23503, on the referenced side.
+/// Builds a foreign key violation (23503) for a write to the referenced table.
 pub(crate) fn still_referenced(
     words: Words<'_>,
     parent: &Table,
@@ -117,7 +117,7 @@ pub(crate) fn with_table(words: Words<'_>, mut error: SqlError, table: &Table, c
     error
 }
 
-/// `(a, b)=(1, 2)`, `(lower(a))=(x)`
+/// Formats a key, such as `(a, b)=(1, 2)` or `(lower(a))=(x)`.
 pub(crate) fn key(
     words: Words<'_>,
     table: &Table,

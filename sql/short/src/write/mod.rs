@@ -1,23 +1,22 @@
-//! INSERT, UPDATE, DELETE and MERGE.
+//! Execution of INSERT, UPDATE, DELETE and MERGE.
 //!
 //! ```text
-//!   find keys -> lock row -> read newest -> new values -> NOT NULL, CHECK -> keys free? -> row and index entries
-//!                                                                                  |
-//!                            end of statement: foreign keys, in the order the rows came   <-- events
+//!   find keys -> lock row -> read newest -> new values -> NOT NULL, CHECK -> unique keys -> row and index entries
+//!                                                                                 |
+//!                            end of statement: foreign keys, in row order   <-- events
 //! ```
 //!
-//! *Halloween*: the keys of all rows are collected before the first is changed, so a row that moves along the index that is
-//! being walked is not met again.
+//! *Halloween problem.* The keys of all target rows are collected before the first is changed, so a row that moves
+//! within the scanned index is not visited twice.
 //!
-//! *Turns*: a write over very many rows stops after some and is called again, so that others have the core in between and a
-//! miss of a cold engine costs a turn and not the whole statement. Foreign keys at the end are one turn.
+//! *Turns.* A large write runs in turns, time slices of about a millisecond. The session yields the core between them,
+//! and a read from disk repeats only the current turn. The foreign key checks at the end also run in turns.
 //!
-//! *Locks come before reads* where a key is known (the hot row of a counter): whoever waited then reads the newest version,
-//! and nothing it has read is out of date. Where rows were found by a scan, the lock finds out whether they have changed
-//! since and the statement starts again.
+//! *Lock before read.* If the key is known, the row is locked before it is read, so a writer that waited reads the
+//! newest version. If a scan found the row, locking it detects a concurrent change and restarts the statement.
 //!
-//! *Unique keys* are checked row by row at once, as PostgreSQL does, under a lock on the key itself; the check reads the
-//! newest version at every isolation level and stays true until the transaction ends.
+//! *Unique keys* are checked immediately for each row, as in PostgreSQL, under a lock on the key. The check reads the
+//! newest version at every isolation level and holds until the transaction ends.
 
 mod conflict;
 mod due;

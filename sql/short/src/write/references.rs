@@ -1,14 +1,14 @@
-//! Foreign keys. Like PostgreSQL's, they are looked at when all rows of the statement are written, in the order in which
-//! the rows came; so rows of one statement may refer to each other.
+//! Foreign key checks and referential actions. As in PostgreSQL, they run in row order after the statement has written
+//! all rows, so rows of one statement may reference each other.
 //!
 //! ```text
-//!   child row in        KeyShare on the parent's key, which must be there; it stays until this transaction ends
-//!   parent row out      Update on the parent's key (it was deleted), so no child can come; then: are there any?
+//!   child row written     lock the parent key in KeyShare mode until the transaction ends; the parent must exist
+//!   parent key removed    the Update lock on the key blocks new children; then look for existing ones
 //! ```
-//! Both sides meet in the lock on the parent's key. That is why the check holds at every isolation level, and why a child
-//! does not disturb updates of its parent that leave the key alone.
+//! Both sides lock the parent's key, so the check holds at every isolation level, and a child does not block updates of
+//! its parent that leave the key unchanged.
 //!
-//! A key that is deferred is only noted as due; see [`super::due`].
+//! A deferred foreign key is only recorded as pending; see [`super::due`].
 
 use std::ops::Bound;
 
@@ -27,32 +27,32 @@ use crate::plan::{ChildKey, lock_for};
 use crate::scratch::WriteBuffers;
 use crate::shape::{TableShape, Which};
 
-/// Something to look at when the statement's rows are written.
+/// A check that is queued until the statement has written its rows.
 pub(crate) enum Event {
-    /// A row refers to a parent.
+    /// A written row references this parent key.
     Parent { table: usize, parent: usize, key: Vec<u8>, values: Vec<Datum> },
-    /// A referenced key has gone, or has become another.
+    /// A referenced key was deleted or changed.
     Child { table: usize, child: usize, old: Vec<Datum>, new: Option<Vec<Datum>> },
-    /// A row has these values in a deferrable unique key.
+    /// These values were added to a deferrable unique or exclusion constraint.
     Late { table: usize, index: usize, values: Vec<u8> },
-    /// Stands for one that is being looked at.
+    /// A placeholder for an event that is being processed or has been freed.
     Settling,
 }
 
-/// Rows found before they are followed.
+/// Maximum referencing rows that are collected before the action is applied to them.
 const CHILDREN_AT_ONCE: usize = 256;
 
-/// How far a statement's events have been looked at.
+/// The progress through a statement's event queue.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Settled {
-    /// So many to their end.
+    /// The number of completed events.
     pub(crate) events: usize,
-    /// Of the next one: the entry of the last child that was followed.
+    /// For the next event, the index key of the last processed child row.
     pub(crate) children: Option<Vec<u8>>,
 }
 
 impl Writer<'_> {
-    /// Notes the parents of a new or changed row. `before`: what it was.
+    /// Queues the foreign key checks of an inserted or updated row. `before` is its old version.
     pub(super) fn note_parents(
         &mut self,
         table: usize,
@@ -79,7 +79,7 @@ impl Writer<'_> {
             if !reference.parent.key_from(reference.which, &reference.columns, row, &mut key)? {
                 return Err(self.no_parent(table, parent, &values));
             }
-            // Rows of one statement often share their parent.
+            // Consecutive rows often share a parent, which needs only one check.
             let repeats = self.events.last().is_some_and(|last| {
                 matches!(last, Event::Parent { table: t, parent: p, key: k, .. } if (*t, *p) == (table, parent) && *k == key)
             });
@@ -90,7 +90,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The values by which a row refers to another; `None`: it refers to none.
+    /// Returns the row's foreign key values, or `None` if they reference nothing. Enforces MATCH FULL.
     pub(super) fn referring(
         &self,
         table: usize,
@@ -108,13 +108,13 @@ impl Writer<'_> {
         Ok(values)
     }
 
-    /// Notes that a constraint of this table has to be looked at before the transaction commits.
+    /// Records that a constraint must be checked before the transaction commits.
     pub(super) fn note_due(&mut self, table: usize, constraint: Oid, declared: Deferral, why: Why) {
         let table = self.shape(table).table.oid;
         self.deferrals.note(Due { constraint, declared, table, why });
     }
 
-    /// Notes that a row, which others may refer to, has gone or changed.
+    /// Queues the referential actions for a deleted or updated row.
     pub(super) fn note_children(
         &mut self,
         table: usize,
@@ -148,12 +148,12 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Looks at everything that was noted, and at what that brings.
+    /// Processes all queued events, including those that referential actions add.
     pub(super) fn settle_references(&mut self, buffers: &mut WriteBuffers) -> Result<(), Stop> {
         self.settle_from(Settled::default(), buffers, &|| false).map(drop)
     }
 
-    /// The same from a place on, until it takes too long. Answers how far it has come.
+    /// Processes events from `settled` on until `is_over` returns true, and returns the new progress.
     pub(super) fn settle_from(
         &mut self,
         mut settled: Settled,
@@ -162,7 +162,7 @@ impl Writer<'_> {
     ) -> Result<Settled, Stop> {
         let mut goes_on = true;
         while goes_on && settled.events < self.events.len() {
-            // What an action brings is noted behind it.
+            // Take the event out of the queue, because an action may append further events.
             let event = std::mem::replace(self.events.get_mut(settled.events), Event::Settling);
             let done = self.settle(&event, &mut settled.children, buffers, is_over);
             *self.events.get_mut(settled.events) = event;
@@ -174,7 +174,7 @@ impl Writer<'_> {
         Ok(settled)
     }
 
-    /// `false`: there are more children, behind `children`.
+    /// Processes one event. Returns `false` if more child rows remain after `children`.
     fn settle(
         &mut self,
         event: &Event,
@@ -220,8 +220,8 @@ impl Writer<'_> {
         messages::no_parent(self.words(), own, &key.name, &key.columns, values, &reference.parent.table.name)
     }
 
-    /// Looks at the rows that refer to a key which has gone, behind those up to `children`. A key may have very many, or no index that
-    /// leads to them; so this stops where it takes too long, and answers `false`.
+    /// Applies the referential action to the rows that reference a removed key, resuming after `children`. There may be
+    /// many rows or no index, so it returns `false` when the turn ends first.
     fn settle_child(
         &mut self,
         (table, child): (usize, usize),
@@ -264,7 +264,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Where the default is the very value that has gone, the rows still refer to it.
+    /// Raises 23503 if SET DEFAULT left rows referencing the removed key, because the default equals that key.
     fn check_default_refers(
         &mut self,
         table: usize,
@@ -284,7 +284,7 @@ impl Writer<'_> {
         messages::still_referenced(self.words(), own, &key.target_columns, old, child, &key.name)
     }
 
-    /// What an action does to the referencing columns; `None`: the row goes.
+    /// Returns the new values of the referencing columns, or `None` if the action deletes the row.
     fn child_changes(
         &self,
         reference: &ChildKey,
@@ -324,7 +324,7 @@ impl Writer<'_> {
         columns.iter().map(default).collect()
     }
 
-    /// Changes or deletes one referencing row.
+    /// Updates or deletes one referencing row.
     fn follow(
         &mut self,
         table: usize,
@@ -350,7 +350,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Is there a row with the old key again? (Another row of the statement may have taken it.)
+    /// Returns whether the old key exists again, because another written row now has it.
     pub(super) fn has_row_again(
         &mut self,
         table: usize,
@@ -376,12 +376,12 @@ impl Writer<'_> {
         self.parent_exists(shape, which, &key, buffers)
     }
 
-    /// Does any row refer to these values?
+    /// Returns whether any row references these values.
     pub(super) fn is_referred(&self, reference: &ChildKey, old: &[Datum]) -> Result<bool, Stop> {
         Ok(!self.referring_behind(reference, old, true, None, &|| false)?.keys.is_empty())
     }
 
-    /// The next rows that refer to these values, behind the entry `after`: one or some.
+    /// Returns the next referencing rows after the index key `after`: at most one if `one` is set, otherwise a batch.
     fn referring_behind(
         &self,
         reference: &ChildKey,
@@ -439,15 +439,16 @@ impl Writer<'_> {
     }
 }
 
-/// Some rows that refer to a key.
+/// A batch of rows that reference a key.
 struct Referring {
     /// Their primary keys.
     keys: Vec<Vec<u8>>,
-    /// The entry behind which there may be more; `None`: there are no more.
+    /// The index key after which to continue, or `None` if the scan is complete.
     last: Option<Vec<u8>>,
 }
 
-/// The values of a foreign key's columns; `None` when one is NULL: such a row refers to nothing (MATCH SIMPLE).
+/// Returns the values of a foreign key's columns, or `None` if one is NULL. Such a row references nothing (MATCH
+/// SIMPLE).
 pub(super) fn values_of(row: &Source<'_>, columns: &[usize]) -> Result<Option<Vec<Datum>>, SqlError> {
     let mut values = Vec::with_capacity(columns.len());
     for column in columns {

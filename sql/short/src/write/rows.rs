@@ -1,4 +1,4 @@
-//! One row in, one row changed, one row out: its bytes, its index entries, its unique keys.
+//! Inserts, updates and deletes single rows, maintaining their index entries and checking immediate constraints.
 
 use cairn_base::SpaceId;
 use cairn_base::limits::ROW_BYTES_MAX;
@@ -17,7 +17,7 @@ use crate::row_ids::{self, RowIds};
 use crate::scratch::WriteBuffers;
 use crate::shape::{Entry, TableShape, Which};
 
-/// The writing side of a statement.
+/// The write context of a statement.
 pub(crate) struct Writer<'a> {
     pub(crate) shard: &'a mut Shard,
     pub(crate) txn: &'a mut Txn,
@@ -26,16 +26,16 @@ pub(crate) struct Writer<'a> {
     pub(crate) params: &'a [Datum],
     pub(crate) row_ids: &'a mut RowIds,
     pub(crate) schema: &'a WriteSchema,
-    /// Foreign keys are not looked at.
+    /// Whether foreign keys are skipped because `session_replication_role` is `replica`.
     pub(crate) replica: bool,
-    /// Which constraints wait for the end of the transaction.
+    /// The transaction's state of deferrable constraints.
     pub(crate) deferrals: &'a mut Deferrals,
-    /// Keys to look at when the statement's rows are written.
+    /// The checks queued until the statement has written its rows.
     pub(crate) events: Blocks<Event>,
 }
 
 impl<'a> Writer<'a> {
-    /// The writing side of `context` on the tables of `schema`.
+    /// Creates a writer for the tables of `schema`.
     pub(crate) fn new(context: &'a mut ExecContext<'_>, schema: &'a WriteSchema) -> Self {
         Self {
             shard: context.shard,
@@ -51,27 +51,27 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// For messages.
+    /// Returns the context for formatting constraint errors.
     pub(crate) fn words(&self) -> Words<'a> {
         Words { catalog: self.catalog, context: self.context }
     }
 
-    /// The shape of a table of the schema.
+    /// Returns the shape of a table of the schema.
     pub(crate) fn shape(&self, table: usize) -> &'a TableShape {
         &self.schema.tables[table].shape
     }
 
-    /// Locks a row that shall be changed, and makes its newest version visible.
+    /// Locks a row for modification and makes its newest version visible.
     pub(crate) fn lock_row(&mut self, space: SpaceId, key: &[u8], mode: LockMode) -> Result<(), Stop> {
         granted(self.shard.lock(self.txn, space, key, mode, Wait::Wait)?)
     }
 
-    /// Locks a key that is checked for being there or not; the check reads with `get_locked`.
+    /// Locks a key for an existence check, which must then read with `get_locked`.
     pub(crate) fn lock_check(&mut self, space: SpaceId, key: &[u8], mode: LockMode) -> Result<(), Stop> {
         granted(self.shard.lock_constraint(self.txn, space, key, mode, Wait::Wait)?)
     }
 
-    /// NOT NULL and CHECK. `columns`: those that may have become NULL.
+    /// Checks NOT NULL on `columns`, and the CHECK constraints.
     pub(crate) fn constraints(
         &self,
         table: usize,
@@ -103,7 +103,7 @@ impl<'a> Writer<'a> {
 
     /// Computes the generated columns of a new row.
     pub(crate) fn generate(&self, table: usize, values: &mut [Datum]) -> Result<(), SqlError> {
-        // Generated columns do not use each other.
+        // Generated columns cannot refer to each other, so their order does not matter.
         for (column, code) in &self.schema.tables[table].generated {
             let sources = [Source::Values(values)];
             let value = code.eval(&Frame::new(self.context, self.params, None).with_sources(&sources))?;
@@ -112,7 +112,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// The changes of a row with those of its generated columns.
+    /// Returns `changes` with the recomputed generated columns added.
     fn with_generated(
         &self,
         table: usize,
@@ -132,8 +132,8 @@ impl<'a> Writer<'a> {
         Ok(all)
     }
 
-    /// Writes a new row with these values: the key into `buffers.key`, the bytes into `buffers.new`. Its NOT NULL and
-    /// CHECK constraints hold.
+    /// Inserts a row, leaving its key in `buffers.key` and its bytes in `buffers.new`. The caller has checked NOT NULL
+    /// and CHECK constraints.
     pub(crate) fn insert_row(
         &mut self,
         table: usize,
@@ -182,8 +182,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Makes `changes` to the locked row `buffers.old` under `buffers.key`: the new bytes go into `buffers.new`, a new key into
-    /// `buffers.key`.
+    /// Applies `changes` to the locked row in `buffers.old`, whose key is `buffers.key`. Leaves the new bytes in
+    /// `buffers.new` and the new key in `buffers.key`.
     pub(crate) fn update_row(
         &mut self,
         table: usize,
@@ -210,7 +210,7 @@ impl<'a> Writer<'a> {
         self.constraints(table, changes.iter().map(|(column, _)| *column), checks, after)?;
         let changed = |column: usize| changes.iter().any(|(changed, _)| *changed == column);
 
-        // A new primary key: the row moves.
+        // A changed primary key moves the row.
         let mut moved_key = Vec::new();
         if shape.key.iter().any(|part| changed(part.column)) {
             shape.primary_key(&after, &mut moved_key)?;
@@ -264,7 +264,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Takes away the locked row `buffers.old` under `buffers.key`.
+    /// Deletes the locked row in `buffers.old`, whose key is `buffers.key`.
     pub(crate) fn delete_row(&mut self, table: usize, buffers: &mut WriteBuffers) -> Result<(), Stop> {
         let shape = self.shape(table);
         let WriteBuffers { key, old, entry, .. } = buffers;
@@ -291,7 +291,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Locks what an EXCLUDE constraint compares this row with.
+    /// Locks the row's group in an exclusion constraint.
     fn lock_group(&mut self, table: usize, at: usize, row: &Source<'_>) -> Result<(), Stop> {
         let index = &self.shape(table).indexes[at];
         if index.exclusion.is_some()
@@ -302,7 +302,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// 23P01 if an EXCLUDE constraint that does not wait forbids this row, whose key is `key`.
+    /// Checks a non-deferrable exclusion constraint for the row with this key.
     fn exclude(&mut self, table: usize, at: usize, row: &Source<'_>, key: &[u8]) -> Result<(), Stop> {
         let index = &self.shape(table).indexes[at];
         match index.exclusion.is_some() && !index.index.deferral.is_deferrable() {
@@ -311,7 +311,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The same, whenever it is checked.
+    /// Checks an exclusion constraint now, even if it is deferrable. Raises 23P01.
     pub(super) fn exclude_now(&mut self, table: usize, at: usize, row: &Source<'_>, key: &[u8]) -> Result<(), Stop> {
         self.lock_group(table, at, row)?;
         let shape = self.shape(table);
@@ -319,7 +319,7 @@ impl<'a> Writer<'a> {
         shape.indexes[at].check_excluded((&*self.shard, &*self.txn), words, row, key, false)
     }
 
-    /// Takes a unique key for this row, or fails with 23505.
+    /// Locks a unique key for this row, and raises 23505 if it exists.
     fn claim(
         &mut self,
         shape: &TableShape,
@@ -338,7 +338,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A lock that was asked for with `Wait::Wait`.
+/// Converts the result of a lock request made with `Wait::Wait`.
 pub(crate) fn granted(lock: Lock) -> Result<(), Stop> {
     match lock {
         Lock::Granted => Ok(()),

@@ -1,4 +1,4 @@
-//! A write over very many rows, between two turns.
+//! The saved state of a large write between its turns (time slices).
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -12,15 +12,15 @@ use super::references::{Event, Settled};
 use crate::api::{Done, ExecContext, Limits, Stop};
 use crate::eval::SubqueryResults;
 
-/// How long a turn lasts, about.
+/// The approximate length of a turn.
 const TURN: Duration = Duration::from_millis(1);
 
-/// Says when a turn has lasted long enough.
+/// The deadline of a turn.
 #[derive(Clone, Copy)]
 pub(super) struct Clock(Option<Instant>);
 
 impl Clock {
-    /// For a turn that begins now.
+    /// Starts a turn. There is no deadline unless the limits enable turns.
     pub(super) fn start(limits: &Limits) -> Self {
         Self(limits.rows_per_turn.map(|_| Instant::now() + TURN))
     }
@@ -30,44 +30,44 @@ impl Clock {
     }
 }
 
-/// What a write works through, and how far it has come.
+/// The input and progress of a write.
 pub(crate) struct Turns {
     pub(super) subs: SubqueryResults,
     pub(super) input: Input,
-    /// Rows of the input that are done.
+    /// The number of processed input rows.
     pub(super) next: usize,
     pub(super) done: Done,
-    /// Foreign keys to look at in the end.
+    /// The checks queued for the end of the statement.
     pub(super) events: Blocks<Event>,
-    /// How far they have been looked at.
+    /// The progress through `events`.
     pub(super) settled: Settled,
-    /// Keys of rows that the statement has met.
+    /// The keys of the rows that the statement has affected.
     pub(super) met: KeySet,
-    /// `next`, `done`, the number of events and `settled` when the last turn ended.
+    /// `next`, `done`, the number of events and `settled` at the end of the last completed turn.
     kept: (usize, Done, usize, Settled),
 }
 
-/// Where the rows come from.
+/// The input rows of a write.
 pub(super) enum Input {
-    /// From analytics.
+    /// The session supplies the rows.
     Given,
-    /// The keys are being looked for.
+    /// The search for target keys is in progress.
     Search(Search),
-    /// These keys were found.
+    /// The target keys.
     Keys(Keys),
-    /// A query on the core gave these.
+    /// The rows of a query that ran on the core.
     Rows(Vec<Vec<Datum>>),
 }
 
 impl Turns {
-    /// `in_turns`: it can stop and go on.
+    /// Creates the state. `in_turns` is set if the write can be suspended and resumed.
     pub(super) fn new(subs: SubqueryResults, input: Input, in_turns: bool) -> Box<Self> {
         let (events, met) = (Blocks::default(), KeySet { in_turns, ..KeySet::default() });
         let (settled, kept) = (Settled::default(), (0, Done::default(), 0, Settled::default()));
         Box::new(Self { subs, input, next: 0, done: Done::default(), events, settled, met, kept })
     }
 
-    /// The write that has stopped here, taken back to the end of its last turn; `None`: it is to begin.
+    /// Takes the suspended write, rolled back to the end of its last completed turn. Returns `None` if there is none.
     pub(super) fn take(context: &mut ExecContext<'_>) -> Option<Box<Self>> {
         let mut turns = context.scratch.turns.take()?;
         let (next, done, events, settled) = turns.kept.clone();
@@ -77,12 +77,12 @@ impl Turns {
         Some(turns)
     }
 
-    /// Rows of this turn, of `count` in all.
+    /// Returns the input positions for this turn, out of `count` rows.
     pub(super) fn range(&self, count: usize, rows_per_turn: Option<usize>) -> std::ops::Range<usize> {
         self.next..rows_per_turn.map_or(count, |rows| count.min(self.next + rows))
     }
 
-    /// The rows up to `upto`, of `count` in all, are done. Stops where there are more, or foreign keys to look at.
+    /// Ends a turn after row `upto` of `count`. Returns [`Stop::Pause`] if rows or events remain.
     pub(super) fn end(&mut self, upto: usize, count: usize) -> Result<(), Stop> {
         self.next = upto;
         if upto == count && self.settled.events == self.events.len() {
@@ -92,9 +92,9 @@ impl Turns {
         Err(Stop::Pause)
     }
 
-    /// Nothing that was done so far will be done again.
+    /// Saves the progress, so that no work done so far is repeated.
     fn keep(&mut self) {
-        // Throwing very many away at once would take long.
+        // Free completed events now, because freeing all of them at the end would hold the core too long.
         for event in self.kept.3.events..self.settled.events {
             *self.events.get_mut(event) = Event::Settling;
         }
@@ -102,7 +102,7 @@ impl Turns {
         self.met.keep();
     }
 
-    /// A write of one row whose references take long: it goes on with them.
+    /// Creates the state of a single-row write whose referential actions need more turns.
     pub(super) fn of_references(events: Blocks<Event>, settled: Settled, done: Done) -> Box<Self> {
         let mut turns = Self::new(SubqueryResults::default(), Input::Keys(Keys::default()), true);
         (turns.events, turns.settled, turns.done) = (events, settled, done);
@@ -110,7 +110,7 @@ impl Turns {
         turns
     }
 
-    /// Puts the write aside if it can go on after this stop.
+    /// Saves the state in the scratch buffers if the write can resume after this stop.
     pub(super) fn put_aside<T>(self: Box<Self>, stopped: &Result<T, Stop>, context: &mut ExecContext<'_>) {
         if self.met.in_turns && matches!(stopped, Err(Stop::Pause | Stop::Fetch(_) | Stop::Busy(_) | Stop::Aside)) {
             context.scratch.turns = Some(self);
@@ -124,17 +124,17 @@ impl fmt::Debug for Turns {
     }
 }
 
-/// Keys, of which those of the last turn can be taken out again.
+/// A set of keys that can undo the insertions of the current turn.
 #[derive(Default)]
 pub(super) struct KeySet {
     all: FxHashSet<Vec<u8>>,
     fresh: Vec<Vec<u8>>,
-    /// Is `fresh` needed?
+    /// Whether insertions are tracked in `fresh`.
     in_turns: bool,
 }
 
 impl KeySet {
-    /// Adds a key; `false`: it is there already.
+    /// Adds a key. Returns `false` if it was already present.
     pub(super) fn insert(&mut self, key: &[u8]) -> bool {
         let added = self.all.insert(key.to_vec());
         if added && self.in_turns {

@@ -1,4 +1,4 @@
-//! UPDATE and DELETE.
+//! Execution of UPDATE and DELETE.
 
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::LockMode;
@@ -49,14 +49,14 @@ pub(crate) fn delete(
     what.run(context, rows, sink)
 }
 
-/// What UPDATE and DELETE have in common.
+/// The parts of a plan that UPDATE and DELETE share.
 struct Change<'p> {
     schema: &'p WriteSchema,
     subs: &'p [SubPlan],
     find: &'p Find,
     lock: LockMode,
     returning: &'p [Code],
-    /// `None`: DELETE.
+    /// `None` for DELETE.
     update: Option<&'p UpdatePlan>,
 }
 
@@ -100,7 +100,7 @@ impl Change<'_> {
         done
     }
 
-    /// Looks for rows, for one turn. Afterwards all are found.
+    /// Continues the search for target rows for one turn. Returns `Ok` once all are found.
     fn search(&self, context: &mut ExecContext<'_>, turns: &mut Turns, rows: usize) -> Result<(), Stop> {
         let (Input::Search(search), Find::Here { gates, step }) = (&mut turns.input, self.find) else { return Ok(()) };
         if search.go_on(context, gates, step, &turns.subs, rows)? {
@@ -110,7 +110,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The row whose key the condition gives.
+    /// Changes the single row whose primary key the condition gives.
     fn run_one(
         &self,
         context: &mut ExecContext<'_>,
@@ -139,7 +139,7 @@ impl Change<'_> {
         Ok(out.done)
     }
 
-    /// The next rows of possibly very many.
+    /// Processes the rows of one turn.
     fn turn(
         &self,
         context: &mut ExecContext<'_>,
@@ -167,7 +167,7 @@ impl Change<'_> {
                 }
                 Input::Given | Input::Search(_) | Input::Rows(_) => {
                     encode_given(writer.shape(0), &rows[at], &mut buffers.key)?;
-                    // Several partners of one row: the first one wins, as in PostgreSQL.
+                    // If a target row joins several rows, the first one wins, as in PostgreSQL.
                     if !turns.met.insert(&buffers.key) {
                         return Ok(());
                     }
@@ -195,7 +195,7 @@ impl Change<'_> {
         changed.and_then(|()| turns.end(upto, count)).map(|()| turns.done)
     }
 
-    /// Locks, reads and changes the row under `buffers.key`.
+    /// Locks, reads and changes the row whose key is in `buffers.key`.
     fn change(
         &self,
         writer: &mut Writer<'_>,
@@ -238,7 +238,7 @@ impl Change<'_> {
     }
 }
 
-/// RETURNING, and the count.
+/// The RETURNING sink and the row count.
 pub(super) struct Output<'s> {
     pub(super) sink: &'s mut dyn RowSink,
     pub(super) wants: bool,
@@ -246,7 +246,7 @@ pub(super) struct Output<'s> {
 }
 
 impl Output<'_> {
-    /// Hands out one row of RETURNING.
+    /// Emits one RETURNING row.
     pub(super) fn row(&mut self, returning: &[Code], frame: Frame<'_>) -> Result<(), Stop> {
         if self.wants {
             let view = RowView { cells: Cells::Computed { targets: returning, frame } };

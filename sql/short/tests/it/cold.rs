@@ -1,4 +1,4 @@
-//! Rows that are not in memory: the statement asks for them, starts again, and gets through in few rounds.
+//! Rows that are not in memory: a statement fetches them in batches and finishes after a few restarts.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -10,7 +10,8 @@ use cairn_sql_testkit::*;
 use cairn_sql_types::{SqlState, TypeId};
 use cairn_txn::Isolation;
 
-/// A row has to be read with `get` once before the core may see it. Scans and the catalog are always in memory.
+/// Simulates a disk engine: a row must be fetched with `get` before the core can read it. Scans and the catalog are
+/// always in memory.
 #[derive(Debug, Default)]
 struct Cold {
     warm: Mutex<HashSet<(SpaceId, Vec<u8>)>>,
@@ -42,7 +43,7 @@ impl Habits for Cold {
     }
 }
 
-/// Runs a statement to its end; its rows and how often it had to fetch.
+/// Runs a statement to completion, and returns its rows and the number of fetches.
 fn run(world: &mut World, text: &str) -> (Vec<String>, usize) {
     let statement = world.bind(text, &[]).unwrap().statement;
     let mut txn = world.begin(Isolation::Serializable);
@@ -88,11 +89,11 @@ fn a_cold_table_is_read_and_written_in_few_rounds() {
     let join = "select count(*), sum(b.v) from t a join t b on b.id = a.v where a.id >= 100 and a.id < 200";
     assert_eq!(run(&mut world, join), (vec!["100|14950".to_owned()], 1));
     chill();
-    // The rows that are found at first are not all there are: none may leave.
+    // The first attempt misses rows, so none of its output may be kept.
     let left = "select a.id, b.v from t a left join t b on b.id = a.v + 200 where a.id >= 98 and a.id < 101";
     assert_eq!(run(&mut world, left), (["98|298", "99|299", "100|-"].map(str::to_owned).to_vec(), 1));
     chill();
-    // 1 / (b.v - 100) fails for the row of 100 alone, and only when it is there.
+    // 1 / (b.v - 100) fails only for the row with v = 100, and only once that row is fetched.
     let fails =
         world.bind("select 1 / (b.v - 100) from t a join t b on b.id = a.v where a.id >= 100 and a.id < 110", &[]);
     let (statement, mut txn) = (fails.unwrap().statement, world.begin(Isolation::Serializable));
@@ -107,7 +108,7 @@ fn a_cold_table_is_read_and_written_in_few_rounds() {
     assert_eq!((rows.len(), rounds), (5, 1));
 }
 
-/// Every turn finds everything cold. A write that began again at each miss would never end.
+/// Every turn starts with nothing in memory, so a write that restarted at each miss would never finish.
 #[test]
 fn a_write_in_turns_keeps_what_it_has_done() {
     const ROWS: i32 = 1000;
@@ -143,7 +144,7 @@ fn a_write_in_turns_keeps_what_it_has_done() {
     assert_eq!(run(&mut world, "select count(*) from u").0, ["0"]);
 }
 
-/// Runs a write in turns. Turns, fetches, rows.
+/// Runs a write in turns, and returns the numbers of turns, fetches and rows.
 fn in_turns(world: &mut World, cold: &Cold, text: &str) -> (usize, usize, u64) {
     let statement = world.bind(text, &[]).unwrap().statement;
     let mut txn = world.begin(Isolation::Serializable);

@@ -1,4 +1,4 @@
-//! The data side of DDL, and foreign keys' actions on tables with checks and defaults.
+//! DDL tasks, and referential actions on tables with checks and defaults.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, TypeId};
 use cairn_txn::Isolation;
 
-/// Changing tables by hand.
+/// Alters tables without a session.
 trait Alter {
-    /// Changes a table in a transaction of its own: `change` edits the copy, `task` says what has to be done to rows.
+    /// Alters a table in its own transaction. `change` edits the definition, and `task` returns the work on its rows.
     fn alter(
         &mut self,
         name: &str,
@@ -61,7 +61,7 @@ impl Alter for World {
     }
 }
 
-/// Step by step. Each step is done twice, as after a miss of a cold engine. How far one comes depends on the clock.
+/// Runs a task, repeating each step as after a read from disk. The size of a step depends on the clock.
 fn carry_out(task: &ddl::Task, work: &mut ddl::DataContext<'_>) -> Result<(), Stop> {
     let mut place = ddl::Place::default();
     loop {

@@ -1,4 +1,4 @@
-//! The short executor on a whole core: typed trees in, rows and errors out.
+//! Integration tests of the short executor on a shard with the model engine.
 
 #![expect(unreachable_pub, reason = "the modules of one test share their helpers")]
 

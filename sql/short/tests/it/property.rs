@@ -1,4 +1,4 @@
-//! Random rows and random conditions: whatever index is taken, the answer is that of a full scan with a filter.
+//! Property tests: for random rows and conditions, every index returns the same result as a filtered full scan.
 
 use cairn_sql_testkit::*;
 use cairn_sql_types::TypeId;
@@ -136,7 +136,7 @@ proptest! {
                     let plain = world.sql(&write.replace("$t", PLAIN).replace("b, a, c from", "a, b, c from")).unwrap();
                     prop_assert_eq!(answer.count, plain.count, "{}", write);
                 }
-                // Refused as a whole: nothing may have changed.
+                // The statement failed, so the table must be unchanged.
                 Err(error) => prop_assert!(["23505", "22003"].contains(&error.state().as_str()), "{write}: {error}"),
             }
         }
@@ -151,7 +151,7 @@ proptest! {
     }
 }
 
-/// A join of the table with itself, over columns that are indexed and columns that are not.
+/// Generates a self-join on indexed and unindexed columns.
 fn join() -> impl Strategy<Value = String> {
     let pair = || {
         let column = prop_oneof![Just("id"), Just("a"), Just("b")];
@@ -161,7 +161,7 @@ fn join() -> impl Strategy<Value = String> {
     let side = prop_oneof![Just("x"), Just("y")];
     let filter = (side, condition()).prop_map(|(side, condition)| {
         let qualified = |text: &str, name: &str| text.replace(name, &format!("{side}.{name}"));
-        // Names are single letters apart from `id`; numbers and operators hold none of them.
+        // Column names other than `id` are single letters that occur in no number or operator.
         match condition.split_once(' ') {
             Some(("id", rest)) if !rest.contains("id") => format!("{side}.id {rest}"),
             Some((name @ ("a" | "b" | "c"), rest)) => format!("{} {rest}", qualified(name, name)),

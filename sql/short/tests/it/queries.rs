@@ -1,4 +1,4 @@
-//! Which access is chosen, and that it finds the right rows.
+//! Access path selection and query results.
 
 use cairn_sql_binder::tree::*;
 use cairn_sql_short::*;
@@ -70,7 +70,7 @@ fn lists_and_ranges_and_their_order() {
     assert_eq!(world.run(&statement(far.clone())).unwrap().rows.len(), 20);
     let whole = plan(&statement(far.clone()), &world.catalog, world.options).expect("short");
     assert!(whole.is_small(|_| 2_000) && !whole.is_small(|_| 2_001));
-    // What has to stay on the core has to be bounded.
+    // A locking query cannot escalate, so its scan must be bounded.
     let locked = locking(far, LockStrength::Update, LockWait::Wait);
     assert_eq!(world.not_short(&statement(locked)), "no index bounds what is read");
 }

@@ -1,10 +1,10 @@
-//! What a transaction depends on: the columns that its queries use of the rows that they look up.
+//! Column read sets: a transaction conflicts only with changes to the columns that it used.
 
 use cairn_sql_testkit::*;
 use cairn_sql_types::TypeId;
 use cairn_txn::{Isolation, TxnError};
 
-/// `t` with three rows, an index and a unique index; `other`, to have something to write.
+/// Creates `t` with three rows, an index and a unique index, and `other` as a table to write to.
 fn world() -> World {
     let mut world = World::new();
     let int = |name| (name, TypeId::INT4, false);
@@ -26,7 +26,7 @@ fn world() -> World {
     world
 }
 
-/// Reads, lets somebody else change the table, writes elsewhere: may it commit?
+/// Runs `read`, commits `change` in another transaction, writes to `other`, and returns whether the commit succeeds.
 fn commits(read: &str, change: &str) -> bool {
     let mut world = world();
     let mut txn = world.begin(Isolation::Serializable);

@@ -1,4 +1,4 @@
-//! Short words for typed trees.
+//! Helpers that build bound expression and statement trees.
 
 use std::sync::Arc;
 

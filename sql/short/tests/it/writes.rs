@@ -29,7 +29,7 @@ fn world() -> World {
     world
 }
 
-/// All rows of a table, found by three ways that must agree.
+/// Returns all rows of a table, and asserts that three access paths agree.
 fn rows(world: &mut World, name: &str) -> Vec<String> {
     let table = world.find(name);
     let columns: Vec<Expr> = table.live_columns().map(|(_, column)| col(T, &table, &column.name)).collect();
@@ -64,7 +64,7 @@ fn rows_go_in_change_and_go_away_with_their_index_entries() {
     assert_eq!(world.run(&update_stmt(change)).unwrap(), Answer { count: 1, rows: vec!["201|21".into()] });
     assert_eq!((by_v(&mut world, 200), by_v(&mut world, 201)), (vec![], vec!["2".to_owned()]));
     assert_eq!((by_k(&mut world, 20), by_k(&mut world, 21)), (vec![], vec!["2".to_owned()]));
-    // The primary key moves: entries follow.
+    // Changing the primary key updates the index entries.
     let moved = update(&t, vec![(0, int(7))], Some(op("=", col(T, &t, "id"), int(2))));
     world.run(&update_stmt(moved)).unwrap();
     assert_eq!((by_v(&mut world, 201), by_k(&mut world, 21)), (vec!["7".to_owned()], vec!["7".to_owned()]));
@@ -185,7 +185,7 @@ fn rows_without_primary_key_are_found_again() {
     assert_eq!(rows(&mut world, "h"), ["1|y", "1|y", "2|x", "3|x"]);
 }
 
-/// So it is when a transaction commits that was prepared before the start.
+/// This happens when a transaction commits that was prepared before a restart.
 #[test]
 fn the_first_row_id_comes_behind_rows_that_the_log_has_not_got_yet() {
     let mut world = World::new();
@@ -310,7 +310,7 @@ fn foreign_keys_hold_between_transactions_at_every_level() {
         let (p, c) = (world.find("p"), world.find("c"));
         let child = insert_stmt(insert(&c, vec![vec![int(20), big(2)]]));
         let gone = delete_stmt(delete(&p, Some(op("=", col(T, &p, "id"), int(2)))));
-        // The child comes first: the parent's deletion waits, and then finds it.
+        // The child is inserted first, so the parent's deletion waits and then finds it.
         let (mut a, mut b) = (world.begin(isolation), world.begin(isolation));
         world.step(&mut a, &child, &[]).unwrap();
         assert!(matches!(world.step(&mut b, &gone, &[]), Err(Stop::Wait(_))));
@@ -320,7 +320,7 @@ fn foreign_keys_hold_between_transactions_at_every_level() {
         assert_eq!(error.state().as_str(), "23503");
         world.shard.abort(b);
         world.run(&delete_stmt(delete(&c, Some(op("=", col(T, &c, "id"), int(20)))))).unwrap();
-        // The parent goes first: the child waits, and then misses it.
+        // The parent is deleted first, so the child's insertion waits and then fails.
         let (mut a, mut b) = (world.begin(isolation), world.begin(isolation));
         world.step(&mut a, &gone, &[]).unwrap();
         assert!(matches!(world.step(&mut b, &child, &[]), Err(Stop::Wait(_))));
