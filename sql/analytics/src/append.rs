@@ -1,7 +1,7 @@
 //! UNION ALL as the concatenation of its inputs.
 //!
 //! DataFusion's union has one partition per input, which forces merging and repartitioning above it. This operator
-//! keeps a single stream, so rows come in PostgreSQL's order. In a [parallel plan](crate::threads), each thread reads
+//! keeps a single stream, so rows come in PostgreSQL's order. In a [parallel plan](crate::parallel), each thread reads
 //! its partition of every input.
 
 use std::cmp::Ordering;
@@ -42,7 +42,8 @@ impl Append {
             (table.cloned(), Arc::new(field.as_ref().clone().with_nullable(true)))
         };
         let fields = first.iter().map(nullable).collect();
-        let schema = DFSchema::new_with_metadata(fields, Default::default()).expect("names that were unique before");
+        let schema =
+            DFSchema::new_with_metadata(fields, Default::default()).expect("the input's column names are unique");
         Self { schema: Arc::new(schema), inputs }
     }
 }
@@ -80,7 +81,7 @@ impl UserDefinedLogicalNodeCore for Append {
 
     fn with_exprs_and_inputs(&self, _: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
         match inputs.is_empty() {
-            true => Err(wrap(SqlError::internal("UNION ALL of nothing"))),
+            true => Err(wrap(SqlError::internal("UNION ALL has no inputs"))),
             false => Ok(Self::new(inputs)),
         }
     }

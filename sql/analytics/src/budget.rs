@@ -1,8 +1,8 @@
 //! The memory budget that all queries share.
 //!
 //! A query takes from the budget as it grows. When the budget is exhausted, the query spills or restarts with a
-//! sort-based plan ([`Tables::TooLarge`]). A restarted query reserves a fixed share of the free budget and divides it
-//! among its operators.
+//! sort-based plan ([`MemoryMode::TooLarge`]). A restarted query reserves a fixed share of the free budget and divides
+//! it among its operators.
 //!
 //! No query waits for memory, because the holder may be waiting for the same client. Instead, each query may always use
 //! [a small amount](OWN) outside the budget.
@@ -14,10 +14,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
 
-use crate::run::Tables;
+use crate::run::MemoryMode;
 
 /// Bytes per query that are not charged to the budget: enough for an external sort.
-const OWN: usize = 16 << 20;
+const UNCHARGED_BYTES: usize = 16 << 20;
 
 /// The free bytes of the budget.
 #[derive(Debug)]
@@ -39,13 +39,13 @@ impl Budget {
     }
 
     /// Creates the memory pool for one attempt of a query that may use up to `most` bytes.
-    pub(crate) fn lend(self: &Arc<Self>, most: usize, tables: Tables) -> QueryMemory {
+    pub(crate) fn lend(self: &Arc<Self>, most: usize, tables: MemoryMode) -> QueryMemory {
         let (most, fixed) = match tables {
-            Tables::Fit => (most, 0),
-            Tables::TooLarge => {
+            MemoryMode::Fit => (most, 0),
+            MemoryMode::TooLarge => {
                 // Take at most half, so that the next query gets a share too.
-                let share = self.take(|free| most.saturating_sub(OWN).min(free / 2));
-                (most.min(OWN + share), share)
+                let share = self.take(|free| most.saturating_sub(UNCHARGED_BYTES).min(free / 2));
+                (most.min(UNCHARGED_BYTES + share), share)
             }
         };
         QueryMemory { operators: FairSpillPool::new(most), budget: self.clone(), fixed, taken: Mutex::new(fixed) }
@@ -65,9 +65,9 @@ pub(crate) struct QueryMemory {
 
 impl QueryMemory {
     /// Adjusts the budget share to the operators' current usage. Returns `false` if the budget cannot cover it.
-    fn settle(&self) -> bool {
+    fn rebalance(&self) -> bool {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        let needed = self.operators.reserved().saturating_sub(OWN).max(self.fixed);
+        let needed = self.operators.reserved().saturating_sub(UNCHARGED_BYTES).max(self.fixed);
         if needed < *taken {
             self.budget.give(*taken - needed);
             *taken = needed;
@@ -95,22 +95,22 @@ impl MemoryPool for QueryMemory {
     /// Accounts for memory that is already allocated, so it cannot fail.
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
         self.operators.grow(reservation, additional);
-        self.settle();
+        self.rebalance();
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
         self.operators.shrink(reservation, shrink);
-        self.settle();
+        self.rebalance();
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
         self.operators.try_grow(reservation, additional)?;
-        if self.settle() {
+        if self.rebalance() {
             return Ok(());
         }
         self.shrink(reservation, additional);
         Err(DataFusionError::ResourcesExhausted(
-            "Large queries have all the memory that they may have together.".into(),
+            "Running analytical queries have exhausted their shared memory budget.".into(),
         ))
     }
 
@@ -139,34 +139,34 @@ impl Drop for QueryMemory {
 mod tests {
     use super::*;
 
-    fn query(budget: &Arc<Budget>, tables: Tables) -> MemoryReservation {
-        let memory: Arc<dyn MemoryPool> = Arc::new(budget.lend(10 * OWN, tables));
+    fn query(budget: &Arc<Budget>, tables: MemoryMode) -> MemoryReservation {
+        let memory: Arc<dyn MemoryPool> = Arc::new(budget.lend(10 * UNCHARGED_BYTES, tables));
         MemoryConsumer::new("operator").register(&memory)
     }
 
     #[test]
-    fn what_one_query_has_another_cannot_have() {
-        let budget = Budget::new(4 * OWN);
-        let (one, other) = (query(&budget, Tables::Fit), query(&budget, Tables::Fit));
-        one.try_grow(5 * OWN).expect("all of the budget");
-        other.try_grow(OWN).expect("so much is its own");
+    fn queries_share_the_budget() {
+        let budget = Budget::new(4 * UNCHARGED_BYTES);
+        let (one, other) = (query(&budget, MemoryMode::Fit), query(&budget, MemoryMode::Fit));
+        one.try_grow(5 * UNCHARGED_BYTES).expect("all of the budget");
+        other.try_grow(UNCHARGED_BYTES).expect("so much is its own");
         assert!(other.try_grow(1).is_err());
-        one.shrink(OWN);
-        assert!(other.try_grow(OWN + 1).is_err());
-        other.try_grow(OWN).expect("it was given back");
+        one.shrink(UNCHARGED_BYTES);
+        assert!(other.try_grow(UNCHARGED_BYTES + 1).is_err());
+        other.try_grow(UNCHARGED_BYTES).expect("it was given back");
         drop((one, other));
-        assert_eq!(budget.0.load(Ordering::Relaxed), 4 * OWN);
+        assert_eq!(budget.0.load(Ordering::Relaxed), 4 * UNCHARGED_BYTES);
     }
 
     #[test]
-    fn a_query_that_begins_anew_keeps_its_share() {
-        let budget = Budget::new(4 * OWN);
-        let (anew, other) = (query(&budget, Tables::TooLarge), query(&budget, Tables::Fit));
-        other.try_grow(3 * OWN).expect("the other half");
+    fn a_restarted_query_keeps_its_share() {
+        let budget = Budget::new(4 * UNCHARGED_BYTES);
+        let (anew, other) = (query(&budget, MemoryMode::TooLarge), query(&budget, MemoryMode::Fit));
+        other.try_grow(3 * UNCHARGED_BYTES).expect("the other half");
         assert!(other.try_grow(1).is_err());
-        anew.try_grow(3 * OWN).expect("it was kept");
+        anew.try_grow(3 * UNCHARGED_BYTES).expect("it was kept");
         assert!(anew.try_grow(1).is_err());
         drop((anew, other));
-        assert_eq!(budget.0.load(Ordering::Relaxed), 4 * OWN);
+        assert_eq!(budget.0.load(Ordering::Relaxed), 4 * UNCHARGED_BYTES);
     }
 }

@@ -39,12 +39,12 @@ fn is_first_of_key(value: &Arc<dyn PhysicalExpr>, plan: &Arc<dyn ExecutionPlan>)
 }
 
 /// Executes one partition of a partial aggregate with a small memory limit.
-pub(crate) fn in_few_groups(
+pub(crate) fn with_small_pool(
     groups: &Arc<dyn ExecutionPlan>,
     partition: usize,
     context: &TaskContext,
 ) -> Result<SendableRecordBatchStream> {
-    let memory = FewGroups(context.memory_pool().clone());
+    let memory = SmallGroupPool(context.memory_pool().clone());
     let runtime = RuntimeEnvBuilder::from_runtime_env(&context.runtime_env()).with_memory_pool(Arc::new(memory));
     let context =
         TaskContext::default().with_session_config(context.session_config().clone()).with_runtime(runtime.build_arc()?);
@@ -53,17 +53,17 @@ pub(crate) fn in_few_groups(
 
 /// Wraps the query's memory pool and limits partial aggregates to [`BYTES_MAX`].
 #[derive(Debug)]
-struct FewGroups(Arc<dyn MemoryPool>);
+struct SmallGroupPool(Arc<dyn MemoryPool>);
 
-impl fmt::Display for FewGroups {
+impl fmt::Display for SmallGroupPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("few groups")
+        f.write_str("partial aggregate pool")
     }
 }
 
-impl MemoryPool for FewGroups {
+impl MemoryPool for SmallGroupPool {
     fn name(&self) -> &str {
-        "few groups"
+        "partial aggregate pool"
     }
 
     fn register(&self, consumer: &MemoryConsumer) {
@@ -85,7 +85,7 @@ impl MemoryPool for FewGroups {
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
         let is_groups = reservation.consumer().name().starts_with("PartialHashAggregateStream");
         match is_groups && reservation.size() + additional > BYTES_MAX {
-            true => Err(DataFusionError::ResourcesExhausted("these groups are handed on".to_owned())),
+            true => Err(DataFusionError::ResourcesExhausted("partial aggregate exceeds its memory limit".to_owned())),
             false => self.0.try_grow(reservation, additional),
         }
     }

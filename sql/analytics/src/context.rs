@@ -13,16 +13,16 @@ use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, large};
 use cairn_txn::SnapshotView;
 
-use crate::cached::Premises;
-use crate::copy::Copies;
-use crate::leaf::Computed;
-use crate::measure::Measured;
-use crate::pace::Pace;
+use crate::column_cache::ColumnCache;
+use crate::instrument::Measured;
+use crate::leaf::SystemRowCache;
+use crate::parallel::Threads;
+use crate::plan_cache::Assumptions;
 use crate::progress::Progress;
-use crate::threads::Threads;
+use crate::throttle::Throttle;
 
 /// One execution of a query, with its snapshot, parameters and settings. Plan nodes refer to it, so a plan must be
-/// [rebound](crate::cached) before another run can use it.
+/// [rebound](crate::plan_cache) before another run can use it.
 pub(crate) struct Run {
     /// `None` if the query is only being planned.
     pub(crate) view: Option<SnapshotView>,
@@ -32,16 +32,16 @@ pub(crate) struct Run {
     pub(crate) host: Arc<dyn Host + Send + Sync>,
     pub(crate) facts: Arc<Facts>,
     /// `None` if the query is only being planned.
-    pub(crate) copies: Option<Arc<Copies>>,
+    pub(crate) cache: Option<Arc<ColumnCache>>,
     pub(crate) threads: Threads,
     /// The CPU throttle and the query's start time.
-    pub(crate) pace: Option<(Arc<Pace>, Instant)>,
+    pub(crate) throttle: Option<(Arc<Throttle>, Instant)>,
     /// Receives the statistics for EXPLAIN ANALYZE.
     pub(crate) measured: Option<Arc<Measured>>,
     pub(crate) progress: Arc<Progress>,
     /// The rows of the system relations read so far.
-    pub(crate) computed: Computed,
-    pub(crate) premises: Premises,
+    pub(crate) computed: SystemRowCache,
+    pub(crate) assumptions: Assumptions,
     pub(crate) cancel: Arc<AtomicBool>,
     /// Set when the query has ended or its consumer has dropped the rows.
     pub(crate) stop: Arc<AtomicBool>,
@@ -58,13 +58,13 @@ impl Run {
             settings: EvalSettings { time_zone: Zone::Fixed(0), ..EvalSettings::default() },
             host: Arc::new(NoHost),
             facts: Arc::default(),
-            copies: None,
+            cache: None,
             threads: Threads::ONE,
-            pace: None,
+            throttle: None,
             measured: None,
             progress: Arc::default(),
-            computed: Computed::default(),
-            premises: Premises::default(),
+            computed: SystemRowCache::default(),
+            assumptions: Assumptions::default(),
             cancel: Arc::default(),
             stop: Arc::default(),
         }
@@ -72,7 +72,7 @@ impl Run {
 
     /// Returns the snapshot.
     pub(crate) fn view(&self) -> Result<&SnapshotView, SqlError> {
-        self.view.as_ref().ok_or_else(|| SqlError::internal("a plan without data was run"))
+        self.view.as_ref().ok_or_else(|| SqlError::internal("cannot execute a plan without a snapshot"))
     }
 
     /// Replaces the parameters in an expression by their values.
@@ -95,7 +95,9 @@ impl Run {
     pub(crate) fn between_batches(&self) -> Result<(), SqlError> {
         loop {
             self.check_cancel()?;
-            let Some(rest) = self.pace.as_ref().and_then(|(pace, begun)| pace.rest(*begun)) else { return Ok(()) };
+            let Some(rest) = self.throttle.as_ref().and_then(|(throttle, begun)| throttle.rest(*begun)) else {
+                return Ok(());
+            };
             // The sleep only yields CPU time; it does not wait for an event.
             std::thread::sleep(rest);
         }
@@ -121,7 +123,7 @@ struct NoHost;
 
 impl Host for NoHost {
     fn call(&self, function: &'static Function, _: &EvalContext<'_>, _: &[Datum]) -> Result<Datum, SqlError> {
-        Err(SqlError::internal(format!("{} was called while planning", function.name)))
+        Err(SqlError::internal(format!("cannot call function {} during planning", function.name)))
     }
 
     fn reg_out(&self, _: TypeId, _: u32) -> Option<String> {
@@ -129,7 +131,7 @@ impl Host for NoHost {
     }
 
     fn reg_in(&self, _: TypeId, name: &str) -> Result<u32, SqlError> {
-        Err(SqlError::internal(format!("\"{name}\" was looked up while planning")))
+        Err(SqlError::internal(format!("cannot look up \"{name}\" during planning")))
     }
 
     fn clock(&self) -> i64 {

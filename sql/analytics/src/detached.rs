@@ -16,7 +16,7 @@ pub fn start_detached(thread: Builder, work: impl FnOnce() + Send + 'static) -> 
         drop(own.recv());
         work();
     })?;
-    hand.send(handle).map_err(|_| io::Error::other("a thread ended before it began"))
+    hand.send(handle).map_err(|_| io::Error::other("thread exited during startup"))
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ fn from_ref(error: &DataFusionError) -> SqlError {
         DataFusionError::Shared(inner) => from_ref(&Arc::clone(inner)),
         DataFusionError::Collection(errors) => match errors.first() {
             Some(first) => from_ref(first),
-            None => SqlError::internal("an error without description"),
+            None => SqlError::internal("unknown error in analytical query"),
         },
         DataFusionError::External(inner) => from_any(&**inner),
         DataFusionError::ArrowError(inner, _) => match &**inner {

@@ -68,7 +68,7 @@ impl ExchangeExec {
             let (others, own): (Vec<_>, Vec<_>) = (0..threads).map(|_| unbounded_channel()).unzip();
             ends.extend(own.into_iter().map(|own| Some(End { others: others.clone(), own })));
         }
-        ends[partition].take().ok_or_else(|| SqlError::internal("rows were exchanged twice"))
+        ends[partition].take().ok_or_else(|| SqlError::internal("exchange partition was executed twice"))
     }
 }
 
@@ -111,7 +111,7 @@ impl ExecutionPlan for ExchangeExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let slices = context.session_config().get_extension::<Slices>();
-        let slices = slices.ok_or_else(|| wrap(SqlError::internal("nobody takes the slices of an exchange")))?;
+        let slices = slices.ok_or_else(|| wrap(SqlError::internal("exchange has no consumer for its slices")))?;
         let stream = |rows: Vec<Held>| futures::stream::iter(rows).map(|(batch, _)| Ok(batch));
         if let Some(rows) = slices.next() {
             return Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream(rows))));
@@ -149,7 +149,7 @@ async fn received(mut own: UnboundedReceiver<Message>, mut left: usize) -> Resul
             Some(Some(held)) => rows.push(held),
             Some(None) => left -= 1,
             // Another thread stopped early. If it failed, its own error is reported first.
-            None => return Err(wrap(SqlError::internal("a thread of the query left others without their rows"))),
+            None => return Err(wrap(SqlError::internal("parallel worker exited before sending all rows"))),
         }
     }
     Ok(rows)

@@ -11,11 +11,11 @@ use datafusion::common::JoinType;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 
-use crate::kept::{self, Kept, KeptTable};
 use crate::leaf::Leaf;
 use crate::leaf::condition::Condition;
 use crate::leaf::key::Access;
 use crate::leaf::source::Source;
+use crate::materialize::{self, Materialized, MaterializedTable};
 
 /// Returns the lines of a plan. The last line names the executor. A materialized subplan is shown at its first reader.
 pub(crate) fn lines(plan: &LogicalPlan, session: &SessionState) -> Vec<String> {
@@ -27,24 +27,28 @@ pub(crate) fn lines(plan: &LogicalPlan, session: &SessionState) -> Vec<String> {
 
 struct Printer<'a> {
     session: &'a SessionState,
-    shown: Vec<*const Kept>,
+    shown: Vec<*const Materialized>,
 }
 
 impl Printer<'_> {
     fn node(&mut self, plan: &LogicalPlan, depth: usize, lines: &mut Vec<String>) {
         print(plan, depth, lines, &mut |input, depth, lines| self.node(input, depth, lines));
-        let Some(kept) = kept(plan).filter(|kept| !self.shown.contains(&Arc::as_ptr(kept))) else { return };
-        self.shown.push(Arc::as_ptr(&kept));
+        let Some(materialized) =
+            materialized(plan).filter(|materialized| !self.shown.contains(&Arc::as_ptr(materialized)))
+        else {
+            return;
+        };
+        self.shown.push(Arc::as_ptr(&materialized));
         // A plan that cannot be optimized is shown as it is.
-        let plan = self.session.optimize(&kept.plan).unwrap_or_else(|_| kept.plan.clone());
+        let plan = self.session.optimize(&materialized.plan).unwrap_or_else(|_| materialized.plan.clone());
         self.node(&plan, depth + 1, lines);
     }
 }
 
 /// Returns the materialization that a scan reads, if any.
-fn kept(plan: &LogicalPlan) -> Option<Arc<Kept>> {
+fn materialized(plan: &LogicalPlan) -> Option<Arc<Materialized>> {
     let LogicalPlan::TableScan(scan) = plan else { return None };
-    crate::kept::scanned::<KeptTable>(scan).map(|table| table.0.clone())
+    crate::materialize::scanned::<MaterializedTable>(scan).map(|table| table.0.clone())
 }
 
 /// Prints one node; `below` prints its inputs.
@@ -109,10 +113,10 @@ pub(crate) fn join_title(method: &str, join_type: JoinType) -> String {
 
 fn leaf(scan: &TableScan) -> (String, Vec<String>) {
     let unknown = || ("Scan".to_owned(), Vec::new());
-    if let Some(table) = kept::scanned::<KeptTable>(scan) {
+    if let Some(table) = materialize::scanned::<MaterializedTable>(scan) {
         return (table.0.title(), Vec::new());
     }
-    let Some(leaf) = kept::scanned::<Leaf>(scan) else { return ("WorkTable Scan".to_owned(), Vec::new()) };
+    let Some(leaf) = materialize::scanned::<Leaf>(scan) else { return ("WorkTable Scan".to_owned(), Vec::new()) };
     let Ok((conditions, access)) = leaf.plan(&scan.filters) else { return unknown() };
     scanned(&leaf.source, access.as_ref(), &conditions)
 }

@@ -17,11 +17,11 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
 
-use crate::columns::{Batch, Program, Repeated, trimmed};
+use crate::columns::{Batch, Memo, Program, trimmed};
 use crate::context::Run;
 use crate::error::wrap;
 use crate::lower::is_volatile;
-use crate::sortable::{self, Alike};
+use crate::sortable::{self, RecordTypeCheck};
 use crate::value::{self, Reader, Writer, arrow_type};
 
 /// A DataFusion function that evaluates one expression tree.
@@ -56,7 +56,7 @@ impl Eval {
 }
 
 /// Rebinds one of Cairn's functions to another run. Returns `None` for any other function.
-pub(crate) fn in_run(function: &ScalarUDF, run: &Arc<Run>) -> Result<Option<Arc<ScalarUDF>>, SqlError> {
+pub(crate) fn for_run(function: &ScalarUDF, run: &Arc<Run>) -> Result<Option<Arc<ScalarUDF>>, SqlError> {
     let function = match function.inner().downcast_ref::<Eval>() {
         Some(eval) => Some(Eval::new(eval.written.clone(), eval.inputs.clone(), run)?.into()),
         None => function.inner().downcast_ref::<SortableKey>().map(|key| SortableKey::new(key.ty).into()),
@@ -102,7 +102,7 @@ impl ScalarUDFImpl for Eval {
             _ => array,
         };
         let columns: Vec<_> = arrays(&args)?.into_iter().zip(&self.inputs).map(typed).collect();
-        if self.run.premises.is_planning() {
+        if self.run.assumptions.is_planning() {
             let rows = value::rows(&columns, &self.inputs, args.number_rows).map_err(wrap)?;
             rows.iter().for_each(|row| self.run.note_value(&self.written, row));
         }
@@ -139,7 +139,7 @@ pub(crate) struct SortableKey {
     ty: TypeId,
     signature: Signature,
     /// Checks that the records of all batches have comparable field types.
-    rows: Mutex<Alike>,
+    rows: Mutex<RecordTypeCheck>,
 }
 
 impl PartialEq for SortableKey {
@@ -194,7 +194,7 @@ impl ScalarUDFImpl for SortableKey {
         let readers = open(&arrays, &[self.ty])?;
         let mut out = Writer::of(&DataType::Binary, args.number_rows);
         let mut key = Vec::new();
-        let mut repeated = Repeated::<Vec<u8>>::new(&arrays[0], self.ty);
+        let mut repeated = Memo::<Vec<u8>>::new(&arrays[0], self.ty);
         for number in 0..args.number_rows {
             let known = repeated.as_mut().and_then(|repeated| repeated.place(number));
             if let Some(Some(key)) = &known {

@@ -43,7 +43,7 @@ type Message = Option<Result<RecordBatch>>;
 pub(crate) struct GatherExec {
     input: Arc<dyn ExecutionPlan>,
     /// Whether each partition keeps its own output stream.
-    apart: bool,
+    partitioned: bool,
     properties: Arc<PlanProperties>,
 }
 
@@ -51,17 +51,17 @@ impl GatherExec {
     /// Gathers all partitions into one stream.
     pub(crate) fn new(input: Arc<dyn ExecutionPlan>) -> Self {
         let properties = properties(input.schema(), input.pipeline_behavior());
-        Self { input, apart: false, properties }
+        Self { input, partitioned: false, properties }
     }
 
     /// Keeps the partitions, but runs each on its own thread.
-    pub(crate) fn apart(input: Arc<dyn ExecutionPlan>) -> Self {
+    pub(crate) fn partitioned(input: Arc<dyn ExecutionPlan>) -> Self {
         let properties = input.properties().clone();
-        Self { input, apart: true, properties }
+        Self { input, partitioned: true, properties }
     }
 
-    pub(crate) fn is_apart(&self) -> bool {
-        self.apart
+    pub(crate) fn is_partitioned(&self) -> bool {
+        self.partitioned
     }
 }
 
@@ -86,7 +86,7 @@ impl ExecutionPlan for GatherExec {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         let input = children.into_iter().next().unwrap_or_else(|| self.input.clone());
-        Ok(Arc::new(if self.apart { Self::apart(input) } else { Self::new(input) }))
+        Ok(Arc::new(if self.partitioned { Self::partitioned(input) } else { Self::new(input) }))
     }
 
     fn apply_expressions(
@@ -108,7 +108,7 @@ impl ExecutionPlan for GatherExec {
     /// Starts the threads only on the first poll, so that a join above can compute its dynamic filter first.
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let input = self.input.clone();
-        let partitions = match self.apart {
+        let partitions = match self.partitioned {
             true => partition..partition + 1,
             false => 0..input.output_partitioning().partition_count(),
         };
@@ -133,7 +133,7 @@ async fn next(
         match batches.recv().await {
             Some(Some(batch)) => return Ok(Some((batch?, (batches, left)))),
             Some(None) => left -= 1,
-            None => return Err(wrap(SqlError::internal("a thread of the query was cut off by an internal error"))),
+            None => return Err(wrap(SqlError::internal("parallel worker terminated unexpectedly"))),
         }
     }
     Ok(None)

@@ -41,45 +41,46 @@
 
 mod aggregate;
 mod append;
-mod around;
 mod budget;
-mod cached;
+mod build_side;
 mod clustered;
+mod column_cache;
 mod columns;
+mod compat;
 mod context;
-mod copy;
 mod decimal;
 mod detached;
 mod error;
 mod eval;
 mod exchange;
 mod explain;
-mod explain_run;
+mod explain_analyze;
 mod function;
 mod gather;
-mod kept;
+mod instrument;
 mod leaf;
 mod lower;
-mod measure;
+mod materialize;
 mod memory;
 mod opaque;
-mod outer;
-mod pace;
+mod outer_join;
+mod parallel;
+mod plan_cache;
 mod pool;
 mod progress;
 mod project_set;
 mod push_down;
 mod run;
 mod series;
-mod sides;
 mod slices;
+mod sort_fallback;
 mod sortable;
-mod sorted;
 mod spool;
-mod threads;
+mod throttle;
 mod transform;
 mod value;
 mod window;
+mod wrapper;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -96,19 +97,20 @@ use cairn_txn::SnapshotView;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use budget::Budget;
-use cached::{CachedPlan, Premises};
+use column_cache::ColumnCache;
+pub use column_cache::ColumnCacheLimits;
+pub use compat::*;
 use context::Run;
-use copy::Copies;
-pub use copy::CopyLimits;
 pub use detached::start_detached;
-pub use measure::{Actual, Measured, PlanLine};
-use pace::Pace;
+pub use instrument::{Actual, Measured, PlanLine};
+pub use parallel::{Parallel, Threads};
+use plan_cache::{Assumptions, CachedPlan};
 use pool::Pool;
 pub use progress::Progress;
 use progress::Running;
-use run::{Message, Resources, StopOnDrop, Tables};
+use run::{MemoryMode, Message, Resources, StopOnDrop};
 pub use spool::Spool;
-pub use threads::{Parallel, Threads};
+use throttle::Throttle;
 
 /// The configuration of the analytics pool.
 #[derive(Clone, Debug)]
@@ -116,7 +118,7 @@ pub struct AnalyticsConfig {
     /// Maximum memory of one query, in bytes.
     pub query_memory_bytes_max: usize,
     /// The limits of the column cache.
-    pub copies: CopyLimits,
+    pub copies: ColumnCacheLimits,
     /// The parallelism of one query.
     pub threads: Threads,
     /// Maximum queries that compute at the same time. Others queue.
@@ -131,10 +133,10 @@ pub struct AnalyticsConfig {
 #[derive(Debug)]
 pub struct Analytics {
     resources: Arc<Resources>,
-    copies: Arc<Copies>,
+    cache: Arc<ColumnCache>,
     running: Running,
     threads: Threads,
-    pace: Arc<Pace>,
+    throttle: Arc<Throttle>,
     spill_dir: PathBuf,
     pool: Pool,
 }
@@ -199,10 +201,10 @@ impl Analytics {
         let resources = Resources::new(config.spill_dir.as_deref(), config.query_memory_bytes_max)?;
         let pool = Pool::new(config.queries_max, config.thread_start)?;
         let spill_dir = config.spill_dir.unwrap_or_else(std::env::temp_dir);
-        let copies = Arc::new(Copies::new(config.copies));
+        let cache = Arc::new(ColumnCache::new(config.copies));
         let (resources, running) = (Arc::new(resources), Running::default());
-        let pace = Arc::new(Pace::new(config.threads.count, 100));
-        Ok(Self { resources, copies, running, threads: config.threads, pace, spill_dir, pool })
+        let throttle = Arc::new(Throttle::new(config.threads.count, 100));
+        Ok(Self { resources, cache, running, threads: config.threads, throttle, spill_dir, pool })
     }
 
     /// Creates a pool for deterministic simulation, which runs each query to completion on the calling thread and
@@ -222,30 +224,30 @@ impl Analytics {
     /// Limits queries to this percentage of CPU time while short statements need all processors.
     #[must_use]
     pub fn with_share(self, percent: u8) -> Self {
-        Self { pace: Arc::new(Pace::new(self.threads.count, percent)), ..self }
+        Self { throttle: Arc::new(Throttle::new(self.threads.count, percent)), ..self }
     }
 
     /// Registers a core with the throttle. The core increments the returned counter for each response.
     pub fn answers(&self) -> Arc<AtomicU64> {
-        self.pace.answers()
+        self.throttle.answers()
     }
 
     /// Returns whether unthrottled queries are running, which would use any CPU time that a core leaves. Never blocks.
-    pub fn wants_time(&self) -> bool {
-        self.pace.is_tireless(Instant::now)
+    pub fn uses_idle_cpu(&self) -> bool {
+        self.throttle.is_unthrottled(Instant::now)
     }
 
     /// Plans a query on the pool. Raises 0A000 for unsupported constructs.
     pub async fn prepare(&self, query: Arc<Query>, params: Vec<Type>) -> Result<Arc<PreparedQuery>, SqlError> {
         let resources = self.resources.clone();
         let (answer, answered) = oneshot::channel();
-        let started = self.pool.run(move |_place| async move {
+        let started = self.pool.run(move |_permit| async move {
             let result = prepare(query, params.len(), &resources);
             // The session may have stopped waiting.
             let _ = answer.send(result);
         });
         started.map_err(no_thread)?;
-        answered.await.unwrap_or_else(|_| Err(SqlError::internal("planning a query failed")))
+        answered.await.unwrap_or_else(|_| Err(SqlError::internal("query planning terminated unexpectedly")))
     }
 
     /// Starts a prepared query and returns immediately. Errors are delivered through [`Rows`].
@@ -262,18 +264,18 @@ impl Analytics {
             settings: input.settings,
             host: input.host,
             facts: input.facts,
-            copies: Some(self.copies.clone()),
+            cache: Some(self.cache.clone()),
             threads,
-            pace: Some((self.pace.clone(), Instant::now())),
+            throttle: Some((self.throttle.clone(), Instant::now())),
             measured: input.measured,
             progress,
-            computed: leaf::Computed::default(),
-            premises: Premises::default(),
+            computed: leaf::SystemRowCache::default(),
+            assumptions: Assumptions::default(),
             cancel: input.cancel,
             stop: stop.clone(),
         });
         let (query, resources, refused) = (query.clone(), self.resources.clone(), sender.clone());
-        if let Err(error) = self.pool.run(move |place| run::execute(query, run, resources, sender, place)) {
+        if let Err(error) = self.pool.run(move |permit| run::execute(query, run, resources, sender, permit)) {
             // The channel is new, so it has capacity.
             let _ = refused.try_send(Some(Err(no_thread(error))));
         }
@@ -289,9 +291,9 @@ impl Analytics {
     pub async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, SqlError> {
         let (answer, answered) = oneshot::channel();
         // The caller may have stopped waiting.
-        let started = self.pool.run(move |_place| async move { drop(answer.send(work())) });
+        let started = self.pool.run(move |_permit| async move { drop(answer.send(work())) });
         started.map_err(no_thread)?;
-        answered.await.map_err(|_| SqlError::internal("a computation was cut off by an internal error"))
+        answered.await.map_err(|_| SqlError::internal("background computation terminated unexpectedly"))
     }
 
     /// Creates an empty spool.
@@ -302,7 +304,7 @@ impl Analytics {
     /// Drops a large value on a pool thread.
     pub fn discard(&self, value: impl Send + 'static) {
         // If no thread can be started, the value is dropped on the calling thread.
-        let _ = self.pool.run(move |_place| async move { drop(value) });
+        let _ = self.pool.run(move |_permit| async move { drop(value) });
     }
 
     /// Returns the lines of the plan, for EXPLAIN.
@@ -330,7 +332,7 @@ impl Rows {
             None => {
                 // The thread ended without finishing, for example by a panic, so the result is incomplete.
                 self.ended = true;
-                Some(Err(SqlError::internal("the query was cut off by an internal error")))
+                Some(Err(SqlError::internal("query execution terminated unexpectedly")))
             }
         }
     }
@@ -344,7 +346,7 @@ fn no_thread(error: std::io::Error) -> SqlError {
 /// Plans a query without data: parameters are NULL, and nothing is read.
 fn prepare(query: Arc<Query>, params: usize, resources: &Resources) -> Result<Arc<PreparedQuery>, SqlError> {
     let run = Arc::new(Run::without_data(params));
-    let session = run::session(resources, Tables::Fit, false)?;
-    let (plan, _) = run::plan(&query, &run, &session, Tables::Fit)?;
+    let session = run::session(resources, MemoryMode::Fit, false)?;
+    let (plan, _) = run::plan(&query, &run, &session, MemoryMode::Fit)?;
     Ok(Arc::new(PreparedQuery { explain: explain::lines(&plan, &session), query, plan: CachedPlan::default() }))
 }

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_count_their_part() {
+    fn a_slice_counts_only_its_own_bytes() {
         let texts: StringViewArray =
             (0..1000).map(|number| Some(format!("a text of some length, {number:04}"))).collect();
         let whole = RecordBatch::try_from_iter([("t", Arc::new(texts) as ArrayRef)]).unwrap();

@@ -100,7 +100,7 @@ fn put_long(tag: u8, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), SqlError> {
 fn length(length: usize) -> Result<[u8; 4], SqlError> {
     match u32::try_from(length) {
         Ok(length) => Ok(length.to_le_bytes()),
-        Err(_) => Err(SqlError::internal("a value of more than 4 GiB")),
+        Err(_) => Err(SqlError::internal("value exceeds 4 GiB")),
     }
 }
 
@@ -209,5 +209,5 @@ impl Source<'_> {
 }
 
 pub(crate) fn damaged() -> SqlError {
-    SqlError::internal("a value's bytes are damaged")
+    SqlError::internal("invalid internal encoding of a value")
 }

@@ -29,9 +29,9 @@ const IDLE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Pool {
     shared: Arc<Shared>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// If set, jobs run on the calling thread.
-    here: Option<Runtime>,
+    inline: Option<Runtime>,
 }
 
 struct Shared {
@@ -50,38 +50,38 @@ struct Queue {
 }
 
 impl Pool {
-    /// Creates a pool in which `places` jobs compute at the same time. Starts one thread to detect failure early.
-    pub(crate) fn new(places: usize, begin: fn()) -> io::Result<Self> {
+    /// Creates a pool in which `permits` jobs compute at the same time. Starts one thread to detect failure early.
+    pub(crate) fn new(permits: usize, begin: fn()) -> io::Result<Self> {
         let shared = Arc::new(Shared { begin, queue: Mutex::default(), called: Condvar::new() });
         shared.clone().start()?;
-        Ok(Self { shared, places: Arc::new(Semaphore::new(places.clamp(1, Semaphore::MAX_PERMITS))), here: None })
+        Ok(Self { shared, permits: Arc::new(Semaphore::new(permits.clamp(1, Semaphore::MAX_PERMITS))), inline: None })
     }
 
     /// Creates a pool without threads, in which [`Self::run`] completes the job before it returns.
     pub(crate) fn without_threads() -> io::Result<Self> {
         let shared = Arc::new(Shared { begin: || {}, queue: Mutex::default(), called: Condvar::new() });
-        let here = Some(Builder::new_current_thread().build()?);
-        Ok(Self { shared, places: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)), here })
+        let inline = Some(Builder::new_current_thread().build()?);
+        Ok(Self { shared, permits: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)), inline })
     }
 
     pub(crate) fn has_threads(&self) -> bool {
-        self.here.is_none()
+        self.inline.is_none()
     }
 
     /// Submits a job, which starts once it has a permit. Fails if a needed thread cannot be started.
     pub(crate) fn run<F, W>(&self, job: F) -> io::Result<()>
     where
-        F: FnOnce(Place) -> W + Send + 'static,
+        F: FnOnce(Permit) -> W + Send + 'static,
         W: Future<Output = ()>,
     {
-        let mut place = Place { places: self.places.clone(), held: None };
+        let mut permit = Permit { permits: self.permits.clone(), held: None };
         let work = move |runtime: &Runtime| {
             runtime.block_on(async {
-                place.take().await;
-                job(place).await;
+                permit.take().await;
+                job(permit).await;
             });
         };
-        if let Some(runtime) = &self.here {
+        if let Some(runtime) = &self.inline {
             work(runtime);
             return Ok(());
         }
@@ -143,19 +143,19 @@ impl std::fmt::Debug for Shared {
 }
 
 /// A job's permit to compute.
-pub(crate) struct Place {
-    places: Arc<Semaphore>,
+pub(crate) struct Permit {
+    permits: Arc<Semaphore>,
     held: Option<OwnedSemaphorePermit>,
 }
 
-impl Place {
+impl Permit {
     async fn take(&mut self) {
         // The semaphore is never closed.
-        self.held = self.places.clone().acquire_owned().await.ok();
+        self.held = self.permits.clone().acquire_owned().await.ok();
     }
 
     /// Releases the permit while awaiting `wait`, then reacquires it.
-    pub(crate) async fn away<T>(&mut self, wait: impl Future<Output = T>) -> T {
+    pub(crate) async fn while_released<T>(&mut self, wait: impl Future<Output = T>) -> T {
         self.held = None;
         let result = wait.await;
         self.take().await;
@@ -173,7 +173,7 @@ mod tests {
     fn blocked(pool: &Pool, number: usize, said: &mpsc::Sender<usize>) -> mpsc::Sender<()> {
         let (go, wait) = mpsc::channel::<()>();
         let said = said.clone();
-        pool.run(move |_place| async move {
+        pool.run(move |_permit| async move {
             said.send(number).unwrap();
             let _ = wait.recv();
         })
@@ -193,28 +193,28 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_another_gives_its_place_back() {
+    fn a_waiting_job_releases_its_permit() {
         let pool = Pool::new(1, || {}).unwrap();
         let (said, heard) = mpsc::channel();
         let (go, wait) = tokio::sync::oneshot::channel::<()>();
         let first = said.clone();
-        pool.run(move |mut place| async move {
-            place.away(wait).await.unwrap();
+        pool.run(move |mut permit| async move {
+            permit.while_released(wait).await.unwrap();
             first.send(1).unwrap();
         })
         .unwrap();
-        pool.run(move |_place| async move { said.send(2).unwrap() }).unwrap();
+        pool.run(move |_permit| async move { said.send(2).unwrap() }).unwrap();
         assert_eq!(heard.recv(), Ok(2));
         go.send(()).unwrap();
         assert_eq!(heard.recv(), Ok(1));
     }
 
     #[test]
-    fn a_panic_costs_no_thread_and_no_place() {
+    fn a_panic_leaks_no_thread_or_permit() {
         let pool = Pool::new(1, || {}).unwrap();
-        pool.run(|_place| async { panic!("as it shall") }).unwrap();
+        pool.run(|_permit| async { panic!("deliberate panic") }).unwrap();
         let (said, heard) = mpsc::channel();
-        pool.run(move |_place| async move { said.send(()).unwrap() }).unwrap();
+        pool.run(move |_permit| async move { said.send(()).unwrap() }).unwrap();
         assert_eq!(heard.recv(), Ok(()));
     }
 }

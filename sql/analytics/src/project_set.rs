@@ -48,7 +48,7 @@ impl RowTransform for ProjectSet {
         "ProjectSet"
     }
 
-    fn in_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform> {
+    fn for_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform> {
         Arc::new(Self { run: run.clone(), ..self.clone() })
     }
 
@@ -152,7 +152,7 @@ impl ProjectSet {
             Member::Set(call) => call,
         };
         let Body::Set(kernel, columns) = call.function.body else {
-            return Err(SqlError::internal("a function that returns no set"));
+            return Err(SqlError::internal("function does not return a set"));
         };
         let args: Vec<Datum> = call.args.iter().map(|arg| row[*arg].clone()).collect();
         if call.function.strict && args.iter().any(Datum::is_null) {

@@ -29,20 +29,20 @@ use tokio::sync::mpsc;
 
 use crate::PreparedQuery;
 use crate::budget::Budget;
-use crate::cached::Planned;
+use crate::build_side::ChooseBuildSide;
 use crate::context::Run;
 use crate::error::unwrap;
-use crate::explain_run;
-use crate::kept;
+use crate::explain_analyze;
+use crate::instrument::Instrument;
 use crate::leaf::BATCH;
 use crate::lower::lower;
-use crate::measure::Watch;
-use crate::outer::FilledUp;
-use crate::pool::Place;
+use crate::materialize;
+use crate::outer_join::HideOuterJoinConstants;
+use crate::parallel::Parallelize;
+use crate::plan_cache::Planned;
+use crate::pool::Permit;
 use crate::push_down::PushDownConditions;
-use crate::sides::Sides;
-use crate::sorted::SortInstead;
-use crate::threads::Divide;
+use crate::sort_fallback::SortInstead;
 use crate::transform::TransformPlanner;
 use crate::value;
 
@@ -91,7 +91,7 @@ impl Resources {
 
 /// Whether a query's hash tables and window input are expected to fit into memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Tables {
+pub(crate) enum MemoryMode {
     /// The first attempt, which uses hash tables.
     Fit,
     /// The retry after running out of memory, which sorts and spills.
@@ -100,7 +100,7 @@ pub(crate) enum Tables {
 
 /// Creates the DataFusion session of one query, with its own memory pool, one partition, and only the rules that Cairn
 /// relies on. No rule resolves names, coerces types or folds constants.
-pub(crate) fn session(resources: &Resources, tables: Tables, is_measured: bool) -> Result<SessionState, SqlError> {
+pub(crate) fn session(resources: &Resources, tables: MemoryMode, is_measured: bool) -> Result<SessionState, SqlError> {
     let mut config = SessionConfig::new().with_target_partitions(1).with_batch_size(BATCH);
     let options = config.options_mut();
     // Enable dynamic filters only for joins.
@@ -123,18 +123,19 @@ pub(crate) fn session(resources: &Resources, tables: Tables, is_measured: bool) 
     ];
     // No rule may move or merge sorts. DataFusion's rule for that loses rows of ORDER BY .. LIMIT .. OFFSET below
     // another ORDER BY.
-    let mut physical: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> = vec![Arc::new(Sides), Arc::new(FilledUp)];
-    if tables == Tables::Fit {
-        physical.push(Arc::new(Divide));
+    let mut physical: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> =
+        vec![Arc::new(ChooseBuildSide), Arc::new(HideOuterJoinConstants)];
+    if tables == MemoryMode::Fit {
+        physical.push(Arc::new(Parallelize));
     }
     physical.push(Arc::new(CombinePartialFinalAggregate::new()));
-    if tables == Tables::TooLarge {
+    if tables == MemoryMode::TooLarge {
         physical.push(Arc::new(SortInstead));
     }
     physical.push(Arc::new(FilterPushdown::new_post_optimization()));
     physical.push(Arc::new(EnsureCooperative::new()));
     if is_measured {
-        physical.push(Arc::new(Watch));
+        physical.push(Arc::new(Instrument));
     }
     Ok(SessionStateBuilder::new()
         .with_config(config)
@@ -147,7 +148,12 @@ pub(crate) fn session(resources: &Resources, tables: Tables, is_measured: bool) 
 }
 
 /// Returns the optimized logical plan of a query and the types of its columns.
-pub(crate) fn plan(query: &Query, run: &Arc<Run>, session: &SessionState, tables: Tables) -> Result<Planned, SqlError> {
+pub(crate) fn plan(
+    query: &Query,
+    run: &Arc<Run>,
+    session: &SessionState,
+    tables: MemoryMode,
+) -> Result<Planned, SqlError> {
     let (plan, types) = lower(query, run, tables)?;
     Ok((session.optimize(&plan).map_err(unwrap)?, types))
 }
@@ -159,12 +165,12 @@ pub(crate) async fn execute(
     run: Arc<Run>,
     resources: Arc<Resources>,
     out: mpsc::Sender<Message>,
-    place: Place,
+    permit: Permit,
 ) {
-    let mut reader = Reader { out, place, has_rows: false };
-    let mut end = produce(&query, &run, &resources, Tables::Fit, &mut reader).await;
+    let mut reader = Reader { out, permit, has_rows: false };
+    let mut end = produce(&query, &run, &resources, MemoryMode::Fit, &mut reader).await;
     if end.as_ref().is_err_and(|error| error.state() == SqlState::OUT_OF_MEMORY) && !reader.has_rows {
-        end = produce(&query, &run, &resources, Tables::TooLarge, &mut reader).await;
+        end = produce(&query, &run, &resources, MemoryMode::TooLarge, &mut reader).await;
     }
     // Stop the query's other threads, whose reads are invalid once the transaction ends.
     run.stop.store(true, Ordering::Relaxed);
@@ -178,17 +184,17 @@ async fn produce(
     query: &PreparedQuery,
     run: &Arc<Run>,
     resources: &Resources,
-    tables: Tables,
+    tables: MemoryMode,
     reader: &mut Reader,
 ) -> Result<(), SqlError> {
     run.check_cancel()?;
     let session = session(resources, tables, run.measured.is_some())?;
     let anew = || plan(&query.query, run, &session, tables);
     let (plan, types) = match tables {
-        Tables::Fit => query.plan.or_plan(run, anew)?,
-        Tables::TooLarge => anew()?,
+        MemoryMode::Fit => query.plan.or_plan(run, anew)?,
+        MemoryMode::TooLarge => anew()?,
     };
-    kept::narrow(&plan, &session).map_err(unwrap)?;
+    materialize::prune_columns(&plan, &session).map_err(unwrap)?;
     // Call the planner directly, because the session would optimize the plan again.
     let physical = Planner.create_physical_plan(&plan, &session).await.map_err(unwrap)?;
     let mut stream = execute_stream(physical.clone(), session.task_ctx()).map_err(unwrap)?;
@@ -202,7 +208,7 @@ async fn produce(
         }
     }
     if let Some(measured) = &run.measured {
-        measured.set(explain_run::lines(&physical));
+        measured.set(explain_analyze::lines(&physical));
     }
     Ok(())
 }
@@ -210,7 +216,7 @@ async fn produce(
 /// The channel to the consumer, which applies backpressure.
 struct Reader {
     out: mpsc::Sender<Message>,
-    place: Place,
+    permit: Permit,
     /// Whether rows have been sent, after which the query cannot restart.
     has_rows: bool,
 }
@@ -222,7 +228,9 @@ impl Reader {
         match self.out.try_send(message) {
             Ok(()) => true,
             Err(mpsc::error::TrySendError::Closed(_)) => false,
-            Err(mpsc::error::TrySendError::Full(message)) => self.place.away(self.out.send(message)).await.is_ok(),
+            Err(mpsc::error::TrySendError::Full(message)) => {
+                self.permit.while_released(self.out.send(message)).await.is_ok()
+            }
         }
     }
 }

@@ -67,7 +67,9 @@ impl Series {
                 if if *rising { at > *stop } else { at < *stop } {
                     return Ok(None);
                 }
-                let Body::Scalar(kernel) = plus.body else { return Err(SqlError::internal("+ of times is a kernel")) };
+                let Body::Scalar(kernel) = plus.body else {
+                    return Err(SqlError::internal("+ is not a scalar function"));
+                };
                 *next = Some(kernel(context, &[value.clone(), step.clone()])?);
                 Ok(Some(value))
             }

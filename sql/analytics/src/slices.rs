@@ -59,7 +59,7 @@ impl Slices {
     }
 }
 
-fn cut(rows: Vec<Held>, mut knife: BatchPartitioner) -> Result<Vec<Vec<Held>>> {
+fn cut(rows: Vec<Held>, mut partitioner: BatchPartitioner) -> Result<Vec<Vec<Held>>> {
     let mut slices = BTreeMap::<usize, Vec<Held>>::new();
     let mut rows = rows.into_iter();
     while let Some((first, held)) = rows.next() {
@@ -72,7 +72,7 @@ fn cut(rows: Vec<Held>, mut knife: BatchPartitioner) -> Result<Vec<Vec<Held>>> {
                 break;
             }
         }
-        knife.partition(concat_batches(&schema, &batches)?, |slice, batch| {
+        partitioner.partition(concat_batches(&schema, &batches)?, |slice, batch| {
             slices.entry(slice).or_default().push((batch, memory.clone()));
             Ok(())
         })?;

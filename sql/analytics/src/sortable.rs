@@ -70,9 +70,9 @@ fn encode_elements<'e>(elements: impl Iterator<Item = (TypeId, &'e Datum)>, out:
 /// Checks that sorted or grouped records have comparable field types, which their sort keys do not reveal. A record
 /// whose types differ from the first record's is compared with it, which may raise 42804.
 #[derive(Debug, Default)]
-pub(crate) struct Alike(Option<Arc<Record>>);
+pub(crate) struct RecordTypeCheck(Option<Arc<Record>>);
 
-impl Alike {
+impl RecordTypeCheck {
     pub(crate) fn check(&mut self, value: &Datum) -> Result<(), SqlError> {
         let Datum::Record(record) = value else { return Ok(()) };
         let first = self.0.get_or_insert_with(|| record.clone());

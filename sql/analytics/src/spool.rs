@@ -36,11 +36,11 @@ pub struct Spool {
 struct Chunk {
     /// The number of its first row.
     first: usize,
-    place: Place,
+    location: Location,
 }
 
 #[derive(Debug)]
-enum Place {
+enum Location {
     Memory(Vec<Row>),
     File(Range<u64>),
 }
@@ -65,14 +65,14 @@ impl Spool {
     pub fn push(&mut self, rows: Vec<Row>) -> Result<(), SqlError> {
         let (first, count) = (self.rows, rows.len());
         let bytes: usize = rows.iter().flatten().map(size_of_datum).sum();
-        let place = match self.memory_bytes + bytes <= MEMORY_BYTES {
-            true => Place::Memory(rows),
-            false => Place::File(self.write(&rows)?),
+        let location = match self.memory_bytes + bytes <= MEMORY_BYTES {
+            true => Location::Memory(rows),
+            false => Location::File(self.write(&rows)?),
         };
-        if matches!(place, Place::Memory(_)) {
+        if matches!(location, Location::Memory(_)) {
             self.memory_bytes += bytes;
         }
-        self.chunks.push(Chunk { first, place });
+        self.chunks.push(Chunk { first, location });
         self.rows += count;
         Ok(())
     }
@@ -83,10 +83,10 @@ impl Spool {
             return Ok(None);
         }
         let number = self.chunks.partition_point(|chunk| chunk.first <= from) - 1;
-        let Chunk { first, place } = &self.chunks[number];
-        let rows = match place {
-            Place::Memory(rows) => rows,
-            Place::File(range) => {
+        let Chunk { first, location } = &self.chunks[number];
+        let rows = match location {
+            Location::Memory(rows) => rows,
+            Location::File(range) => {
                 if self.read.as_ref().is_none_or(|(read, _)| *read != number) {
                     self.read = Some((number, self.load(range.clone())?));
                 }
@@ -100,11 +100,11 @@ impl Spool {
     /// Like [`Self::get`], but returns `None` if the file would have to be read.
     pub fn recent(&self, from: usize, most: usize) -> Option<Vec<Row>> {
         let number = self.chunks.partition_point(|chunk| chunk.first <= from).checked_sub(1)?;
-        let Chunk { first, place } = &self.chunks[number];
-        let rows = match (place, &self.read) {
-            (Place::Memory(rows), _) => rows,
-            (Place::File(_), Some((read, rows))) if *read == number => rows,
-            (Place::File(_), _) => return None,
+        let Chunk { first, location } = &self.chunks[number];
+        let rows = match (location, &self.read) {
+            (Location::Memory(rows), _) => rows,
+            (Location::File(_), Some((read, rows))) if *read == number => rows,
+            (Location::File(_), _) => return None,
         };
         let start = from - first;
         rows.get(start..rows.len().min(start.saturating_add(most))).map(<[Row]>::to_vec)
@@ -117,9 +117,9 @@ impl Spool {
             row.iter().try_for_each(|value| opaque::encode(value, &mut bytes))?;
         }
         if self.file.is_none() {
-            self.file = Some((nameless(&self.dir).map_err(|error| spilling(&error))?, 0));
+            self.file = Some((unlinked_file(&self.dir).map_err(|error| spilling(&error))?, 0));
         }
-        let Some((file, end)) = &mut self.file else { return Err(SqlError::internal("no file")) };
+        let Some((file, end)) = &mut self.file else { return Err(SqlError::internal("spool has no temporary file")) };
         file.write_all_at(&bytes, *end).map_err(|error| spilling(&error))?;
         let start = *end;
         *end += bytes.len() as u64;
@@ -127,7 +127,7 @@ impl Spool {
     }
 
     fn load(&self, range: Range<u64>) -> Result<Vec<Row>, SqlError> {
-        let Some((file, _)) = &self.file else { return Err(SqlError::internal("no file")) };
+        let Some((file, _)) = &self.file else { return Err(SqlError::internal("spool has no temporary file")) };
         let mut bytes = vec![0; (range.end - range.start) as usize];
         file.read_exact_at(&mut bytes, range.start).map_err(|error| spilling(&error))?;
         opaque::decode_rows(&bytes)
@@ -135,7 +135,7 @@ impl Spool {
 }
 
 /// Creates an unlinked temporary file.
-fn nameless(dir: &Path) -> io::Result<File> {
+fn unlinked_file(dir: &Path) -> io::Result<File> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let name = format!("rows-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
     let path = dir.join(name);

@@ -41,7 +41,7 @@ pub(crate) trait RowTransform: fmt::Debug + Send + Sync {
     /// Returns the node name for EXPLAIN.
     fn name(&self) -> &'static str;
     /// Rebinds the transform to another run.
-    fn in_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform>;
+    fn for_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform>;
     /// Starts an execution.
     fn begin(self: Arc<Self>) -> Work;
 }
@@ -71,13 +71,13 @@ pub(crate) struct Transform {
     input: LogicalPlan,
     pub(crate) transform: Arc<dyn RowTransform>,
     /// The columns of the transform's rows: the original input columns, then its own. Pruned columns are NULL.
-    places: Arc<[Place]>,
+    places: Arc<[RowColumn]>,
     schema: DFSchemaRef,
 }
 
 /// A column of a transform's rows.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct RowColumn {
     pub(crate) column: Column,
     pub(crate) ty: TypeId,
     pub(crate) role: Role,
@@ -97,9 +97,9 @@ pub(crate) enum Role {
 }
 
 impl Transform {
-    pub(crate) fn new(input: LogicalPlan, transform: Arc<dyn RowTransform>, places: Arc<[Place]>) -> Result<Self> {
+    pub(crate) fn new(input: LogicalPlan, transform: Arc<dyn RowTransform>, places: Arc<[RowColumn]>) -> Result<Self> {
         let mut fields = Vec::with_capacity(places.len());
-        for Place { column, ty, role } in places.iter() {
+        for RowColumn { column, ty, role } in places.iter() {
             match (role, input.schema().maybe_index_of_column(column)) {
                 (Role::Made, _) => {
                     fields.push((None, Arc::new(Field::new(&column.name, value::arrow_type(*ty), true))))
@@ -109,7 +109,7 @@ impl Transform {
                 }
                 (Role::Taken, Some(_)) | (Role::Passed, None) => {}
                 (_, None) => {
-                    return Err(wrap(SqlError::internal("columns of an operator's input were lost in planning")));
+                    return Err(wrap(SqlError::internal("required input column of an operator was pruned")));
                 }
             }
         }
@@ -122,7 +122,7 @@ impl Transform {
         let known: FxHashMap<&Column, usize> = self.places.iter().map(|place| &place.column).zip(0..).collect();
         let place = |column: &Column| known.get(column).map(|at| (*at, self.places[*at].ty));
         let places = schema.columns().iter().map(place).collect::<Option<_>>();
-        places.ok_or_else(|| wrap(SqlError::internal("an operator has got a column that it does not know")))
+        places.ok_or_else(|| wrap(SqlError::internal("unexpected column in operator input")))
     }
 }
 
@@ -169,7 +169,7 @@ impl UserDefinedLogicalNodeCore for Transform {
     }
 
     fn with_exprs_and_inputs(&self, _: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
-        let input = inputs.into_iter().next().ok_or_else(|| wrap(SqlError::internal("a transform without input")))?;
+        let input = inputs.into_iter().next().ok_or_else(|| wrap(SqlError::internal("row transform has no input")))?;
         Self::new(input, self.transform.clone(), self.places.clone())
     }
 

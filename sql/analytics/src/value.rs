@@ -23,7 +23,7 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::datatypes::DataType;
 
-use crate::decimal::{Short, array_of_stored};
+use crate::decimal::{SmallDecimal, array_of_stored};
 use crate::opaque;
 
 /// Returns the Arrow representation of a type.
@@ -95,7 +95,7 @@ impl<'a> Reader<'a> {
             _ => any.downcast_ref().map(|array| Reader::Binary(array, ty)),
         };
         let found = array.data_type();
-        reader.ok_or_else(|| SqlError::internal(format!("values of type {ty:?} arrived as {found}")))
+        reader.ok_or_else(|| SqlError::internal(format!("unexpected Arrow type {found} for values of type {ty:?}")))
     }
 
     /// Returns the value of one row.
@@ -118,10 +118,12 @@ impl<'a> Reader<'a> {
             },
             Reader::UInt32(array) if array.is_valid(row) => Datum::Oid(array.value(row)),
             Reader::Text(array) if array.is_valid(row) => Datum::text(array.value(row)),
-            Reader::Numeric(array) if array.is_valid(row) => Datum::Numeric(match Short::of(array.views()[row]) {
-                Some(short) => short.numeric(),
-                None => get_numeric(array.value(row)).ok_or_else(opaque::damaged)?,
-            }),
+            Reader::Numeric(array) if array.is_valid(row) => {
+                Datum::Numeric(match SmallDecimal::of(array.views()[row]) {
+                    Some(short) => short.numeric(),
+                    None => get_numeric(array.value(row)).ok_or_else(opaque::damaged)?,
+                })
+            }
             Reader::Binary(array, ty) if array.is_valid(row) => opaque::decode(*ty, array.value(row))?,
             _ => Datum::Null,
         })
@@ -198,7 +200,7 @@ impl Writer {
                 opaque::encode(value, buffer)?;
                 out.append_value(&*buffer);
             }
-            (_, value) => return Err(SqlError::internal(format!("a value of another type: {value:?}"))),
+            (_, value) => return Err(SqlError::internal(format!("value does not match its column type: {value:?}"))),
         }
         Ok(())
     }
@@ -207,7 +209,7 @@ impl Writer {
     pub(crate) fn push_bytes(&mut self, bytes: Option<&[u8]>) -> Result<(), SqlError> {
         match self {
             Writer::Binary(out, _) => out.append_option(bytes),
-            _ => return Err(SqlError::internal("bytes for an array of another type")),
+            _ => return Err(SqlError::internal("cannot append bytes to a non-binary array")),
         }
         Ok(())
     }

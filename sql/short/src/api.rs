@@ -241,9 +241,10 @@ pub fn sql_error(error: &TxnError) -> SqlError {
             answer.detail(edges.iter().map(line).collect::<Vec<_>>().join("\n"))
         }
         TxnError::Serialization(_) => answer.hint("The transaction might succeed if retried."),
-        TxnError::TooLarge { .. } => {
-            answer.hint("Write it in several transactions. COPY into an empty table, and into one that the transaction has made, takes any amount.")
-        }
+        TxnError::TooLarge { .. } => answer.hint(
+            "Split the work into several transactions. The limit does not apply to COPY into a table that is empty \
+             or was created in the same transaction.",
+        ),
         TxnError::LogFull { .. } | TxnError::EngineNoSpace { .. } => answer.hint("Check free disk space."),
         TxnError::Poisoned { fate: Fate::DidNotHappen, .. } => answer.hint("The transaction was not committed."),
         _ => answer,

@@ -28,7 +28,7 @@ pub(crate) fn eval(
     context: &EvalContext<'_>,
 ) -> Result<Datum, SqlError> {
     if expr.any(Expr::is_subquery) {
-        return Err(SqlError::unsupported("a subquery in this place"));
+        return Err(SqlError::unsupported("a subquery in this context"));
     }
     let planner = Planner::new(catalog, PlanOptions::default());
     let code = Compiler::new(&planner).expr(expr).map_err(|reason| SqlError::unsupported(reason.0))?;

@@ -40,17 +40,17 @@ impl CopyPlan {
         settings: &BindSettings,
         context: &EvalContext<'_>,
     ) -> Result<Self, SqlError> {
-        let looks_at = filter.map(|(rel, filter)| (*rel, filter.columns())).into_iter();
-        let looks_at = looks_at.flat_map(|(rel, all)| all.into_iter().filter(move |(own, ..)| *own == rel));
+        let filter_columns = filter.map(|(rel, filter)| (*rel, filter.columns())).into_iter();
+        let filter_columns = filter_columns.flat_map(|(rel, all)| all.into_iter().filter(move |(own, ..)| *own == rel));
         let mut columns = columns.to_vec();
         let mut defaults = Vec::new();
-        for (_, column, _) in looks_at {
+        for (_, column, _) in filter_columns {
             let new = !columns.contains(&column) && !table.columns[column].generated;
             if new
                 && let Some(default) =
                     Binder::new(catalog, settings, context, Vec::new()).table_default(table, column)?
             {
-                defaults.push(alone(&default, None, catalog).map_err(refused)?);
+                defaults.push(compile_standalone(&default, None, catalog).map_err(refused)?);
                 columns.push(column);
             }
         }
@@ -59,7 +59,8 @@ impl CopyPlan {
         let options = PlanOptions { triggers_called: true, ..PlanOptions::default() };
         let plan = plan_given(&insert, catalog, options);
         let plan = plan.map_err(|reason| SqlError::unsupported(format_args!("COPY: {}", reason.0)))?;
-        let compile = |(rel, filter): &(RelId, Expr)| Ok((alone(filter, Some(*rel), catalog)?, table.columns.len()));
+        let compile =
+            |(rel, filter): &(RelId, Expr)| Ok((compile_standalone(filter, Some(*rel), catalog)?, table.columns.len()));
         let filter = filter.map(compile).transpose().map_err(refused)?;
         Ok(Self { plan, columns, defaults, filter })
     }
@@ -94,7 +95,7 @@ fn refused(reason: NotShort) -> SqlError {
 }
 
 /// Compiles an expression that reads no row, or the row of `rel`. Subqueries are rejected.
-fn alone(expr: &Expr, rel: Option<RelId>, catalog: &Catalog) -> Result<Code, NotShort> {
+fn compile_standalone(expr: &Expr, rel: Option<RelId>, catalog: &Catalog) -> Result<Code, NotShort> {
     let planner = Planner::new(catalog, PlanOptions::default());
     let mut compiler = Compiler::new(&planner);
     if let Some(rel) = rel {

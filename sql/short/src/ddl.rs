@@ -25,8 +25,8 @@ use crate::eval::{Code, Compiler, Frame, Source};
 use crate::plan::{NotShort, ParentKey, PlanOptions, Planner, is_volatile};
 use crate::row_ids::{self, RowIds};
 use crate::scratch::Scratch;
-use crate::shape::{Entry, IndexShape, KeyPart, TableShape, Which};
-use crate::write::messages::{self, Words};
+use crate::shape::{Entry, IndexRef, IndexShape, KeyPart, TableShape};
+use crate::write::messages::{self, ErrorContext};
 
 mod domain;
 mod rewrite;
@@ -34,6 +34,8 @@ mod task;
 
 pub use rewrite::NewValues;
 pub use task::Task;
+
+pub use crate::compat::in_ddl::Place;
 
 /// Maximum rows per step, which take about a millisecond.
 const BATCH_ROWS: usize = 512;
@@ -46,14 +48,14 @@ const STEP: Duration = Duration::from_millis(1);
 
 /// The progress of a task's table scan.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct ScanPosition {
     /// The key of the last processed row.
     last: Option<Vec<u8>>,
     /// The number of processed rows.
     rows: usize,
 }
 
-impl Place {
+impl ScanPosition {
     fn is_start(&self) -> bool {
         self.last.is_none() && self.rows == 0
     }
@@ -111,13 +113,13 @@ impl DataContext<'_> {
         Ok(step)
     }
 
-    fn words(&self) -> Words<'_> {
-        Words { catalog: self.catalog, context: self.eval }
+    fn error_context(&self) -> ErrorContext<'_> {
+        ErrorContext { catalog: self.catalog, context: self.eval }
     }
 
     /// Calls `f` with the key and row of the next batch. The batch is copied first, because the transaction cannot
     /// write while a cursor is open.
-    fn each_row(&mut self, space: SpaceId, place: &mut Place, f: &mut RowFn<'_>) -> Result<Step, Stop> {
+    fn each_row(&mut self, space: SpaceId, place: &mut ScanPosition, f: &mut RowFn<'_>) -> Result<Step, Stop> {
         let mut batch = Batch::default();
         {
             let mut cursor = self.shard.scan(self.txn, space, place.rest(), Direction::Forward)?;
@@ -141,7 +143,7 @@ impl DataContext<'_> {
     fn check_each(
         &self,
         table: &Table,
-        place: &mut Place,
+        place: &mut ScanPosition,
         f: &mut dyn FnMut(&Source<'_>) -> Result<(), Stop>,
     ) -> Result<Step, Stop> {
         let mut last = None;
@@ -201,7 +203,7 @@ fn fill_index(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
     index: &Arc<Index>,
-    place: &mut Place,
+    place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let shape = IndexShape::new(table, index, data.catalog, &mut Vec::new());
     let mut entry = Vec::new();
@@ -226,19 +228,19 @@ fn put_entry(
         Entry::None => return Ok(()),
         Entry::Unique => data.shard.get(data.txn, space, entry, &mut Vec::new())?,
         Entry::Shared => {
-            index.check_excluded((&*data.shard, &*data.txn), (data.words(), table), row, key, true)?;
-            index.index.unique && has_twin(data, index, row)?
+            index.check_excluded((&*data.shard, &*data.txn), (data.error_context(), table), row, key, true)?;
+            index.index.unique && has_duplicate(data, index, row)?
         }
     };
     if taken {
-        return Err(not_unique(data.words(), table, &index.parts, (&index.index.name, Some(index)), row).into());
+        return Err(not_unique(data.error_context(), table, &index.parts, (&index.index.name, Some(index)), row).into());
     }
     Ok(data.shard.put_covered(data.txn, space, entry, if kind == Entry::Unique { key } else { &[] })?)
 }
 
 /// Returns whether a deferrable unique index already has an entry with the row's values. Its entries end in the row
 /// key, so a point lookup cannot detect duplicates.
-fn has_twin(data: &DataContext<'_>, index: &IndexShape, row: &Source<'_>) -> Result<bool, Stop> {
+fn has_duplicate(data: &DataContext<'_>, index: &IndexShape, row: &Source<'_>) -> Result<bool, Stop> {
     let mut values = Vec::new();
     let has_null = index.values(row, data.eval, &mut values)? == Some(true);
     if has_null && !index.index.nulls_equal {
@@ -252,23 +254,28 @@ fn has_twin(data: &DataContext<'_>, index: &IndexShape, row: &Source<'_>) -> Res
 }
 
 pub(crate) fn not_unique(
-    words: Words<'_>,
+    errors: ErrorContext<'_>,
     table: &Table,
     parts: &[KeyPart],
     (name, index): (&str, Option<&IndexShape>),
     row: &Source<'_>,
 ) -> SqlError {
     let error = SqlError::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""));
-    let error = match messages::key(words, table, parts, index, row) {
+    let error = match messages::key(errors, table, parts, index, row) {
         Ok(key) => error.detail(format!("Key {key} is duplicated.")),
         Err(_) => error,
     };
-    messages::with_table(words, error, table, Some(name))
+    messages::with_table(errors, error, table, Some(name))
 }
 
 /// ADD or DROP PRIMARY KEY: copies the rows of `old` into the spaces of `new`, which has a different key. Raises 23505
 /// and 23502 as PostgreSQL does.
-fn move_rows(data: &mut DataContext<'_>, old: &Arc<Table>, new: &Arc<Table>, place: &mut Place) -> Result<Step, Stop> {
+fn move_rows(
+    data: &mut DataContext<'_>,
+    old: &Arc<Table>,
+    new: &Arc<Table>,
+    place: &mut ScanPosition,
+) -> Result<Step, Stop> {
     let shape = TableShape::new(new, data.catalog);
     let (mut new_key, mut entry, mut found) = (Vec::new(), Vec::new(), Vec::new());
     data.each_row(old.space, place, &mut |data, key, row| {
@@ -280,14 +287,14 @@ fn move_rows(data: &mut DataContext<'_>, old: &Arc<Table>, new: &Arc<Table>, pla
         } else {
             for part in &shape.key {
                 if source.column(part.column)?.is_null() {
-                    return Err(contains_null(data.words(), new, &new.columns[part.column]).into());
+                    return Err(contains_null(data.error_context(), new, &new.columns[part.column]).into());
                 }
             }
             shape.primary_key(&source, &mut new_key)?;
             found.clear();
             if data.shard.get(data.txn, new.space, &new_key, &mut found)? {
-                let name = (shape.name(Which::Primary), None);
-                return Err(not_unique(data.words(), new, &shape.key, name, &source).into());
+                let name = (shape.name(IndexRef::Primary), None);
+                return Err(not_unique(data.error_context(), new, &shape.key, name, &source).into());
             }
         }
         data.shard.put_covered(data.txn, new.space, &new_key, row)?;
@@ -299,7 +306,7 @@ fn move_rows(data: &mut DataContext<'_>, old: &Arc<Table>, new: &Arc<Table>, pla
 }
 
 /// CREATE DATABASE ... TEMPLATE: copies keys and rows unchanged.
-fn copy_space(data: &mut DataContext<'_>, from: SpaceId, to: SpaceId, place: &mut Place) -> Result<Step, Stop> {
+fn copy_space(data: &mut DataContext<'_>, from: SpaceId, to: SpaceId, place: &mut ScanPosition) -> Result<Step, Stop> {
     data.each_row(from, place, &mut |data, key, row| Ok(data.shard.put_covered(data.txn, to, key, row)?))
 }
 
@@ -318,7 +325,7 @@ fn fill_column(
     table: &Arc<Table>,
     from: SpaceId,
     (position, default): (usize, &Expr),
-    place: &mut Place,
+    place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let planner = Planner::new(data.catalog, PlanOptions::default());
     let code = Compiler::new(&planner).expr(default).map_err(unsupported)?;
@@ -327,7 +334,7 @@ fn fill_column(
     data.each_row(from, place, &mut |data, key, row| {
         let value = code.eval(&Frame::new(data.eval, &[], None))?;
         if column.not_null && value.is_null() {
-            return Err(contains_null(data.words(), table, column).into());
+            return Err(contains_null(data.error_context(), table, column).into());
         }
         new.clear();
         table.layout.patch(row, &[(position, value)], &mut new).map_err(SqlError::from)?;
@@ -336,27 +343,42 @@ fn fill_column(
 }
 
 /// SET NOT NULL: raises 23502 if the column contains a NULL.
-fn check_not_null(data: &mut DataContext<'_>, table: &Table, column: usize, place: &mut Place) -> Result<Step, Stop> {
+fn check_not_null(
+    data: &mut DataContext<'_>,
+    table: &Table,
+    column: usize,
+    place: &mut ScanPosition,
+) -> Result<Step, Stop> {
     data.check_each(table, place, &mut |row| match row.column(column)?.is_null() {
-        true => Err(contains_null(data.words(), table, &table.columns[column]).into()),
+        true => Err(contains_null(data.error_context(), table, &table.columns[column]).into()),
         false => Ok(()),
     })
 }
 
 /// ADD COLUMN ... NOT NULL without a default: raises 23502 unless the table is empty.
-fn check_empty(data: &mut DataContext<'_>, table: &Table, column: &Column, place: &mut Place) -> Result<Step, Stop> {
-    data.check_each(table, place, &mut |_| Err(contains_null(data.words(), table, column).into()))
+fn check_empty(
+    data: &mut DataContext<'_>,
+    table: &Table,
+    column: &Column,
+    place: &mut ScanPosition,
+) -> Result<Step, Stop> {
+    data.check_each(table, place, &mut |_| Err(contains_null(data.error_context(), table, column).into()))
 }
 
-fn contains_null(words: Words<'_>, table: &Table, column: &Column) -> SqlError {
+fn contains_null(errors: ErrorContext<'_>, table: &Table, column: &Column) -> SqlError {
     let message = format!("column \"{}\" of relation \"{}\" contains null values", column.name, table.name);
     let mut error = SqlError::new(SqlState::NOT_NULL_VIOLATION, message);
     error.fields_mut().column = Some(column.name.to_string());
-    messages::with_table(words, error, table, None)
+    messages::with_table(errors, error, table, None)
 }
 
 /// ADD CHECK: raises 23514 if a row violates the constraint.
-fn check_rows(data: &mut DataContext<'_>, table: &Arc<Table>, check: &Check, place: &mut Place) -> Result<Step, Stop> {
+fn check_rows(
+    data: &mut DataContext<'_>,
+    table: &Arc<Table>,
+    check: &Check,
+    place: &mut ScanPosition,
+) -> Result<Step, Stop> {
     let settings = BindSettings::default();
     let (rel, bound) = Binder::new(data.catalog, &settings, data.eval, Vec::new()).table_check(table, check)?;
     check_condition(data, table, &bound.name, rel, &bound.expr, place)
@@ -369,7 +391,7 @@ fn check_condition(
     constraint: &str,
     rel: RelId,
     condition: &Expr,
-    place: &mut Place,
+    place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let planner = Planner::new(data.catalog, PlanOptions::default());
     let mut compiler = Compiler::new(&planner);
@@ -384,7 +406,7 @@ fn check_condition(
         let message =
             format!("check constraint \"{constraint}\" of relation \"{}\" is violated by some row", table.name);
         let error = SqlError::new(SqlState::CHECK_VIOLATION, message);
-        Err(messages::with_table(data.words(), error, table, Some(constraint)).into())
+        Err(messages::with_table(data.error_context(), error, table, Some(constraint)).into())
     })
 }
 
@@ -394,7 +416,7 @@ fn check_foreign_key(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
     key: &ForeignKey,
-    place: &mut Place,
+    place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     if key.apart {
         return Ok(Step::Done);
@@ -411,7 +433,7 @@ fn check_foreign_key(
         let values = key.columns.iter().map(|column| row.column(*column)).collect::<Result<Vec<_>, _>>()?;
         if values.iter().any(Datum::is_null) {
             return match key.match_full && !values.iter().all(Datum::is_null) {
-                true => Err(messages::mixed_nulls(data.words(), table, &key.name).into()),
+                true => Err(messages::mixed_nulls(data.error_context(), table, &key.name).into()),
                 false => Ok(()),
             };
         }
@@ -422,7 +444,7 @@ fn check_foreign_key(
         found.clear();
         if !possible || !data.shard.get(data.txn, space, &wanted, &mut found)? {
             let name = &parent.table.name;
-            return Err(messages::no_parent(data.words(), table, &key.name, &key.columns, &values, name).into());
+            return Err(messages::no_parent(data.error_context(), table, &key.name, &key.columns, &values, name).into());
         }
         std::mem::swap(&mut wanted, &mut last);
         Ok(())
@@ -434,7 +456,7 @@ fn insert_rows(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
     rows: &[Vec<Datum>],
-    place: &mut Place,
+    place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let (mut key, mut bytes) = (Vec::new(), Vec::new());
     let end = Instant::now() + STEP;

@@ -39,12 +39,12 @@ pub struct Due {
     /// The table that was written.
     pub table: Oid,
     /// The kind of write that requires the check.
-    pub why: Why,
+    pub why: DueReason,
 }
 
 /// The kind of write that requires a deferred check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Why {
+pub enum DueReason {
     /// Rows of a referencing table were inserted or updated.
     Refers,
     /// Keys of a referenced table were deleted or changed.
@@ -64,7 +64,7 @@ impl Deferrals {
     }
 
     /// Declares that the transaction ends with the next statement, so that no check needs to be deferred.
-    pub fn ends_here(&mut self) {
+    pub fn check_at_statement_end(&mut self) {
         if matches!(self, Deferrals::Declared) {
             *self = Deferrals::AtOnce;
         }
@@ -100,14 +100,14 @@ impl Deferrals {
     }
 
     /// Removes a check that has passed.
-    pub fn settled(&mut self, due: &Due) {
+    pub fn mark_checked(&mut self, due: &Due) {
         if let Deferrals::Own(own) = self {
             own.due.retain(|known| known != due);
         }
     }
 
     /// Returns whether a check is pending for this table.
-    pub fn concern(&self, table: Oid) -> bool {
+    pub fn has_pending(&self, table: Oid) -> bool {
         matches!(self, Deferrals::Own(own) if own.due.iter().any(|due| due.table == table))
     }
 
@@ -118,7 +118,7 @@ impl Deferrals {
         }
         match self {
             Deferrals::Own(own) => own,
-            Deferrals::Declared | Deferrals::AtOnce => unreachable!("it was made above"),
+            Deferrals::Declared | Deferrals::AtOnce => unreachable!("the variant was set above"),
         }
     }
 }
@@ -148,15 +148,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_due_is_due_once() {
-        let due = Due { constraint: Oid(1), declared: Deferral::Deferred, table: Oid(2), why: Why::Refers };
+    fn a_pending_check_is_recorded_once() {
+        let due = Due { constraint: Oid(1), declared: Deferral::Deferred, table: Oid(2), why: DueReason::Refers };
         let mut deferrals = Deferrals::default();
         deferrals.note(due);
         deferrals.note(due);
-        assert!(deferrals.concern(Oid(2)) && deferrals.next_due(false).is_none());
+        assert!(deferrals.has_pending(Oid(2)) && deferrals.next_due(false).is_none());
         deferrals.set(None, false);
         assert_eq!(deferrals.next_due(false), Some(due));
-        deferrals.settled(&due);
-        assert!(deferrals.next_due(true).is_none() && !deferrals.concern(Oid(2)));
+        deferrals.mark_checked(&due);
+        assert!(deferrals.next_due(true).is_none() && !deferrals.has_pending(Oid(2)));
     }
 }

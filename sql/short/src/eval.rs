@@ -180,7 +180,7 @@ impl Scope for Compiler<'_> {
         let plan = self.planner.query_for(&subquery.query, kind == SubqueryKind::Exists);
         let plan = plan.map_err(|reason| Unsupported(reason.0))?;
         if plan.locks.is_none() && plan.subs.iter().any(|inner| inner.plan.locks.is_some()) {
-            return Err(Unsupported("row locks deep inside subqueries"));
+            return Err(Unsupported("a locking clause in a nested subquery"));
         }
         self.subs.push(SubPlan { plan, kind });
         Ok(self.subs.len() - 1)

@@ -27,7 +27,7 @@ use crate::api::Stop;
 use crate::eval::Source;
 use crate::shape::{IndexShape, KeyPart};
 use crate::text::shown;
-use crate::write::messages::{Words, with_table};
+use crate::write::messages::{ErrorContext, with_table};
 
 /// SQLSTATE `exclusion_violation`.
 pub(crate) const EXCLUSION_VIOLATION: SqlState = SqlState::of(b"23P01");
@@ -104,7 +104,7 @@ impl Exclusion {
             let holds = match function.body {
                 Body::Scalar(kernel) => kernel(context, &pair)?,
                 Body::Typed(kernel) => kernel(context, &[ty, ty], &pair)?,
-                _ => return Err(SqlError::internal("an operator is a kernel")),
+                _ => return Err(SqlError::internal("exclusion operator is not a scalar function")),
             };
             if !matches!(holds, Datum::Bool(true)) {
                 return Ok(false);
@@ -143,13 +143,13 @@ impl IndexShape {
     pub(crate) fn check_excluded(
         &self,
         (shard, txn): (&Shard, &Txn),
-        (words, table): (Words<'_>, &Table),
+        (errors, table): (ErrorContext<'_>, &Table),
         row: &Source<'_>,
         own: &[u8],
         existing: bool,
     ) -> Result<(), Stop> {
         let Some(exclusion) = &self.exclusion else { return Ok(()) };
-        let Some(values) = exclusion.values(self, row, words.context)? else { return Ok(()) };
+        let Some(values) = exclusion.values(self, row, errors.context)? else { return Ok(()) };
         let group = exclusion.key(self, &values, exclusion.group)?;
         let end = prefix_end(&group);
         let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -175,10 +175,10 @@ impl IndexShape {
                     continue;
                 }
                 let other = Source::Row { layout: &table.layout, key, row: &found };
-                if let Some(others) = exclusion.values(self, &other, words.context)?
-                    && exclusion.conflicts(&values, &others, words.context)?
+                if let Some(others) = exclusion.values(self, &other, errors.context)?
+                    && exclusion.conflicts(&values, &others, errors.context)?
                 {
-                    return Err(self.in_the_way(exclusion, words, table, (&values, &others), existing).into());
+                    return Err(self.violation(exclusion, errors, table, (&values, &others), existing).into());
                 }
                 if exclusion.ordered {
                     break;
@@ -188,10 +188,10 @@ impl IndexShape {
         Ok(())
     }
 
-    fn in_the_way(
+    fn violation(
         &self,
         exclusion: &Exclusion,
-        words: Words<'_>,
+        errors: ErrorContext<'_>,
         table: &Table,
         (new, old): (&[Datum], &[Datum]),
         existing: bool,
@@ -199,7 +199,7 @@ impl IndexShape {
         let names: Vec<String> = self.index.columns.iter().map(|column| index_key_text(table, column)).collect();
         let key = |values: &[Datum]| {
             let types = exclusion.columns.iter().map(|(part, _)| part.encoding.ty);
-            let value = |(value, ty): (&Datum, TypeId)| shown(value, ty, words.context);
+            let value = |(value, ty): (&Datum, TypeId)| shown(value, ty, errors.context);
             let values: Vec<String> = values.iter().zip(types).map(value).collect();
             format!("({})=({})", names.join(", "), values.join(", "))
         };
@@ -215,6 +215,6 @@ impl IndexShape {
                 format!("Key {} conflicts with existing key {}.", key(new), key(old)),
             ),
         };
-        with_table(words, SqlError::new(EXCLUSION_VIOLATION, message).detail(detail), table, Some(name))
+        with_table(errors, SqlError::new(EXCLUSION_VIOLATION, message).detail(detail), table, Some(name))
     }
 }

@@ -5,9 +5,10 @@ use cairn_sql_catalog::schema::Table;
 
 use crate::deparse::Names;
 use crate::plan::{
-    DeletePlan, Find, InsertPlan, InsertRows, Kind, Listed, Ordering, QueryPlan, ShortPlan, Step, StepKind, UpdatePlan,
+    DeletePlan, Find, InsertPlan, InsertRows, Kind, Ordering, QueryPlan, SessionScan, ShortPlan, Step, StepKind,
+    UpdatePlan,
 };
-use crate::shape::Which;
+use crate::shape::IndexRef;
 
 impl ShortPlan {
     /// Returns the lines of the plan. The last line names the executor.
@@ -89,7 +90,7 @@ impl Lines {
         }
     }
 
-    fn listed(&mut self, listed: &Listed, names: &Names, depth: usize) {
+    fn listed(&mut self, listed: &SessionScan, names: &Names, depth: usize) {
         self.node(depth, &format!("Seq Scan on {}", listed.relation.name));
         if !listed.shown.filter.is_empty() {
             self.property(depth, &format!("Filter: {}", conditions(&listed.shown.filter, names)));
@@ -117,8 +118,8 @@ impl Lines {
         let whole = access.equal.is_empty() && access.range.is_none();
         let backward = if access.backward { " Backward" } else { "" };
         let how = match access.which {
-            Which::Primary if step.shape.has_row_id() => format!("Seq Scan{backward} on"),
-            Which::Primary if whole && !access.backward => "Seq Scan on".to_owned(),
+            IndexRef::Primary if step.shape.has_row_id() => format!("Seq Scan{backward} on"),
+            IndexRef::Primary if whole && !access.backward => "Seq Scan on".to_owned(),
             which => {
                 let only = if access.covering { " Only" } else { "" };
                 format!("Index{only} Scan{backward} using {} on", step.shape.name(which))
@@ -149,7 +150,7 @@ impl Lines {
     fn change(&mut self, verb: &str, table: &Table, find: &Find) {
         self.node(0, &format!("{verb} on {}", table.name));
         match find {
-            Find::Here { step, .. } => self.scan(step, &Names::new(vec![named(step)]), 1),
+            Find::OnCore { step, .. } => self.scan(step, &Names::new(vec![named(step)]), 1),
             Find::Given => self.node(1, "Rows from analytics"),
         }
     }
@@ -160,7 +161,7 @@ fn named(step: &Step) -> (u32, String, Vec<String>) {
     (step.shown.rel, step.alias.to_string(), columns)
 }
 
-fn listed_names(listed: &Listed) -> (u32, String, Vec<String>) {
+fn listed_names(listed: &SessionScan) -> (u32, String, Vec<String>) {
     let columns = listed.relation.columns.iter().map(|(name, _)| (*name).to_owned()).collect();
     (listed.shown.rel, listed.relation.name.to_owned(), columns)
 }

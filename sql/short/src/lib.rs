@@ -49,19 +49,20 @@
 //! `api`, `shape` (key and index encodings), `eval` (the adapter to `cairn-sql-eval`), `plan`, `exec`, `write`, then
 //! `deferral`, `exclusion`, `copy`, [`ddl`] and [`distributed`].
 
-pub mod apart;
 mod api;
-mod computed;
+mod catalog_context;
+mod compat;
 mod constant;
 mod copy;
 pub mod ddl;
 mod deferral;
 mod deparse;
+pub mod distributed;
 mod eval;
 mod exclusion;
 mod exec;
 mod explain;
-mod neutral;
+mod index_expr;
 mod plan;
 mod row_ids;
 mod scratch;
@@ -70,9 +71,10 @@ mod text;
 mod write;
 
 pub use api::{Cell, Done, ExecContext, Flow, Limits, NotShort, RowSink, RowView, Stop, sql_error};
+pub use compat::*;
 pub use constant::{Condition, eval_constant};
 pub use copy::CopyPlan;
-pub use deferral::{Deferrals, Due, Why};
+pub use deferral::{Deferrals, Due, DueReason};
 pub use exec::lock_named;
 pub use plan::{PlanOptions, ShortPlan, plan};
 pub use row_ids::RowIds;

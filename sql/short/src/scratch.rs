@@ -42,12 +42,12 @@ pub(crate) struct WriteBuffers {
 
 impl Scratch {
     /// Returns whether a suspended write has saved progress from which it can resume.
-    pub fn goes_on(&self) -> bool {
+    pub fn can_resume(&self) -> bool {
         self.turns.is_some()
     }
 
     /// Discards the progress of a suspended write. Call this before a new statement, and when a write cannot resume.
-    pub fn begin_again(&mut self) {
+    pub fn discard_progress(&mut self) {
         self.turns = None;
     }
 
@@ -55,19 +55,19 @@ impl Scratch {
     const KEEP_BYTES: usize = 64 << 10;
 
     /// Clears the buffers and releases excess capacity.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn reset(&mut self) {
         for StepBuffers { key, row, values } in &mut self.steps {
             values.clear();
-            [key, row].into_iter().for_each(settle);
+            [key, row].into_iter().for_each(reset);
         }
         let WriteBuffers { key, old, new, entry, new_entry, found, values, changes } = &mut self.write;
-        [key, old, new, entry, new_entry, found].into_iter().for_each(settle);
+        [key, old, new, entry, new_entry, found].into_iter().for_each(reset);
         values.clear();
         changes.clear();
     }
 }
 
-fn settle(buffer: &mut Vec<u8>) {
+fn reset(buffer: &mut Vec<u8>) {
     buffer.clear();
     buffer.shrink_to(Scratch::KEEP_BYTES);
 }

@@ -13,9 +13,9 @@ use cairn_sql_types::key::{KeyColumn, decode_key as decode_value};
 use cairn_sql_types::row::RowLayout;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
-use crate::computed::{Computed, Stored};
 use crate::eval::Source;
 use crate::exclusion::Exclusion;
+use crate::index_expr::{IndexExpr, IndexExprs};
 
 /// One column of a key and its encoding. Indexed expressions are numbered after the table's columns, see
 /// [`TableShape::expressions`].
@@ -40,7 +40,7 @@ pub(crate) struct TableShape {
     /// The indexes that store entries.
     pub(crate) indexes: Vec<IndexShape>,
     /// The indexed expressions. In key parts, expression `n` is column `table.columns.len() + n`.
-    pub(crate) expressions: Vec<Arc<Stored>>,
+    pub(crate) expressions: Vec<Arc<IndexExpr>>,
 }
 
 /// A secondary index with the encoding of its entries.
@@ -48,7 +48,7 @@ pub(crate) struct IndexShape {
     pub(crate) index: Arc<Index>,
     pub(crate) parts: Vec<KeyPart>,
     /// The expressions and predicate; `None` for a plain index.
-    pub(crate) computed: Option<Box<Computed>>,
+    pub(crate) computed: Option<Box<IndexExprs>>,
     /// The exclusion constraint that the index backs.
     pub(crate) exclusion: Option<Box<Exclusion>>,
 }
@@ -66,7 +66,7 @@ pub(crate) enum Entry {
 
 /// Identifies the primary key or a secondary index of a table.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Which {
+pub(crate) enum IndexRef {
     Primary,
     /// A position in [`TableShape::indexes`].
     Index(usize),
@@ -91,52 +91,52 @@ impl TableShape {
     }
 
     /// Returns the space of the rows or of an index.
-    pub(crate) fn space(&self, which: Which) -> SpaceId {
+    pub(crate) fn space(&self, which: IndexRef) -> SpaceId {
         match which {
-            Which::Primary => self.table.space,
-            Which::Index(index) => self.indexes[index].index.space,
+            IndexRef::Primary => self.table.space,
+            IndexRef::Index(index) => self.indexes[index].index.space,
         }
     }
 
     /// Returns the key columns of the primary key or an index.
-    pub(crate) fn parts(&self, which: Which) -> &[KeyPart] {
+    pub(crate) fn parts(&self, which: IndexRef) -> &[KeyPart] {
         match which {
-            Which::Primary if self.has_row_id() => &ROW_ID,
-            Which::Primary => &self.key,
-            Which::Index(index) => &self.indexes[index].parts,
+            IndexRef::Primary if self.has_row_id() => &ROW_ID,
+            IndexRef::Primary => &self.key,
+            IndexRef::Index(index) => &self.indexes[index].parts,
         }
     }
 
     /// Returns whether the key columns identify at most one row, provided that none is NULL.
-    pub(crate) fn is_unique(&self, which: Which) -> bool {
+    pub(crate) fn is_unique(&self, which: IndexRef) -> bool {
         match which {
-            Which::Primary => !self.has_row_id(),
-            Which::Index(index) => self.indexes[index].index.is_exclusive(),
+            IndexRef::Primary => !self.has_row_id(),
+            IndexRef::Index(index) => self.indexes[index].index.is_exclusive(),
         }
     }
 
     /// Returns whether every row has an entry, that is, the index is not partial.
-    pub(crate) fn is_total(&self, which: Which) -> bool {
+    pub(crate) fn is_total(&self, which: IndexRef) -> bool {
         match which {
-            Which::Primary => true,
-            Which::Index(index) => self.indexes[index].index.is_total(),
+            IndexRef::Primary => true,
+            IndexRef::Index(index) => self.indexes[index].index.is_total(),
         }
     }
 
     /// Returns the name of the primary key or index.
-    pub(crate) fn name(&self, which: Which) -> &str {
+    pub(crate) fn name(&self, which: IndexRef) -> &str {
         match (which, &self.table.key) {
-            (Which::Index(index), _) => &self.indexes[index].index.name,
-            (Which::Primary, TableKey::Primary { name, .. }) => name,
-            (Which::Primary, TableKey::RowId) => &self.table.name,
+            (IndexRef::Index(index), _) => &self.indexes[index].index.name,
+            (IndexRef::Primary, TableKey::Primary { name, .. }) => name,
+            (IndexRef::Primary, TableKey::RowId) => &self.table.name,
         }
     }
 
     /// Returns the secondary index, or `None` for the primary key.
-    pub(crate) fn index(&self, which: Which) -> Option<&IndexShape> {
+    pub(crate) fn index(&self, which: IndexRef) -> Option<&IndexShape> {
         match which {
-            Which::Primary => None,
-            Which::Index(index) => self.indexes.get(index),
+            IndexRef::Primary => None,
+            IndexRef::Index(index) => self.indexes.get(index),
         }
     }
 
@@ -144,7 +144,7 @@ impl TableShape {
     pub(crate) fn primary_key(&self, row: &Source<'_>, out: &mut Vec<u8>) -> Result<(), SqlError> {
         let start = out.len();
         encode(&self.key, row, out)?;
-        check_length(out.len() - start, self.name(Which::Primary))
+        check_length(out.len() - start, self.name(IndexRef::Primary))
     }
 }
 
@@ -153,7 +153,7 @@ impl TableShape {
     /// value is NULL or outside the key's type, so that no such key can exist.
     pub(crate) fn key_from(
         &self,
-        which: Which,
+        which: IndexRef,
         columns: &[usize],
         row: &Source<'_>,
         out: &mut Vec<u8>,
@@ -174,9 +174,9 @@ impl IndexShape {
         table: &Arc<Table>,
         index: &Arc<Index>,
         catalog: &Catalog,
-        expressions: &mut Vec<Arc<Stored>>,
+        expressions: &mut Vec<Arc<IndexExpr>>,
     ) -> Self {
-        let computed = Computed::of(table, index, catalog, expressions);
+        let computed = IndexExprs::of(table, index, catalog, expressions);
         let mut own = computed.iter().flat_map(|computed| &computed.expressions).map(|(column, _)| *column);
         let part = |column: &cairn_sql_catalog::schema::IndexColumn| KeyPart {
             column: column.column().or_else(|| own.next()).unwrap_or(usize::MAX),
@@ -227,7 +227,7 @@ impl IndexShape {
     }
 
     /// Returns the predicate of a partial index.
-    pub(crate) fn predicate(&self) -> Option<&Stored> {
+    pub(crate) fn predicate(&self) -> Option<&IndexExpr> {
         self.computed.as_ref()?.predicate.as_ref()
     }
 
@@ -251,14 +251,14 @@ impl IndexShape {
     }
 
     /// Returns whether all indexed values can be decoded from an entry's key.
-    pub(crate) fn keeps_values(&self) -> bool {
+    pub(crate) fn is_decodable(&self) -> bool {
         let plain = self.computed.as_ref().is_none_or(|computed| computed.expressions.is_empty());
-        plain && self.parts.iter().all(|part| keeps_value(part.encoding.ty))
+        plain && self.parts.iter().all(|part| is_lossless(part.encoding.ty))
     }
 }
 
 /// Returns whether the key encoding of this type is lossless.
-pub(crate) fn keeps_value(ty: TypeId) -> bool {
+pub(crate) fn is_lossless(ty: TypeId) -> bool {
     let ty = ty.element().unwrap_or(ty);
     !matches!(
         ty,

@@ -183,7 +183,7 @@ impl Group {
             Group::Count(count) => Ok(Datum::Int8(*count)),
             Group::Values(values) => {
                 let Kernel::Collect(element) = call.kernel else {
-                    return Err(SqlError::internal("values collected for another aggregate"));
+                    return Err(SqlError::internal("unexpected state for aggregate"));
                 };
                 crate::eval::collect(std::mem::take(values), element)
             }
@@ -247,7 +247,7 @@ pub(crate) fn is_mergeable(function: &AggregateUDF) -> bool {
 }
 
 /// Rebinds one of Cairn's aggregates to another run. Returns `None` for any other function.
-pub(crate) fn in_run(function: &AggregateUDF, run: &Arc<Run>) -> Option<Arc<AggregateUDF>> {
+pub(crate) fn for_run(function: &AggregateUDF, run: &Arc<Run>) -> Option<Arc<AggregateUDF>> {
     let function = function.inner().downcast_ref::<Udaf>()?;
     Some(Call { run: run.clone(), ..Call::clone(&function.call) }.function())
 }
@@ -345,7 +345,7 @@ impl Groups {
 
 /// Returns the error for row-wise states, which can be neither merged nor spilled.
 fn no_partial_states<T>() -> Result<T> {
-    Err(DataFusionError::ResourcesExhausted("the groups of an aggregation do not fit into the query's memory".into()))
+    Err(DataFusionError::ResourcesExhausted("The groups of an aggregation exceed the query's memory limit.".into()))
 }
 
 impl GroupsAccumulator for Groups {

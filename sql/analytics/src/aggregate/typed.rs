@@ -11,7 +11,7 @@ use datafusion::logical_expr::EmitTo;
 
 use super::{Call, Kernel, size_of_datum};
 use crate::columns::{array_of, numbers_of, where_valid};
-use crate::decimal::Short;
+use crate::decimal::SmallDecimal;
 use crate::value::{Reader, Writer};
 
 /// The states of one aggregate for all groups.
@@ -118,7 +118,7 @@ fn of_library(aggregate: &Aggregate, call: &Call) -> Option<Box<dyn Slots>> {
 /// Returns the values of an int8 column.
 fn integers(column: &ArrayRef) -> Result<ScalarBuffer<i64>, SqlError> {
     let numbers = numbers_of(column, TypeId::INT8).map(|(values, _)| values);
-    numbers.ok_or_else(|| SqlError::internal("numbers that are none"))
+    numbers.ok_or_else(|| SqlError::internal("aggregate state is not a bigint column"))
 }
 
 #[derive(Default)]
@@ -184,11 +184,11 @@ impl Sum {
             self.units = total;
             return Ok(());
         }
-        self.add_scaled(Short { units, scale })
+        self.add_scaled(SmallDecimal { units, scale })
     }
 
     #[cold]
-    fn add_scaled(&mut self, value: Short) -> Result<(), SqlError> {
+    fn add_scaled(&mut self, value: SmallDecimal) -> Result<(), SqlError> {
         let scale = self.scale.max(value.scale);
         let at = |units: i64, from: u8| units.checked_mul(10_i64.checked_pow(u32::from(scale - from))?);
         let total = at(self.units, self.scale).zip(at(value.units, value.scale));
@@ -281,11 +281,11 @@ impl Sums {
             let slot = &mut slots[group];
             slot.count += count(row);
             match reader.get(row)? {
-                Datum::Numeric(value) => match Short::of_numeric(&value) {
+                Datum::Numeric(value) => match SmallDecimal::of_numeric(&value) {
                     Some(short) => slot.add(short.units, short.scale),
                     None => slot.add_long(value),
                 },
-                _ => Err(SqlError::internal("a sum of other than numbers")),
+                _ => Err(SqlError::internal("input of sum is not numeric")),
             }
         };
         rows.each(|row, group| {
@@ -360,8 +360,8 @@ impl Slots for Extremes {
     }
 
     fn update(&mut self, column: &ArrayRef, rows: &Rows<'_>) -> Result<(), SqlError> {
-        let (values, _) =
-            numbers_of(column, self.ty).ok_or_else(|| SqlError::internal("an extreme of other than numbers"))?;
+        let (values, _) = numbers_of(column, self.ty)
+            .ok_or_else(|| SqlError::internal("input of min or max is not an integer column"))?;
         let (slots, greatest) = (&mut self.slots, self.greatest);
         rows.each(|row, group| {
             let (slot, value) = (&mut slots[group], values[row]);

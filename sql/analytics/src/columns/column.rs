@@ -11,10 +11,10 @@ use datafusion::arrow::array::{
 use datafusion::arrow::buffer::{NullBuffer, ScalarBuffer};
 use datafusion::arrow::datatypes::{DataType, Int16Type, Int32Type, Int64Type, UInt32Type};
 
-use super::known;
 use super::numbers::{Numbers, Values};
+use super::unit_cache;
 use super::{arrow, repeated};
-use crate::decimal::{SCALE_MAX, Short};
+use crate::decimal::{SCALE_MAX, SmallDecimal};
 use crate::value::{Reader, Writer, arrow_type};
 
 /// The values of an expression for a batch. The SQL type is tracked separately.
@@ -95,7 +95,7 @@ impl Numbers {
             | Datum::Timestamptz(value)
             | Datum::Enum(_, value) => (*value, 0),
             Datum::Oid(value) => (i64::from(*value), 0),
-            Datum::Numeric(value) => Short::of_numeric(value).map(|short| (short.units, short.scale))?,
+            Datum::Numeric(value) => SmallDecimal::of_numeric(value).map(|short| (short.units, short.scale))?,
             _ => return None,
         };
         Some(Self { values: Values::One(value), nulls: None, scale })
@@ -123,15 +123,15 @@ impl Numbers {
     }
 
     fn of_numerics(array: &BinaryViewArray) -> Option<Self> {
-        if let Some((values, scale)) = known::units(array.views()) {
+        if let Some((values, scale)) = unit_cache::units(array.views()) {
             return Some(Self { values: Values::Many(values), nulls: array.nulls().cloned(), scale });
         }
         let nulls = array.nulls();
         let is_null = |row| nulls.is_some_and(|nulls| nulls.is_null(row));
         let first = array.views().iter().enumerate().find(|(row, _)| !is_null(*row));
-        let scale = first.map_or(Some(0), |(_, view)| Some(Short::of(*view)?.scale))?;
+        let scale = first.map_or(Some(0), |(_, view)| Some(SmallDecimal::of(*view)?.scale))?;
         let mut alike = true;
-        let number = |(row, view): (usize, &u128)| match Short::of(*view) {
+        let number = |(row, view): (usize, &u128)| match SmallDecimal::of(*view) {
             Some(short) if short.scale == scale => short.units,
             _ => {
                 alike &= is_null(row);
@@ -155,7 +155,7 @@ impl Numbers {
             TypeId::TIME => Datum::Time(value),
             TypeId::TIMESTAMP => Datum::Timestamp(value),
             TypeId::TIMESTAMPTZ => Datum::Timestamptz(value),
-            TypeId::NUMERIC => Datum::Numeric(Short { units: value, scale: self.scale }.numeric()),
+            TypeId::NUMERIC => Datum::Numeric(SmallDecimal { units: value, scale: self.scale }.numeric()),
             _ if ty.is_enum() => Datum::Enum(ty, value),
             _ if arrow_type(ty) == DataType::UInt32 => Datum::Oid(value as u32),
             _ => Datum::Int8(value),
@@ -174,8 +174,9 @@ impl Numbers {
             DataType::UInt32 => Arc::new(UInt32Array::new(values.iter().map(|value| *value as u32).collect(), nulls)),
             DataType::BinaryView => {
                 debug_assert!(self.scale <= SCALE_MAX);
-                let views = values.iter().map(|units| Short { units: *units, scale: self.scale }.view()).collect();
-                known::note(&views, &values, self.scale);
+                let views =
+                    values.iter().map(|units| SmallDecimal { units: *units, scale: self.scale }.view()).collect();
+                unit_cache::note(&views, &values, self.scale);
                 Arc::new(BinaryViewArray::new(views, Vec::new(), nulls))
             }
             _ => Arc::new(Int64Array::new(values, nulls)),
@@ -205,7 +206,7 @@ pub(super) fn truth(column: Column, rows: usize) -> Result<BooleanArray, SqlErro
         Column::Same(_) => Ok(BooleanArray::new_null(rows)),
         other => match other.into_array(TypeId::BOOL, rows)?.as_boolean_opt() {
             Some(truth) => Ok(truth.clone()),
-            None => Err(SqlError::internal("a condition that is no truth value")),
+            None => Err(SqlError::internal("condition is not of type boolean")),
         },
     }
 }
@@ -230,9 +231,9 @@ pub(super) fn texts(column: &Column, padded: bool) -> Result<(StringViewArray, b
         }
         Column::Array(array) => match array.as_string_view_opt() {
             Some(array) => Ok((trim(array), false)),
-            None => Err(SqlError::internal("a text that is none")),
+            None => Err(SqlError::internal("operand of string comparison is not a string")),
         },
-        _ => Err(SqlError::internal("a text that is none")),
+        _ => Err(SqlError::internal("operand of string comparison is not a string")),
     }
 }
 

@@ -14,13 +14,13 @@
 //! ignored.
 
 mod column;
-mod known;
+mod memo;
 mod numbers;
 mod operation;
-mod repeated;
 mod step;
 #[cfg(test)]
 mod tests;
+mod unit_cache;
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::buffer::BooleanBuffer;
 
 pub(crate) use self::column::{array_of, numbers_of, trimmed};
-pub(crate) use self::repeated::Repeated;
+pub(crate) use self::memo::Memo;
 use self::step::Step;
 use crate::context::Run;
 

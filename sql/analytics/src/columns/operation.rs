@@ -16,7 +16,7 @@ pub(super) enum Operation {
     /// A comparison of numbers.
     Compare(Test),
     /// A comparison between a date and a timestamp, in either order.
-    CompareMoments(Test),
+    CompareDatetimes(Test),
     /// A comparison of strings. The flag is set for `char(n)`.
     CompareTexts(Test, bool),
     /// `LIKE` if true, otherwise `NOT LIKE`.
@@ -106,7 +106,7 @@ fn named(name: &str, args: &[TypeId]) -> Option<Operation> {
             | TypeId::ANYENUM,
             _,
         ) if left == right => Operation::Compare(test),
-        (TypeId::DATE, TypeId::TIMESTAMP) | (TypeId::TIMESTAMP, TypeId::DATE) => Operation::CompareMoments(test),
+        (TypeId::DATE, TypeId::TIMESTAMP) | (TypeId::TIMESTAMP, TypeId::DATE) => Operation::CompareDatetimes(test),
         (left, right) if is_text(left) && is_text(right) => Operation::CompareTexts(test, false),
         (TypeId::BPCHAR, TypeId::BPCHAR) => Operation::CompareTexts(test, true),
         _ => return None,
@@ -122,12 +122,12 @@ mod tests {
     }
 
     #[test]
-    fn operators_have_their_loops() {
+    fn operators_map_to_vectorized_operations() {
         let add = |limit| Some(Operation::Compute(Arithmetic::Add, limit));
         assert_eq!(operation("+", TypeId::INT4, TypeId::INT2), add(0x7FFF_FFFF));
         assert_eq!(operation("+", TypeId::INT2, TypeId::INT2), add(0x7FFF));
         assert_eq!(operation("+", TypeId::INT4, TypeId::INT8), add(0x7FFF_FFFF_FFFF_FFFF));
-        assert_eq!(operation("<", TypeId::DATE, TypeId::TIMESTAMP), Some(Operation::CompareMoments(Test::Less)));
+        assert_eq!(operation("<", TypeId::DATE, TypeId::TIMESTAMP), Some(Operation::CompareDatetimes(Test::Less)));
         assert_eq!(
             operation(">=", TypeId::TEXT, TypeId::TEXT),
             Some(Operation::CompareTexts(Test::GreaterEqual, false))

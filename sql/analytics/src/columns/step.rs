@@ -11,9 +11,9 @@ use datafusion::arrow::compute::kernels::cmp;
 use datafusion::arrow::compute::{and_kleene, filter, like, not, or_kleene};
 
 use super::column::{Column, choose, texts, truth};
+use super::memo::Memo;
 use super::numbers::{Numbers, Test};
 use super::operation::Operation;
-use super::repeated::Repeated;
 use super::{Batch, arrow, where_valid};
 use crate::eval::RowExpr;
 use crate::lower::is_volatile;
@@ -149,7 +149,7 @@ impl Step {
         match self {
             Step::Input(column) => match batch.columns.get(*column) {
                 Some(array) => Ok(Column::Array(array.clone())),
-                None => Err(SqlError::internal("an input that is not there")),
+                None => Err(SqlError::internal("expression refers to a missing input column")),
             },
             Step::Literal(value) => Ok(Column::Same(value.clone())),
             Step::Constant(expr) => match live.map_or(batch.rows > 0, BooleanBuffer::has_true) {
@@ -224,7 +224,7 @@ fn connective(
             break;
         }
     }
-    result.ok_or_else(|| SqlError::internal("a connective without parts"))
+    result.ok_or_else(|| SqlError::internal("AND or OR has no operands"))
 }
 
 fn case(
@@ -267,9 +267,9 @@ fn call(
             number(0).zip(number(1)).and_then(|(a, b)| a.compute(&b, what, limit)).map(Column::Numbers)
         }
         Operation::Compare(test) => tested(test, number(0), number(1)),
-        Operation::CompareMoments(test) => {
-            let moment = |at: usize| if types[at] == TypeId::DATE { number(at)?.midnights() } else { number(at) };
-            tested(test, moment(0), moment(1))
+        Operation::CompareDatetimes(test) => {
+            let datetime_at = |at: usize| if types[at] == TypeId::DATE { number(at)?.midnights() } else { number(at) };
+            tested(test, datetime_at(0), datetime_at(1))
         }
         Operation::CompareTexts(test, padded) => Some(compare_texts(test, &args[0], &args[1], padded, batch.rows)?),
         Operation::Like(wanted) => alike(&args[0], &args[1], wanted)?,
@@ -360,7 +360,7 @@ fn by_value(
     live: Option<&BooleanBuffer>,
 ) -> Result<Column, SqlError> {
     let Body::Scalar(kernel) = function.body else {
-        return Err(SqlError::internal(format!("{} has no kernel for values alone", function.name)));
+        return Err(SqlError::internal(format!("function {} has no scalar kernel", function.name)));
     };
     let context = batch.run.eval();
     let mut out = Writer::new(ty, batch.rows);
@@ -390,7 +390,7 @@ impl ByRow {
         let mut out = Writer::new(self.ty, batch.rows);
         let mut values = vec![Datum::Null; batch.columns.len()];
         let mut repeated = match self.columns.as_slice() {
-            [only] if !self.is_volatile => Repeated::new(&batch.columns[*only], batch.types[*only]),
+            [only] if !self.is_volatile => Memo::new(&batch.columns[*only], batch.types[*only]),
             _ => None,
         };
         for row in 0..batch.rows {

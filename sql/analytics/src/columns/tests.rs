@@ -12,16 +12,16 @@ use crate::context::Run;
 use crate::eval::{INPUT, eval_once};
 use crate::value::{Reader, Writer};
 
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
-    fn roll(&mut self, below: usize) -> usize {
+impl Rng {
+    fn below_bound(&mut self, below: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % below
     }
 
     fn pick<T: Clone>(&mut self, among: &[T]) -> T {
-        among[self.roll(among.len())].clone()
+        among[self.below_bound(among.len())].clone()
     }
 }
 
@@ -84,12 +84,12 @@ fn values(ty: TypeId) -> Vec<Datum> {
 }
 
 /// Generates a column from all sample values, or from only a few, as is typical of tables.
-fn column(dice: &mut Dice, ty: TypeId, rows: usize) -> Vec<Datum> {
+fn column(rng: &mut Rng, ty: TypeId, rows: usize) -> Vec<Datum> {
     let mut pool = values(ty);
-    if dice.roll(2) == 0 {
-        pool = (0..=dice.roll(3)).map(|_| dice.pick(&pool)).collect();
+    if rng.below_bound(2) == 0 {
+        pool = (0..=rng.below_bound(3)).map(|_| rng.pick(&pool)).collect();
     }
-    (0..rows).map(|_| dice.pick(&pool)).collect()
+    (0..rows).map(|_| rng.pick(&pool)).collect()
 }
 
 /// Returns every kernel that has a vectorized implementation.
@@ -109,13 +109,13 @@ fn input(place: usize, ty: TypeId) -> Tree {
 }
 
 /// Generates a call on columns, or on a constant and a column.
-fn call(dice: &mut Dice, function: &'static Function, first: usize) -> Tree {
-    let constant = dice.roll(4);
-    let arg = |dice: &mut Dice, place: usize, ty: TypeId| match constant == place {
-        true => Tree::Const(dice.pick(&values(ty)), Type::plain(ty)),
+fn call(rng: &mut Rng, function: &'static Function, first: usize) -> Tree {
+    let constant = rng.below_bound(4);
+    let arg = |rng: &mut Rng, place: usize, ty: TypeId| match constant == place {
+        true => Tree::Const(rng.pick(&values(ty)), Type::plain(ty)),
         false => input(first + place, ty),
     };
-    let args = function.args.iter().enumerate().map(|(place, ty)| arg(dice, place, *ty)).collect();
+    let args = function.args.iter().enumerate().map(|(place, ty)| arg(rng, place, *ty)).collect();
     Tree::Call { function, args, ty: Type::plain(function.result) }
 }
 
@@ -156,31 +156,31 @@ fn compare(tree: &Tree, types: &[TypeId], columns: &[Vec<Datum>], what: &str) {
 
 #[test]
 fn kernels_give_the_same_over_columns() {
-    let mut dice = Dice(11);
+    let mut rng = Rng(11);
     for function in kernels() {
         for round in 0..60 {
             let rows = [0, 1, 9, 70][round % 4];
-            let tree = call(&mut dice, function, 0);
-            let columns: Vec<_> = function.args.iter().map(|ty| column(&mut dice, *ty, rows)).collect();
+            let tree = call(&mut rng, function, 0);
+            let columns: Vec<_> = function.args.iter().map(|ty| column(&mut rng, *ty, rows)).collect();
             compare(&tree, function.args, &columns, &format!("{function:?}, round {round}, {tree:?}"));
         }
     }
 }
 
 #[test]
-fn conditions_guard_what_is_behind_them() {
-    let mut dice = Dice(5);
+fn conditions_guard_later_operands() {
+    let mut rng = Rng(5);
     let kernels = kernels();
     let conditions: Vec<_> = kernels.iter().copied().filter(|function| function.result == TypeId::BOOL).collect();
     for round in 0..3_000 {
         let mut types = Vec::new();
-        let mut part = |dice: &mut Dice, among: &[&'static Function]| {
-            let function = dice.pick(among);
+        let mut part = |rng: &mut Rng, among: &[&'static Function]| {
+            let function = rng.pick(among);
             let first = types.len();
             types.extend(function.args);
-            call(dice, function, first)
+            call(rng, function, first)
         };
-        let (a, b, c) = (part(&mut dice, &conditions), part(&mut dice, &conditions), part(&mut dice, &kernels));
+        let (a, b, c) = (part(&mut rng, &conditions), part(&mut rng, &conditions), part(&mut rng, &kernels));
         let ty = c.ty();
         let tree = match round % 5 {
             0 => Tree::And(vec![a, b, Tree::Not(Box::new(Tree::IsNull { arg: Box::new(c), negated: false }))]),
@@ -197,20 +197,20 @@ fn conditions_guard_what_is_behind_them() {
             },
             _ => Tree::Coalesce(vec![c.clone(), c], ty),
         };
-        let columns: Vec<_> = types.iter().map(|ty| column(&mut dice, *ty, 40)).collect();
+        let columns: Vec<_> = types.iter().map(|ty| column(&mut rng, *ty, 40)).collect();
         compare(&tree, &types, &columns, &format!("round {round}, {tree:?}"));
     }
 }
 
 #[test]
 fn lists_of_constants_find_their_members() {
-    let mut dice = Dice(3);
+    let mut rng = Rng(3);
     for ty in [TypeId::INT4, TypeId::TEXT, TypeId::BPCHAR, TypeId::NUMERIC, TypeId::DATE] {
         let equal = operators::exact("=", Some(ty), ty).expect("it has an equality").function;
         for round in 0..100 {
-            let list = (0..=dice.roll(9)).map(|_| Tree::Const(dice.pick(&values(ty)), Type::plain(ty))).collect();
+            let list = (0..=rng.below_bound(9)).map(|_| Tree::Const(rng.pick(&values(ty)), Type::plain(ty))).collect();
             let tree = Tree::InList { arg: Box::new(input(0, ty)), list, equal, negated: round % 2 == 0 };
-            compare(&tree, &[ty], &[column(&mut dice, ty, 30)], &format!("{ty:?}, round {round}, {tree:?}"));
+            compare(&tree, &[ty], &[column(&mut rng, ty, 30)], &format!("{ty:?}, round {round}, {tree:?}"));
         }
     }
 }

@@ -32,7 +32,7 @@ fn open(expr: &Expr) -> Option<(&Eval, Vec<&str>)> {
 }
 
 /// Returns whether a scan can evaluate this filter.
-pub(crate) fn is_ours(expr: &Expr) -> bool {
+pub(crate) fn is_supported(expr: &Expr) -> bool {
     open(expr).is_some()
 }
 
@@ -50,10 +50,11 @@ impl Condition {
 
     /// Converts a pushed-down filter, given the names of the leaf's columns.
     pub(crate) fn new(expr: &Expr, columns: &[String]) -> Result<Self, SqlError> {
-        let (eval, names) = open(expr).ok_or_else(|| SqlError::internal("a foreign condition in a scan"))?;
+        let (eval, names) =
+            open(expr).ok_or_else(|| SqlError::internal("unsupported filter was pushed down to a scan"))?;
         let place = |name: &str| columns.iter().position(|column| column == name);
         let places: Option<Vec<usize>> = names.into_iter().map(place).collect();
-        let places = places.ok_or_else(|| SqlError::internal("a condition over another relation in a scan"))?;
+        let places = places.ok_or_else(|| SqlError::internal("scan filter refers to another relation"))?;
         Ok(Self::over(move_inputs((*eval.tree).clone(), &|input| places[input])?))
     }
 

@@ -1,7 +1,7 @@
 //! Row estimates for scans. They affect only the choice of plan, never the result.
 //!
-//! The engine supplies a table's row count. If the table is in the [column cache](crate::copy), selectivity is measured
-//! on a sample. Otherwise each condition gets a default selectivity for its form.
+//! The engine supplies a table's row count. If the table is in the [column cache](crate::column_cache), selectivity is
+//! measured on a sample. Otherwise each condition gets a default selectivity for its form.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use cairn_sql_types::comparison::Comparison;
 
 use super::condition::Condition;
 use super::key::Access;
-use super::source::{ROW_ID, Source, Wanted};
+use super::source::{ROW_ID, ScanSpec, Source};
+use crate::column_cache::Part;
 use crate::context::Run;
-use crate::copy::Part;
 
 /// Assumed rows of a table when planning without a snapshot.
 const TABLE_ROWS: usize = 100_000;
@@ -43,7 +43,7 @@ pub(crate) fn rows(source: &Source, run: &Run) -> usize {
 pub(crate) fn passing_of(table: &Table, all: usize, access: &Access, conditions: &[Condition], run: &Run) -> usize {
     let sampled = match conditions {
         [] => None,
-        _ => run.copies.as_ref().and_then(|copies| sampled(table, &copies.sample(table), conditions, run)),
+        _ => run.cache.as_ref().and_then(|cache| sampled(table, &cache.sample(table), conditions, run)),
     };
     match sampled {
         Some(share) => ((all as f64 * share).ceil() as usize).max(1),
@@ -58,7 +58,7 @@ const SAMPLE: usize = 1024;
 fn sampled(table: &Table, parts: &[Arc<Part>], conditions: &[Condition], run: &Run) -> Option<f64> {
     let mut types: Vec<TypeId> = table.columns.iter().map(|column| column.ty.id).collect();
     types.push(ROW_ID);
-    let wanted = Wanted::new(Vec::new(), conditions.to_vec(), None, &types).ok()?;
+    let wanted = ScanSpec::new(Vec::new(), conditions.to_vec(), None, &types).ok()?;
     let (mut tried, mut passed) = (0, 0);
     for part in parts {
         let rows = part.block().rows();

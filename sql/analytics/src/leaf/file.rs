@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cairn_sql_binder::files::{FileRelation, FileRows};
 use cairn_sql_types::{Datum, SqlError};
 
-use super::source::{BYTES_MAX, Columns, Wanted, passes};
+use super::source::{BYTES_MAX, Columns, ScanSpec, passes};
 use crate::aggregate::size_of_datum;
 use crate::context::Run;
 use crate::value::Writer;
@@ -18,7 +18,7 @@ pub(super) struct FileScan {
 }
 
 impl FileScan {
-    pub(super) fn new(file: &Arc<dyn FileRelation>, wanted: &Wanted, run: &Run) -> Result<Self, SqlError> {
+    pub(super) fn new(file: &Arc<dyn FileRelation>, wanted: &ScanSpec, run: &Run) -> Result<Self, SqlError> {
         let mut columns = [wanted.columns.as_slice(), &wanted.tested].concat();
         columns.sort_unstable();
         columns.dedup();
@@ -26,7 +26,7 @@ impl FileScan {
     }
 
     /// Returns up to `rows` rows that pass the filters, or `None` at the end.
-    pub(super) fn batch(&mut self, wanted: &Wanted, run: &Run, rows: usize) -> Result<Option<Columns>, SqlError> {
+    pub(super) fn batch(&mut self, wanted: &ScanSpec, run: &Run, rows: usize) -> Result<Option<Columns>, SqlError> {
         let context = run.eval();
         let mut writers: Vec<Writer> = wanted.types.iter().map(|ty| Writer::new(*ty, 64)).collect();
         let (mut found, mut bytes) = (0, 0);

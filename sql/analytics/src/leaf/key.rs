@@ -288,9 +288,7 @@ pub(crate) fn row_key<'a>(
         part.key.decode(&mut reader)?;
     }
     match reader.rest() {
-        [] => {
-            Err(SqlError::new(SqlState::DATA_CORRUPTED, format!("an entry of index \"{}\" names no row", index.name)))
-        }
+        [] => Err(SqlError::new(SqlState::DATA_CORRUPTED, format!("entry of index \"{}\" has no row key", index.name))),
         rest => Ok(rest),
     }
 }

@@ -8,17 +8,17 @@
 //! Batches are read with blocking calls on a pool thread. No cursor stays open between batches; the scan seeks past its
 //! last key instead. The snapshot view records the read set as rows are read.
 
-mod about;
-mod ahead;
-mod computed;
+mod bitmap;
+mod catalog_filter;
 pub(crate) mod condition;
+mod dynamic_filter;
 pub(crate) mod estimate;
 mod file;
 pub(crate) mod key;
-mod offered;
-mod sieve;
+mod prefetch;
 pub(crate) mod source;
 mod stored;
+mod system_rows;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -44,19 +44,19 @@ use datafusion::physical_plan::{
     StatisticsArgs,
 };
 
-use self::ahead::Batches;
-pub(crate) use self::computed::Computed;
-use self::condition::{Condition, is_ours};
+use self::condition::{Condition, is_supported};
+use self::dynamic_filter::DynamicFilter;
 use self::key::Access;
-use self::offered::Offered;
+use self::prefetch::Batches;
 pub(crate) use self::source::ROW_ID;
-use self::source::{Columns, Reading, Scan, Source, Wanted};
+use self::source::{Columns, Reading, Scan, ScanSpec, Source};
 pub(crate) use self::stored::StoredRows;
+pub(crate) use self::system_rows::SystemRowCache;
 use crate::context::Run;
 use crate::error::wrap;
 use crate::explain::scanned;
 use crate::lower::is_volatile;
-use crate::threads::Threads;
+use crate::parallel::Threads;
 use crate::value::arrow_type;
 
 /// Rows per batch.
@@ -83,7 +83,7 @@ impl Leaf {
     }
 
     /// Rebinds the leaf to another run.
-    pub(crate) fn in_run(&self, run: &Arc<Run>) -> Self {
+    pub(crate) fn for_run(&self, run: &Arc<Run>) -> Self {
         Self { run: run.clone(), ..self.clone() }
     }
 
@@ -110,7 +110,7 @@ impl TableProvider for Leaf {
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        let answer = |filter: &&Expr| match is_ours(filter) {
+        let answer = |filter: &&Expr| match is_supported(filter) {
             true => TableProviderFilterPushDown::Exact,
             false => TableProviderFilterPushDown::Unsupported,
         };
@@ -133,7 +133,7 @@ impl TableProvider for Leaf {
             (Source::Table(table), Some(access)) => estimate::passing_of(table, all, access, &conditions, &self.run),
             _ => estimate::passing(all, access.as_ref(), &conditions),
         };
-        let wanted = Wanted::new(columns, conditions, limit, &self.types).map_err(wrap)?;
+        let wanted = ScanSpec::new(columns, conditions, limit, &self.types).map_err(wrap)?;
         let (source, run) = (self.source.bound(&self.run).map_err(wrap)?, self.run.clone());
         let properties = properties(schema, EmissionType::Incremental);
         let leaf = LeafExec { source, access, wanted, offered: Vec::new(), estimate, properties, shared: None, run };
@@ -146,9 +146,9 @@ impl TableProvider for Leaf {
 pub(crate) struct LeafExec {
     source: Source,
     access: Option<Access>,
-    wanted: Wanted,
+    wanted: ScanSpec,
     /// Dynamic filters from joins above.
-    offered: Vec<Offered>,
+    offered: Vec<DynamicFilter>,
     estimate: usize,
     properties: Arc<PlanProperties>,
     /// The scan state shared by the threads of a parallel scan; `None` for a single thread.
@@ -192,7 +192,7 @@ impl LeafExec {
     }
 
     /// Returns an unordered parallel version of the scan, or `None` if the table is small or the order matters.
-    pub(crate) fn divided(&self) -> Option<Self> {
+    pub(crate) fn parallelized(&self) -> Option<Self> {
         let Threads { count, table_rows_min } = self.run.threads;
         let is_large = matches!(self.source, Source::Table(_))
             && self.access.as_ref().is_some_and(Access::is_whole_table)
@@ -256,7 +256,8 @@ impl ExecutionPlan for LeafExec {
         offered: ChildPushdownResult,
         _: &ConfigOptions,
     ) -> Result<FilterPushdownPropagation<Arc<dyn ExecutionPlan>>> {
-        let filters: Vec<_> = offered.parent_filters.iter().map(|parent| Offered::new(parent.filter.clone())).collect();
+        let filters: Vec<_> =
+            offered.parent_filters.iter().map(|parent| DynamicFilter::new(parent.filter.clone())).collect();
         let answer = FilterPushdownPropagation::all_unsupported(offered);
         if filters.is_empty() || phase != FilterPushdownPhase::Post || !matches!(self.source, Source::Table(_)) {
             return Ok(answer);
@@ -275,7 +276,7 @@ impl ExecutionPlan for LeafExec {
         if let Source::Table(table) = &self.source
             && !table.clusters.is_empty()
         {
-            return Err(wrap(SqlError::internal(format!("table \"{}\" is read where its rows are not", table.name))));
+            return Err(wrap(SqlError::internal(format!("cannot scan remote table \"{}\" locally", table.name))));
         }
         let memory = MemoryConsumer::new("scan").register(context.memory_pool());
         let schema = self.schema();

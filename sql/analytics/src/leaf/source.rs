@@ -19,18 +19,18 @@ use datafusion::arrow::array::{Array, ArrayRef, NullArray};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 
-use super::about;
-use super::computed::Rows;
+use super::catalog_filter;
 use super::condition::Condition;
+use super::dynamic_filter::DynamicFilter;
 use super::estimate;
 use super::file::FileScan;
 use super::key::{Access, row_key};
-use super::offered::Offered;
 use super::stored::{Opened, StoredRows};
+use super::system_rows::Rows;
 use crate::aggregate::size_of_datum;
+use crate::column_cache::{Block, CacheReader, CacheScan, Part, Piece};
 use crate::columns::{Batch, Program};
 use crate::context::Run;
-use crate::copy::{Block, CopyReader, CopyScan, Part, Piece};
 use crate::error;
 use crate::eval::eval_once;
 use crate::value::Writer;
@@ -82,7 +82,7 @@ fn is_newer(table: &Table, snapshot: Timestamp) -> bool {
 
 /// The projection, filters and limit of a scan.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct ScanSpec {
     /// The output columns in order; `types` has their types.
     pub(crate) columns: Vec<usize>,
     pub(crate) types: Vec<TypeId>,
@@ -96,11 +96,11 @@ pub(crate) struct Wanted {
     /// The maximum number of rows to return.
     pub(crate) limit: Option<usize>,
     /// Dynamic filters on the output columns, which `schema` describes.
-    offered: Vec<Offered>,
+    offered: Vec<DynamicFilter>,
     schema: SchemaRef,
 }
 
-impl Wanted {
+impl ScanSpec {
     /// Creates the specification. `types` has the types of all of the leaf's columns.
     pub(crate) fn new(
         columns: Vec<usize>,
@@ -129,7 +129,7 @@ impl Wanted {
     }
 
     /// Adds dynamic filters on the output columns, which `schema` describes.
-    pub(super) fn offered(self, offered: Vec<Offered>, schema: SchemaRef) -> Self {
+    pub(super) fn offered(self, offered: Vec<DynamicFilter>, schema: SchemaRef) -> Self {
         Self { offered, schema, ..self }
     }
 
@@ -209,15 +209,15 @@ pub(crate) struct Columns {
 }
 
 /// A reader of the column cache, and the remaining rows of its current part.
-struct Copied {
-    reader: CopyReader,
+struct CacheCursor {
+    reader: CacheReader,
     part: Option<(Arc<Part>, VecDeque<u32>)>,
 }
 
 /// The state of a table scan that all of its threads share.
 pub(super) struct Reading {
     /// Set for a full scan that uses the column cache.
-    copy: Option<Arc<CopyScan>>,
+    copy: Option<Arc<CacheScan>>,
     position: Mutex<Position>,
     is_expected: AtomicBool,
 }
@@ -241,10 +241,10 @@ impl Position {
 }
 
 impl Reading {
-    pub(super) fn new(source: &Source, access: Option<&Access>, wanted: &Wanted, run: &Run) -> Arc<Self> {
+    pub(super) fn new(source: &Source, access: Option<&Access>, wanted: &ScanSpec, run: &Run) -> Arc<Self> {
         let reads_all = access.is_some_and(Access::is_whole_table) && wanted.limit.is_none();
-        let copy = match (source, &run.copies, &run.view) {
-            (Source::Table(table), Some(copies), Some(view)) if reads_all => CopyScan::new(copies, view, table),
+        let copy = match (source, &run.cache, &run.view) {
+            (Source::Table(table), Some(cache), Some(view)) if reads_all => CacheScan::new(cache, view, table),
             _ => None,
         };
         Arc::new(Self { copy: copy.map(Arc::new), position: Mutex::default(), is_expected: AtomicBool::new(false) })
@@ -260,14 +260,14 @@ impl Reading {
 pub(crate) struct Scan {
     source: Source,
     access: Option<Access>,
-    wanted: Wanted,
+    wanted: ScanSpec,
     run: Arc<Run>,
     reading: Arc<Reading>,
     /// The position of the next row in `computed`.
     place: usize,
     returned: usize,
     computed: Option<Rows>,
-    copied: Option<Copied>,
+    copied: Option<CacheCursor>,
     /// The buffer for the current batch of stored rows.
     stored: StoredRows,
     /// The size of the last read, or 0 before the first.
@@ -279,11 +279,11 @@ impl Scan {
     pub(super) fn new(
         source: Source,
         access: Option<Access>,
-        wanted: Wanted,
+        wanted: ScanSpec,
         run: Arc<Run>,
         reading: Arc<Reading>,
     ) -> Self {
-        let copied = reading.copy.clone().map(|scan| Copied { reader: CopyReader::new(scan), part: None });
+        let copied = reading.copy.clone().map(|scan| CacheCursor { reader: CacheReader::new(scan), part: None });
         Self {
             source,
             access,
@@ -315,7 +315,7 @@ impl Scan {
             return Ok(None);
         }
         let columns = match &self.source {
-            Source::Table(table) if self.copied.is_some() => self.copied_batch(&table.clone(), rows)?,
+            Source::Table(table) if self.copied.is_some() => self.cached_batch(&table.clone(), rows)?,
             Source::Table(table) => self.table_batch(&table.clone(), rows, left)?,
             Source::File(file) => {
                 let scan = match &mut self.file {
@@ -342,7 +342,7 @@ impl Scan {
         let context = self.run.eval();
         match &self.source {
             Source::System(relation) => {
-                let about = about::relations(relation, &self.wanted.conditions, &self.run);
+                let about = catalog_filter::relations(relation, &self.wanted.conditions, &self.run);
                 let rows = |catalog: &Catalog| match relation.rows {
                     SystemRows::Catalog(rows) => rows(catalog),
                     SystemRows::Facts(rows) => {
@@ -360,7 +360,9 @@ impl Scan {
                 let row = |row: &Vec<Tree>| row.iter().map(|value| eval_once(value, &context, &[])).collect();
                 rows.iter().map(row).collect::<Result<_, _>>().map(Arc::new)
             }
-            Source::Table(_) | Source::File(_) => Err(SqlError::internal("a table has no rows at hand")),
+            Source::Table(_) | Source::File(_) => {
+                Err(SqlError::internal("cannot generate the rows of a table or file"))
+            }
         }
     }
 
@@ -433,7 +435,7 @@ impl Scan {
     }
 
     /// Returns the next rows of a full scan that uses the column cache.
-    fn copied_batch(&mut self, table: &Table, batch: usize) -> Result<Option<Columns>, SqlError> {
+    fn cached_batch(&mut self, table: &Table, batch: usize) -> Result<Option<Columns>, SqlError> {
         self.expect();
         let run = self.run.clone();
         let Some(copied) = &mut self.copied else { return Ok(None) };
@@ -467,7 +469,7 @@ impl Scan {
     fn gather(&mut self, table: &Table, rows: usize, stored: &mut StoredRows) -> Result<(), SqlError> {
         let run = self.run.clone();
         let view = run.view()?;
-        let access = self.access.clone().ok_or_else(|| SqlError::internal("a table without access"))?;
+        let access = self.access.clone().ok_or_else(|| SqlError::internal("table scan has no access path"))?;
         let mut fetched = Vec::new();
         let mut position = self.reading.position.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(range) = access.ranges.get(position.range) {
@@ -505,7 +507,7 @@ impl Scan {
 }
 
 fn dangling(index: &str) -> SqlError {
-    SqlError::new(SqlState::DATA_CORRUPTED, format!("an entry of index \"{index}\" names a row that does not exist"))
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("entry of index \"{index}\" points to a missing row"))
 }
 
 pub(super) fn passes(conditions: &[Condition], context: &EvalContext<'_>, row: &[Datum]) -> Result<bool, SqlError> {

@@ -88,11 +88,11 @@ pub(super) fn has_subquery(expr: &Tree) -> bool {
 /// Returns whether a second reader requires the plan to be materialized. Recomputing it may cost more than a scan, or
 /// give different rows: LIMIT picks any of equal rows, and a sum of floats depends on their order. Some inputs can also
 /// be read only once.
-pub(super) fn needs_keeping(plan: &LogicalPlan) -> bool {
+pub(super) fn needs_materializing(plan: &LogicalPlan) -> bool {
     use LogicalPlan::{Aggregate, Extension, Join, Limit, RecursiveQuery, TableScan};
     matches!(plan, Join(_) | Aggregate(_) | Limit(_) | Extension(_) | RecursiveQuery(_))
-        || matches!(plan, TableScan(scan) if crate::kept::is_read_once(scan))
-        || plan.inputs().into_iter().any(needs_keeping)
+        || matches!(plan, TableScan(scan) if crate::materialize::is_read_once(scan))
+        || plan.inputs().into_iter().any(needs_materializing)
 }
 
 /// Returns the relations that an expression refers to.

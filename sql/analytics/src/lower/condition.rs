@@ -26,7 +26,7 @@ pub(super) fn conjuncts(expr: &Tree, run: &Run, out: &mut Vec<Tree>) {
 fn factored(expr: &Tree, run: &Run, out: &mut Vec<Tree>) {
     let mut arms = Vec::new();
     disjuncts(expr, run, &mut arms);
-    let (first, others) = arms.split_first_mut().expect("an OR has arms");
+    let (first, others) = arms.split_first_mut().expect("an OR has operands");
     let is_common =
         |part: &Tree| !is_volatile(part) && others.iter().all(|arm| arm.iter().any(|other| run.is_same(part, other)));
     let (common, left): (Vec<Tree>, Vec<Tree>) = std::mem::take(first).into_iter().partition(is_common);
@@ -62,7 +62,7 @@ fn disjuncts(expr: &Tree, run: &Run, out: &mut Vec<Vec<Tree>>) {
 /// ```text
 /// (a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)   implies   a.x = 1 OR a.x = 3   and   b.y = 2 OR b.y = 4
 /// ```
-pub(super) fn demanded(condition: &Tree, run: &Run) -> Vec<Tree> {
+pub(super) fn implied(condition: &Tree, run: &Run) -> Vec<Tree> {
     let mut all: Vec<RelId> = rels(condition).into_iter().collect();
     if all.len() < 2 || !matches!(condition, Tree::Or(_)) {
         return Vec::new();

@@ -1,8 +1,8 @@
 //! Planning of common table expressions.
 //!
 //! A CTE with one reference is inlined. One with several references, or declared MATERIALIZED, is planned once and
-//! [materialized](crate::kept). A CTE that refers to columns of an outer query is computed for all tuples of its domain
-//! at once, and its readers join on those columns.
+//! [materialized](crate::materialize). A CTE that refers to columns of an outer query is computed for all tuples of its
+//! domain at once, and its readers join on those columns.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::from::relation;
 use super::scope::{Name, Plan, Slot};
 use super::{Domain, Lowerer};
 use crate::error;
-use crate::kept::{Kept, KeptTable, work_tables};
+use crate::materialize::{Materialized, MaterializedTable, work_tables};
 use crate::value::{arrow_type, is_canonical};
 
 /// Columns of outer queries, in the order of a domain.
@@ -32,12 +32,12 @@ pub(super) struct Item {
     /// The domain of the query that defines the CTE.
     domain: Option<Domain>,
     /// The materialization, once it has been planned.
-    kept: Option<KeptItem>,
+    materialized: Option<MaterializedItem>,
 }
 
 #[derive(Clone)]
-struct KeptItem {
-    rows: Arc<Kept>,
+struct MaterializedItem {
+    rows: Arc<Materialized>,
     columns: Vec<Slot>,
     domain: Vec<Slot>,
     outer: OuterColumns,
@@ -64,8 +64,8 @@ struct Rows {
 
 impl Lowerer {
     /// Brings CTEs into scope. The caller truncates `ctes` afterwards.
-    pub(super) fn bring_items(&mut self, items: &[Cte], domain: Option<&Domain>) {
-        let item = |cte: &Cte| Item { cte: Arc::new(cte.clone()), domain: domain.cloned(), kept: None };
+    pub(super) fn push_ctes(&mut self, items: &[Cte], domain: Option<&Domain>) {
+        let item = |cte: &Cte| Item { cte: Arc::new(cte.clone()), domain: domain.cloned(), materialized: None };
         self.ctes.extend(items.iter().map(item));
     }
 
@@ -82,7 +82,7 @@ impl Lowerer {
     }
 
     /// Joins a correlated CTE to `plan` on its outer columns.
-    pub(super) fn cte_beside(
+    pub(super) fn join_correlated_cte(
         &mut self,
         plan: Plan,
         rel: RelId,
@@ -107,18 +107,18 @@ impl Lowerer {
             return self.work_table(working);
         }
         let place = self.ctes.iter().rposition(|item| item.cte.id == id);
-        let place = place.ok_or_else(|| SqlError::internal("a WITH item that is not in sight"))?;
-        if let Some(kept) = self.ctes[place].kept.clone() {
+        let place = place.ok_or_else(|| SqlError::internal("WITH query is not in scope"))?;
+        if let Some(materialized) = self.ctes[place].materialized.clone() {
             // Even a CTE with one reference can get here, because NULLIF, BETWEEN and similar constructs duplicate
             // subqueries.
-            kept.rows.share();
-            return self.read_kept(&kept);
+            materialized.rows.share();
+            return self.read_materialized(&materialized);
         }
         let cte = self.ctes[place].cte.clone();
         let domain = match (&self.ctes[place].domain, cte.outer.is_empty()) {
             (_, true) => None,
             (Some(domain), false) => Some(narrowed(domain, &cte, &self.row_numbers)?),
-            (None, false) => return Err(SqlError::internal("a WITH item whose outer columns are not in sight")),
+            (None, false) => return Err(SqlError::internal("outer columns of WITH query are not in scope")),
         };
         let rows = match cte.recursive {
             true => self.recursion(&cte, domain.as_ref())?,
@@ -145,15 +145,15 @@ impl Lowerer {
         let slots: Vec<Slot> = rows.columns.iter().chain(&rows.domain).cloned().collect();
         let (plan, mut columns) = self.renamed(rows.plan, &slots)?;
         let domain = columns.split_off(rows.columns.len());
-        let kept = Arc::new(Kept::new(plan, Some(cte.name.clone()), !several));
-        let kept = KeptItem { rows: kept, columns, domain, outer: rows.outer };
-        self.ctes[place].kept = Some(kept.clone());
-        self.read_kept(&kept)
+        let materialized = Arc::new(Materialized::new(plan, Some(cte.name.clone()), !several));
+        let materialized = MaterializedItem { rows: materialized, columns, domain, outer: rows.outer };
+        self.ctes[place].materialized = Some(materialized.clone());
+        self.read_materialized(&materialized)
     }
 
-    fn read_kept(&mut self, item: &KeptItem) -> Result<Rows, SqlError> {
+    fn read_materialized(&mut self, item: &MaterializedItem) -> Result<Rows, SqlError> {
         let table = format!("r{}", self.fresh());
-        let provider = Arc::new(KeptTable(item.rows.clone()));
+        let provider = Arc::new(MaterializedTable(item.rows.clone()));
         let plan = LogicalPlanBuilder::scan(table.as_str(), provider_as_source(provider), None);
         let plan = plan.and_then(LogicalPlanBuilder::build).map_err(error::unwrap)?;
         let named = |slot: &Slot| Slot { column: Column::new(Some(table.as_str()), &slot.column.name), ..slot.clone() };
@@ -164,18 +164,19 @@ impl Lowerer {
     }
 
     /// Materializes a plan, so that it is computed once however often it is used. Column names are preserved.
-    pub(super) fn keep(&mut self, plan: &mut Plan) -> Result<(), SqlError> {
+    pub(super) fn materialize(&mut self, plan: &mut Plan) -> Result<(), SqlError> {
         let columns = plan.plan.schema().columns();
         let exprs = columns.iter().map(|column| Expr::Column(column.clone()).alias(&column.name)).collect();
         let is_volatile = plan.volatile;
-        let rows = Kept::new(project(plan.plan.clone(), exprs)?, None, false);
+        let rows = Materialized::new(project(plan.plan.clone(), exprs)?, None, false);
         let rows = Arc::new(if is_volatile { rows } else { rows.of_columns_read() });
         let table = format!("r{}", self.fresh());
-        let scan = LogicalPlanBuilder::scan(table.as_str(), provider_as_source(Arc::new(KeptTable(rows))), None);
+        let scan =
+            LogicalPlanBuilder::scan(table.as_str(), provider_as_source(Arc::new(MaterializedTable(rows))), None);
         let scan = scan.and_then(LogicalPlanBuilder::build).map_err(error::unwrap)?;
         let exprs = columns.into_iter().map(|column| {
-            let kept = Expr::Column(Column::new(Some(table.as_str()), &column.name));
-            kept.alias_qualified(column.relation, column.name)
+            let materialized = Expr::Column(Column::new(Some(table.as_str()), &column.name));
+            materialized.alias_qualified(column.relation, column.name)
         });
         plan.plan = project(scan, exprs.collect())?;
         plan.volatile = false;
@@ -206,7 +207,7 @@ impl Lowerer {
     /// Plans a recursive CTE: the non-recursive term, then the recursive term until it returns no rows.
     fn recursion(&mut self, cte: &Cte, domain: Option<&Domain>) -> Result<Rows, SqlError> {
         let Body::SetOperation { kind: SetKind::Union, all, left, right } = &cte.query.body else {
-            return Err(SqlError::internal("a recursive query that is no UNION"));
+            return Err(SqlError::internal("recursive query is not a UNION"));
         };
         if cte.query.limit.is_some() || cte.query.offset.is_some() || !cte.query.order_by.is_empty() {
             return Err(SqlError::unsupported("ORDER BY, LIMIT or OFFSET in a recursive query"));
@@ -219,7 +220,7 @@ impl Lowerer {
             return Err(SqlError::unsupported("a recursive query with UNION over columns of these types"));
         }
         let depth = self.ctes.len();
-        self.bring_items(&cte.query.with, domain);
+        self.push_ctes(&cte.query.with, domain);
         let name = format!("w{}", self.fresh());
         let outer = outer_columns(domain);
         let mut volatile = false;
@@ -243,7 +244,9 @@ impl Lowerer {
         self.ctes.truncate(depth);
         let step = step?;
         if work_tables(&step).iter().any(|read| *read != name) {
-            return Err(SqlError::unsupported("a recursive query that uses the last step of another one"));
+            return Err(SqlError::unsupported(
+                "a recursive query that reads the working table of another recursive query",
+            ));
         }
         let plan = LogicalPlanBuilder::from(first).to_recursive_query(name, step, !all);
         let plan = plan.and_then(LogicalPlanBuilder::build).map_err(error::unwrap)?;

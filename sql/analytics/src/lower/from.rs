@@ -14,9 +14,9 @@ use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
 use rustc_hash::FxHashSet;
 
 use super::build::{conjunction, has_subquery, join_plans, one_row, rels};
-use super::condition::{conjuncts, demanded};
+use super::condition::{conjuncts, implied};
 use super::order::{Unit, Waiting};
-use super::outer::{Late, make_inner, put_off};
+use super::outer::{Late, make_inner, postpone};
 use super::scope::{Name, Plan, Slot, is_volatile};
 use super::{Domain, Lowerer};
 use crate::context::Run;
@@ -42,11 +42,11 @@ impl Lowerer {
         let mut all = conditions;
         items.iter().for_each(|item| flatten(item, &self.run, &mut flat, &mut all));
         make_inner(&mut flat, &mut all, &self.run);
-        let outer = put_off(&mut flat, &mut all, &self.run);
+        let outer = postpone(&mut flat, &mut all, &self.run);
         let (late, mut open): (Vec<Tree>, Vec<Tree>) =
             all.into_iter().partition(|condition| has_subquery(condition) || is_volatile(condition));
-        let demanded: Vec<Tree> = open.iter().flat_map(|condition| demanded(condition, &self.run)).collect();
-        open.extend(demanded);
+        let implied: Vec<Tree> = open.iter().flat_map(|condition| implied(condition, &self.run)).collect();
+        open.extend(implied);
         let mut units = Vec::new();
         let mut waiting = Vec::new();
         if let Some(domain) = domain.filter(|domain| !domain.columns.is_empty()) {
@@ -131,7 +131,7 @@ impl Lowerer {
             FromItem::Function { rel, calls, columns, ordinality, .. } => {
                 self.function(current, *rel, calls, columns, *ordinality)
             }
-            FromItem::Cte { rel, cte, .. } => self.cte_beside(current, *rel, *cte, JoinType::Inner, &[]),
+            FromItem::Cte { rel, cte, .. } => self.join_correlated_cte(current, *rel, *cte, JoinType::Inner, &[]),
             FromItem::Join { kind: JoinKind::Left, left, right, on } => {
                 self.outer_join(Some(current), JoinKind::Left, left, right, on.as_ref())
             }
@@ -139,7 +139,7 @@ impl Lowerer {
                 self.outer_join(Some(current), JoinKind::Left, right, left, on.as_ref())
             }
             FromItem::Join { .. } => Err(SqlError::unsupported("a FULL JOIN that uses columns of an outer query")),
-            _ => Err(SqlError::internal("an item of FROM that cannot depend on others")),
+            _ => Err(SqlError::internal("unexpected lateral reference in FROM item")),
         }
     }
 
@@ -169,7 +169,9 @@ impl Lowerer {
             JoinKind::Left => JoinType::Left,
             JoinKind::Right => JoinType::Right,
             JoinKind::Full => JoinType::Full,
-            JoinKind::Inner | JoinKind::Cross => return Err(SqlError::internal("an inner join among the outer ones")),
+            JoinKind::Inner | JoinKind::Cross => {
+                return Err(SqlError::internal("unexpected inner join in outer join planning"));
+            }
         };
         let mut conditions = Vec::new();
         if let Some(on) = on {
@@ -187,10 +189,10 @@ impl Lowerer {
                     self.lateral(left_plan, *rel, subquery, kind, &conditions)
                 }
                 (JoinType::Left, FromItem::Function { rel, calls, columns, ordinality, .. }) => {
-                    self.function_beside(left_plan, *rel, calls, columns, *ordinality, &conditions)
+                    self.left_join_function(left_plan, *rel, calls, columns, *ordinality, &conditions)
                 }
                 (JoinType::Left, FromItem::Cte { rel, cte, .. }) => {
-                    self.cte_beside(left_plan, *rel, *cte, kind, &conditions)
+                    self.join_correlated_cte(left_plan, *rel, *cte, kind, &conditions)
                 }
                 _ => Err(SqlError::unsupported("this outer join with outer references in its inner side")),
             };

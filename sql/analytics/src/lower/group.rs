@@ -11,7 +11,7 @@ use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, lit};
 use rustc_hash::FxHashSet;
 
-use super::build::{aggregate, append_all, join_plans, needs_keeping, project};
+use super::build::{aggregate, append_all, join_plans, needs_materializing, project};
 use super::scope::{Name, Plan, Slot, is_volatile, literal};
 use super::{Domain, Lowerer};
 use crate::aggregate::{Call, Kernel, Stage};
@@ -72,7 +72,7 @@ impl Lowerer {
             match outer.is_empty() && calls.iter().all(|call| call.call.is_mergeable()) {
                 true => self.finest_groups(&mut plan, &mut keys, &grouping.sets, &mut calls)?,
                 // Each grouping set reads the input again.
-                false if plan.volatile || needs_keeping(&plan.plan) => self.keep(&mut plan)?,
+                false if plan.volatile || needs_materializing(&plan.plan) => self.materialize(&mut plan)?,
                 false => {}
             }
             for (name, slot) in &mut outer {
@@ -122,7 +122,7 @@ impl Lowerer {
         let all: Vec<usize> = (0..keys.len()).filter(|key| sets.iter().any(|set| set.contains(key))).collect();
         calls.iter_mut().for_each(|call| call.call.stage = Stage::First);
         *plan = self.group_set(plan, keys, &all, calls, &[], &[])?;
-        self.keep(plan)?;
+        self.materialize(plan)?;
         for (number, key) in keys.iter_mut().enumerate() {
             *key = plan.slot(&Name::Group(number))?.clone();
         }
@@ -262,7 +262,7 @@ impl Lowerer {
 
     fn union_groups(&mut self, groups: Vec<Plan>) -> Result<Plan, SqlError> {
         let mut groups = groups.into_iter();
-        let first = groups.next().ok_or_else(|| SqlError::internal("grouping without sets"))?;
+        let first = groups.next().ok_or_else(|| SqlError::internal("GROUP BY has no grouping sets"))?;
         let rest: Vec<Plan> = groups.collect();
         if rest.is_empty() {
             return Ok(first);

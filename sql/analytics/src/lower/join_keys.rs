@@ -25,21 +25,21 @@ enum Common {
     /// A `real` and a `double precision`.
     Float8,
     /// Two of `date`, `timestamp` and `timestamptz`. `zoned` is set if one is `timestamptz`.
-    Moment { zoned: bool },
+    Datetime { zoned: bool },
 }
 
 fn common_key(a: Type, b: Type) -> Option<Common> {
     let is_integer = |ty: Type| matches!(ty.id, TypeId::INT2 | TypeId::INT4 | TypeId::INT8);
     let is_text = |ty: Type| matches!(ty.id, TypeId::TEXT | TypeId::VARCHAR | TypeId::NAME);
     let is_float = |ty: Type| matches!(ty.id, TypeId::FLOAT4 | TypeId::FLOAT8);
-    let is_moment = |ty: Type| matches!(ty.id, TypeId::DATE | TypeId::TIMESTAMP | TypeId::TIMESTAMPTZ);
+    let is_datetime = |ty: Type| matches!(ty.id, TypeId::DATE | TypeId::TIMESTAMP | TypeId::TIMESTAMPTZ);
     match () {
         () if sortable::check(a.id).is_err() || sortable::check(b.id).is_err() => None,
         () if a.id == b.id || is_text(a) && is_text(b) => Some(Common::Same),
         () if is_integer(a) && is_integer(b) => Some(Common::Int8),
         () if is_float(a) && is_float(b) => Some(Common::Float8),
-        () if is_moment(a) && is_moment(b) => {
-            Some(Common::Moment { zoned: [a.id, b.id].contains(&TypeId::TIMESTAMPTZ) })
+        () if is_datetime(a) && is_datetime(b) => {
+            Some(Common::Datetime { zoned: [a.id, b.id].contains(&TypeId::TIMESTAMPTZ) })
         }
         () => None,
     }
@@ -73,9 +73,9 @@ impl Lowerer {
             Common::Same => key(plan.scalar(expr, &self.run)?, expr.ty().id)?,
             Common::Int8 if expr.ty().id == TypeId::INT8 => plan.scalar(expr, &self.run)?,
             Common::Int8 => Expr::Cast(Cast::new(Box::new(plan.scalar(expr, &self.run)?), DataType::Int64)),
-            Common::Moment { zoned } => {
+            Common::Datetime { zoned } => {
                 let args = vec![expr.clone(), Tree::Const(Datum::Bool(zoned), BOOL)];
-                plan.scalar(&Tree::Call { function: &MOMENT_KEY, args, ty: Type::plain(TypeId::INT8) }, &self.run)?
+                plan.scalar(&Tree::Call { function: &DATETIME_KEY, args, ty: Type::plain(TypeId::INT8) }, &self.run)?
             }
             Common::Float8 => {
                 let ty = TypeId::FLOAT8;
@@ -89,27 +89,27 @@ impl Lowerer {
     }
 }
 
-/// [`moment_key`] as a function that plans can call.
-static MOMENT_KEY: Function = Function {
+/// [`datetime_key`] as a function that plans can call.
+static DATETIME_KEY: Function = Function {
     oid: 0,
-    name: "moment_key",
+    name: "datetime_key",
     args: &[TypeId::ANYELEMENT, TypeId::BOOL],
     optional: 0,
     variadic: false,
     result: TypeId::INT8,
     strict: true,
     volatility: Volatility::Stable,
-    body: Body::Scalar(moment_key),
+    body: Body::Scalar(datetime_key),
 };
 
 /// Converts a date or timestamp to microseconds. Returns NULL if the cast would fail, because such a value equals no
 /// value of the other type.
-fn moment_key(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
+fn datetime_key(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     let (local, zoned) = match args {
         [Datum::Date(date), Datum::Bool(zoned)] => (date_to_timestamp(*date).ok(), *zoned),
         [Datum::Timestamp(local), Datum::Bool(zoned)] => (Some(*local), *zoned),
         [Datum::Timestamptz(instant), _] => return Ok(Datum::Int8(*instant)),
-        _ => return Err(SqlError::internal("a moment is a date or a timestamp")),
+        _ => return Err(SqlError::internal("join key is not a date or timestamp")),
     };
     let micros = if zoned { local.and_then(|local| context.settings.time_zone.to_utc(local).ok()) } else { local };
     Ok(micros.map_or(Datum::Null, Datum::Int8))

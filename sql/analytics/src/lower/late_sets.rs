@@ -37,7 +37,7 @@ pub(super) fn come_last(query: &Query, select: &Select) -> bool {
 
 impl Lowerer {
     /// Postpones a set-returning target and adds its inputs to `carried`. Returns a placeholder for the target.
-    pub(super) fn put_off(
+    pub(super) fn postpone(
         &mut self,
         plan: &mut Plan,
         late: &mut LateSets,

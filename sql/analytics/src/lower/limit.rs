@@ -115,7 +115,7 @@ fn row_count(value: &Datum, is_limit: bool) -> Result<i64, SqlError> {
         Datum::Null => Ok(absent),
         Datum::Int8(count @ 0..) => Ok(*count),
         Datum::Int8(_) => Err(SqlError::new(state, format!("{clause} must not be negative"))),
-        other => Err(SqlError::internal(format!("{clause} {other:?}"))),
+        other => Err(SqlError::internal(format!("unexpected {clause} value {other:?}"))),
     }
 }
 

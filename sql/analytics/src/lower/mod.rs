@@ -37,6 +37,7 @@ mod from;
 mod group;
 mod join_keys;
 mod late_sets;
+mod lazy_branches;
 mod limit;
 mod one_of;
 mod order;
@@ -49,7 +50,6 @@ mod scope;
 mod select;
 mod setcall;
 mod subquery;
-mod taken;
 mod window;
 
 pub(crate) use scope::is_volatile;
@@ -63,7 +63,7 @@ use datafusion::logical_expr::LogicalPlan;
 
 use self::scope::Slot;
 use crate::context::Run;
-use crate::run::Tables;
+use crate::run::MemoryMode;
 
 /// The first relation number that the binder does not use.
 const FIRST_OWN_REL: u32 = 1 << 30;
@@ -101,11 +101,11 @@ pub(crate) struct Lowerer {
     row_numbers: Vec<RelId>,
     /// The conditions under which the current subquery's value is needed; see [`lazy_branches`].
     taken: Vec<Tree>,
-    tables: Tables,
+    tables: MemoryMode,
 }
 
 /// Returns the sorted plan of a top-level query and the types of its columns.
-pub(crate) fn lower(query: &Query, run: &Arc<Run>, tables: Tables) -> Result<(LogicalPlan, Vec<TypeId>), SqlError> {
+pub(crate) fn lower(query: &Query, run: &Arc<Run>, tables: MemoryMode) -> Result<(LogicalPlan, Vec<TypeId>), SqlError> {
     let mut lowerer = Lowerer {
         run: run.clone(),
         next_column: 0,

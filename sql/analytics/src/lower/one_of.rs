@@ -126,7 +126,7 @@ impl Lowerer {
         let on = one_of.equals(Tree::Column(rel, 1, one_of.element));
         *right = self.join(relation(numbers, rel, &slots, false), right.clone(), JoinType::Inner, &[on])?;
         let function =
-            functions::by_name("int8eq").first().ok_or_else(|| SqlError::internal("numbers have an equality"))?;
+            functions::by_name("int8eq").first().ok_or_else(|| SqlError::internal("function int8eq does not exist"))?;
         Ok(Tree::Call { function, args: [own, rel].map(|rel| Tree::Column(rel, 0, number.ty)).into(), ty: BOOL })
     }
 }
@@ -145,7 +145,7 @@ static DIFFERENT_ELEMENTS: Function = Function {
 };
 
 fn different_elements(_: &EvalContext<'_>, args: &[Datum]) -> Result<Vec<Vec<Datum>>, SqlError> {
-    let [Datum::Array(array)] = args else { return Err(SqlError::internal("elements are those of an array")) };
+    let [Datum::Array(array)] = args else { return Err(SqlError::internal("argument is not an array")) };
     let mut seen = FxHashSet::default();
     let is_new = |element: &&Datum| seen.insert(HashKey { ty: array.element, datum: (*element).clone() });
     Ok(array.elements.iter().filter(is_new).map(|element| vec![element.clone()]).collect())

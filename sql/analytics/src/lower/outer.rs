@@ -44,7 +44,7 @@ pub(super) fn make_inner(items: &mut Vec<&FromItem>, conditions: &mut Vec<Tree>,
 
 /// Extracts the LEFT JOINs whose nullable side is used by no other item and by no condition on other items. Returns
 /// them in the order in which they must be applied.
-pub(super) fn put_off<'a>(items: &mut Vec<&'a FromItem>, conditions: &mut Vec<Tree>, run: &Run) -> Vec<Late<'a>> {
+pub(super) fn postpone<'a>(items: &mut Vec<&'a FromItem>, conditions: &mut Vec<Tree>, run: &Run) -> Vec<Late<'a>> {
     let mut late = Vec::new();
     while items.len() > 1
         && let Some(place) = (0..items.len()).find(|place| can_wait(items, *place, conditions))

@@ -71,7 +71,7 @@ impl Lowerer {
     /// Numbers the rows and materializes them, so that every reader sees the same numbers.
     pub(super) fn counted(&mut self, plan: &mut Plan) -> Result<Slot, SqlError> {
         let number = self.numbered(plan, &[], Vec::new(), Vec::new(), false)?;
-        self.keep(plan)?;
+        self.materialize(plan)?;
         Ok(number)
     }
 }

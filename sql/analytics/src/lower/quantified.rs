@@ -130,9 +130,9 @@ impl Lowerer {
         if open_tuple.is_some() || open_row.is_some() {
             // Remove duplicates, because every NULL is joined to all rows of the other side.
             rows.plan.plan = aggregate(rows.plan.plan, rows.columns.iter().map(Slot::expr).collect(), Vec::new())?;
-            self.keep(&mut rows.plan)?;
+            self.materialize(&mut rows.plan)?;
             if !tuples.scope.is_empty() {
-                self.keep(&mut tuples)?;
+                self.materialize(&mut tuples)?;
             }
         }
         let mut found = vec![self.join(tuples.clone(), rows.plan.clone(), JoinType::Inner, &rows.equalities(pairs))?];
@@ -152,7 +152,7 @@ impl Lowerer {
     fn extremes(&mut self, mut rows: Rows, member: &Tree) -> Result<Plan, SqlError> {
         let member = rows.bind(member);
         let value = self.column_of(&mut rows.plan, &member)?;
-        self.keep(&mut rows.plan)?;
+        self.materialize(&mut rows.plan)?;
         let first = |(descending, nulls_first)| {
             first_row(sort(rows.plan.plan.clone(), &[(value.clone(), descending, nulls_first)])?)
         };

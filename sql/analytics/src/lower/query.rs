@@ -20,14 +20,14 @@ impl Lowerer {
     /// Plans a query. The sort order is returned instead of applied, unless LIMIT needs it.
     pub(super) fn query(&mut self, query: &Query, domain: Option<&Domain>) -> Result<Lowered, SqlError> {
         if self.next_column > DEPTH_MAX {
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "the query is too complex"));
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "query is too complex"));
         }
         if query.locking.iter().any(|locking| !locking.relations.is_empty()) {
             // The session rewrites locking queries beforehand, because this executor takes no locks.
-            return Err(SqlError::unsupported("FOR UPDATE/SHARE in this place"));
+            return Err(SqlError::unsupported("FOR UPDATE/SHARE in this context"));
         }
         let depth = self.ctes.len();
-        self.bring_items(&query.with, domain);
+        self.push_ctes(&query.with, domain);
         let taken = std::mem::take(&mut self.taken);
         let lowered = self.body(query, domain);
         self.taken = taken;
@@ -50,7 +50,7 @@ impl Lowerer {
                 .columns
                 .get(target)
                 .cloned()
-                .ok_or_else(|| SqlError::internal("ORDER BY a column that is not there"))
+                .ok_or_else(|| SqlError::internal("ORDER BY refers to a missing column"))
         };
         let order = query.order_by.iter().map(|key| Ok((slot(key.target)?, key.descending, key.nulls_first)));
         let order = order.collect::<Result<Vec<_>, SqlError>>()?;
@@ -148,7 +148,7 @@ impl Lowerer {
     /// Concatenates the rows of all terms.
     fn union_all(&mut self, terms: Vec<Lowered>) -> Result<Lowered, SqlError> {
         let mut terms = terms.into_iter();
-        let first = terms.next().ok_or_else(|| SqlError::internal("a union of nothing"))?;
+        let first = terms.next().ok_or_else(|| SqlError::internal("UNION has no inputs"))?;
         if terms.len() == 0 {
             return Ok(first);
         }

@@ -68,8 +68,8 @@ pub(super) fn name_of(expr: &Tree) -> Option<Name> {
 impl Plan {
     pub(super) fn slot(&self, name: &Name) -> Result<&Slot, SqlError> {
         self.scope.get(name).ok_or_else(|| match name {
-            Name::Column(..) => SqlError::unsupported("a reference from this place to a column of an outer query"),
-            other => SqlError::internal(format!("{other:?} is not in sight")),
+            Name::Column(..) => SqlError::unsupported("a reference to a column of an outer query in this context"),
+            other => SqlError::internal(format!("{other:?} is not in scope")),
         })
     }
 

@@ -50,7 +50,7 @@ impl Lowerer {
         if let Some(late) = sets_late.as_deref_mut() {
             for (place, target) in targets.iter_mut().enumerate().filter(|(_, target)| target.returns_set()) {
                 let taken = target.clone();
-                *target = self.put_off(&mut plan, late, place, taken, &mut carried)?;
+                *target = self.postpone(&mut plan, late, place, taken, &mut carried)?;
             }
         }
         let sets = targets.iter().any(Tree::returns_set);

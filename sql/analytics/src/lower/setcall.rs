@@ -15,7 +15,7 @@ use super::scope::{Name, Plan, Slot};
 use super::{Lowerer, window};
 use crate::error;
 use crate::project_set::{Member, ProjectSet, SetCall};
-use crate::transform::{Place, Role, RowTransform, Transform};
+use crate::transform::{Role, RowColumn, RowTransform, Transform};
 
 impl Lowerer {
     /// Adds a row transform to a plan and returns the slots of its output columns. The input columns that `transform`
@@ -28,24 +28,24 @@ impl Lowerer {
     ) -> Result<Vec<Slot>, SqlError> {
         let schema = plan.plan.schema().clone();
         let index = |slot: &Slot| schema.index_of_column(&slot.column).map_err(error::unwrap);
-        let passed = |(column, field): (Column, &FieldRef)| Place {
+        let passed = |(column, field): (Column, &FieldRef)| RowColumn {
             column,
             ty: window::raw_type(field.data_type()),
             role: Role::Passed,
         };
-        let mut places: Vec<Place> = schema.columns().into_iter().zip(schema.fields()).map(passed).collect();
+        let mut places: Vec<RowColumn> = schema.columns().into_iter().zip(schema.fields()).map(passed).collect();
         for slot in plan.scope.values() {
             places[index(slot)?].ty = slot.ty.id;
         }
         let places = RefCell::new(places);
         let transform = transform(&|slot| {
             let at = index(slot)?;
-            places.borrow_mut()[at] = Place { column: slot.column.clone(), ty: slot.ty.id, role };
+            places.borrow_mut()[at] = RowColumn { column: slot.column.clone(), ty: slot.ty.id, role };
             Ok(at)
         })?;
         let slots: Vec<Slot> =
             types.iter().map(|ty| Slot { column: self.fresh_column(), ty: *ty, nullable: true }).collect();
-        let made = slots.iter().map(|slot| Place { column: slot.column.clone(), ty: slot.ty.id, role: Role::Made });
+        let made = slots.iter().map(|slot| RowColumn { column: slot.column.clone(), ty: slot.ty.id, role: Role::Made });
         let places = places.into_inner().into_iter().chain(made).collect();
         let node = Transform::new(plan.plan.clone(), transform, places).map_err(error::unwrap)?;
         plan.plan = LogicalPlan::Extension(Extension { node: Arc::new(node) });
@@ -65,7 +65,7 @@ impl Lowerer {
     }
 
     /// Plans `LEFT JOIN LATERAL function(...) ON ...`. An input row without a matching function row is null-extended.
-    pub(super) fn function_beside(
+    pub(super) fn left_join_function(
         &mut self,
         plan: Plan,
         rel: RelId,
@@ -85,7 +85,7 @@ impl Lowerer {
         let slots = (0..columns.len()).map(|column| right.slot(&Name::Column(rel, column)).cloned());
         let slots = slots.chain([Ok(number.clone())]).collect::<Result<Vec<_>, _>>()?;
         let (rows, mut slots) = self.renamed(right.plan, &slots)?;
-        let key = slots.pop().ok_or_else(|| SqlError::internal("the number was the last column"))?;
+        let key = slots.pop().ok_or_else(|| SqlError::internal("row number column is missing"))?;
         let right = super::from::relation(rows, rel, &slots, right.volatile);
         let keys = (vec![number.column], vec![key.column]);
         let joined = join_plans(plan.plan.clone(), right.plan.clone(), JoinType::Left, keys, None, false)?;
@@ -186,7 +186,7 @@ impl Lowerer {
         let slots = self.transformed(plan, (&types, Role::Taken), |place| {
             let call = |(function, args, _): &(&'static Function, Vec<Slot>, Type)| {
                 let Body::Set(_, columns) = function.body else {
-                    return Err(SqlError::internal("a function that returns no set"));
+                    return Err(SqlError::internal("function does not return a set"));
                 };
                 let args = args.iter().map(place).collect::<Result<_, _>>()?;
                 Ok(Member::Set(SetCall { function, args, width: 1, record: columns.len() > 1 }))

@@ -13,7 +13,7 @@ use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use rustc_hash::FxHashSet;
 
-use super::build::{aggregate, first_row, has_subquery, join_plans, needs_keeping, rels};
+use super::build::{aggregate, first_row, has_subquery, join_plans, needs_materializing, rels};
 use super::condition::conjuncts;
 use super::from::{defined, relation, used};
 use super::per_row::is_per_row;
@@ -66,11 +66,11 @@ impl Lowerer {
         }
         let has_all = |base: &LogicalPlan| domain.iter().all(|(_, slot)| base.schema().has_column(&slot.column));
         let rows = match &plan.base {
-            Some(base) if has_all(base) && !needs_keeping(base) => base.clone(),
+            Some(base) if has_all(base) && !needs_materializing(base) => base.clone(),
             _ => {
                 // The join with the subquery's result reads the plan a second time.
-                if plan.volatile || needs_keeping(&plan.plan) {
-                    self.keep(plan)?;
+                if plan.volatile || needs_materializing(&plan.plan) {
+                    self.materialize(plan)?;
                 }
                 plan.plan.clone()
             }
@@ -170,7 +170,7 @@ impl Lowerer {
         let (on, own): (Vec<Tree>, Vec<Tree>) =
             conditions.into_iter().partition(|condition| !rels(condition).is_disjoint(&outer));
         let depth = self.ctes.len();
-        self.bring_items(&subquery.query.with, None);
+        self.push_ctes(&subquery.query.with, None);
         let result = self.from(&select.from, own, None);
         let result = result.and_then(|(mut plan, late)| {
             late.into_iter().try_for_each(|condition| self.condition(&mut plan, condition))?;
@@ -226,7 +226,7 @@ impl Lowerer {
             true => array_agg_of_arrays().map(Kernel::Library),
             false => Some(Kernel::Collect(ty.id)),
         };
-        let kernel = kernel.ok_or_else(|| SqlError::internal("array_agg takes arrays"))?;
+        let kernel = kernel.ok_or_else(|| SqlError::internal("aggregate array_agg(anyarray) does not exist"))?;
         let mut call = self.own_call(kernel, vec![value.ty.id], ty);
         call.order = lowered.order.iter().map(|(slot, descending, first)| (slot.ty.id, *descending, *first)).collect();
         let args = std::iter::once(value.expr()).chain(lowered.order.iter().map(|(slot, ..)| slot.expr())).collect();
@@ -234,7 +234,7 @@ impl Lowerer {
         let collect = call.over(args).alias(&column.name);
         lowered.plan = aggregate(lowered.plan, lowered.domain.iter().map(Slot::expr).collect(), vec![collect])?;
         let rel = self.attach(plan, lowered, &domain, &[Slot { column, ty, nullable: false }])?;
-        let element = ty.id.element().ok_or_else(|| SqlError::internal("ARRAY of no array type"))?;
+        let element = ty.id.element().ok_or_else(|| SqlError::internal("result of ARRAY is not an array type"))?;
         let empty = Datum::Array(Arc::new(Array { element, dimensions: Vec::new(), elements: Vec::new() }));
         Ok(Tree::Coalesce(vec![Tree::Column(rel, 0, ty), Tree::Const(empty, ty)], ty))
     }
@@ -359,7 +359,7 @@ fn with_targets(test: Tree, select: &Select) -> Result<Tree, SqlError> {
     match test {
         Tree::SubColumn(column, _) => {
             let target = select.targets.get(column).map(|target| target.expr.clone());
-            target.ok_or_else(|| SqlError::internal("a test of a column that is not there"))
+            target.ok_or_else(|| SqlError::internal("subquery test refers to a missing column"))
         }
         other => other.map_children(&mut |child| with_targets(child, select)),
     }
@@ -371,7 +371,7 @@ pub(super) fn with_columns(test: Tree, rel: RelId) -> Tree {
         Tree::SubColumn(column, ty) => return Tree::Column(rel, column, ty),
         other => other.map_children(&mut |child| Ok(with_columns(child, rel))),
     };
-    rebuilt.expect("nothing here fails")
+    rebuilt.expect("the closure never fails")
 }
 
 /// Simplifies `(a <> b) IS NOT TRUE` and `(a = b) IS NOT FALSE` to `a = b` if neither operand is nullable, which allows
@@ -406,7 +406,9 @@ fn set_of_array(expr: Tree) -> Result<Tree, SqlError> {
         Tree::ArrayCast { arg, element, .. } if is_set(&arg) => (*arg, Some(element)),
         array => return Ok(Tree::Quantified { array: Box::new(array), test, all }),
     };
-    let Tree::ArraySubquery(subquery, _) = subquery else { return Err(SqlError::internal("a set of values")) };
+    let Tree::ArraySubquery(subquery, _) = subquery else {
+        return Err(SqlError::internal("expected an ARRAY subquery"));
+    };
     let ty = subquery.query.columns[0].ty;
     let column = Tree::SubColumn(0, ty);
     let value = match cast {

@@ -13,7 +13,7 @@ use super::build::sort;
 use super::query::NUMBER;
 use super::scope::{Name, Plan, Slot};
 use super::{Domain, Lowerer};
-use crate::run::Tables;
+use crate::run::MemoryMode;
 use crate::transform::Role;
 use crate::value::{arrow_type, is_canonical};
 use crate::window::{Bound, Call, Distance, Exclude, Function, Offset, Order, Units, Windows};
@@ -63,7 +63,7 @@ impl Lowerer {
         let columns = domain.iter().flat_map(|domain| &domain.columns);
         let outer = columns.map(|((rel, column), _)| plan.slot(&Name::Column(*rel, *column)).cloned());
         let outer = outer.collect::<Result<Vec<_>, _>>()?;
-        let outer = self.told_apart(plan, &outer)?;
+        let outer = self.bytewise_domain(plan, &outer)?;
         let calls = calls.iter().map(|call| self.prepare_window(plan, call, &outer)).collect::<Result<Vec<_>, _>>()?;
         let slots = self.window_columns(plan, calls)?;
         for (number, slot) in slots.into_iter().enumerate() {
@@ -74,7 +74,7 @@ impl Lowerer {
 
     /// Returns the domain columns in a form that partitions bytewise. `1.0` and `1.00` are equal, but are different
     /// domain tuples.
-    fn told_apart(&mut self, plan: &mut Plan, domain: &[Slot]) -> Result<Vec<Slot>, SqlError> {
+    fn bytewise_domain(&mut self, plan: &mut Plan, domain: &[Slot]) -> Result<Vec<Slot>, SqlError> {
         let as_bytes = |slot: &Slot| {
             let ty = match slot.ty.id {
                 ty if is_canonical(ty) => return Ok(slot.clone()),
@@ -96,7 +96,7 @@ impl Lowerer {
         order: Vec<(Slot, bool, bool)>,
         rank: bool,
     ) -> Result<Slot, SqlError> {
-        partition.extend(self.told_apart(plan, domain)?);
+        partition.extend(self.bytewise_domain(plan, domain)?);
         let call = Prepared {
             function: if rank { Function::Rank } else { Function::RowNumber },
             args: Vec::new(),
@@ -110,13 +110,13 @@ impl Lowerer {
             ty: NUMBER,
         };
         let slots = self.window_columns(plan, vec![call])?;
-        slots.into_iter().next().ok_or_else(|| SqlError::internal("a window call without result"))
+        slots.into_iter().next().ok_or_else(|| SqlError::internal("window call has no result column"))
     }
 
     fn window_columns(&mut self, plan: &mut Plan, calls: Vec<Prepared>) -> Result<Vec<Slot>, SqlError> {
         let types: Vec<Type> = calls.iter().map(|call| call.ty).collect();
         let run = self.run.clone();
-        let sorted = self.tables == Tables::TooLarge;
+        let sorted = self.tables == MemoryMode::TooLarge;
         if let (true, Some(first)) = (sorted, calls.first()) {
             let partition = first.partition.iter().map(|slot| (slot.clone(), false, false));
             let order: Vec<_> = partition.chain(first.order.iter().cloned()).collect();
@@ -195,7 +195,7 @@ impl Lowerer {
             FrameBound::Following(expr) => (expr, true),
         };
         if super::build::has_subquery(expr) || !expr.columns().is_empty() {
-            return Err(SqlError::unsupported("a frame offset that is no constant"));
+            return Err(SqlError::unsupported("a non-constant frame offset"));
         }
         if self.run.view.is_none() {
             // When only planning, parameters have no values.
@@ -219,7 +219,7 @@ impl Lowerer {
                 let distance = Distance::new(slot.ty.id, value, following == *descending);
                 Offset::Value(distance.ok_or_else(|| SqlError::unsupported("RANGE with an offset over this type"))?)
             }
-            (_, other) => return Err(SqlError::internal(format!("a frame offset {other:?}"))),
+            (_, other) => return Err(SqlError::internal(format!("unexpected frame offset {other:?}"))),
         };
         Ok(if following { Bound::Following(offset) } else { Bound::Preceding(offset) })
     }

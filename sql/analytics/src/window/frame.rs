@@ -94,7 +94,7 @@ impl<'a> Partition<'a> {
     /// has only its peers in range.
     fn bound(&self, row: usize, by: &Distance, is_end: bool, context: &EvalContext<'_>) -> Result<usize, SqlError> {
         let [key] = self.call.order.as_slice() else {
-            return Err(SqlError::internal("a RANGE offset has one sort key"));
+            return Err(SqlError::internal("RANGE with an offset requires exactly one sort key"));
         };
         let base = &self.rows[row][key.place];
         if base.is_null() {

@@ -151,7 +151,7 @@ impl RowTransform for Windows {
         "WindowAgg"
     }
 
-    fn in_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform> {
+    fn for_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform> {
         Arc::new(Self { run: run.clone(), ..self.clone() })
     }
 
@@ -185,7 +185,7 @@ fn append(rows: &mut [Vec<Datum>], results: Vec<Vec<Datum>>) {
 
 /// The state that a call carries between pieces of one partition.
 #[derive(Default)]
-struct Before {
+struct PartitionState {
     rows: usize,
     /// The number of peer groups so far.
     groups: usize,
@@ -219,14 +219,14 @@ impl Call {
         for members in sorted.chunk_by(same) {
             run.check_cancel()?;
             let partition = Partition::new(self, members.iter().map(|row| rows[*row].as_slice()).collect());
-            let results = self.over(&partition, &mut Before::default(), run)?;
+            let results = self.over(&partition, &mut PartitionState::default(), run)?;
             members.iter().zip(results).for_each(|(row, value)| values[*row] = value);
         }
         Ok(values)
     }
 
     /// Computes the call for every row of a partition, or of a piece of one.
-    fn over(&self, partition: &Partition<'_>, before: &mut Before, run: &Run) -> Result<Vec<Datum>, SqlError> {
+    fn over(&self, partition: &Partition<'_>, before: &mut PartitionState, run: &Run) -> Result<Vec<Datum>, SqlError> {
         let context = run.eval();
         let count = partition.rows.len();
         match self.function {
@@ -244,7 +244,7 @@ impl Call {
         &self,
         aggregate: &'static Aggregate,
         partition: &Partition<'_>,
-        before: &mut Before,
+        before: &mut PartitionState,
         run: &Run,
     ) -> Result<Vec<Datum>, SqlError> {
         let context = run.eval();
@@ -308,7 +308,7 @@ impl Call {
         &self,
         partition: &Partition<'_>,
         row: usize,
-        before: &Before,
+        before: &PartitionState,
         context: &EvalContext<'_>,
     ) -> Result<Datum, SqlError> {
         let count = partition.rows.len();
@@ -344,7 +344,9 @@ impl Call {
                     None => Datum::Null,
                 }
             }
-            Function::Aggregate(_) => return Err(SqlError::internal("an aggregate is no plain window function")),
+            Function::Aggregate(_) => {
+                return Err(SqlError::internal("unexpected aggregate in window function evaluation"));
+            }
         })
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use cairn_sql_types::{Datum, SqlError};
 
 use super::frame::Partition;
-use super::{Before, Bound, Call, Function, Order, Units, Windows, append};
+use super::{Bound, Call, Function, Order, PartitionState, Units, Windows, append};
 use crate::transform::Pieces;
 
 /// The running window operator.
@@ -21,7 +21,7 @@ pub(super) struct InPieces {
     /// The number of leading partition keys that all calls share.
     apart: usize,
     /// The carried state of each call, if all calls can continue a partition across pieces.
-    before: Option<Vec<Before>>,
+    before: Option<Vec<PartitionState>>,
     /// The last row of the previous piece.
     last: Option<Vec<Datum>>,
 }
@@ -36,7 +36,7 @@ impl InPieces {
             && calls
                 .iter()
                 .all(|call| call.runs() && call.partition == calls[0].partition && call.order == calls[0].order);
-        let before = runs.then(|| calls.iter().map(|_| Before::default()).collect());
+        let before = runs.then(|| calls.iter().map(|_| PartitionState::default()).collect());
         Self { windows, apart, before, last: None }
     }
 }
@@ -83,7 +83,7 @@ impl Pieces for InPieces {
             for members in rows.chunk_by(|a, b| call.is_same_partition(a, b)) {
                 run.check_cancel()?;
                 if !last.take().is_some_and(|last| call.is_same_partition(last, &members[0])) {
-                    *before = Before::default();
+                    *before = PartitionState::default();
                 }
                 let partition = Partition::new(call, members.iter().map(Vec::as_slice).collect());
                 values.extend(call.over(&partition, before, run)?);
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_give_what_all_rows_give() {
+    fn piecewise_evaluation_matches_whole_input() {
         (0..3_000).for_each(check);
     }
 }

@@ -74,7 +74,7 @@ impl Distance {
         less: bool,
         context: &EvalContext<'_>,
     ) -> Result<bool, SqlError> {
-        let wrong = || SqlError::internal("a sort key of another type than its RANGE distance");
+        let wrong = || SqlError::internal("type of sort key does not match RANGE offset");
         let order = match &self.by {
             By::Integer(amount) | By::Micros(amount) => {
                 let (value, base) = (integer(value).ok_or_else(wrong)?, integer(base).ok_or_else(wrong)?);
@@ -156,6 +156,6 @@ fn float(datum: &Datum) -> Option<f64> {
 fn apply(function: &Function, context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     match function.body {
         Body::Scalar(kernel) => kernel(context, args),
-        _ => Err(SqlError::internal("a RANGE distance whose operator is no kernel")),
+        _ => Err(SqlError::internal("operator for RANGE offset is not a scalar function")),
     }
 }

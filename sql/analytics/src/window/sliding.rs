@@ -61,5 +61,5 @@ impl Sliding {
 }
 
 fn copy(state: &dyn AggregateState) -> Result<State, SqlError> {
-    state.copy().ok_or_else(|| SqlError::internal("an aggregate's state has no copy any more"))
+    state.copy().ok_or_else(|| SqlError::internal("could not copy aggregate state"))
 }

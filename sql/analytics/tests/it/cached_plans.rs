@@ -41,7 +41,7 @@ fn other_parameters_get_their_own_answers_from_one_plan() {
 }
 
 #[test]
-fn what_a_plan_was_made_of_is_asked_again() {
+fn planning_assumptions_are_rechecked() {
     let mut world = company();
     let (int, two) = ([TypeId::INT8], [TypeId::INT4; 2]);
     let limited: [(&[&str], _, _); 5] =
@@ -59,14 +59,14 @@ fn what_a_plan_was_made_of_is_asked_again() {
 
 /// Whether a condition above an outer join also applies to the other side depends on its result for NULL.
 #[test]
-fn what_the_optimizer_has_tried_is_tried_again() {
+fn values_that_the_optimizer_evaluated_are_rechecked() {
     let text = "SELECT id FROM (SELECT d.id, e.dept FROM dept d LEFT JOIN emp e ON e.dept = d.id) j \
                 WHERE coalesce(dept, $1) = 0 ORDER BY id";
     steps(&mut company(), text, &[TypeId::INT4], &[(&["1"], "", 1), (&["2"], "", 1), (&["0"], "3", 2)]);
 }
 
 #[test]
-fn chance_is_not_kept() {
+fn plans_that_depend_on_volatile_values_are_not_cached() {
     let text = "SELECT id FROM dept ORDER BY id LIMIT 1 + (random() * 0)::int";
     steps(&mut company(), text, &[], &[(&[], "1", 1), (&[], "1", 2)]);
 }

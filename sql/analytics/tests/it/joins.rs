@@ -57,7 +57,7 @@ fn lateral() {
 }
 
 #[test]
-fn what_all_arms_of_an_or_demand_joins_by_hash() {
+fn an_equality_in_all_arms_of_an_or_becomes_a_hash_key() {
     let mut world = company();
     let text = "SELECT e.name FROM emp e, dept d WHERE (e.dept = d.id AND d.id = 1 AND e.sal > 100)
         OR (e.dept = d.id AND (d.id = 2 AND e.dept = d.id AND e.sal > 200 OR d.id = 2 AND e.dept = d.id AND e.sal < 60))";
@@ -88,7 +88,7 @@ fn literals_that_became_parameters_are_compared_by_value() {
 }
 
 #[test]
-fn an_arm_that_demands_only_what_all_demand_decides() {
+fn an_arm_with_only_common_conjuncts_absorbs_the_or() {
     let mut world = company();
     for (text, same) in [
         ("dept = 2 OR (dept = 2 AND sal > 200)", "dept = 2"),
@@ -134,7 +134,7 @@ fn joins_on_keys_come_before_joins_that_multiply() {
 }
 
 #[test]
-fn what_an_or_demands_of_each_table_is_asked_there() {
+fn conditions_implied_by_an_or_filter_each_table() {
     let mut world = company();
     let text = "SELECT e.name, d.name FROM emp e, dept d \
                 WHERE (e.name = 'ann' AND d.name = 'dev') OR (e.name = 'cat' AND d.name = 'sales')";

@@ -74,7 +74,7 @@ fn groups_and_aggregates() {
 
 /// Uses more rows than fit into one batch.
 #[test]
-fn constants_below_outer_joins_are_none_above() {
+fn outer_joins_null_extend_constant_columns() {
     let mut world = company();
     let joined = "generate_series(1, 20000) i LEFT JOIN (SELECT 2 x, 'new' y) b ON b.x = i % 4";
     world.rows(&format!("SELECT y, count(*) FROM {joined} GROUP BY y"), &["new|5000", "NULL|15000"]);
@@ -227,7 +227,7 @@ fn plans_name_their_index() {
 }
 
 #[test]
-fn raising_the_flag_stops_a_query() {
+fn the_cancel_flag_stops_a_query() {
     let mut world = company();
     let started = std::time::Instant::now();
     let text = "SELECT count(*) FROM generate_series(1, 30000) a, generate_series(1, 30000) b WHERE a + b < 0";
@@ -237,7 +237,7 @@ fn raising_the_flag_stops_a_query() {
 }
 
 #[test]
-fn operators_say_what_they_did() {
+fn explain_analyze_reports_each_operator() {
     let mut world = company();
     let text = "SELECT dept, count(*) FROM emp WHERE sal > 90 GROUP BY dept ORDER BY dept";
     let lines = world.measured(text);

@@ -46,7 +46,7 @@ fn every_step_sees_the_same_rows_of_an_item() {
 }
 
 #[test]
-fn recursions_stand_in_one_another() {
+fn recursive_queries_nest() {
     let mut world = company();
     let down_from = |first: &str| {
         format!(

@@ -100,7 +100,7 @@ fn arrays_and_nesting() {
 }
 
 #[test]
-fn a_numeric_finds_its_answer_wherever_it_comes_from() {
+fn numerics_from_any_source_join_their_subquery_results() {
     let mut world = company();
     // Computed for a whole column, then passed through a window row by row.
     world.rows(
@@ -116,7 +116,7 @@ fn a_numeric_finds_its_answer_wherever_it_comes_from() {
 }
 
 #[test]
-fn equal_values_that_are_not_the_same_have_an_answer_each() {
+fn equal_but_distinct_values_get_separate_subquery_results() {
     let mut world = company();
     let values = [
         (TypeId::NUMERIC, ["1.0", "1.00"]),
@@ -168,7 +168,7 @@ fn rows_that_limit_has_chosen_among_equal_ones_are_chosen_once() {
 }
 
 #[test]
-fn a_volatile_function_is_called_for_each_of_alike_rows() {
+fn a_volatile_function_is_called_for_each_duplicate_row() {
     let mut world = company();
     let chance = "random() + e.dept";
     for subquery in [
@@ -198,7 +198,7 @@ fn a_volatile_function_is_called_for_each_of_alike_rows() {
 }
 
 #[test]
-fn a_volatile_condition_is_asked_for_each_row_where_it_stands() {
+fn a_volatile_condition_is_not_pushed_down() {
     let mut world = company();
     let (many, chance) = ("generate_series(1, 200)", "random() < 0.5");
     // If pushed down, each condition would keep all of its 200 rows or none.

@@ -11,7 +11,7 @@ use cairn_base::{EngineCode, LogIndex, Timestamp};
 use cairn_engine_api::{Engine, Persisted, SpaceOptions};
 use cairn_engine_testkit::model::ModelEngine;
 use cairn_sql_analytics::{
-    Analytics, AnalyticsConfig, CopyLimits, Input, Measured, Parallel, PlanLine, PreparedQuery, Threads,
+    Analytics, AnalyticsConfig, ColumnCacheLimits, Input, Measured, Parallel, PlanLine, PreparedQuery, Threads,
 };
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::{BindSettings, Binder, Parameter, parse};
@@ -114,7 +114,7 @@ impl World {
         let config = AnalyticsConfig {
             query_memory_bytes_max,
             // Cache every table, in many small parts.
-            copies: CopyLimits { bytes_max: 64 << 20, table_rows_min: 1, part_rows: 3 },
+            copies: ColumnCacheLimits { bytes_max: 64 << 20, table_rows_min: 1, part_rows: 3 },
             threads: Threads { count: 3, table_rows_min: 1 },
             queries_max: 4,
             spill_dir: None,

@@ -7,7 +7,7 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::user::marked;
 use cairn_sql_types::{SqlError, SqlState};
 
-use super::{DataContext, Place, Step, check_rows};
+use super::{DataContext, ScanPosition, Step, check_rows};
 use crate::api::Stop;
 
 /// Raises 23514 or 23502 if a value of the column violates its domain. `altered` selects the messages of ALTER DOMAIN.
@@ -16,7 +16,7 @@ pub(super) fn check_domain(
     table: &Arc<Table>,
     column: usize,
     altered: bool,
-    place: &mut Place,
+    place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let definition = &table.columns[column];
     let Some(domain) = definition.domain else { return Ok(Step::Done) };

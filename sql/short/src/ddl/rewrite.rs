@@ -7,12 +7,12 @@ use cairn_sql_binder::tree::{Expr, RelId};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{Datum, SqlError};
 
-use super::{DataContext, Place, Step, contains_null, not_unique, put_entry, unsupported};
+use super::{DataContext, ScanPosition, Step, contains_null, not_unique, put_entry, unsupported};
 use crate::api::Stop;
 use crate::eval::{Code, Compiler, Frame, Source};
 use crate::plan::{PlanOptions, Planner};
 use crate::row_ids;
-use crate::shape::{TableShape, Which};
+use crate::shape::{IndexRef, TableShape};
 
 /// Expressions that compute new column values from the old row.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(super) fn retype_rows(
     old: &Arc<Table>,
     new: &Arc<Table>,
     changes: &NewValues,
-    place: &mut Place,
+    place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let shape = TableShape::new(new, data.catalog);
     let changes = changes.compile(data)?;
@@ -55,7 +55,7 @@ pub(super) fn retype_rows(
             for (column, code) in &changes {
                 values[*column] = code.eval(&frame)?;
                 if new.columns[*column].not_null && values[*column].is_null() {
-                    return Err(contains_null(data.words(), new, &new.columns[*column]).into());
+                    return Err(contains_null(data.error_context(), new, &new.columns[*column]).into());
                 }
             }
         }
@@ -73,8 +73,8 @@ pub(super) fn retype_rows(
             shape.primary_key(&changed, &mut key)?;
             found.clear();
             if data.shard.get(data.txn, new.space, &key, &mut found)? {
-                let name = (shape.name(Which::Primary), None);
-                return Err(not_unique(data.words(), new, &shape.key, name, &changed).into());
+                let name = (shape.name(IndexRef::Primary), None);
+                return Err(not_unique(data.error_context(), new, &shape.key, name, &changed).into());
             }
         }
         row.clear();
@@ -93,7 +93,7 @@ pub(super) fn fill_generated(
     table: &Arc<Table>,
     from: SpaceId,
     values: &NewValues,
-    place: &mut Place,
+    place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let values = values.compile(data)?;
     let mut new = Vec::new();
@@ -104,7 +104,7 @@ pub(super) fn fill_generated(
         for (column, code) in &values {
             let value = code.eval(&frame)?;
             if table.columns[*column].not_null && value.is_null() {
-                return Err(contains_null(data.words(), table, &table.columns[*column]).into());
+                return Err(contains_null(data.error_context(), table, &table.columns[*column]).into());
             }
             changes.push((*column, value));
         }

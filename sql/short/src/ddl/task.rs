@@ -10,8 +10,8 @@ use cairn_sql_types::Datum;
 use super::domain::check_domain;
 use super::rewrite::{NewValues, fill_generated, retype_rows};
 use super::{
-    DataContext, Place, Step, check_empty, check_foreign_key, check_not_null, check_rows, copy_space, fill_column,
-    fill_index, insert_rows, move_rows,
+    DataContext, ScanPosition, Step, check_empty, check_foreign_key, check_not_null, check_rows, copy_space,
+    fill_column, fill_index, insert_rows, move_rows,
 };
 use crate::api::Stop;
 
@@ -139,7 +139,7 @@ impl Task {
 
     /// Runs the next step. After a [`Stop`] other than an error, the caller rolls back the step's writes and repeats
     /// it.
-    pub fn step(&self, data: &mut DataContext<'_>, place: &mut Place) -> Result<Step, Stop> {
+    pub fn step(&self, data: &mut DataContext<'_>, place: &mut ScanPosition) -> Result<Step, Stop> {
         match self {
             Task::FillIndex { table, index } => fill_index(data, table, index, place),
             Task::MoveRows { old, new, spaces } => {

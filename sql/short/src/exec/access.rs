@@ -18,7 +18,7 @@ use crate::api::{Flow, Stop};
 use crate::eval::{Code, Frame, Source};
 use crate::plan::{Access, Equal, Range};
 use crate::scratch::StepBuffers;
-use crate::shape::{KeyPart, TableShape, Which, decode_key};
+use crate::shape::{IndexRef, KeyPart, TableShape, decode_key};
 
 /// Maximum number of key combinations from IN lists on several columns.
 const COMBINATIONS_MAX: usize = 1_000_000;
@@ -35,7 +35,7 @@ struct Span {
 
 /// The spans of a scan that takes several turns. They are computed once, because an IN list can produce many.
 #[derive(Default)]
-pub(crate) struct KeptSpans(Option<Vec<Span>>);
+pub(crate) struct CachedSpans(Option<Vec<Span>>);
 
 impl Run<'_> {
     /// Calls `f` for every row of an access path, in forward or backward index order.
@@ -63,9 +63,9 @@ impl Run<'_> {
 
     /// Like [`Self::each_row`] for a forward scan, but resumes after `last`, a key of the scanned index. `last` must
     /// not decrease between calls that share `kept`.
-    pub(crate) fn each_row_behind(
+    pub(crate) fn each_row_after(
         &self,
-        (last, kept): (Option<&[u8]>, &mut KeptSpans),
+        (last, kept): (Option<&[u8]>, &mut CachedSpans),
         access: &Access,
         shape: &TableShape,
         frame: &Frame<'_>,
@@ -132,7 +132,7 @@ impl Run<'_> {
     /// Reads the row with the unique key in `buffers.key`. After an error, `buffers.key` holds the index key or primary
     /// key that could not be read.
     fn look_up(&self, access: &Access, shape: &TableShape, buffers: &mut StepBuffers) -> Result<bool, Stop> {
-        if access.which == Which::Primary {
+        if access.which == IndexRef::Primary {
             return self.row(access, shape, buffers);
         }
         buffers.row.clear();
@@ -141,12 +141,12 @@ impl Run<'_> {
         }
         // The entry's value is the primary key.
         std::mem::swap(&mut buffers.key, &mut buffers.row);
-        self.row_behind(access, shape, buffers)?;
+        self.row_of_entry(access, shape, buffers)?;
         Ok(true)
     }
 
     /// Reads the row that an index entry points to. Its primary key is in `buffers.key`.
-    fn row_behind(&self, access: &Access, shape: &TableShape, buffers: &mut StepBuffers) -> Result<(), Stop> {
+    fn row_of_entry(&self, access: &Access, shape: &TableShape, buffers: &mut StepBuffers) -> Result<(), Stop> {
         match self.row(access, shape, buffers)? {
             true => Ok(()),
             false => Err(dangling(shape).into()),
@@ -175,8 +175,8 @@ impl Run<'_> {
         while let Some(entry) = cursor.next()? {
             self.visit()?;
             let flow = match access.which {
-                Which::Primary => f(Source::Row { layout: &shape.layout, key: entry.key, row: entry.value })?,
-                Which::Index(index) => {
+                IndexRef::Primary => f(Source::Row { layout: &shape.layout, key: entry.key, row: entry.value })?,
+                IndexRef::Index(index) => {
                     let index = &shape.indexes[index];
                     let primary = index.primary_of(entry.key, entry.value)?;
                     if access.covering {
@@ -188,7 +188,7 @@ impl Run<'_> {
                     } else {
                         buffers.key.clear();
                         buffers.key.extend_from_slice(primary);
-                        if let Err(stop) = self.row_behind(access, shape, buffers) {
+                        if let Err(stop) = self.row_of_entry(access, shape, buffers) {
                             return Err(self.read_ahead(stop, &mut cursor, index, &buffers.key));
                         }
                         f(Source::Row { layout: &shape.layout, key: &buffers.key, row: &buffers.row })?
@@ -204,7 +204,7 @@ impl Run<'_> {
 }
 
 fn dangling(shape: &TableShape) -> SqlError {
-    let message = format!("an index of table \"{}\" leads to a row that is not there", shape.table.name);
+    let message = format!("index entry of table \"{}\" points to a missing row", shape.table.name);
     SqlError::new(SqlState::DATA_CORRUPTED, message)
 }
 
@@ -216,7 +216,9 @@ pub(crate) fn encode_single(
     out: &mut Vec<u8>,
 ) -> Result<bool, SqlError> {
     for (equal, part) in access.equal.iter().zip(shape.parts(access.which)) {
-        let Equal::One(code) = equal else { return Err(SqlError::internal("a list where one key was expected")) };
+        let Equal::One(code) = equal else {
+            return Err(SqlError::internal("unexpected key list in single-row lookup"));
+        };
         let KeyValue::Exact(value) = KeyValue::of(code.eval(frame)?, part.encoding.ty) else { return Ok(false) };
         part.encoding.encode(&value, &mut KeyWriter::new(out))?;
     }

@@ -17,7 +17,7 @@ use super::sort::Sorter;
 use crate::api::{Cells, Done, ExecContext, Flow, RowSink, RowView, Stop, sql_error};
 use crate::eval::{Frame, Source, SubPlan, SubqueryResults};
 use crate::plan::{LockPlan, Locks, Ordering, QueryPlan, StepKind};
-use crate::shape::{TableShape, Which};
+use crate::shape::{IndexRef, TableShape};
 use crate::write::encode_given;
 
 /// Minimum number of candidates per round under SKIP LOCKED.
@@ -25,7 +25,7 @@ const ROUND_ROWS_MIN: usize = 16;
 
 /// Runs a query with row locks.
 pub(super) fn run(plan: &QueryPlan, context: &mut ExecContext<'_>, sink: &mut dyn RowSink) -> Result<Done, Stop> {
-    let locks = plan.locks.as_ref().ok_or_else(|| SqlError::internal("no locks"))?;
+    let locks = plan.locks.as_ref().ok_or_else(|| SqlError::internal("locking query has no row locks"))?;
     let subs = subs(&plan.subs, context)?;
     let window = Window::of(plan, &Frame::new(context.eval, context.params, Some(&subs)))?;
     if window.is_empty() {
@@ -33,7 +33,7 @@ pub(super) fn run(plan: &QueryPlan, context: &mut ExecContext<'_>, sink: &mut dy
     }
     match (plan.steps.as_slice(), locks.plans.as_slice()) {
         ([step], [lock])
-            if step.access.which == Which::Primary && step.access.is_single() && step.kind == StepKind::Inner =>
+            if step.access.which == IndexRef::Primary && step.access.is_single() && step.kind == StepKind::Inner =>
         {
             one(plan, lock, &subs, window, context, sink)
         }
@@ -51,7 +51,7 @@ pub fn lock_named(locks: &[NamedLock], rows: &[Vec<Datum>], context: &mut ExecCo
             key.clear();
             encode_given(shape, row.get(lock.at..).unwrap_or_default(), &mut key)?;
             let (mode, wait) = (mode(lock.strength), wait(lock.wait));
-            if !taken(context.shard.lock(context.txn, lock.table.space, &key, mode, wait), &lock.table.name)? {
+            if !is_granted(context.shard.lock(context.txn, lock.table.space, &key, mode, wait), &lock.table.name)? {
                 return Ok(false);
             }
         }
@@ -107,12 +107,12 @@ fn one(
     let frame = Frame::new(context.eval, context.params, Some(subs));
     buffers.key.clear();
     buffers.row.clear();
-    if !holds(&plan.gates, &frame)? || !encode_single(&step.access, &step.shape, &frame, &mut buffers.key)? {
+    if !holds(&plan.one_time_filters, &frame)? || !encode_single(&step.access, &step.shape, &frame, &mut buffers.key)? {
         return Ok(Done::default());
     }
     let (mode, wait) = (mode(lock.strength), wait(lock.wait));
     let answer = context.shard.lock(context.txn, space, &buffers.key, mode, wait);
-    if !taken(answer, &step.shape.table.name)? {
+    if !is_granted(answer, &step.shape.table.name)? {
         return Ok(Done::default());
     }
     if !context.shard.get(context.txn, space, &buffers.key, &mut buffers.row)? {
@@ -185,7 +185,7 @@ fn candidates(
     let mut found: Vec<Candidate> = Vec::new();
     let mut sorter = match &plan.ordering {
         Ordering::Sort(specs) => Some(Sorter::new(specs, None)),
-        Ordering::AsTheyCome => None,
+        Ordering::InputOrder => None,
     };
     let result = from_rows(plan, &run, &mut buffers, &frame, &mut |frame| {
         let candidate = Candidate::of(frame.sources)?;
@@ -220,7 +220,7 @@ fn lock(plan: &QueryPlan, locks: &Locks, candidate: &Candidate, context: &mut Ex
         let shape = &plan.steps[lock.step].shape;
         let Some((key, _)) = candidate.rows.get(lock.step).and_then(Option::as_ref) else { continue };
         let answer = context.shard.lock(context.txn, shape.table.space, key, mode(lock.strength), wait(lock.wait));
-        if !taken(answer, &shape.table.name)? {
+        if !is_granted(answer, &shape.table.name)? {
             return Ok(false);
         }
     }
@@ -252,7 +252,7 @@ impl Candidate {
         let copy = |source: &Source<'_>| match source {
             Source::Row { key, row, .. } => Ok(Some((key.to_vec(), row.to_vec()))),
             Source::Empty => Ok(None),
-            Source::Values(_) => Err(SqlError::internal("a row to lock was read from an index alone")),
+            Source::Values(_) => Err(SqlError::internal("cannot lock a row from an index-only scan")),
         };
         Ok(Self { rows: sources.iter().map(copy).collect::<Result<_, _>>()? })
     }
@@ -264,7 +264,7 @@ impl Candidate {
 }
 
 /// Returns `true` if the lock was granted and `false` if the row was skipped.
-fn taken(answer: Result<Lock, cairn_txn::TxnError>, table: &str) -> Result<bool, Stop> {
+fn is_granted(answer: Result<Lock, cairn_txn::TxnError>, table: &str) -> Result<bool, Stop> {
     match answer {
         Ok(Lock::Granted) => Ok(true),
         Ok(Lock::Skipped) => Ok(false),

@@ -3,8 +3,8 @@
 mod access;
 mod aggregate;
 mod locked;
-mod misses;
 mod output;
+mod prefetch;
 mod query;
 mod run;
 mod sort;
@@ -15,7 +15,7 @@ use crate::api::{Done, ExecContext, RowSink, Stop};
 use crate::plan::{Kind, ShortPlan, WALKED_MAX};
 use crate::write;
 
-pub(crate) use access::{KeptSpans, encode_single};
+pub(crate) use access::{CachedSpans, encode_single};
 pub use locked::lock_named;
 pub(crate) use locked::subs;
 pub(crate) use query::{holds, rows};
@@ -50,7 +50,7 @@ impl ShortPlan {
             Kind::Delete(plan) => write::delete(plan, context, rows, sink),
             Kind::Merge(plan) => write::merge(plan, context, rows),
         };
-        context.scratch.settle();
+        context.scratch.reset();
         done
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct Output<'p, 'f> {
 impl<'p, 'f> Output<'p, 'f> {
     pub(super) fn new(plan: &'p QueryPlan, run: &'p Run<'p>, window: Window, f: &'f mut ViewFn<'p>) -> Self {
         let sorter = match &plan.ordering {
-            Ordering::AsTheyCome => None,
+            Ordering::InputOrder => None,
             Ordering::Sort(specs) => Some(Sorter::new(specs, window.keep(plan.with_ties))),
         };
         Self { plan, run, window, seen: plan.distinct.as_ref().map(|_| FxHashSet::default()), sorter, f }
@@ -38,7 +38,7 @@ impl<'p, 'f> Output<'p, 'f> {
         if self.seen.is_some() || self.sorter.is_some() {
             return self.keep(targets, frame);
         }
-        self.hand_over(&RowView { cells: Cells::Computed { targets: &targets[..self.plan.visible], frame: *frame } })
+        self.emit(&RowView { cells: Cells::Computed { targets: &targets[..self.plan.visible], frame: *frame } })
     }
 
     fn keep(&mut self, targets: &[Code], frame: &Frame<'_>) -> Result<Flow, Stop> {
@@ -51,12 +51,12 @@ impl<'p, 'f> Output<'p, 'f> {
         }
         match &mut self.sorter {
             Some(sorter) => sorter.push(row, self.run).map(|()| Flow::More),
-            None => self.hand_over(&RowView::values(&row[..self.plan.visible])),
+            None => self.emit(&RowView::values(&row[..self.plan.visible])),
         }
     }
 
     #[inline]
-    fn hand_over(&mut self, row: &RowView<'_>) -> Result<Flow, Stop> {
+    fn emit(&mut self, row: &RowView<'_>) -> Result<Flow, Stop> {
         match self.window.take() {
             Take::Skip => Ok(Flow::More),
             Take::Nothing => Ok(Flow::Enough),
@@ -116,7 +116,7 @@ impl Window {
                 Err(_) => Err(SqlError::new(state, format!("{name} must not be negative"))),
             },
             None | Some(Datum::Null) => Ok(None),
-            Some(_) => Err(SqlError::internal("LIMIT and OFFSET are int8")),
+            Some(_) => Err(SqlError::internal("LIMIT or OFFSET is not of type bigint")),
         };
         let left = number(&plan.limit, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT)?;
         let skip = number(&plan.offset, "OFFSET", SqlState::INVALID_ROW_COUNT_IN_OFFSET)?.unwrap_or(0);

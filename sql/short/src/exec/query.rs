@@ -46,8 +46,8 @@ fn rows_with(
     buffers: &mut [StepBuffers; TABLES_MAX],
     f: &mut ViewFn<'_>,
 ) -> Result<(), Stop> {
-    let Some(late) = &plan.late else { return in_place(plan, run, subs, buffers, f) };
-    in_place(plan, run, subs, buffers, &mut |row| {
+    let Some(late) = &plan.late else { return ordered_rows(plan, run, subs, buffers, f) };
+    ordered_rows(plan, run, subs, buffers, &mut |row| {
         let values = row.to_datums()?;
         let sources = [Source::Values(&values)];
         f(&RowView { cells: Cells::Computed { targets: late, frame: run.frame(subs).with_sources(&sources) } })
@@ -55,7 +55,7 @@ fn rows_with(
 }
 
 /// Produces the rows after ORDER BY and LIMIT, before the plan's `late` projection.
-fn in_place(
+fn ordered_rows(
     plan: &QueryPlan,
     run: &Run<'_>,
     subs: &SubqueryResults,
@@ -102,18 +102,18 @@ pub(crate) fn from_rows(
         for row in frame.context.host.session_rows(listed.relation.name) {
             let sources = [Source::Values(&row)];
             let seen = frame.with_sources(&sources);
-            if holds(&plan.gates, &seen)? && f(&seen)? == Flow::Enough {
+            if holds(&plan.one_time_filters, &seen)? && f(&seen)? == Flow::Enough {
                 break;
             }
         }
         return Ok(());
     }
-    if !holds(&plan.gates, frame)? {
+    if !holds(&plan.one_time_filters, frame)? {
         return Ok(());
     }
     let mut rows = || step(run, &plan.steps, 0, buffers, frame, [Source::Empty; TABLES_MAX], f).map(drop);
     match run.escalates && plan.looks_up() {
-        true => run.gathering(rows),
+        true => run.collecting_misses(rows),
         false => rows(),
     }
 }
@@ -131,7 +131,7 @@ fn step(
     let outer = frame.with_sources(&sources[..at]);
     let Some(step_plan) = steps.get(at) else { return f(&outer) };
     let Some((own, rest)) = buffers.split_first_mut() else {
-        return Err(SqlError::internal("more tables than buffers").into());
+        return Err(SqlError::internal("too many tables for the scan buffers").into());
     };
     let mut matched = false;
     let flow = run.each_row(&step_plan.access, &step_plan.shape, &outer, own, &mut |source| {

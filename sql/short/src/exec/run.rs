@@ -7,13 +7,13 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Shard, Txn};
 
-use super::misses::Misses;
+use super::prefetch::Misses;
 use crate::api::{ExecContext, Flow, Limits, Stop};
 use crate::eval::{Frame, Source, SubPlan, SubqueryKind, SubqueryResult, SubqueryResults};
 use crate::plan::TABLES_MAX;
 
 /// Rows visited between two checks of the clock.
-const ROWS_PER_LOOK: u64 = 32;
+const ROWS_PER_CLOCK_CHECK: u64 = 32;
 
 /// The read context of a statement.
 pub(crate) struct Run<'a> {
@@ -63,14 +63,14 @@ impl<'a> Run<'a> {
         self.visited.set(visited);
         match self.limits.rows_visited_max {
             Some(limit) if visited > limit => Err(Stop::Escalate),
-            _ if self.escalates && visited.is_multiple_of(ROWS_PER_LOOK) => self.look_at_clock(),
+            _ if self.escalates && visited.is_multiple_of(ROWS_PER_CLOCK_CHECK) => self.check_time(),
             _ => Ok(()),
         }
     }
 
     /// Enforces the time limit, which catches queries with few but expensive rows.
     #[cold]
-    fn look_at_clock(&self) -> Result<(), Stop> {
+    fn check_time(&self) -> Result<(), Stop> {
         match (self.limits.time_max, self.began.get()) {
             (Some(limit), Some(began)) if began.elapsed() > limit => Err(Stop::Slow),
             (Some(_), None) => {
@@ -86,8 +86,10 @@ impl<'a> Run<'a> {
         let held = self.bytes.get() + bytes;
         self.bytes.set(held);
         match held > self.limits.memory_bytes_max {
-            true => Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-                .detail(format!("The statement would hold more than {} bytes.", self.limits.memory_bytes_max))),
+            true => Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").detail(format!(
+                "The statement needs more than {} bytes to buffer its rows.",
+                self.limits.memory_bytes_max
+            ))),
             false => Ok(()),
         }
     }

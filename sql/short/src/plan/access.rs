@@ -20,11 +20,11 @@ use cairn_txn::Sight;
 use super::NotShort;
 use super::terms::{self, Term, Test};
 use crate::eval::{Code, Compiler};
-use crate::shape::{TableShape, Which};
+use crate::shape::{IndexRef, TableShape};
 
 /// An access path to the rows of one table.
 pub(crate) struct Access {
-    pub(crate) which: Which,
+    pub(crate) which: IndexRef,
     /// Equalities on the leading columns.
     pub(crate) equal: Vec<Equal>,
     /// A range on the next column.
@@ -68,11 +68,11 @@ pub(crate) struct Range {
 }
 
 /// One requested sort key: (column, descending, nulls first).
-pub(crate) type Wanted = (usize, bool, bool);
+pub(crate) type OrderColumn = (usize, bool, bool);
 
 /// A candidate access path, before its expressions are compiled.
 struct Candidate<'e> {
-    which: Which,
+    which: IndexRef,
     equal: Vec<Term<'e>>,
     lower: Option<Term<'e>>,
     upper: Option<Term<'e>>,
@@ -91,7 +91,7 @@ pub(crate) struct Request<'r, 'e> {
     /// The outer relations, whose columns are available as key values.
     pub(crate) placed: &'r [RelId],
     /// The requested order; empty if any order will do.
-    pub(crate) wanted: &'r [Wanted],
+    pub(crate) wanted: &'r [OrderColumn],
     /// Whether the query stops early, in which case order is worth more than a range.
     pub(crate) limited: bool,
 }
@@ -130,7 +130,8 @@ pub(crate) fn choose(request: &Request<'_, '_>, compiler: &mut Compiler<'_>) -> 
 }
 
 fn best<'e>(request: &Request<'_, 'e>) -> Candidate<'e> {
-    let mut candidates = std::iter::once(Which::Primary).chain((0..request.shape.indexes.len()).map(Which::Index));
+    let mut candidates =
+        std::iter::once(IndexRef::Primary).chain((0..request.shape.indexes.len()).map(IndexRef::Index));
     let first = Candidate::new(request, candidates.next().expect("the primary space"));
     // The primary key wins a tie, because its rows need no second lookup.
     candidates.map(|which| Candidate::new(request, which)).fold(first, |best, other| {
@@ -142,7 +143,7 @@ fn best<'e>(request: &Request<'_, 'e>) -> Candidate<'e> {
 }
 
 impl<'e> Candidate<'e> {
-    fn new(request: &Request<'_, 'e>, which: Which) -> Self {
+    fn new(request: &Request<'_, 'e>, which: IndexRef) -> Self {
         let partial = match covers(request, which) {
             Some(partial) => partial,
             None => return Self::unusable(which),
@@ -166,7 +167,7 @@ impl<'e> Candidate<'e> {
         let nulls = equal.iter().any(|term| matches!(term.test, Test::IsNull));
         let point = !parts.is_empty()
             && equal.len() == parts.len()
-            && (which == Which::Primary || request.shape.is_unique(which))
+            && (which == IndexRef::Primary || request.shape.is_unique(which))
             && !nulls;
         let mut candidate = Self { which, equal, lower, upper, point, order: None, partial };
         candidate.order = candidate.order_given(request);
@@ -174,7 +175,7 @@ impl<'e> Candidate<'e> {
     }
 
     /// Returns a candidate that never beats the primary key.
-    fn unusable(which: Which) -> Self {
+    fn unusable(which: IndexRef) -> Self {
         Self { which, equal: Vec::new(), lower: None, upper: None, point: false, order: None, partial: false }
     }
 
@@ -208,7 +209,7 @@ impl<'e> Candidate<'e> {
         }
         // The entries of a non-unique index end in the primary key.
         let tail = match self.which {
-            Which::Index(index) if !request.shape.indexes[index].index.unique => request.shape.key.as_slice(),
+            IndexRef::Index(index) if !request.shape.indexes[index].index.unique => request.shape.key.as_slice(),
             _ => &[],
         };
         let mut sequence = parts[fixed.len()..].iter().chain(tail);
@@ -220,7 +221,7 @@ impl<'e> Candidate<'e> {
             let Some(part) = sequence.next() else {
                 // The primary key is exhausted, so further sort keys cannot affect the order.
                 let unique =
-                    self.which == Which::Primary && request.shape.is_unique(Which::Primary) || !tail.is_empty();
+                    self.which == IndexRef::Primary && request.shape.is_unique(IndexRef::Primary) || !tail.is_empty();
                 return unique.then_some(backward.unwrap_or(false));
             };
             let order = part.encoding.order;
@@ -263,8 +264,8 @@ impl<'e> Candidate<'e> {
 
 /// Returns `Some(is_partial)` if the index has an entry for every row that satisfies the conditions, and `None` if it
 /// is unusable.
-fn covers(request: &Request<'_, '_>, which: Which) -> Option<bool> {
-    let Which::Index(index) = which else { return Some(false) };
+fn covers(request: &Request<'_, '_>, which: IndexRef) -> Option<bool> {
+    let IndexRef::Index(index) = which else { return Some(false) };
     if request.shape.indexes[index].exclusion.is_some() {
         return None;
     }

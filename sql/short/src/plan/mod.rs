@@ -3,16 +3,16 @@
 //! A plan never depends on parameter values, so it can be cached by statement text.
 
 mod access;
-mod arrange;
-mod cover;
-mod extreme;
+mod index_only;
 mod join;
+mod join_order;
 mod merge;
+mod min_max;
 mod query;
+mod read_set;
 mod references;
-mod sight;
 mod terms;
-mod uses;
+mod used_columns;
 mod walk;
 mod write;
 
@@ -32,7 +32,8 @@ use crate::shape::TableShape;
 pub(crate) use access::{Access, Equal, Range};
 pub(crate) use merge::{MergeAction, MergePlan};
 pub(crate) use query::{
-    AggregatePlan, GroupingPlan, Listed, LockPlan, Locks, Ordering, QueryPlan, SortSpec, Step, StepKind, TABLES_MAX,
+    AggregatePlan, GroupingPlan, LockPlan, Locks, Ordering, QueryPlan, SessionScan, SortSpec, Step, StepKind,
+    TABLES_MAX,
 };
 pub(crate) use references::{ChildKey, ParentKey, WriteSchema, WriteTable};
 pub(crate) use walk::is_volatile;
@@ -137,7 +138,7 @@ impl ShortPlan {
     /// Returns whether every access is a lookup by a full unique key, so that no new index could improve the plan.
     pub fn finds_by_key(&self) -> bool {
         let all = |steps: &[Step]| steps.iter().all(|step| step.access.point);
-        let here = |find: &Find| matches!(find, Find::Here { step, .. } if step.access.point);
+        let here = |find: &Find| matches!(find, Find::OnCore { step, .. } if step.access.point);
         match &self.kind {
             Kind::Query(query) => all(&query.steps),
             Kind::Insert(insert) => match &insert.rows {

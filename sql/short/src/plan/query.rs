@@ -10,10 +10,10 @@ use cairn_sql_catalog::schema::SystemRelation;
 use cairn_sql_types::TypeId;
 use cairn_sql_types::kernel::Aggregate;
 
-use super::access::Wanted;
-use super::arrange::Wish;
+use super::access::OrderColumn;
 use super::join::Flat;
-use super::{Access, NotShort, Planner, extreme};
+use super::join_order::Requirements;
+use super::{Access, NotShort, Planner, min_max};
 use crate::eval::{Code, Compiler, SubPlan};
 use crate::shape::TableShape;
 
@@ -24,10 +24,10 @@ pub(crate) const TABLES_MAX: usize = 3;
 pub(crate) struct QueryPlan {
     pub(crate) subs: Vec<SubPlan>,
     /// Conditions without columns, evaluated once.
-    pub(crate) gates: Box<[Code]>,
+    pub(crate) one_time_filters: Box<[Code]>,
     pub(crate) steps: Vec<Step>,
     /// A scan of session state, instead of `steps`. `one_time_filters` then apply to each of its rows.
-    pub(crate) listed: Option<Box<Listed>>,
+    pub(crate) listed: Option<Box<SessionScan>>,
     /// The rows of VALUES, instead of `targets`.
     pub(crate) values: Option<Vec<Box<[Code]>>>,
     pub(crate) grouping: Option<Box<GroupingPlan>>,
@@ -57,19 +57,19 @@ pub(crate) struct Step {
     /// Conditions evaluated after a LEFT JOIN's null extension.
     pub(crate) filter: Box<[Code]>,
     /// The bound conditions, for EXPLAIN.
-    pub(crate) shown: Shown,
+    pub(crate) shown: ExplainInfo,
 }
 
 /// A scan of a `pg_catalog` relation whose rows the session supplies.
-pub(crate) struct Listed {
+pub(crate) struct SessionScan {
     pub(crate) relation: &'static SystemRelation,
     /// Its conditions, for EXPLAIN.
-    pub(crate) shown: Shown,
+    pub(crate) shown: ExplainInfo,
 }
 
 /// The conditions of a scan, for EXPLAIN.
 #[derive(Default)]
-pub(crate) struct Shown {
+pub(crate) struct ExplainInfo {
     pub(crate) index: Vec<Expr>,
     pub(crate) filter: Vec<Expr>,
     pub(crate) rel: u32,
@@ -106,7 +106,7 @@ pub(crate) struct AggregatePlan {
 /// How the output gets its order.
 pub(crate) enum Ordering {
     /// The scan provides the order, or none is required.
-    AsTheyCome,
+    InputOrder,
     /// Sorted in memory by these targets.
     Sort(Vec<SortSpec>),
 }
@@ -158,7 +158,7 @@ impl Access {
 
 /// Matches `SELECT targets FROM (sorted query) rel`, which the binder generates to evaluate calls with side effects
 /// after sorting.
-fn behind_order(query: &Query) -> Option<(RelId, &Query, &[Target])> {
+fn late_projection(query: &Query) -> Option<(RelId, &Query, &[Target])> {
     let Body::Select(select) = &query.body else { return None };
     let [FromItem::Subquery { rel, subquery, lateral: false, .. }] = select.from.as_slice() else { return None };
     let plain = select.filter.is_none()
@@ -185,7 +185,7 @@ impl Planner<'_> {
         if !query.with.is_empty() {
             return Err(NotShort("WITH"));
         }
-        if let Some((rel, inner, targets)) = behind_order(query) {
+        if let Some((rel, inner, targets)) = late_projection(query) {
             let plan = self.query(inner)?;
             let mut compiler = Compiler::new(self);
             compiler.map_relation(rel, 0);
@@ -201,7 +201,7 @@ impl Planner<'_> {
             Body::SetOperation { .. } => return Err(NotShort("a set operation")),
         };
         plan.with_ties = query.with_ties;
-        if query.with_ties && query.limit.is_some() && matches!(plan.ordering, Ordering::AsTheyCome) {
+        if query.with_ties && query.limit.is_some() && matches!(plan.ordering, Ordering::InputOrder) {
             // WITH TIES compares sort columns, which only the sorter retains.
             plan.ordering = Ordering::Sort(sort_specs(&query.order_by, &plan_types(query)));
         }
@@ -213,13 +213,13 @@ impl Planner<'_> {
         let values = rows.iter().map(|row| compiler.all(row)).collect::<Result<Vec<_>, _>>()?;
         let types: Vec<TypeId> = rows.first().into_iter().flatten().map(|expr| expr.ty().id).collect();
         let ordering = match query.order_by.is_empty() {
-            true => Ordering::AsTheyCome,
+            true => Ordering::InputOrder,
             false => Ordering::Sort(sort_specs(&query.order_by, &types)),
         };
         let (limit, offset) = limits(query, &mut compiler)?;
         Ok(QueryPlan {
             subs: compiler.into_subs(),
-            gates: Box::default(),
+            one_time_filters: Box::default(),
             steps: Vec::new(),
             listed: None,
             values: Some(values),
@@ -253,14 +253,14 @@ impl Planner<'_> {
         // An aggregate without GROUP BY returns one row, which needs no sort.
         let sorts = !query.order_by.is_empty() && select.grouping.as_ref().is_none_or(|all| !all.keys.is_empty());
         let limited = (query.limit.is_some() || first_only) && !grouped;
-        let extreme = extreme::wanted(select, &flat).and_then(|wanted| self.first_row(&flat, wanted));
+        let extreme = min_max::wanted(select, &flat).and_then(|wanted| self.first_row(&flat, wanted));
         let first_row = extreme.is_some();
         let (tables, mut compiler) = match extreme {
             Some(found) => found,
             None => {
                 let mut compiler = Compiler::new(self);
-                let wish = Wish { wanted: wanted.as_deref(), limited, sorts: sorts && !grouped };
-                (self.tables(&flat, &wish, &mut compiler)?, compiler)
+                let required = Requirements { wanted: wanted.as_deref(), limited, sorts: sorts && !grouped };
+                (self.tables(&flat, &required, &mut compiler)?, compiler)
             }
         };
         let grouping = select
@@ -273,7 +273,7 @@ impl Planner<'_> {
         let types: Vec<TypeId> = select.targets.iter().map(|target| target.expr.ty().id).collect();
         let ordering = match sorts && (grouped || !tables.ordered) {
             true => Ordering::Sort(sort_specs(&query.order_by, &types)),
-            false => Ordering::AsTheyCome,
+            false => Ordering::InputOrder,
         };
         let targets = compiler.all(select.targets.iter().map(|target| &target.expr))?;
         let having = select.having.as_ref().map(|having| compiler.expr(having)).transpose()?;
@@ -281,11 +281,11 @@ impl Planner<'_> {
         let locks = locks(&query.locking, &tables.order)?;
         let listed = flat.listed.map(|(rel, relation)| {
             let filter = flat.conjuncts.iter().copied().cloned().collect();
-            Box::new(Listed { relation, shown: Shown { rel: rel.0, index: Vec::new(), filter } })
+            Box::new(SessionScan { relation, shown: ExplainInfo { rel: rel.0, index: Vec::new(), filter } })
         });
         let mut plan = QueryPlan {
             subs: compiler.into_subs(),
-            gates: tables.gates,
+            one_time_filters: tables.one_time_filters,
             steps: tables.steps,
             listed,
             values: None,
@@ -301,14 +301,14 @@ impl Planner<'_> {
             late: None,
             locks,
         };
-        super::cover::cover(&mut plan);
-        super::sight::sight(&mut plan);
+        super::index_only::mark_index_only(&mut plan);
+        super::read_set::set_read_columns(&mut plan);
         Ok(plan)
     }
 }
 
 /// Returns the sort keys as columns, or `None` if one is an expression.
-fn wanted(order_by: &[SortKey], targets: &[Target]) -> Option<Vec<(RelId, Wanted)>> {
+fn wanted(order_by: &[SortKey], targets: &[Target]) -> Option<Vec<(RelId, OrderColumn)>> {
     let column = |key: &SortKey| match &targets[key.target].expr {
         Expr::Column(rel, column, _) => Some((*rel, (*column, key.descending, key.nulls_first))),
         _ => None,
@@ -370,7 +370,10 @@ fn locks(locking: &[Locking], order: &[RelId]) -> Result<Option<Locks>, NotShort
     let mut plans: Vec<LockPlan> = Vec::new();
     for clause in locking {
         for rel in &clause.relations {
-            let step = order.iter().position(|placed| placed == rel).ok_or(NotShort("a lock on a relation inside"))?;
+            let step = order
+                .iter()
+                .position(|placed| placed == rel)
+                .ok_or(NotShort("a locking clause on a relation of a subquery"))?;
             match plans.iter_mut().find(|plan| plan.step == step) {
                 Some(plan) => {
                     plan.strength = plan.strength.max(clause.strength);

@@ -8,9 +8,9 @@ use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Oid, Table};
 use cairn_sql_catalog::trigger::Event;
 
 use super::{Check, NotShort, Planner};
+use crate::catalog_context;
 use crate::eval::{Code, Compiler};
-use crate::neutral;
-use crate::shape::{TableShape, Which};
+use crate::shape::{IndexRef, TableShape};
 
 /// The written table, followed by all tables that referential actions can modify.
 pub(crate) struct WriteSchema {
@@ -37,7 +37,7 @@ pub(crate) struct ParentKey {
     pub(crate) key: ForeignKey,
     pub(crate) parent: Arc<TableShape>,
     /// The parent's unique key.
-    pub(crate) which: Which,
+    pub(crate) which: IndexRef,
     /// For each column of that key, the referencing column that supplies its value.
     pub(crate) columns: Vec<usize>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct ChildKey {
 
 /// An index that begins with a foreign key's columns.
 pub(crate) struct ChildIndex {
-    pub(crate) which: Which,
+    pub(crate) which: IndexRef,
     /// For each leading column of the index, the referenced column that supplies its value.
     pub(crate) columns: Vec<usize>,
 }
@@ -94,26 +94,26 @@ impl Planner<'_> {
     pub(crate) fn check_triggers(&self, table: &Table, event: Event, changed: &[usize]) -> Result<(), NotShort> {
         let calls = || table.calls_triggers(event) || !self.catalog.keys_to_triggers(table, event, changed).is_empty();
         match !self.options.triggers_called && calls() {
-            true => Err(NotShort("a statement of this kind for a table with triggers")),
+            true => Err(NotShort("this kind of statement on a table with triggers")),
             false => Ok(()),
         }
     }
 
     fn table(&self, oid: Oid) -> Result<&Arc<Table>, NotShort> {
-        self.catalog.table(oid).ok_or(NotShort("a foreign key to or from a table that is gone"))
+        self.catalog.table(oid).ok_or(NotShort("a foreign key that involves a dropped table"))
     }
 
     pub(crate) fn parent(&self, key: &ForeignKey) -> Result<ParentKey, NotShort> {
         let parent = self.shape(self.table(key.target)?);
-        let unique = std::iter::once(Which::Primary).chain((0..parent.indexes.len()).map(Which::Index));
-        let fits = |which: &Which| {
+        let unique = std::iter::once(IndexRef::Primary).chain((0..parent.indexes.len()).map(IndexRef::Index));
+        let fits = |which: &IndexRef| {
             let parts = parent.parts(*which);
             parent.is_unique(*which)
                 && parent.is_total(*which)
                 && parts.len() == key.target_columns.len()
                 && parts.iter().all(|part| key.target_columns.contains(&part.column))
         };
-        let which = { unique }.find(fits).ok_or(NotShort("a foreign key to no unique key"))?;
+        let which = { unique }.find(fits).ok_or(NotShort("a foreign key that references no unique key"))?;
         let source = |column: usize| {
             let at = key.target_columns.iter().position(|target| *target == column);
             key.columns[at.expect("the key's columns are the target's")]
@@ -125,7 +125,7 @@ impl Planner<'_> {
     pub(crate) fn table_checks(&self, table: &Arc<Table>) -> Result<Vec<Check>, NotShort> {
         let settings = BindSettings::default();
         let bind = |check| {
-            let bound = neutral::with(self.catalog, |context| {
+            let bound = catalog_context::with(self.catalog, |context| {
                 Binder::new(self.catalog, &settings, context, Vec::new()).table_check(table, check)
             });
             let (rel, bound) = bound.map_err(|_| NotShort("a CHECK constraint that cannot be bound"))?;
@@ -142,7 +142,7 @@ impl Planner<'_> {
     pub(crate) fn generated(&self, table: &Arc<Table>) -> Result<Vec<(usize, Code)>, NotShort> {
         let settings = BindSettings::default();
         let compile = |(column, _)| {
-            let bound = neutral::with(self.catalog, |context| {
+            let bound = catalog_context::with(self.catalog, |context| {
                 Binder::new(self.catalog, &settings, context, Vec::new()).table_generated(table, column)
             });
             let (rel, value) = bound.map_err(|_| NotShort("a generated column that cannot be bound"))?;
@@ -161,7 +161,7 @@ impl Planner<'_> {
         let settings = BindSettings::default();
         let mut defaults = Vec::new();
         for column in &key.columns {
-            let bound = neutral::with(self.catalog, |context| {
+            let bound = catalog_context::with(self.catalog, |context| {
                 Binder::new(self.catalog, &settings, context, Vec::new()).table_default(child, *column)
             });
             if let Some(default) = bound.map_err(|_| NotShort("a default that cannot be bound"))? {
@@ -200,13 +200,13 @@ impl Planner<'_> {
 
 fn child_index(shape: &TableShape, key: &ForeignKey) -> Option<ChildIndex> {
     let count = key.columns.len();
-    let fits = |which: &Which| {
+    let fits = |which: &IndexRef| {
         let parts = shape.parts(*which);
         shape.is_total(*which)
             && parts.len() >= count
             && parts[..count].iter().all(|part| key.columns.contains(&part.column))
     };
-    let which = std::iter::once(Which::Primary).chain((0..shape.indexes.len()).map(Which::Index)).find(fits)?;
+    let which = std::iter::once(IndexRef::Primary).chain((0..shape.indexes.len()).map(IndexRef::Index)).find(fits)?;
     let referenced = |column: usize| {
         let at = key.columns.iter().position(|own| *own == column);
         key.target_columns[at.expect("the index's columns are the key's")]

@@ -19,11 +19,11 @@ use cairn_sql_catalog::schema::{Oid, Table, TableKey};
 use cairn_sql_catalog::trigger::Event;
 use cairn_txn::LockMode;
 
-use super::arrange::{Tables, Wish};
 use super::join::Flat;
+use super::join_order::{Requirements, Tables};
 use super::{NotShort, Planner, QueryPlan, Step, WriteSchema};
 use crate::eval::{Code, Compiler, SubPlan};
-use crate::shape::{TableShape, Which};
+use crate::shape::{IndexRef, TableShape};
 
 /// The plan of an INSERT. Source 0 is the new row, or the existing one in ON CONFLICT; source 1 is `excluded`.
 pub(crate) struct InsertPlan {
@@ -58,7 +58,7 @@ pub(crate) struct Check {
 /// The plan of ON CONFLICT.
 pub(crate) struct ConflictPlan {
     /// The unique keys whose conflicts are handled.
-    pub(crate) arbiters: Vec<Which>,
+    pub(crate) arbiters: Vec<IndexRef>,
     /// The index positions of the exclusion constraints whose conflicts are handled.
     pub(crate) exclusions: Vec<usize>,
     pub(crate) action: ConflictAction,
@@ -92,7 +92,7 @@ pub(crate) struct DeletePlan {
 /// How the rows to change are found.
 pub(crate) enum Find {
     /// By a scan on the core, if the conditions without columns hold.
-    Here { gates: Box<[Code]>, step: Box<Step> },
+    OnCore { one_time_filters: Box<[Code]>, step: Box<Step> },
     /// The session supplies rows: the key values, then one value per assignment of an UPDATE, then the columns of other
     /// relations that RETURNING uses.
     Given,
@@ -159,13 +159,13 @@ impl Planner<'_> {
         let schema = self.write_schema(&update.table, true)?;
         let lock = lock_for(&schema.tables[0].shape, &changed);
         let here = update.with.is_empty() && update.from.is_empty() && !self.options.away;
-        if here && let Ok(plan) = self.update_here(update, lock) {
+        if here && let Ok(plan) = self.update_on_core(update, lock) {
             return Ok((plan, None));
         }
         let found = update.key_query();
         let mut compiler = Compiler::new(self);
         let place = found.key_columns;
-        bring_others(&found, &mut compiler);
+        map_other_columns(&found, &mut compiler);
         let assign = |(at, column): (usize, &usize)| (*column, Code::Column { source: 1, column: (place + at) as u16 });
         compiler.map_relation(update.rel, 0);
         let plan = UpdatePlan {
@@ -180,7 +180,7 @@ impl Planner<'_> {
         Ok((plan, Some(found.query)))
     }
 
-    fn update_here(&self, update: &Update, lock: LockMode) -> Result<UpdatePlan, NotShort> {
+    fn update_on_core(&self, update: &Update, lock: LockMode) -> Result<UpdatePlan, NotShort> {
         let mut compiler = Compiler::new(self);
         let from = [table_item(update.rel, &update.table, &update.alias)];
         let find = self.find(&from, update.filter.as_ref(), &mut compiler)?;
@@ -199,12 +199,12 @@ impl Planner<'_> {
     pub(crate) fn delete(&self, delete: &Delete) -> Planned<DeletePlan> {
         self.check_triggers(&delete.table, Event::Delete, &[])?;
         let here = delete.with.is_empty() && delete.using.is_empty() && !self.options.away;
-        if here && let Ok(plan) = self.delete_here(delete) {
+        if here && let Ok(plan) = self.delete_on_core(delete) {
             return Ok((plan, None));
         }
         let found = delete.key_query();
         let mut compiler = Compiler::new(self);
-        bring_others(&found, &mut compiler);
+        map_other_columns(&found, &mut compiler);
         compiler.map_relation(delete.rel, 0);
         let plan = DeletePlan {
             schema: self.write_schema(&delete.table, true)?,
@@ -215,7 +215,7 @@ impl Planner<'_> {
         Ok((plan, Some(found.query)))
     }
 
-    fn delete_here(&self, delete: &Delete) -> Result<DeletePlan, NotShort> {
+    fn delete_on_core(&self, delete: &Delete) -> Result<DeletePlan, NotShort> {
         let mut compiler = Compiler::new(self);
         let from = [table_item(delete.rel, &delete.table, &delete.alias)];
         Ok(DeletePlan {
@@ -230,15 +230,15 @@ impl Planner<'_> {
     fn find(&self, from: &[FromItem], filter: Option<&Expr>, compiler: &mut Compiler<'_>) -> Result<Find, NotShort> {
         let flat = Flat::new(from, filter)?;
         // Setting `limited` makes the planner accept an unbounded scan.
-        let wish = Wish { wanted: Some(&[]), limited: true, sorts: false };
-        let Tables { gates, mut steps, .. } = self.tables(&flat, &wish, compiler)?;
+        let required = Requirements { wanted: Some(&[]), limited: true, sorts: false };
+        let Tables { one_time_filters, mut steps, .. } = self.tables(&flat, &required, compiler)?;
         let step = steps.pop().ok_or(NotShort("no table"))?;
-        Ok(Find::Here { gates, step: Box::new(step) })
+        Ok(Find::OnCore { one_time_filters, step: Box::new(step) })
     }
 }
 
 /// Maps the columns of other relations that RETURNING uses to source 1, where they follow the new values.
-fn bring_others(found: &KeyQuery, compiler: &mut Compiler<'_>) {
+fn map_other_columns(found: &KeyQuery, compiler: &mut Compiler<'_>) {
     let first = found.key_columns + found.assigned.len();
     for (at, (rel, column, _)) in found.others.iter().enumerate() {
         compiler.map_column(*rel, *column, (1, first + at));
@@ -273,13 +273,13 @@ pub(crate) fn lock_for(shape: &TableShape, changed: &[usize]) -> LockMode {
 }
 
 fn conflict(on: &OnConflict, shape: &TableShape, compiler: &mut Compiler<'_>) -> Result<ConflictPlan, NotShort> {
-    let all = std::iter::once(Which::Primary).chain((0..shape.indexes.len()).map(Which::Index));
-    let oid = |which: &Which| match (which, &shape.table.key) {
-        (Which::Index(index), _) => shape.indexes[*index].index.oid,
-        (Which::Primary, TableKey::Primary { oid, .. }) => *oid,
-        (Which::Primary, TableKey::RowId) => Oid::default(),
+    let all = std::iter::once(IndexRef::Primary).chain((0..shape.indexes.len()).map(IndexRef::Index));
+    let oid = |which: &IndexRef| match (which, &shape.table.key) {
+        (IndexRef::Index(index), _) => shape.indexes[*index].index.oid,
+        (IndexRef::Primary, TableKey::Primary { oid, .. }) => *oid,
+        (IndexRef::Primary, TableKey::RowId) => Oid::default(),
     };
-    let chosen = |which: &Which| shape.is_unique(*which) && on.arbiter.is_none_or(|arbiter| arbiter == oid(which));
+    let chosen = |which: &IndexRef| shape.is_unique(*which) && on.arbiter.is_none_or(|arbiter| arbiter == oid(which));
     let arbiters = all.filter(chosen).collect();
     let excludes = |at: &usize| {
         let index = &shape.indexes[*at];

@@ -13,7 +13,7 @@ use crate::eval::{Code, Frame, Source, SubqueryResults};
 use crate::exclusion::EXCLUSION_VIOLATION;
 use crate::plan::{Check, ConflictAction, ConflictPlan};
 use crate::scratch::WriteBuffers;
-use crate::shape::{Entry, Which};
+use crate::shape::{Entry, IndexRef};
 
 /// The outcome for a proposed row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,12 +117,12 @@ impl Conflicts {
 
 /// Encodes the arbiter key of a proposed row into `out`. Returns `false` if the row cannot conflict, because the key
 /// has a NULL or the row does not satisfy the index predicate.
-fn encode(writer: &Writer<'_>, which: Which, values: &[Datum], out: &mut Vec<u8>) -> Result<bool, SqlError> {
+fn encode(writer: &Writer<'_>, which: IndexRef, values: &[Datum], out: &mut Vec<u8>) -> Result<bool, SqlError> {
     let shape = writer.shape(0);
     out.clear();
     match which {
-        Which::Primary => shape.primary_key(&Source::Values(values), out).map(|()| true),
-        Which::Index(index) => {
+        IndexRef::Primary => shape.primary_key(&Source::Values(values), out).map(|()| true),
+        IndexRef::Index(index) => {
             let entry = shape.indexes[index].entry(&Source::Values(values), &[], writer.context, out)?;
             Ok(entry == Entry::Unique)
         }
@@ -131,7 +131,7 @@ fn encode(writer: &Writer<'_>, which: Which, values: &[Datum], out: &mut Vec<u8>
 
 /// Returns whether the key in `buffers.entry` exists. If not, the key is locked so that no other transaction inserts
 /// it.
-fn look(writer: &mut Writer<'_>, which: Which, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
+fn look(writer: &mut Writer<'_>, which: IndexRef, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
     let space = writer.shape(0).space(which);
     buffers.found.clear();
     if writer.shard.get(writer.txn, space, &buffers.entry, &mut buffers.found)? {
@@ -146,7 +146,7 @@ fn look(writer: &mut Writer<'_>, which: Which, buffers: &mut WriteBuffers) -> Re
 /// `buffers.key` and its bytes in `buffers.old`.
 fn lock_and_look(
     writer: &mut Writer<'_>,
-    which: Which,
+    which: IndexRef,
     lock: LockMode,
     buffers: &mut WriteBuffers,
 ) -> Result<bool, Stop> {
@@ -159,13 +159,13 @@ fn lock_and_look(
     }
     buffers.key.clear();
     match which {
-        Which::Primary => buffers.key.extend_from_slice(&buffers.entry),
-        Which::Index(_) => {
+        IndexRef::Primary => buffers.key.extend_from_slice(&buffers.entry),
+        IndexRef::Index(_) => {
             std::mem::swap(&mut buffers.key, &mut buffers.old);
             writer.lock_row(shape.table.space, &buffers.key, lock)?;
             buffers.old.clear();
             if !writer.shard.get(writer.txn, shape.table.space, &buffers.key, &mut buffers.old)? {
-                let message = format!("index \"{}\" leads to a row that is not there", shape.name(which));
+                let message = format!("entry of index \"{}\" points to a missing row", shape.name(which));
                 return Err(SqlError::new(SqlState::DATA_CORRUPTED, message).into());
             }
         }

@@ -7,11 +7,11 @@ use cairn_sql_types::{Datum, SqlError};
 use super::turns::Clock;
 use crate::api::{ExecContext, Flow, Stop};
 use crate::eval::SubqueryResults;
-use crate::exec::{KeptSpans, Run, encode_single, holds};
+use crate::exec::{CachedSpans, Run, encode_single, holds};
 use crate::plan::Step;
 use crate::row_ids;
 use crate::scratch::StepBuffers;
-use crate::shape::{TableShape, Which};
+use crate::shape::{IndexRef, TableShape};
 
 /// Row keys, concatenated in one buffer.
 #[derive(Default)]
@@ -63,7 +63,7 @@ pub(crate) enum Found {
 /// Finds the matching rows of one table in a single pass.
 pub(crate) fn find(
     context: &mut ExecContext<'_>,
-    gates: &[crate::eval::Code],
+    one_time_filters: &[crate::eval::Code],
     step: &Step,
     subs: &SubqueryResults,
 ) -> Result<Found, Stop> {
@@ -71,10 +71,10 @@ pub(crate) fn find(
     let run = Run::new(context, false);
     let frame = run.frame(subs);
     let result = (|| {
-        if !holds(gates, &frame)? {
+        if !holds(one_time_filters, &frame)? {
             return Ok(Found::Nothing);
         }
-        if step.access.which == Which::Primary && step.access.is_single() {
+        if step.access.which == IndexRef::Primary && step.access.is_single() {
             let mut key = std::mem::take(&mut buffers[0].key);
             key.clear();
             let possible = encode_single(&step.access, &step.shape, &frame, &mut key)?;
@@ -84,7 +84,7 @@ pub(crate) fn find(
         run.each_row(&step.access, &step.shape, &frame, &mut buffers[0], &mut |source| {
             let sources = [source];
             if holds(&step.matches, &frame.with_sources(&sources))? {
-                let key = source.key().ok_or_else(|| SqlError::internal("a row without its key"))?;
+                let key = source.key().ok_or_else(|| SqlError::internal("scanned row has no key"))?;
                 run.hold(key.len() + size_of::<usize>())?;
                 keys.push(key);
             }
@@ -102,7 +102,7 @@ pub(crate) fn can_search(step: &Step) -> bool {
 }
 
 /// Rows visited between two checks of the clock.
-const ROWS_PER_LOOK: usize = 16;
+const ROWS_PER_CLOCK_CHECK: usize = 16;
 
 /// A resumable search for target rows.
 #[derive(Default)]
@@ -111,22 +111,22 @@ pub(crate) struct Search {
     pub(crate) keys: Keys,
     /// The index key of the last visited row.
     last: Option<Vec<u8>>,
-    spans: KeptSpans,
+    spans: CachedSpans,
 }
 
 impl Search {
     /// Visits up to `rows` more rows and returns whether any may remain. After an error, the state is unchanged.
-    pub(crate) fn go_on(
+    pub(crate) fn resume(
         &mut self,
         context: &mut ExecContext<'_>,
-        gates: &[crate::eval::Code],
+        one_time_filters: &[crate::eval::Code],
         step: &Step,
         subs: &SubqueryResults,
         rows: usize,
     ) -> Result<bool, Stop> {
         let mut buffers = std::mem::take(&mut context.scratch.steps);
         let before = self.keys.len();
-        let result = self.look(context, gates, step, subs, &mut buffers[0], rows);
+        let result = self.look(context, one_time_filters, step, subs, &mut buffers[0], rows);
         context.scratch.steps = buffers;
         match result {
             Ok(last) => {
@@ -144,7 +144,7 @@ impl Search {
     fn look(
         &mut self,
         context: &ExecContext<'_>,
-        gates: &[crate::eval::Code],
+        one_time_filters: &[crate::eval::Code],
         step: &Step,
         subs: &SubqueryResults,
         buffers: &mut StepBuffers,
@@ -152,28 +152,28 @@ impl Search {
     ) -> Result<Option<Vec<u8>>, Stop> {
         let run = Run::new(context, false);
         let frame = run.frame(subs);
-        if !holds(gates, &frame)? {
+        if !holds(one_time_filters, &frame)? {
             return Ok(None);
         }
         let Search { keys, last, spans } = self;
         run.hold(keys.bytes())?;
         let clock = Clock::start(&context.limits);
         let (mut seen, mut stopped_at) = (0, None);
-        run.each_row_behind((last.as_deref(), spans), &step.access, &step.shape, &frame, buffers, &mut |source| {
+        run.each_row_after((last.as_deref(), spans), &step.access, &step.shape, &frame, buffers, &mut |source| {
             let sources = [source];
-            let key = source.key().ok_or_else(|| SqlError::internal("a row without its key"))?;
+            let key = source.key().ok_or_else(|| SqlError::internal("scanned row has no key"))?;
             if holds(&step.matches, &frame.with_sources(&sources))? {
                 run.hold(key.len() + size_of::<usize>())?;
                 keys.push(key);
             }
             seen += 1;
-            if seen < rows && (seen % ROWS_PER_LOOK != 0 || !clock.is_over()) {
+            if seen < rows && (seen % ROWS_PER_CLOCK_CHECK != 0 || !clock.is_over()) {
                 return Ok(Flow::More);
             }
             let mut place = Vec::new();
             match step.access.which {
-                Which::Primary => place.extend_from_slice(key),
-                Which::Index(index) => {
+                IndexRef::Primary => place.extend_from_slice(key),
+                IndexRef::Index(index) => {
                     step.shape.indexes[index].entry(&source, key, context.eval, &mut place)?;
                 }
             }
@@ -186,7 +186,7 @@ impl Search {
 
 /// Appends the key encoded from the leading values of a row-query row.
 pub(crate) fn encode_given(shape: &TableShape, row: &[Datum], out: &mut Vec<u8>) -> Result<(), SqlError> {
-    let missing = || SqlError::internal("the row does not begin with its table's key");
+    let missing = || SqlError::internal("input row does not start with the key of the target table");
     if shape.has_row_id() {
         let Some(Datum::Int8(id)) = row.first() else { return Err(missing()) };
         row_ids::encode(*id, out);

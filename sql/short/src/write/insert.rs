@@ -47,7 +47,7 @@ fn insert_with(
     for row in values {
         insert.computed(row, buffers)?;
     }
-    insert.writer.settle_references(buffers)?;
+    insert.writer.process_events(buffers)?;
     Ok(insert.out.done)
 }
 
@@ -118,7 +118,7 @@ fn insert_turn(
         }
     }
     if written.is_ok() && upto == count {
-        let settled = insert.writer.settle_from(turns.settled.clone(), buffers, &|| clock.is_over());
+        let settled = insert.writer.process_events_from(turns.settled.clone(), buffers, &|| clock.is_over());
         written = settled.map(|settled| turns.settled = settled);
     }
     let Insert { writer, conflicts, out, .. } = insert;
@@ -168,7 +168,7 @@ struct Insert<'a, 's> {
 impl Insert<'_, '_> {
     fn known(&mut self, row: &[Datum], buffers: &mut WriteBuffers) -> Result<(), Stop> {
         if row.len() < self.plan.columns.len() {
-            return Err(SqlError::internal("a row with too few values").into());
+            return Err(SqlError::internal("input row has too few values").into());
         }
         self.begin(buffers)?;
         for (column, value) in self.plan.columns.iter().zip(row) {

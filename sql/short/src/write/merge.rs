@@ -49,7 +49,7 @@ fn turn(
         }
     }
     if written.is_ok() && upto == rows.len() {
-        let settled = writer.settle_from(turns.settled.clone(), buffers, &|| clock.is_over());
+        let settled = writer.process_events_from(turns.settled.clone(), buffers, &|| clock.is_over());
         written = settled.map(|settled| turns.settled = settled);
     }
     turns.events = std::mem::take(&mut writer.events);
@@ -65,12 +65,12 @@ fn one(
 ) -> Result<(), Stop> {
     let Some(Datum::Record(fields)) = row.last() else { return Ok(()) };
     let Some((Datum::Int4(clause), values)) = fields.split_first() else {
-        return Err(SqlError::internal("a row of MERGE names its clause").into());
+        return Err(SqlError::internal("input row of MERGE has no clause number").into());
     };
     let action = usize::try_from(*clause).ok().and_then(|clause| plan.actions.get(clause));
     let given = [Source::Values(values)];
     let frame = Frame::new(writer.context, writer.params, None).with_sources(&given);
-    match action.ok_or_else(|| SqlError::internal("MERGE has no such clause"))? {
+    match action.ok_or_else(|| SqlError::internal("invalid clause number in input row of MERGE"))? {
         MergeAction::Nothing => return Ok(()),
         MergeAction::Insert { columns, defaults } => {
             let mut new = vec![Datum::Null; writer.shape(0).table.columns.len()];
@@ -116,7 +116,7 @@ fn find(
     buffers.key.clear();
     encode_given(shape, row, &mut buffers.key)?;
     if !turns.met.insert(&buffers.key) {
-        return Err(crate::apart::merged_twice().into());
+        return Err(crate::distributed::merged_twice().into());
     }
     let space = shape.table.space;
     writer.lock_row(space, &buffers.key, lock)?;

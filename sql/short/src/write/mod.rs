@@ -19,10 +19,10 @@
 //! newest version at every isolation level and holds until the transaction ends.
 
 mod conflict;
-mod due;
+mod deferrable_keys;
+mod deferred;
 mod find;
 mod insert;
-mod late_keys;
 mod merge;
 pub(crate) mod messages;
 mod references;
@@ -30,7 +30,7 @@ mod rows;
 mod turns;
 mod update;
 
-pub use due::DueCheck;
+pub use deferred::DueCheck;
 pub(crate) use find::encode_given;
 pub(crate) use insert::insert;
 pub(crate) use merge::merge;

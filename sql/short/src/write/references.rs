@@ -8,7 +8,7 @@
 //! Both sides lock the parent's key, so the check holds at every isolation level, and a child does not block updates of
 //! its parent that leave the key unchanged.
 //!
-//! A deferred foreign key is only recorded as pending; see [`super::due`].
+//! A deferred foreign key is only recorded as pending; see [`super::deferred`].
 
 use std::ops::Bound;
 
@@ -21,11 +21,11 @@ use cairn_txn::{Direction, KeyRange, LockMode};
 use super::messages;
 use super::rows::Writer;
 use crate::api::Stop;
-use crate::deferral::{Due, Why};
+use crate::deferral::{Due, DueReason};
 use crate::eval::Source;
 use crate::plan::{ChildKey, lock_for};
 use crate::scratch::WriteBuffers;
-use crate::shape::{TableShape, Which};
+use crate::shape::{IndexRef, TableShape};
 
 /// A check that is queued until the statement has written its rows.
 pub(crate) enum Event {
@@ -34,9 +34,9 @@ pub(crate) enum Event {
     /// A referenced key was deleted or changed.
     Child { table: usize, child: usize, old: Vec<Datum>, new: Option<Vec<Datum>> },
     /// These values were added to a deferrable unique or exclusion constraint.
-    Late { table: usize, index: usize, values: Vec<u8> },
+    Deferrable { table: usize, index: usize, values: Vec<u8> },
     /// A placeholder for an event that is being processed or has been freed.
-    Settling,
+    Placeholder,
 }
 
 /// Maximum referencing rows that are collected before the action is applied to them.
@@ -44,7 +44,7 @@ const CHILDREN_AT_ONCE: usize = 256;
 
 /// The progress through a statement's event queue.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Settled {
+pub(crate) struct EventProgress {
     /// The number of completed events.
     pub(crate) events: usize,
     /// For the next event, the index key of the last processed child row.
@@ -53,7 +53,7 @@ pub(crate) struct Settled {
 
 impl Writer<'_> {
     /// Queues the foreign key checks of an inserted or updated row. `before` is its old version.
-    pub(super) fn note_parents(
+    pub(super) fn queue_parent_checks(
         &mut self,
         table: usize,
         row: &Source<'_>,
@@ -72,7 +72,7 @@ impl Writer<'_> {
                 continue;
             }
             if self.deferrals.is_deferred(key.oid, key.deferral) {
-                self.note_due(table, key.oid, key.deferral, Why::Refers);
+                self.defer_check(table, key.oid, key.deferral, DueReason::Refers);
                 continue;
             }
             let mut key = Vec::new();
@@ -81,7 +81,8 @@ impl Writer<'_> {
             }
             // Consecutive rows often share a parent, which needs only one check.
             let repeats = self.events.last().is_some_and(|last| {
-                matches!(last, Event::Parent { table: t, parent: p, key: k, .. } if (*t, *p) == (table, parent) && *k == key)
+                matches!(last, Event::Parent { table: t, parent: p, key: k, .. }
+                    if (*t, *p) == (table, parent) && *k == key)
             });
             if !repeats {
                 self.events.push(Event::Parent { table, parent, key, values });
@@ -101,7 +102,7 @@ impl Writer<'_> {
         if key.match_full && values.is_none() {
             for column in &key.columns {
                 if !row.column(*column)?.is_null() {
-                    return Err(messages::mixed_nulls(self.words(), &self.shape(table).table, &key.name));
+                    return Err(messages::mixed_nulls(self.error_context(), &self.shape(table).table, &key.name));
                 }
             }
         }
@@ -109,13 +110,13 @@ impl Writer<'_> {
     }
 
     /// Records that a constraint must be checked before the transaction commits.
-    pub(super) fn note_due(&mut self, table: usize, constraint: Oid, declared: Deferral, why: Why) {
+    pub(super) fn defer_check(&mut self, table: usize, constraint: Oid, declared: Deferral, why: DueReason) {
         let table = self.shape(table).table.oid;
         self.deferrals.note(Due { constraint, declared, table, why });
     }
 
     /// Queues the referential actions for a deleted or updated row.
-    pub(super) fn note_children(
+    pub(super) fn queue_child_actions(
         &mut self,
         table: usize,
         before: &Source<'_>,
@@ -140,7 +141,7 @@ impl Writer<'_> {
             let action = if new.is_some() { reference.key.on_update } else { reference.key.on_delete };
             let key = &reference.key;
             if action == ForeignAction::NoAction && self.deferrals.is_deferred(key.oid, key.deferral) {
-                self.note_due(table, key.oid, key.deferral, Why::IsReferred);
+                self.defer_check(table, key.oid, key.deferral, DueReason::IsReferred);
                 continue;
             }
             self.events.push(Event::Child { table, child, old, new });
@@ -149,25 +150,25 @@ impl Writer<'_> {
     }
 
     /// Processes all queued events, including those that referential actions add.
-    pub(super) fn settle_references(&mut self, buffers: &mut WriteBuffers) -> Result<(), Stop> {
-        self.settle_from(Settled::default(), buffers, &|| false).map(drop)
+    pub(super) fn process_events(&mut self, buffers: &mut WriteBuffers) -> Result<(), Stop> {
+        self.process_events_from(EventProgress::default(), buffers, &|| false).map(drop)
     }
 
     /// Processes events from `settled` on until `is_over` returns true, and returns the new progress.
-    pub(super) fn settle_from(
+    pub(super) fn process_events_from(
         &mut self,
-        mut settled: Settled,
+        mut settled: EventProgress,
         buffers: &mut WriteBuffers,
         is_over: &dyn Fn() -> bool,
-    ) -> Result<Settled, Stop> {
+    ) -> Result<EventProgress, Stop> {
         let mut goes_on = true;
         while goes_on && settled.events < self.events.len() {
             // Take the event out of the queue, because an action may append further events.
-            let event = std::mem::replace(self.events.get_mut(settled.events), Event::Settling);
-            let done = self.settle(&event, &mut settled.children, buffers, is_over);
+            let event = std::mem::replace(self.events.get_mut(settled.events), Event::Placeholder);
+            let done = self.process_event(&event, &mut settled.children, buffers, is_over);
             *self.events.get_mut(settled.events) = event;
             if done? {
-                settled = Settled { events: settled.events + 1, children: None };
+                settled = EventProgress { events: settled.events + 1, children: None };
             }
             goes_on = !is_over();
         }
@@ -175,7 +176,7 @@ impl Writer<'_> {
     }
 
     /// Processes one event. Returns `false` if more child rows remain after `children`.
-    fn settle(
+    fn process_event(
         &mut self,
         event: &Event,
         children: &mut Option<Vec<u8>>,
@@ -191,19 +192,19 @@ impl Writer<'_> {
                 }
             }
             Event::Child { table, child, old, new } => {
-                self.settle_child((*table, *child), old, new.clone(), children, buffers, is_over)
+                self.apply_referential_action((*table, *child), old, new.clone(), children, buffers, is_over)
             }
-            Event::Late { table, index, values } => {
-                self.settle_late_key(*table, *index, values, buffers).map(|()| true)
+            Event::Deferrable { table, index, values } => {
+                self.check_deferrable_key(*table, *index, values, buffers).map(|()| true)
             }
-            Event::Settling => Ok(true),
+            Event::Placeholder => Ok(true),
         }
     }
 
     pub(super) fn parent_exists(
         &mut self,
         parent: &TableShape,
-        which: Which,
+        which: IndexRef,
         key: &[u8],
         buffers: &mut WriteBuffers,
     ) -> Result<bool, Stop> {
@@ -217,12 +218,12 @@ impl Writer<'_> {
         let reference = &self.schema.tables[table].parents[parent];
         let own = &self.shape(table).table;
         let key = &reference.key;
-        messages::no_parent(self.words(), own, &key.name, &key.columns, values, &reference.parent.table.name)
+        messages::no_parent(self.error_context(), own, &key.name, &key.columns, values, &reference.parent.table.name)
     }
 
     /// Applies the referential action to the rows that reference a removed key, resuming after `children`. There may be
     /// many rows or no index, so it returns `false` when the turn ends first.
-    fn settle_child(
+    fn apply_referential_action(
         &mut self,
         (table, child): (usize, usize),
         old: &[Datum],
@@ -237,10 +238,10 @@ impl Writer<'_> {
         let mut changes = None;
         loop {
             let Referring { keys, last } =
-                self.referring_behind(reference, old, refuses, children.as_deref(), is_over)?;
+                self.referring_after(reference, old, refuses, children.as_deref(), is_over)?;
             if refuses && !keys.is_empty() {
                 return match action {
-                    ForeignAction::NoAction if self.has_row_again(table, reference, old, buffers)? => Ok(true),
+                    ForeignAction::NoAction if self.key_exists_again(table, reference, old, buffers)? => Ok(true),
                     _ => Err(self.still_referenced(table, reference, old).into()),
                 };
             }
@@ -248,7 +249,8 @@ impl Writer<'_> {
                 changes = Some(self.child_changes(reference, action, new.clone())?);
             }
             if let Some(changes) = &changes {
-                keys.iter().try_for_each(|key| self.follow(reference.child, key, changes.as_deref(), buffers))?;
+                keys.iter()
+                    .try_for_each(|key| self.apply_to_child(reference.child, key, changes.as_deref(), buffers))?;
             }
             if last.is_none() {
                 let followed = children.is_some() || !keys.is_empty();
@@ -272,7 +274,7 @@ impl Writer<'_> {
         old: &[Datum],
         buffers: &mut WriteBuffers,
     ) -> Result<(), Stop> {
-        if !self.is_referred(reference, old)? || self.has_row_again(table, reference, old, buffers)? {
+        if !self.is_referred(reference, old)? || self.key_exists_again(table, reference, old, buffers)? {
             return Ok(());
         }
         Err(self.still_referenced(table, reference, old).into())
@@ -281,7 +283,7 @@ impl Writer<'_> {
     pub(super) fn still_referenced(&self, table: usize, reference: &ChildKey, old: &[Datum]) -> SqlError {
         let (own, key) = (&self.shape(table).table, &reference.key);
         let child = &self.shape(reference.child).table;
-        messages::still_referenced(self.words(), own, &key.target_columns, old, child, &key.name)
+        messages::still_referenced(self.error_context(), own, &key.target_columns, old, child, &key.name)
     }
 
     /// Returns the new values of the referencing columns, or `None` if the action deletes the row.
@@ -325,7 +327,7 @@ impl Writer<'_> {
     }
 
     /// Updates or deletes one referencing row.
-    fn follow(
+    fn apply_to_child(
         &mut self,
         table: usize,
         key: &[u8],
@@ -351,7 +353,7 @@ impl Writer<'_> {
     }
 
     /// Returns whether the old key exists again, because another written row now has it.
-    pub(super) fn has_row_again(
+    pub(super) fn key_exists_again(
         &mut self,
         table: usize,
         reference: &ChildKey,
@@ -360,8 +362,8 @@ impl Writer<'_> {
     ) -> Result<bool, Stop> {
         let shape = self.shape(table);
         let columns = &reference.key.target_columns;
-        let unique = std::iter::once(Which::Primary).chain((0..shape.indexes.len()).map(Which::Index));
-        let fits = |which: &Which| {
+        let unique = std::iter::once(IndexRef::Primary).chain((0..shape.indexes.len()).map(IndexRef::Index));
+        let fits = |which: &IndexRef| {
             let parts = shape.parts(*which);
             let same = parts.len() == columns.len() && parts.iter().all(|part| columns.contains(&part.column));
             shape.is_unique(*which) && shape.is_total(*which) && same
@@ -378,11 +380,11 @@ impl Writer<'_> {
 
     /// Returns whether any row references these values.
     pub(super) fn is_referred(&self, reference: &ChildKey, old: &[Datum]) -> Result<bool, Stop> {
-        Ok(!self.referring_behind(reference, old, true, None, &|| false)?.keys.is_empty())
+        Ok(!self.referring_after(reference, old, true, None, &|| false)?.keys.is_empty())
     }
 
     /// Returns the next referencing rows after the index key `after`: at most one if `one` is set, otherwise a batch.
-    fn referring_behind(
+    fn referring_after(
         &self,
         reference: &ChildKey,
         old: &[Datum],
@@ -428,8 +430,8 @@ impl Writer<'_> {
         let mut cursor = self.shard.constraint_scan(self.txn, child.space(index.which), range, Direction::Forward)?;
         while let Some(entry) = cursor.next()? {
             keys.push(match index.which {
-                Which::Primary => entry.key.to_vec(),
-                Which::Index(at) => child.indexes[at].primary_of(entry.key, entry.value)?.to_vec(),
+                IndexRef::Primary => entry.key.to_vec(),
+                IndexRef::Index(at) => child.indexes[at].primary_of(entry.key, entry.value)?.to_vec(),
             });
             if keys.len() == most {
                 return Ok(Referring { keys, last: Some(entry.key.to_vec()) });

@@ -7,7 +7,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Blocks, Lock, LockMode, Shard, Txn, Wait};
 
-use super::messages::{self, Words};
+use super::messages::{self, ErrorContext};
 use super::references::Event;
 use crate::api::{ExecContext, Stop};
 use crate::deferral::Deferrals;
@@ -15,7 +15,7 @@ use crate::eval::{Frame, Source};
 use crate::plan::{Check, WriteSchema, WriteTable};
 use crate::row_ids::{self, RowIds};
 use crate::scratch::WriteBuffers;
-use crate::shape::{Entry, TableShape, Which};
+use crate::shape::{Entry, IndexRef, TableShape};
 
 /// The write context of a statement.
 pub(crate) struct Writer<'a> {
@@ -52,8 +52,8 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the context for formatting constraint errors.
-    pub(crate) fn words(&self) -> Words<'a> {
-        Words { catalog: self.catalog, context: self.context }
+    pub(crate) fn error_context(&self) -> ErrorContext<'a> {
+        ErrorContext { catalog: self.catalog, context: self.context }
     }
 
     /// Returns the shape of a table of the schema.
@@ -82,7 +82,7 @@ impl<'a> Writer<'a> {
         let target = &self.schema.tables[table];
         for column in columns {
             if target.not_null.contains(&column) && row.column(column)?.is_null() {
-                return Err(messages::not_null(self.words(), &target.shape.table, column, &row));
+                return Err(messages::not_null(self.error_context(), &target.shape.table, column, &row));
             }
         }
         if checks.is_empty() {
@@ -93,8 +93,8 @@ impl<'a> Writer<'a> {
         for check in checks {
             if matches!(check.code.eval(&frame)?, Datum::Bool(false)) {
                 return Err(match check.view {
-                    true => messages::check_option(self.words(), &target.shape.table, &check.name, &row),
-                    false => messages::check(self.words(), &target.shape.table, &check.name, &row),
+                    true => messages::check_option(self.error_context(), &target.shape.table, &check.name, &row),
+                    false => messages::check(self.error_context(), &target.shape.table, &check.name, &row),
                 });
             }
         }
@@ -150,7 +150,7 @@ impl<'a> Writer<'a> {
             }
             false => {
                 shape.primary_key(&row, &mut buffers.key)?;
-                self.claim(shape, Which::Primary, &buffers.key, &mut buffers.found, &row)?;
+                self.claim(shape, IndexRef::Primary, &buffers.key, &mut buffers.found, &row)?;
             }
         }
         buffers.new.clear();
@@ -165,7 +165,7 @@ impl<'a> Writer<'a> {
             let space = index.index.space;
             match index.entry(&row, &buffers.key, self.context, &mut buffers.entry)? {
                 Entry::Unique => {
-                    self.claim(shape, Which::Index(at), &buffers.entry, &mut buffers.found, &row)?;
+                    self.claim(shape, IndexRef::Index(at), &buffers.entry, &mut buffers.found, &row)?;
                     self.shard.put(self.txn, space, &buffers.entry, &buffers.key)?;
                 }
                 Entry::Shared => {
@@ -175,10 +175,10 @@ impl<'a> Writer<'a> {
                 Entry::None => {}
             }
             if index.index.deferral.is_deferrable() {
-                self.note_late_key(table, at, &row, &buffers.key)?;
+                self.queue_deferrable_key(table, at, &row, &buffers.key)?;
             }
         }
-        self.note_parents(table, &row, None)?;
+        self.queue_parent_checks(table, &row, None)?;
         Ok(())
     }
 
@@ -218,7 +218,7 @@ impl<'a> Writer<'a> {
         let moved = !moved_key.is_empty() && moved_key != *key;
         let new_key: &[u8] = if moved { &moved_key } else { key };
         if moved {
-            self.claim(shape, Which::Primary, new_key, found, &after)?;
+            self.claim(shape, IndexRef::Primary, new_key, found, &after)?;
             self.shard.delete(self.txn, shape.table.space, key)?;
         }
         self.shard.put(self.txn, shape.table.space, new_key, new)?;
@@ -237,7 +237,7 @@ impl<'a> Writer<'a> {
             let space = index.index.space;
             if !same {
                 if is == Entry::Unique {
-                    self.claim(shape, Which::Index(at), new_entry, found, &after)?;
+                    self.claim(shape, IndexRef::Index(at), new_entry, found, &after)?;
                 }
                 self.lock_group(table, at, &before)?;
                 self.remove_entry(space, entry, was)?;
@@ -253,11 +253,11 @@ impl<'a> Writer<'a> {
                 Entry::None => {}
             }
             if index.index.deferral.is_deferrable() {
-                self.note_late_key(table, at, &after, new_key)?;
+                self.queue_deferrable_key(table, at, &after, new_key)?;
             }
         }
-        self.note_parents(table, &after, Some(&before))?;
-        self.note_children(table, &before, Some(&after))?;
+        self.queue_parent_checks(table, &after, Some(&before))?;
+        self.queue_child_actions(table, &before, Some(&after))?;
         if moved {
             *key = moved_key;
         }
@@ -276,7 +276,7 @@ impl<'a> Writer<'a> {
             self.remove_entry(index.index.space, entry, was)?;
         }
         self.shard.delete(self.txn, shape.table.space, key)?;
-        self.note_children(table, &row, None)
+        self.queue_child_actions(table, &row, None)
     }
 
     fn remove_entry(&mut self, space: SpaceId, entry: &[u8], was: Entry) -> Result<(), Stop> {
@@ -315,15 +315,15 @@ impl<'a> Writer<'a> {
     pub(super) fn exclude_now(&mut self, table: usize, at: usize, row: &Source<'_>, key: &[u8]) -> Result<(), Stop> {
         self.lock_group(table, at, row)?;
         let shape = self.shape(table);
-        let words = (self.words(), &*shape.table);
-        shape.indexes[at].check_excluded((&*self.shard, &*self.txn), words, row, key, false)
+        let errors = (self.error_context(), &*shape.table);
+        shape.indexes[at].check_excluded((&*self.shard, &*self.txn), errors, row, key, false)
     }
 
     /// Locks a unique key for this row, and raises 23505 if it exists.
     fn claim(
         &mut self,
         shape: &TableShape,
-        which: Which,
+        which: IndexRef,
         key: &[u8],
         found: &mut Vec<u8>,
         row: &Source<'_>,
@@ -332,7 +332,7 @@ impl<'a> Writer<'a> {
         self.lock_check(space, key, LockMode::Update)?;
         found.clear();
         if self.shard.get_locked(self.txn, space, key, found)? {
-            return Err(messages::duplicate(self.words(), shape, which, row).into());
+            return Err(messages::duplicate(self.error_context(), shape, which, row).into());
         }
         Ok(())
     }
@@ -343,7 +343,7 @@ pub(crate) fn granted(lock: Lock) -> Result<(), Stop> {
     match lock {
         Lock::Granted => Ok(()),
         Lock::Queued(ticket) => Err(Stop::Wait(ticket)),
-        Lock::Skipped => Err(SqlError::internal("a lock was skipped that was to be waited for").into()),
+        Lock::Skipped => Err(SqlError::internal("lock request was skipped without SKIP LOCKED").into()),
     }
 }
 

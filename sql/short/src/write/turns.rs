@@ -8,7 +8,7 @@ use cairn_txn::Blocks;
 use rustc_hash::FxHashSet;
 
 use super::find::{Keys, Search};
-use super::references::{Event, Settled};
+use super::references::{Event, EventProgress};
 use crate::api::{Done, ExecContext, Limits, Stop};
 use crate::eval::SubqueryResults;
 
@@ -40,11 +40,11 @@ pub(crate) struct Turns {
     /// The checks queued for the end of the statement.
     pub(super) events: Blocks<Event>,
     /// The progress through `events`.
-    pub(super) settled: Settled,
+    pub(super) settled: EventProgress,
     /// The keys of the rows that the statement has affected.
     pub(super) met: KeySet,
     /// `next`, `done`, the number of events and `settled` at the end of the last completed turn.
-    kept: (usize, Done, usize, Settled),
+    kept: (usize, Done, usize, EventProgress),
 }
 
 /// The input rows of a write.
@@ -63,7 +63,7 @@ impl Turns {
     /// Creates the state. `in_turns` is set if the write can be suspended and resumed.
     pub(super) fn new(subs: SubqueryResults, input: Input, in_turns: bool) -> Box<Self> {
         let (events, met) = (Blocks::default(), KeySet { in_turns, ..KeySet::default() });
-        let (settled, kept) = (Settled::default(), (0, Done::default(), 0, Settled::default()));
+        let (settled, kept) = (EventProgress::default(), (0, Done::default(), 0, EventProgress::default()));
         Box::new(Self { subs, input, next: 0, done: Done::default(), events, settled, met, kept })
     }
 
@@ -96,14 +96,14 @@ impl Turns {
     fn keep(&mut self) {
         // Free completed events now, because freeing all of them at the end would hold the core too long.
         for event in self.kept.3.events..self.settled.events {
-            *self.events.get_mut(event) = Event::Settling;
+            *self.events.get_mut(event) = Event::Placeholder;
         }
         self.kept = (self.next, self.done, self.events.len(), self.settled.clone());
         self.met.keep();
     }
 
     /// Creates the state of a single-row write whose referential actions need more turns.
-    pub(super) fn of_references(events: Blocks<Event>, settled: Settled, done: Done) -> Box<Self> {
+    pub(super) fn of_references(events: Blocks<Event>, settled: EventProgress, done: Done) -> Box<Self> {
         let mut turns = Self::new(SubqueryResults::default(), Input::Keys(Keys::default()), true);
         (turns.events, turns.settled, turns.done) = (events, settled, done);
         turns.keep();

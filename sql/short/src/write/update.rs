@@ -4,7 +4,7 @@ use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::LockMode;
 
 use super::find::{Found, Search, can_search, encode_given, find};
-use super::references::Settled;
+use super::references::EventProgress;
 use super::rows::Writer;
 use super::turns::{Clock, Input, Turns};
 use crate::api::{Cells, Done, ExecContext, Flow, RowSink, RowView, Stop};
@@ -82,10 +82,10 @@ impl Change<'_> {
                 let subs = run_subs(self.subs, context)?;
                 let input = match self.find {
                     Find::Given => Input::Given,
-                    Find::Here { step, .. } if rows_per_turn.is_some() && can_search(step) => {
+                    Find::OnCore { step, .. } if rows_per_turn.is_some() && can_search(step) => {
                         Input::Search(Search::default())
                     }
-                    Find::Here { gates, step } => match find(context, gates, step, &subs)? {
+                    Find::OnCore { one_time_filters, step } => match find(context, one_time_filters, step, &subs)? {
                         Found::Nothing => return Ok(Done::default()),
                         Found::Key(key) => return self.run_one(context, &step.matches, &subs, key, sink, buffers),
                         Found::Rows(keys) => Input::Keys(keys),
@@ -102,8 +102,10 @@ impl Change<'_> {
 
     /// Continues the search for target rows for one turn. Returns `Ok` once all are found.
     fn search(&self, context: &mut ExecContext<'_>, turns: &mut Turns, rows: usize) -> Result<(), Stop> {
-        let (Input::Search(search), Find::Here { gates, step }) = (&mut turns.input, self.find) else { return Ok(()) };
-        if search.go_on(context, gates, step, &turns.subs, rows)? {
+        let (Input::Search(search), Find::OnCore { one_time_filters, step }) = (&mut turns.input, self.find) else {
+            return Ok(());
+        };
+        if search.resume(context, one_time_filters, step, &turns.subs, rows)? {
             return Err(Stop::Pause);
         }
         turns.input = Input::Keys(std::mem::take(&mut search.keys));
@@ -128,7 +130,7 @@ impl Change<'_> {
         self.change(writer, matches, subs, &[], buffers, &mut out)?;
         if !writer.events.is_empty() {
             let clock = Clock::start(&limits);
-            let settled = writer.settle_from(Settled::default(), buffers, &|| clock.is_over())?;
+            let settled = writer.process_events_from(EventProgress::default(), buffers, &|| clock.is_over())?;
             if settled.events < writer.events.len() {
                 let events = std::mem::take(&mut writer.events);
                 context.scratch.turns = Some(Turns::of_references(events, settled, out.done));
@@ -188,7 +190,7 @@ impl Change<'_> {
             }
         }
         if changed.is_ok() && upto == count {
-            let settled = writer.settle_from(turns.settled.clone(), buffers, &|| clock.is_over());
+            let settled = writer.process_events_from(turns.settled.clone(), buffers, &|| clock.is_over());
             changed = settled.map(|settled| turns.settled = settled);
         }
         (turns.events, turns.done) = (std::mem::take(&mut writer.events), out.done);

@@ -110,7 +110,7 @@ fn a_cold_table_is_read_and_written_in_few_rounds() {
 
 /// Every turn starts with nothing in memory, so a write that restarted at each miss would never finish.
 #[test]
-fn a_write_in_turns_keeps_what_it_has_done() {
+fn a_paused_write_keeps_its_progress() {
     const ROWS: i32 = 1000;
     let engine = Arc::new(OnDisk::in_memory(Cold::default()));
     let mut world = World::over(engine.clone());

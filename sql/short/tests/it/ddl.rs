@@ -63,7 +63,7 @@ impl Alter for World {
 
 /// Runs a task, repeating each step as after a read from disk. The size of a step depends on the clock.
 fn carry_out(task: &ddl::Task, work: &mut ddl::DataContext<'_>) -> Result<(), Stop> {
-    let mut place = ddl::Place::default();
+    let mut place = ddl::ScanPosition::default();
     loop {
         work.shard.keep_progress(work.txn);
         let _ = task.step(work, &mut place.clone())?;

@@ -6,7 +6,7 @@ mod cold;
 mod ddl;
 mod property;
 mod queries;
-mod sight;
+mod read_set;
 mod sql;
 mod trees;
 mod writes;

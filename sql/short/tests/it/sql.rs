@@ -169,7 +169,7 @@ fn a_queue_hands_out_its_jobs() {
 }
 
 #[test]
-fn small_tables_are_grouped_sorted_and_joined_here() {
+fn small_tables_are_grouped_sorted_and_joined_on_the_core() {
     let mut world = bank();
     assert_eq!(world.rows("select branch, count(*), sum(balance) from acc group by branch"), ["1|2|30.50", "2|1|-"]);
     assert_eq!(

@@ -9,7 +9,8 @@ use cairn_txn::Isolation;
 
 use crate::trees::*;
 
-/// `t(id int4 primary key, k int4 unique, v int4 not null)`, index on v; rows (1, 10, 100), (2, 20, 200), (3, NULL, 300).
+/// `t(id int4 primary key, k int4 unique, v int4 not null)`, index on v; rows (1, 10, 100), (2, 20, 200), (3, NULL,
+/// 300).
 fn world() -> World {
     let mut world = World::new();
     let t = world.table(NewTable {
@@ -76,7 +77,7 @@ fn rows_go_in_change_and_go_away_with_their_index_entries() {
 }
 
 #[test]
-fn constraints_fail_in_postgresqls_words() {
+fn constraint_errors_match_postgresql() {
     let mut world = world();
     let t = world.find("t");
     let fail = |world: &mut World, insert| parts(&world.run(&insert_stmt(insert)).unwrap_err());
@@ -187,7 +188,7 @@ fn rows_without_primary_key_are_found_again() {
 
 /// This happens when a transaction commits that was prepared before a restart.
 #[test]
-fn the_first_row_id_comes_behind_rows_that_the_log_has_not_got_yet() {
+fn the_first_row_id_follows_rows_that_are_not_durable_yet() {
     let mut world = World::new();
     let t = world.table(NewTable { name: "h", columns: vec![("a", TypeId::INT4, false)], ..NewTable::default() });
     let add = |a| insert_stmt(insert(&t, vec![vec![int(a)]]));
@@ -370,7 +371,7 @@ fn a_hot_row_is_counted_up_without_aborts() {
 }
 
 #[test]
-fn rows_from_analytics_are_written_here() {
+fn rows_from_analytics_are_written_on_the_core() {
     let mut world = world();
     let t = world.find("t");
     let mut change = update(&t, vec![(2, col(U, &t, "v"))], Some(op("=", col(T, &t, "id"), col(U, &t, "k"))));
@@ -402,7 +403,7 @@ fn an_insert_may_read_the_table_it_writes() {
 }
 
 #[test]
-fn a_statement_that_waited_looks_again() {
+fn a_statement_rereads_after_a_lock_wait() {
     for isolation in [Isolation::ReadCommitted, Isolation::Serializable] {
         let mut world = world();
         let cheap = world.bind("update t set v = v + 1000 where v <= 200 returning id", &[]).unwrap().statement;

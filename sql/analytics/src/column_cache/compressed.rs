@@ -1,0 +1,114 @@
+//! FSST compression, for strings that are mostly distinct but share substrings.
+
+use std::fmt;
+use std::str::from_utf8;
+use std::sync::Arc;
+
+use cairn_sql_types::SqlError;
+use datafusion::arrow::array::{Array, ArrayRef, StringViewArray, StringViewBuilder};
+use datafusion::arrow::buffer::NullBuffer;
+use fsst::{Compressor, CompressorParts, Decompressor};
+
+use super::packed::PackedInts;
+
+/// An offset is stored for every this many strings. The others are found by summing lengths.
+const STRIDE: usize = 32;
+
+/// Strings encoded with one-byte codes for frequent substrings. Each string can be decoded on its own.
+pub(super) struct FsstTexts {
+    pieces: Box<CompressorParts>,
+    codes: Vec<u8>,
+    /// The encoded length of each string, and the offset of every [`STRIDE`]th.
+    lengths: PackedInts,
+    starts: Vec<u32>,
+    nulls: Option<NullBuffer>,
+}
+
+impl FsstTexts {
+    /// Compresses the strings. Returns `None` if that saves less than a quarter.
+    pub(super) fn new(texts: &StringViewArray) -> Option<Self> {
+        let plain: Vec<&[u8]> = texts.iter().map(|text| text.unwrap_or_default().as_bytes()).collect();
+        let bytes: usize = plain.iter().map(|text| text.len()).sum();
+        let compressor = Compressor::train(&plain);
+        let mut codes = Vec::new();
+        let (mut starts, mut lengths) = (Vec::new(), Vec::with_capacity(plain.len()));
+        for (row, text) in plain.iter().enumerate() {
+            if row % STRIDE == 0 {
+                starts.push(u32::try_from(codes.len()).ok()?);
+            }
+            let more = compressor.compress(text);
+            lengths.push(more.len() as u64);
+            codes.extend_from_slice(&more);
+            if codes.len() > bytes / 4 * 3 {
+                return None;
+            }
+        }
+        codes.shrink_to_fit();
+        let (pieces, lengths) = (Box::new(compressor.into_parts()), PackedInts::new(lengths.iter().copied()));
+        Some(Self { pieces, codes, lengths, starts, nulls: texts.nulls().cloned() })
+    }
+
+    /// Decodes the strings of these rows.
+    pub(super) fn pick(&self, rows: &[u32]) -> Result<ArrayRef, SqlError> {
+        let decompressor = Decompressor::new(&self.pieces.symbols, &self.pieces.lengths);
+        let mut out = StringViewBuilder::with_capacity(rows.len());
+        let (mut next, mut start) = (0, 0);
+        for row in rows.iter().map(|row| *row as usize) {
+            if row != next {
+                let known = row - row % STRIDE;
+                start = self.starts[row / STRIDE] as usize + (known..row).map(|row| self.length(row)).sum::<usize>();
+            }
+            let end = start + self.length(row);
+            let codes = &self.codes[start..end];
+            (next, start) = (row + 1, end);
+            if self.nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
+                out.append_null();
+                continue;
+            }
+            let text = decompressor.decompress(codes);
+            out.append_value(from_utf8(&text).map_err(|error| SqlError::internal(error.to_string()))?);
+        }
+        Ok(Arc::new(out.finish()))
+    }
+
+    fn length(&self, row: usize) -> usize {
+        self.lengths.get(row) as usize
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let places = self.lengths.bytes() + self.starts.len() * size_of::<u32>();
+        size_of::<CompressorParts>() + self.codes.len() + places
+    }
+}
+
+impl fmt::Debug for FsstTexts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "texts in {} bytes", self.codes.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strings_round_trip() {
+        let words = ["carefully", "final", "Größe", "deposits", "\u{1f600}", "", "furiously regular"];
+        let text = |n: usize| (n % 11 != 3).then(|| format!("{} {n} {}", words[n % 7], words[n / 7 % 7]));
+        let texts: StringViewArray = (0..5000).map(text).collect();
+        let fsst_texts = FsstTexts::new(&texts).expect("they have words in common");
+        assert!(fsst_texts.bytes() < 5000 * 16);
+        let rows: Vec<u32> = (0..5000).rev().step_by(3).collect();
+        let picked = fsst_texts.pick(&rows).expect("valid texts");
+        let expected: StringViewArray = rows.iter().map(|row| text(*row as usize)).collect();
+        assert_eq!(picked.as_ref(), &expected as &dyn Array);
+    }
+
+    #[test]
+    fn incompressible_strings_are_not_compressed() {
+        let mixed = |n: u64| (n ^ (n >> 31)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let letter = |at: u64| char::from(33 + (mixed(mixed(at + 1)) >> 40) as u8 % 94);
+        let text = |n: u64| (0..24).map(|at| letter(n * 24 + at)).collect::<String>();
+        assert!(FsstTexts::new(&(0..5000).map(|n| Some(text(n))).collect()).is_none());
+    }
+}

@@ -1,0 +1,164 @@
+//! Constraint checks for distributed tables. The coordinator uses them to build the same keys and raise the same errors
+//! as a local write.
+
+use std::sync::Arc;
+
+use cairn_base::SpaceId;
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::schema::{ForeignKey, Oid, Table, TableKey};
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+
+use crate::eval::{Frame, Source};
+use crate::plan::{NotShort, PlanOptions, Planner};
+use crate::shape::{Entry, IndexRef, TableShape};
+use crate::write::messages::{self, ErrorContext};
+
+/// A unique key of a table, for callers that enforce it separately from the table's rows.
+pub struct UniqueKey {
+    shape: Arc<TableShape>,
+    which: IndexRef,
+}
+
+impl UniqueKey {
+    /// Returns all unique keys of a table, including its primary key.
+    pub fn all(table: &Arc<Table>, catalog: &Catalog) -> Vec<Self> {
+        let shape = Arc::new(TableShape::new(table, catalog));
+        let indexes = (0..shape.indexes.len()).filter(|at| shape.indexes[*at].index.unique).map(IndexRef::Index);
+        let primary = (!shape.has_row_id()).then_some(IndexRef::Primary);
+        primary.into_iter().chain(indexes).map(|which| Self { shape: shape.clone(), which }).collect()
+    }
+
+    /// Returns the OID of the constraint's index.
+    pub fn oid(&self) -> Oid {
+        match (self.shape.index(self.which), &self.shape.table.key) {
+            (Some(own), _) => own.index.oid,
+            (None, TableKey::Primary { oid, .. }) => *oid,
+            (None, TableKey::RowId) => Oid::default(),
+        }
+    }
+
+    /// Returns the space that stores the key's entries. Rebuilding the index changes it.
+    pub fn space(&self) -> SpaceId {
+        self.shape.space(self.which)
+    }
+
+    /// Returns whether all of `columns` belong to the key, so that equal keys imply equal values in them.
+    pub fn decides(&self, columns: &[usize]) -> bool {
+        let parts = self.shape.parts(self.which);
+        columns.iter().all(|column| parts.iter().any(|part| part.column == *column))
+    }
+
+    /// Returns whether the key consists of exactly these columns and is not partial.
+    pub fn is_over(&self, columns: &[usize]) -> bool {
+        let count = self.shape.parts(self.which).len();
+        self.shape.is_total(self.which) && count == columns.len() && self.decides(columns)
+    }
+
+    /// Returns whether a change of this column can change a row's key.
+    pub fn depends_on(&self, column: usize) -> bool {
+        match self.shape.index(self.which) {
+            Some(index) => index.depends_on(column),
+            None => self.decides(&[column]),
+        }
+    }
+
+    /// Encodes the key of a row. Returns `None` if the row cannot conflict with another, for example because of a NULL.
+    pub fn of_row(&self, row: &[Datum], context: &EvalContext<'_>) -> Result<Option<Vec<u8>>, SqlError> {
+        let (row, mut key) = (Source::Values(row), Vec::new());
+        match self.shape.index(self.which) {
+            None => self.shape.primary_key(&row, &mut key).map(|()| Some(key)),
+            Some(index) => Ok((index.entry(&row, &[], context, &mut key)? == Entry::Unique).then_some(key)),
+        }
+    }
+
+    /// Builds the unique violation (23505) for a row whose key already exists.
+    pub fn duplicate(&self, row: &[Datum], catalog: &Catalog, context: &EvalContext<'_>) -> SqlError {
+        messages::duplicate(ErrorContext { catalog, context }, &self.shape, self.which, &Source::Values(row))
+    }
+}
+
+impl UniqueKey {
+    /// Builds the error (23505) for a duplicate found while the unique index is created.
+    pub fn not_unique(&self, row: &[Datum], catalog: &Catalog, context: &EvalContext<'_>) -> SqlError {
+        let index = self.shape.index(self.which);
+        let name = (self.shape.name(self.which), index);
+        let errors = ErrorContext { catalog, context };
+        crate::ddl::not_unique(errors, &self.shape.table, self.shape.parts(self.which), name, &Source::Values(row))
+    }
+}
+
+/// Checks NOT NULL and CHECK constraints on proposed rows that are not sent to any replica set. As in PostgreSQL, these
+/// constraints are checked before ON CONFLICT looks for a conflict.
+pub fn check_rows(
+    table: &Arc<Table>,
+    rows: Vec<Vec<Datum>>,
+    catalog: &Catalog,
+    context: &EvalContext<'_>,
+) -> Result<(), SqlError> {
+    let (planner, errors) = (Planner::new(catalog, PlanOptions::default()), ErrorContext { catalog, context });
+    let unsupported = |reason: NotShort| SqlError::unsupported(reason.0);
+    let generated = planner.generated(table).map_err(unsupported)?;
+    let checks = planner.table_checks(table).map_err(unsupported)?;
+    for mut row in rows {
+        for (column, code) in &generated {
+            row[*column] = code.eval(&Frame::new(context, &[], None).with_sources(&[Source::Values(&row)]))?;
+        }
+        let sources = [Source::Values(&row)];
+        if let Some((null, _)) = table.live_columns().find(|(at, column)| column.not_null && row[*at].is_null()) {
+            return Err(messages::not_null(errors, table, null, &sources[0]));
+        }
+        for check in &checks {
+            if matches!(check.code.eval(&Frame::new(context, &[], None).with_sources(&sources))?, Datum::Bool(false)) {
+                return Err(messages::check(errors, table, &check.name, &sources[0]));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Builds the error (23503) for a partly NULL key under MATCH FULL.
+pub fn mixed_nulls(table: &Table, key: &ForeignKey, catalog: &Catalog, context: &EvalContext<'_>) -> SqlError {
+    messages::mixed_nulls(ErrorContext { catalog, context }, table, &key.name)
+}
+
+/// Builds the error (23503) for a row whose referenced row does not exist.
+pub fn no_parent(
+    table: &Table,
+    key: &ForeignKey,
+    values: &[Datum],
+    catalog: &Catalog,
+    context: &EvalContext<'_>,
+) -> SqlError {
+    let parent = catalog.table(key.target).map_or("", |parent| &parent.name);
+    messages::no_parent(ErrorContext { catalog, context }, table, &key.name, &key.columns, values, parent)
+}
+
+/// Builds the error (21000) for a MERGE that affects a row twice.
+pub fn merged_twice() -> SqlError {
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
+        .hint("Ensure that not more than one source row matches any one target row.")
+}
+
+/// Builds the error (44000) for a row that violates a view's check option.
+pub fn outside_view(
+    table: &Table,
+    view: &str,
+    row: &[Datum],
+    catalog: &Catalog,
+    context: &EvalContext<'_>,
+) -> SqlError {
+    messages::check_option(ErrorContext { catalog, context }, table, view, &Source::Values(row))
+}
+
+/// Builds the error (23503) for a row that is still referenced.
+pub fn still_referenced(
+    parent: &Table,
+    values: &[Datum],
+    child: &Table,
+    key: &ForeignKey,
+    catalog: &Catalog,
+    context: &EvalContext<'_>,
+) -> SqlError {
+    messages::still_referenced(ErrorContext { catalog, context }, parent, &key.target_columns, values, child, &key.name)
+}
