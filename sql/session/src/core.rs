@@ -1,361 +1,312 @@
-//! State that the sessions of one core share (the shard, catalogs and plan cache), and the services that the server
-//! provides to them.
+//! A core with all SQL layers installed, and the administrative operations on its tiers and replica sets.
 
-use std::cell::{Cell, OnceCell, RefCell};
-use std::future::Future;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::time::{Duration, Instant};
 
 use cairn_base::seam::Clock;
-use cairn_base::{EngineCode, Fate, LogIndex, Timestamp};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_binder::FarTier;
-use cairn_sql_catalog::sequence::Sequences;
-use cairn_sql_catalog::shared::Shared;
-use cairn_sql_catalog::system::cluster::ClusterNow;
-use cairn_sql_catalog::{Catalog, Oid, large_objects, load, prepared, temporary};
-use cairn_sql_short::RowIds;
-use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Access, Encoded, EngineError, Engines, Event, Isolation, ReadTask, Shard, TxnId};
-use rustc_hash::FxHashMap;
+use cairn_sql_catalog::replica_sets::{Applicant, Place, Release};
+use cairn_sql_catalog::system::cluster::Rebalancing;
+use cairn_sql_distributed::participant::replica_sets;
+use cairn_sql_distributed::remote::Distributed;
+use cairn_sql_distributed::schema::{progress, rebalancer};
+use cairn_sql_distributed::transaction::backup_point::{self, BackupPoint};
+use cairn_sql_distributed::transaction::recovery;
+use cairn_sql_exec::core::reader::CatalogSnapshot;
+use cairn_sql_exec::core::standby::OpenFollowerError;
+use cairn_sql_exec::core::{Core as ExecCore, CoreConfig};
+use cairn_sql_exec::layers::Layers;
+use cairn_sql_types::SqlError;
+use cairn_txn::Shard;
 
-use crate::advisory::Advisory;
-use crate::database::Database;
-use crate::ddl::in_use::LockOrder;
-use crate::domains::Domains;
-use crate::failure::{catalog_error, txn_error};
-use crate::far::{Line, Post, Sets, Undertakings};
-use crate::following::Loaded;
-use crate::guest::Outlook;
-use crate::notify::Hub;
-use crate::plan_cache::PlanCache;
-use crate::sessions::{Backends, Sessions};
-use crate::settings::{Settings, show_duration_ms};
-use crate::two_phase::PreparedTransactions;
-use crate::wait::Waits;
+use crate::dispatcher::SessionDispatcher;
+use crate::services::{Services, runtime};
+use cairn_base::{Fate, LogIndex};
+use cairn_sql_catalog::access::AccessRecord;
+use cairn_sql_catalog::replica_sets::ReplicaSet;
+use cairn_sql_catalog::system::cluster::Holdings;
+use cairn_sql_types::password;
+use cairn_txn::Look;
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicU64;
 
-/// A boxed future that runs on this core's thread.
-pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
-
-/// Services that the server provides to sessions. No method blocks.
-pub trait Services {
-    /// Wakes the log driver, because a record was submitted or a deadline of the shard may have changed.
-    fn kick(&self);
-    /// Runs a read on the reader pool, to load its blocks into memory.
-    fn fetch(&self, task: ReadTask) -> LocalFuture<Result<(), EngineError>>;
-    /// Writes as much of a large commit as is possible before it is appended to the log.
-    fn lay_by(&self, encoded: Encoded) -> LocalFuture<Result<Encoded, String>>;
-    /// Runs a checkpoint of all engines now (CHECKPOINT).
-    fn checkpoint(&self) -> LocalFuture<Result<(), String>>;
-    /// Collects old versions of all engines now (VACUUM).
-    fn collect(&self) -> LocalFuture<Result<(), String>>;
-    /// Connects to the leader of another replica set, at its configured address or through `addresses`.
-    fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn Line>, String>>;
-    /// Returns whether the named replica set is a shard on one of this server's own cores.
-    fn has_shard(&self, _: &str) -> bool {
-        false
-    }
-    /// Returns the status of this replica set. A standalone instance reports only itself.
-    fn cluster(&self) -> ClusterNow;
-    /// Fetches the status of the other replica sets.
-    fn other_clusters(&self, _: &Core) -> LocalFuture<Vec<ClusterNow>> {
-        Box::pin(std::future::ready(Vec::new()))
-    }
-    /// Sleeps for `time`.
-    fn pause(&self, time: Duration) -> LocalFuture<()> {
-        Box::pin(tokio::time::sleep(time))
-    }
-}
-
-/// An engine that USING can name.
-#[derive(Clone, Debug)]
-pub struct EngineEntry {
-    /// Its name.
-    pub name: Arc<str>,
-    /// Its code in space ids.
-    pub code: EngineCode,
-}
-
-/// The configuration of a core.
-#[derive(Clone)]
-pub struct CoreConfig {
-    /// The engines, in the order they are listed to users.
-    pub engines: Vec<EngineEntry>,
-    /// The engine that stores large objects, which may exceed memory.
-    pub large_objects: EngineEntry,
-    /// The tier of this core's own tables.
-    pub tier: String,
-    /// The other tiers that IN TIER may name, with their configured replica sets.
-    pub far_tiers: Vec<FarTier>,
-    /// The rebalancing weight of each replica set. The default is 1.
-    pub weights: Vec<(String, u32)>,
-    /// The number of a table's rows that rebalancing moves off a replica set in one batch.
-    pub rows_moved: usize,
-    /// Defaults of settings: (name, value).
-    pub settings: Vec<(String, String)>,
-    /// Whether SQL may read and write server files.
-    pub files: bool,
-    /// The connection limit, for SHOW max_connections. The listener enforces it.
-    pub connections_max: usize,
-    /// For SHOW authentication_timeout.
-    pub authentication_timeout: Duration,
-    /// Clients can connect with TLS: for SHOW ssl.
-    pub tls: bool,
-    /// Commits are flushed to disk before they are acknowledged: for SHOW fsync.
-    pub fsync: bool,
-    /// Name of the first database.
-    pub database: String,
-    /// Name of the first user (owner of everything).
-    pub owner: String,
-    /// When the server started, microseconds since 2000-01-01 UTC.
-    pub started_at: i64,
-}
+const LAYERS: Layers = Layers { dispatcher: &SessionDispatcher, remote: &Distributed };
 
 /// The state that all sessions of one core share.
 pub struct Core {
-    pub(crate) config: CoreConfig,
-    /// The initial settings of every session.
-    pub(crate) settings: Settings,
-    pub(crate) shard: RefCell<Shard>,
-    /// The shard's engines, for size statistics that do not borrow the shard.
-    pub(crate) engines: Engines,
-    pub(crate) waits: Waits,
-    /// The databases, by OID.
-    pub(crate) databases: RefCell<FxHashMap<Oid, Rc<Database>>>,
-    /// The committed shared catalog: roles, databases and stored defaults.
-    pub(crate) shared: RefCell<Arc<Shared>>,
-    pub(crate) sessions: Sessions,
-    pub(crate) backends: Backends,
-    pub(crate) sequences: RefCell<Sequences>,
-    pub(crate) row_ids: RefCell<RowIds>,
-    pub(crate) lock_order: LockOrder,
-    pub(crate) plans: RefCell<PlanCache>,
-    pub(crate) domains: Arc<Domains>,
-    pub(crate) analytics: Arc<Analytics>,
-    pub(crate) clock: Rc<dyn Clock>,
-    /// A reference `Instant` and the monotonic clock's reading at that instant: see `moment`.
-    pub(crate) began: (Instant, u64),
-    pub(crate) services: Rc<dyn Services>,
-    pub(crate) advisory: Advisory,
-    pub(crate) hub: RefCell<Hub>,
-    pub(crate) prepared: PreparedTransactions,
-    /// The replica sets of the other tiers.
-    pub(crate) sets: RefCell<Sets>,
-    /// Whether other replica sets exist or may join.
-    pub(crate) has_far_tiers: Cell<bool>,
-    /// The state of distributed transactions.
-    pub(crate) undertakings: Undertakings,
-    /// Whether this core is read-only: on a follower, or a reader core.
-    pub(crate) is_copy: bool,
-    /// The state of a reader core. `None` on the primary core.
-    pub(crate) post: Option<Post>,
-    /// The catalog snapshot published to reader cores. Unset if there are none.
-    pub(crate) outlook: OnceCell<Arc<Outlook>>,
-    pub(crate) random: Cell<u64>,
-    /// The last version number given to a set of temporary objects.
-    pub(crate) stamps: Cell<u64>,
-}
-
-/// PostgreSQL's epoch, 2000-01-01, in microseconds since 1970.
-const POSTGRES_EPOCH_MICROS: i64 = 946_684_800_000_000;
-
-/// Converts microseconds since 1970 to microseconds since 2000.
-pub fn to_postgres_micros(unix_micros: u64) -> i64 {
-    unix_micros as i64 - POSTGRES_EPOCH_MICROS
-}
-
-/// Converts microseconds since 2000 to microseconds since 1970, clamped to the range of a commit timestamp.
-pub fn from_postgres_micros(micros: i64) -> u64 {
-    let last = Timestamp::MAX.micros() - 1;
-    u64::try_from(micros.saturating_add(POSTGRES_EPOCH_MICROS)).unwrap_or(0).min(last)
+    pub(crate) inner: Rc<ExecCore>,
 }
 
 impl Core {
-    /// Opens a core on a recovered shard. Creates the system spaces on the first start, and loads the catalogs.
+    /// Opens a primary core on a recovered shard. The first start creates the system catalog.
     pub fn open(
         config: CoreConfig,
-        mut shard: Shard,
-        analytics: Arc<Analytics>,
-        clock: Rc<dyn Clock>,
-        services: Rc<dyn Services>,
-        seed: u64,
-    ) -> Result<Rc<Self>, SqlError> {
-        let settings = initial_settings(&config)?;
-        let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite).map_err(txn_error)?;
-        shard.begin_statement(&mut txn).map_err(txn_error)?;
-        load::bootstrap(&mut shard, &mut txn).map_err(catalog_error)?;
-        temporary::sweep_sequences(&mut shard, &mut txn).map_err(catalog_error)?;
-        let mut loaded = Loaded::read(&config, &shard, &txn)?;
-        for database in loaded.databases.values_mut() {
-            let EngineEntry { name, code } = &config.large_objects;
-            let catalog = Arc::unwrap_or_clone(database.catalog());
-            let catalog = large_objects::provide(&mut shard, &mut txn, catalog, name, *code).map_err(catalog_error)?;
-            *database = Database::new(catalog);
-        }
-        let prepared = prepared::restore(&mut shard, &txn).map_err(catalog_error)?;
-        temporary::sweep(&mut shard, &mut txn).map_err(catalog_error)?;
-        shard.commit(txn).map_err(txn_error)?;
-        let core = Self::assemble(config, settings, loaded, shard, analytics, clock, services, seed);
-        let core = Self { prepared: PreparedTransactions::new(prepared), ..core };
-        core.restore_promises();
-        core.services.kick();
-        Ok(Rc::new(core))
-    }
-
-    #[expect(clippy::too_many_arguments, reason = "each is a part of the core")]
-    pub(crate) fn assemble(
-        config: CoreConfig,
-        settings: Settings,
-        loaded: Loaded,
         shard: Shard,
         analytics: Arc<Analytics>,
         clock: Rc<dyn Clock>,
         services: Rc<dyn Services>,
         seed: u64,
-    ) -> Self {
-        let waits = Waits::default();
-        waits.deliver([Event::Durable(shard.durable_point().index)]);
-        // Global table replicas on replica sets that are no longer configured must be dropped before their tables
-        // change.
-        let has_copies = |database: &Rc<Database>| database.catalog().tables().any(|table| !table.copies.is_empty());
-        Self {
-            has_far_tiers: Cell::new(loaded.sets.reach_out() || loaded.databases.values().any(has_copies)),
-            sets: RefCell::new(loaded.sets),
-            config,
-            settings,
-            engines: shard.engines().clone(),
-            shard: RefCell::new(shard),
-            waits,
-            databases: RefCell::new(loaded.databases),
-            shared: RefCell::new(Arc::new(loaded.shared)),
-            sessions: Sessions::default(),
-            backends: Backends::default(),
-            sequences: RefCell::new(loaded.sequences),
-            row_ids: RefCell::default(),
-            lock_order: LockOrder::default(),
-            plans: RefCell::default(),
-            domains: Arc::default(),
-            analytics,
-            began: (Instant::now(), clock.monotonic_nanos()),
-            clock,
-            services,
-            advisory: Advisory::default(),
-            hub: RefCell::default(),
-            prepared: PreparedTransactions::new(Default::default()),
-            undertakings: Undertakings::default(),
-            is_copy: false,
-            post: None,
-            outlook: OnceCell::new(),
-            random: Cell::new(seed | 1),
-            stamps: Cell::new(0),
-        }
+    ) -> Result<Rc<Self>, SqlError> {
+        ExecCore::open(config, shard, analytics, clock, runtime(services), LAYERS, seed).map(Self::wrap)
+    }
+
+    /// Opens a read-only core on the shard of a follower. On failure the shard is returned with the reason.
+    pub fn open_follower(
+        config: CoreConfig,
+        shard: Shard,
+        analytics: Arc<Analytics>,
+        clock: Rc<dyn Clock>,
+        services: Rc<dyn Services>,
+        seed: u64,
+    ) -> Result<Rc<Self>, Box<OpenFollowerError>> {
+        ExecCore::open_follower(config, shard, analytics, clock, runtime(services), LAYERS, seed).map(Self::wrap)
+    }
+
+    /// Opens a reader core. `shard` must use the engines of the primary core that published `snapshot`.
+    pub fn open_reader(
+        config: CoreConfig,
+        shard: Shard,
+        snapshot: &Arc<CatalogSnapshot>,
+        analytics: Arc<Analytics>,
+        clock: Rc<dyn Clock>,
+        services: Rc<dyn Services>,
+        seed: u64,
+    ) -> Result<Rc<Self>, SqlError> {
+        ExecCore::open_reader(config, shard, snapshot, analytics, clock, runtime(services), LAYERS, seed)
+            .map(Self::wrap)
+    }
+
+    fn wrap(inner: Rc<ExecCore>) -> Rc<Self> {
+        Rc::new(Self { inner })
+    }
+
+    /// Returns a role's password verifier. The outer `None` means no such role, and the inner one no valid password.
+    #[inline]
+    pub fn verifier(&self, role: &str) -> Option<Option<password::Verifier>> {
+        self.inner.verifier(role)
+    }
+
+    /// Reads the committed version of an access record. This also works on a follower.
+    #[inline]
+    pub fn access_record<T: AccessRecord>(&self) -> Result<T, SqlError> {
+        self.inner.access_record()
+    }
+
+    /// Stores an access record and waits until it is durable.
+    pub async fn store_access_record(&self, record: &impl AccessRecord) -> Result<(), SqlError> {
+        self.inner.store_access_record(record).await
+    }
+
+    /// Checks the user name of a client that needs no password, and returns a warning for it, if any.
+    ///
+    /// A name that is not a role logs in as the bootstrap superuser, provided that it equals every entry of
+    /// `first_role_names`.
+    #[inline]
+    pub fn check_trusted_user(&self, user: &str, first_role_names: &[String]) -> Result<Option<SqlError>, SqlError> {
+        self.inner.check_trusted_user(user, first_role_names)
+    }
+
+    /// Returns this replica set's row count and prepared transactions.
+    #[inline]
+    pub fn holdings(&self) -> Holdings {
+        self.inner.holdings()
     }
 
     /// Runs `work` on the shard, then wakes the sessions that wait for its events. The server also reports durability
     /// and time through it.
+    #[inline]
     pub fn with_shard<T>(&self, work: impl FnOnce(&mut Shard) -> T) -> T {
-        let mut shard = self.shard.borrow_mut();
-        let result = work(&mut shard);
-        if !shard.no_events() {
-            self.waits.deliver(shard.take_events());
-        }
-        result
+        self.inner.with_shard(work)
     }
 
     /// Returns the counter of responses to clients. Analytical queries yield when it rises quickly.
-    pub fn answers(&self) -> Arc<AtomicU64> {
-        self.analytics.answers()
-    }
-
-    /// Waits until an ended transaction has released all its locks, so that they are free when the client sees the
-    /// result.
-    pub(crate) async fn release(&self, txn: TxnId) {
-        while self.with_shard(|shard| shard.release_some(txn)) {
-            tokio::task::yield_now().await;
-        }
+    #[inline]
+    pub fn response_counter(&self) -> Arc<AtomicU64> {
+        self.inner.response_counter()
     }
 
     /// Keeps pending commits waiting when the shard stops, until [`Self::settle`] reports their outcome.
-    pub fn tell_later(&self) {
-        self.waits.tell_later();
+    #[inline]
+    pub fn defer_commit_outcomes(&self) {
+        self.inner.defer_commit_outcomes()
     }
 
     /// Reports a commit's outcome after the shard has stopped. If it committed, so did all earlier ones. If not, no
     /// later one did.
-    pub fn settle(&self, index: LogIndex, fate: Fate) {
-        self.waits.settle(index, fate);
-    }
-
-    /// Returns the wall-clock time in microseconds since 2000.
-    pub(crate) fn now(&self) -> i64 {
-        to_postgres_micros(self.clock.wall_micros())
-    }
-
-    /// Returns a new version number for a set of temporary objects.
-    pub(crate) fn new_stamp(&self) -> u64 {
-        self.stamps.set(self.stamps.get() + 1);
-        self.stamps.get()
+    #[inline]
+    pub fn report_commit_outcome(&self, index: LogIndex, outcome: Fate) {
+        self.inner.report_commit_outcome(index, outcome)
     }
 
     /// Reads the monotonic clock that the shard's deadlines use.
+    #[inline]
     pub fn monotonic_nanos(&self) -> u64 {
-        self.clock.monotonic_nanos()
+        self.inner.monotonic_nanos()
     }
 
-    /// Returns a pseudo-random number (xorshift64*, Vigna 2016), for `random()`.
-    pub(crate) fn next_random(&self) -> u64 {
-        let mut state = self.random.get();
-        state ^= state >> 12;
-        state ^= state << 25;
-        state ^= state >> 27;
-        self.random.set(state);
-        state.wrapping_mul(0x2545_F491_4F6C_DD1D)
+    /// Returns whether the shard has failed permanently and can no longer commit.
+    #[inline]
+    pub fn has_failed(&self) -> bool {
+        self.inner.has_failed()
+    }
+
+    /// Publishes this core's data to `hosts` reader cores.
+    #[inline]
+    pub fn publish_to_readers(&self, hosts: usize) -> Arc<CatalogSnapshot> {
+        self.inner.publish_to_readers(hosts)
+    }
+
+    /// Sets the snapshot for the reader core's next statement. `reshaped` means that the schema has changed since the
+    /// last one.
+    #[inline]
+    pub fn set_read_snapshot(&self, look: Look, reshaped: bool, catalog_snapshot: &CatalogSnapshot) {
+        self.inner.set_read_snapshot(look, reshaped, catalog_snapshot)
+    }
+
+    /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
+    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its [`FastPathOutcome`]
+    /// from the session.
+    #[inline]
+    pub fn take_fast_path_started(&self) -> bool {
+        self.inner.take_fast_path_started()
+    }
+
+    /// Returns the replication factor that `cairn tier` has set for a tier.
+    #[inline]
+    pub fn tier_replication_factor(&self, name: &str) -> Option<u32> {
+        self.inner.tier_replication_factor(name)
+    }
+
+    /// Returns the replica sets formed by instances that joined.
+    #[inline]
+    pub fn replica_sets(&self) -> Arc<[ReplicaSet]> {
+        self.inner.replica_sets()
+    }
+
+    /// Returns the names of all tiers except that of the primary replica set.
+    #[inline]
+    pub fn tier_names(&self) -> Vec<String> {
+        self.inner.tier_names()
+    }
+
+    /// Returns whether a replica set stores rows of any table.
+    #[inline]
+    pub fn is_used(&self, cluster: &str) -> bool {
+        self.inner.is_used(cluster)
+    }
+
+    /// Returns whether remote replica sets store tables or may do so.
+    #[inline]
+    pub fn has_remote_tiers(&self) -> bool {
+        self.inner.has_remote_tiers()
+    }
+
+    /// Returns the ids of the clusters for which this replica set stores tables.
+    #[inline]
+    pub fn owning_cluster_ids(&self) -> BTreeSet<String> {
+        self.inner.owning_cluster_ids()
+    }
+
+    /// Reloads the catalogs if replicated records have changed them.
+    #[inline]
+    pub fn refresh(&self) -> Result<(), SqlError> {
+        self.inner.refresh()
+    }
+
+    /// Takes the shard from the read-only sessions, and replaces it with `instead`, which is poisoned.
+    #[inline]
+    pub fn take_shard(&self, instead: Shard) -> Shard {
+        self.inner.take_shard(instead)
+    }
+
+    /// Rebalances all databases until no work is left. The server calls this periodically.
+    pub async fn rebalance_tiers(&self) -> Result<(), SqlError> {
+        rebalancer::rebalance_tiers(&self.inner).await
+    }
+
+    /// Returns the tiers whose rows are moving or due to move.
+    pub fn rebalancing(&self) -> Vec<Rebalancing> {
+        progress::rebalancing(&self.inner)
+    }
+
+    /// Returns the lines of `cairn status` about rebalancing.
+    pub fn rebalancing_notes(&self) -> Vec<String> {
+        progress::rebalancing_notes(&self.inner)
+    }
+
+    /// Creates or changes a tier. `copies` is its replication factor. If `keeps_rows` is `None`, that setting stays
+    /// unchanged.
+    pub async fn define_tier(&self, name: &str, copies: u32, keeps_rows: Option<bool>) -> Result<(), SqlError> {
+        replica_sets::define_tier(&self.inner, name, copies, keeps_rows).await
+    }
+
+    /// Sets a replica set's rebalancing weight. The default is 1.
+    pub async fn set_replica_set_weight(&self, name: &str, weight: u32) -> Result<(), SqlError> {
+        replica_sets::set_replica_set_weight(&self.inner, name, weight).await
+    }
+
+    /// Assigns a new instance of a remote tier to a replica set.
+    pub async fn place_instance(&self, tier: &str, copies: u32, new: Applicant<'_>) -> Result<Place, SqlError> {
+        replica_sets::place_instance(&self.inner, tier, copies, new).await
+    }
+
+    /// Places a new instance, preferably in a replica set that has an instance at one of the addresses in `down`.
+    pub async fn place_instance_replacing(
+        &self,
+        tier: &str,
+        copies: u32,
+        new: Applicant<'_>,
+        down: &[String],
+    ) -> Result<Place, SqlError> {
+        replica_sets::place_instance_replacing(&self.inner, tier, copies, new, down).await
+    }
+
+    /// Registers an instance that has restored the data of a replica set, in a cluster restored from a backup.
+    pub async fn register_restored_instance(
+        &self,
+        set: &str,
+        copies: u32,
+        new: Applicant<'_>,
+    ) -> Result<Option<Place>, SqlError> {
+        replica_sets::register_restored_instance(&self.inner, set, copies, new).await
+    }
+
+    /// Expels an instance of a remote tier. Returns `None` if no instance has this name.
+    pub async fn release_instance(&self, name: &str) -> Result<Option<Release>, SqlError> {
+        replica_sets::release_instance(&self.inner, name).await
+    }
+
+    /// Returns whether a replica set stores no rows, and no transaction that could involve it is committing or
+    /// prepared.
+    pub fn can_remove_replica_set(&self, cluster: &str) -> bool {
+        replica_sets::can_remove_replica_set(&self.inner, cluster)
+    }
+
+    /// Returns the cluster id, by which other replica sets identify this database. It is generated and stored on first
+    /// use, and is the prefix of all global transaction ids.
+    pub async fn cluster_id(&self) -> Result<String, SqlError> {
+        recovery::cluster_id(&self.inner).await
+    }
+
+    /// Resolves in-doubt transactions and deletes obsolete decision records. The server calls this periodically. Apart
+    /// from occasional polling, it contacts only replica sets that have unresolved work.
+    pub async fn resolve_in_doubt(&self) -> Result<(), SqlError> {
+        recovery::resolve_in_doubt(&self.inner).await
     }
 }
 
-/// Builds the initial settings of every session, so that an invalid value fails at startup and not at the first
-/// connection.
-pub(crate) fn initial_settings(config: &CoreConfig) -> Result<Settings, SqlError> {
-    let mut settings = Settings::new(&config.settings)?;
-    let engine = &settings.decoded().engine;
-    if engine == "heap" {
-        let message = "the server's default_table_access_method must name an engine, not \"heap\"";
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-    }
-    if !config.engines.iter().any(|entry| *entry.name == **engine) {
-        let known: Vec<&str> = config.engines.iter().map(|entry| entry.name.as_ref()).collect();
-        let message = format!(
-            "invalid value for parameter \"default_table_access_method\": \"{engine}\" (available engines: {})",
-            known.join(", ")
-        );
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-    }
-    for (name, is_on) in [("ssl", config.tls), ("fsync", config.fsync)] {
-        settings.fix(name, if is_on { "on" } else { "off" });
-    }
-    settings.fix("max_connections", &config.connections_max.to_string());
-    settings.fix("authentication_timeout", &show_duration_ms(config.authentication_timeout.as_millis() as u64));
-    Ok(settings)
-}
+/// An internal session that takes consistent backup points.
+#[derive(Debug)]
+pub struct BackupPointSession(backup_point::BackupPointSession);
 
-/// Checks that every table's engine is available and its replica sets are known. Otherwise queries would miss rows.
-pub(crate) fn check_places(catalog: &Catalog, config: &CoreConfig, sets: &Sets) -> Result<(), SqlError> {
-    for table in catalog.tables() {
-        if let Some(cluster) = table.clusters.iter().find(|cluster| !sets.has(cluster)) {
-            return Err(catalog_error(cairn_sql_catalog::CatalogError::NoSuchCluster {
-                table: table.name.to_string(),
-                cluster: cluster.to_string(),
-            }));
-        }
-        if !config.engines.iter().any(|engine| engine.name == table.engine && engine.code == table.space.engine()) {
-            return Err(catalog_error(cairn_sql_catalog::CatalogError::NoSuchEngine {
-                table: table.name.to_string(),
-                engine: table.engine.to_string(),
-            }));
-        }
+impl BackupPointSession {
+    /// Opens the session.
+    pub fn new(core: &Rc<Core>) -> Result<Self, SqlError> {
+        backup_point::BackupPointSession::new(&core.inner).map(Self)
     }
-    Ok(())
+
+    /// Takes a backup point. Returns `None` if the schema is changing; the caller should try again.
+    pub async fn take_backup_point(&mut self) -> Result<Option<BackupPoint>, SqlError> {
+        self.0.mark().await
+    }
 }

@@ -15,24 +15,30 @@ use cairn_sql_analytics::Spool;
 use cairn_sql_binder::tree::{Body, Distinct, FromItem, OutputColumn, Query, Statement, Target};
 use cairn_sql_binder::utility::{FetchDirection, Utility};
 use cairn_sql_catalog::Oid;
+use cairn_sql_commands::changes::{self, TableChanges};
+use cairn_sql_distributed::transaction::snapshot;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, Format, Formats};
+use cairn_sql_exec::command_name::locking_name;
+use cairn_sql_exec::execute::select::RunningQuery;
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
+use cairn_sql_exec::execute::suspended::{self, PendingRows};
+use cairn_sql_exec::execute::{sinks, stages};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::revalidate;
+use cairn_sql_exec::transaction::locks;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{LockMode, Wait};
 
-use crate::changes::Changes;
-use crate::client::{Client, Format, Formats};
-use crate::command::locking_name;
-use crate::failure::Failure;
-use crate::prepared::Prepared;
-use crate::query::Running;
-use crate::rest::Held;
-use crate::run::{Completed, Wish};
-use crate::session::Session;
+use crate::state::SessionStateExt;
+use crate::utility;
 
 /// The maximum number of rows that FETCH collects before it sends them.
-const ROWS_GATHERED: usize = 1024;
+const FETCH_BATCH_ROWS: usize = 1024;
 
 /// The maximum number of values that a cursor without SCROLL buffers for backward scans.
-const REMEMBERED_MAX: usize = 20_000;
+const BUFFERED_VALUES_MAX: usize = 20_000;
 
 /// A declared cursor.
 #[derive(Debug)]
@@ -40,7 +46,7 @@ pub(crate) struct Cursor {
     pub(crate) columns: Arc<[OutputColumn]>,
     /// The table that the cursor scans, for WHERE CURRENT OF. If set, each row has its `ctid` as an extra last column.
     rows_of: Option<Oid>,
-    rows: Rows,
+    rows: CursorRows,
     /// The position: 0 before the first row, n on row n, and the row count plus 1 after the last row.
     at: usize,
     pub(crate) scroll: bool,
@@ -59,20 +65,20 @@ pub(crate) struct Cursor {
 
 /// The source of a cursor's rows.
 #[derive(Debug)]
-enum Rows {
+enum CursorRows {
     /// Streamed from the query. `current` is the row that the cursor is on, if any.
-    Coming {
-        held: Held,
+    Streaming {
+        held: PendingRows,
         current: Option<Vec<Datum>>,
     },
     /// Streamed from the query, with all earlier rows buffered.
-    Remembered {
-        held: Held,
+    Buffered {
+        held: PendingRows,
         rows: Vec<Vec<Datum>>,
         ended: bool,
     },
-    Kept(Spool),
-    Changes(Changes),
+    Materialized(Spool),
+    Changes(TableChanges),
 }
 
 /// The movement of a FETCH or MOVE.
@@ -87,7 +93,7 @@ enum Step {
 }
 
 /// The arguments of a DECLARE.
-struct Declared<'a> {
+struct DeclareArgs<'a> {
     name: &'a str,
     query: &'a Query,
     rows_of: Option<Oid>,
@@ -97,13 +103,13 @@ struct Declared<'a> {
 }
 
 /// Returns whether PostgreSQL could scan the query's plan backward, as for a single table with or without a sort.
-fn goes_back(query: &Query) -> bool {
+fn supports_backward_scan(query: &Query) -> bool {
     let Body::Select(select) = &query.body else { return matches!(query.body, Body::Values(_)) };
     let sets = |target: &Target| target.expr.returns_set();
     let from = match select.from.as_slice() {
         [] => true,
         [FromItem::Join { .. }] => false,
-        [FromItem::Subquery { subquery, .. }] => goes_back(&subquery.query),
+        [FromItem::Subquery { subquery, .. }] => supports_backward_scan(&subquery.query),
         [_] => true,
         _ => false,
     };
@@ -114,292 +120,297 @@ fn goes_back(query: &Query) -> bool {
         && !select.targets.iter().any(sets)
 }
 
-fn declared(prepared: &Prepared) -> Declared<'_> {
+fn declare_args(prepared: &Prepared) -> DeclareArgs<'_> {
     let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for DECLARE") };
     let Utility::Declare { name, query, rows_of, hold, scroll, binary } = &**utility else {
         unreachable!("called for DECLARE")
     };
-    Declared { name, query, rows_of: *rows_of, hold: *hold, scroll: *scroll, binary: *binary }
+    DeclareArgs { name, query, rows_of: *rows_of, hold: *hold, scroll: *scroll, binary: *binary }
 }
 
-impl Session {
-    pub(crate) async fn declare(
-        &mut self,
-        prepared: &Rc<Prepared>,
-        params: &[Datum],
-        deadline: Option<Instant>,
-    ) -> Result<(), Failure> {
-        let Declared { name, hold, .. } = declared(prepared);
-        self.check_new_cursor(name, hold)?;
-        self.ensure_transaction(None)?;
-        self.begin_statement()?;
-        // Use the query as rebound after locking, because the catalog may have changed during the wait.
-        let prepared = self.claim_wherever(prepared.clone(), deadline).await?;
-        Box::pin(self.begin_to_look(&prepared, false, deadline)).await?;
-        let Declared { name, query, rows_of, hold, scroll, binary } = declared(&prepared);
-        if !query.locking.is_empty() {
-            self.check_writes(locking_name(query), prepared.tables())?;
+pub(crate) async fn declare_cursor(
+    backend: &mut Backend,
+    prepared: &Rc<Prepared>,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let DeclareArgs { name, hold, .. } = declare_args(prepared);
+    check_new_cursor(backend, name, hold)?;
+    backend.ensure_transaction(None)?;
+    backend.begin_statement()?;
+    // Use the query as rebound after locking, because the catalog may have changed during the wait.
+    let prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
+    Box::pin(snapshot::begin_distributed_read(backend, &prepared, false, deadline)).await?;
+    let DeclareArgs { name, query, rows_of, hold, scroll, binary } = declare_args(&prepared);
+    if !query.locking.is_empty() {
+        backend.check_tables_writable(locking_name(query), prepared.tables())?;
+    }
+    let running = stages::start_inner_query(backend, query, &prepared, params, deadline).await?;
+    let rows = if hold || scroll == Some(true) {
+        CursorRows::Materialized(materialize_rows(backend, running, deadline).await?)
+    } else {
+        let more = Some(suspended::suspend_query(backend, running));
+        let held = PendingRows { more, ..PendingRows::default() };
+        match scroll.is_none() && supports_backward_scan(query) {
+            true => CursorRows::Buffered { held, rows: Vec::new(), ended: false },
+            false => CursorRows::Streaming { held, current: None },
         }
-        let running = self.start_inner_query(query, &prepared, params, deadline).await?;
-        let rows = if hold || scroll == Some(true) {
-            Rows::Kept(self.keep_all(running, deadline).await?)
-        } else {
-            let more = Some(self.keep_running(running));
-            let held = Held { more, ..Held::default() };
-            match scroll.is_none() && goes_back(query) {
-                true => Rows::Remembered { held, rows: Vec::new(), ended: false },
-                false => Rows::Coming { held, current: None },
+    };
+    let scroll = scroll.unwrap_or_else(|| supports_backward_scan(query));
+    let columns = query.columns[..query.columns.len() - usize::from(rows_of.is_some())].into();
+    let cursor = Cursor { rows_of, scroll, hold, binary, ..new_cursor(backend, &prepared, columns, rows) };
+    backend.session_state.get_mut().cursors.insert(name.to_owned(), cursor);
+    Ok(())
+}
+
+/// Executes DECLARE ... FOR CHANGES OF.
+pub(crate) async fn declare_changes_cursor(
+    backend: &mut Backend,
+    name: &str,
+    mut prepared: Rc<Prepared>,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    check_new_cursor(backend, name, false)?;
+    backend.begin_statement()?;
+    // The lock keeps the table in its spaces. Rebind after a wait, because the name may then mean another table.
+    let table = loop {
+        prepared = revalidate::rebind_if_stale(backend, prepared).await?;
+        let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for DECLARE") };
+        let Utility::DeclareChanges { table, .. } = **utility else { unreachable!("called for DECLARE") };
+        locks::lock_table_in_mode(backend, table, LockMode::KeyShare, Wait::Wait, deadline, Backend::restart_statement)
+            .await?;
+        if revalidate::is_plan_current(backend, &prepared) {
+            break backend.catalog().table(table).cloned();
+        }
+    };
+    let table = table.ok_or_else(|| SqlError::internal("table of a bound statement is missing from the catalog"))?;
+    if !table.clusters.is_empty() {
+        return Err(SqlError::unsupported("CURSOR FOR CHANGES OF a table in another tier").into());
+    }
+    let changes = changes::subscribe_to_changes(backend, &table);
+    let cursor = new_cursor(backend, &prepared, changes.columns(), CursorRows::Changes(changes));
+    backend.session_state.get_mut().cursors.insert(name.to_owned(), cursor);
+    Ok(())
+}
+
+/// Fails with 25P01 outside a transaction block unless `hold` is set, and with 42P03 for a duplicate name.
+fn check_new_cursor(backend: &Backend, name: &str, hold: bool) -> Result<(), SqlError> {
+    if !hold && !backend.in_block() {
+        let message = "DECLARE CURSOR can only be used in transaction blocks";
+        return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+    }
+    if backend.session_state.get().cursors.contains_key(name) || backend.session_state.get().portals.has(name) {
+        return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
+    }
+    Ok(())
+}
+
+/// Creates a forward-only cursor that ends with the running transaction.
+fn new_cursor(backend: &Backend, prepared: &Prepared, columns: Arc<[OutputColumn]>, rows: CursorRows) -> Cursor {
+    Cursor {
+        columns,
+        rows_of: None,
+        rows,
+        at: 0,
+        failed: false,
+        scroll: false,
+        hold: false,
+        fresh: true,
+        depth: backend.state.active_ref().map_or(0, |active| active.savepoints.len()),
+        binary: false,
+        text: utility::source_text(backend, prepared),
+        declared: backend.settings.decoded().eval.statement_start,
+    }
+}
+
+/// Materializes all rows of a query, spilling to a file if necessary.
+async fn materialize_rows(
+    backend: &mut Backend,
+    mut running: RunningQuery,
+    deadline: Option<Instant>,
+) -> Result<Spool, Failure> {
+    let mut spool = backend.core.analytics.spool();
+    while let Some(rows) = backend.interruptible(deadline, running.rows.next()).await? {
+        let rows = rows?;
+        let push = backend.core.analytics.compute(move || {
+            spool.push(rows)?;
+            Ok::<_, SqlError>(spool)
+        });
+        spool = backend.interruptible(deadline, push).await???;
+    }
+    backend.absorb_reads(&running.reads);
+    Ok(spool)
+}
+
+pub(crate) async fn run_fetch(
+    backend: &mut Backend,
+    name: &str,
+    direction: FetchDirection,
+    is_move: bool,
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    // Remove the cursor from the map, so that the session can be borrowed during the fetch.
+    let mut cursor = backend.session_state.get_mut().cursors.remove(name).ok_or_else(|| no_cursor(name))?;
+    let fetched = match cursor.failed {
+        true => {
+            let message = format!("portal \"{name}\" cannot be run");
+            Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).into())
+        }
+        false => fetch_from_cursor(backend, &mut cursor, direction, is_move, options, client).await,
+    };
+    cursor.failed |= fetched.is_err();
+    backend.session_state.get_mut().cursors.insert(name.to_owned(), cursor);
+    let words = if is_move { "MOVE" } else { "FETCH" };
+    Ok(Completed::rows(words, fetched?))
+}
+
+async fn fetch_from_cursor(
+    backend: &mut Backend,
+    cursor: &mut Cursor,
+    direction: FetchDirection,
+    is_move: bool,
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<u64, Failure> {
+    let deadline = backend.statement_deadline();
+    if matches!(direction, FetchDirection::Absolute(row) if row < 0) {
+        buffer_all_rows(backend, cursor, deadline).await?;
+    }
+    let step = cursor.step(direction)?;
+    let columns = cursor.columns.clone();
+    // With the extended protocol, the formats of Bind override BINARY.
+    let binary = Formats::All(Format::Binary);
+    let options =
+        if cursor.binary && options.describe { ResultOptions { formats: &binary, ..options } } else { options };
+    if options.describe && !is_move {
+        client.row_description(&columns, options.formats);
+    }
+    let options = ResultOptions { describe: false, ..options };
+    let (mut count, mut gathered) = (0, Vec::new());
+    let mut walk = cursor.start_fetch(step);
+    while let Some(mut row) = next_cursor_row(backend, cursor, &mut walk, deadline).await? {
+        count += 1;
+        if is_move {
+            continue;
+        }
+        row.truncate(columns.len());
+        gathered.push(row);
+        if gathered.len() >= FETCH_BATCH_ROWS {
+            sinks::send_utility_rows(backend, &columns, &gathered, options, client)?;
+            gathered.clear();
+            backend.flush_if_full(deadline, client).await?;
+            backend.yield_and_check(deadline).await?;
+        }
+    }
+    sinks::send_utility_rows(backend, &columns, &gathered, options, client)?;
+    backend.flush_if_full(deadline, client).await?;
+    Ok(count)
+}
+
+/// Returns the next row of a FETCH.
+async fn next_cursor_row(
+    backend: &mut Backend,
+    cursor: &mut Cursor,
+    walk: &mut FetchProgress,
+    deadline: Option<Instant>,
+) -> Result<Option<Vec<Datum>>, Failure> {
+    match &mut cursor.rows {
+        CursorRows::Materialized(spool) => {
+            let Some(row) = walk.next_materialized(&mut cursor.at, spool.len()) else { return Ok(None) };
+            if let Some(mut rows) = spool.recent(row - 1, 1) {
+                return Ok(rows.pop());
             }
-        };
-        let scroll = scroll.unwrap_or_else(|| goes_back(query));
-        let columns = query.columns[..query.columns.len() - usize::from(rows_of.is_some())].into();
-        let cursor = Cursor { rows_of, scroll, hold, binary, ..self.new_cursor(&prepared, columns, rows) };
-        self.cursors.insert(name.to_owned(), cursor);
-        Ok(())
-    }
-
-    /// Executes DECLARE ... FOR CHANGES OF.
-    pub(crate) async fn declare_changes(
-        &mut self,
-        name: &str,
-        mut prepared: Rc<Prepared>,
-        deadline: Option<Instant>,
-    ) -> Result<(), Failure> {
-        self.check_new_cursor(name, false)?;
-        self.begin_statement()?;
-        // The lock keeps the table in its spaces. Rebind after a wait, because the name may then mean another table.
-        let table = loop {
-            prepared = self.current(prepared).await?;
-            let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for DECLARE") };
-            let Utility::DeclareChanges { table, .. } = **utility else { unreachable!("called for DECLARE") };
-            self.lock_table_as(table, LockMode::KeyShare, Wait::Wait, deadline, Self::restart_statement).await?;
-            if self.is_current(&prepared) {
-                break self.catalog().table(table).cloned();
-            }
-        };
-        let table =
-            table.ok_or_else(|| SqlError::internal("table of a bound statement is missing from the catalog"))?;
-        if !table.clusters.is_empty() {
-            return Err(SqlError::unsupported("CURSOR FOR CHANGES OF a table in another tier").into());
+            let mut spool_away = std::mem::replace(spool, backend.core.analytics.spool());
+            let read = backend.core.analytics.compute(move || (spool_away.get(row - 1, 1), spool_away));
+            // This wait is not interruptible, because the task owns the spool.
+            let (found, back) = read.await?;
+            *spool = back;
+            Ok(found?.and_then(|mut rows| rows.pop()))
         }
-        let changes = self.changes_of(&table);
-        let cursor = self.new_cursor(&prepared, changes.columns(), Rows::Changes(changes));
-        self.cursors.insert(name.to_owned(), cursor);
-        Ok(())
-    }
-
-    /// Fails with 25P01 outside a transaction block unless `hold` is set, and with 42P03 for a duplicate name.
-    fn check_new_cursor(&self, name: &str, hold: bool) -> Result<(), SqlError> {
-        if !hold && !self.in_block() {
-            let message = "DECLARE CURSOR can only be used in transaction blocks";
-            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
-        }
-        if self.cursors.contains_key(name) || self.portals.has(name) {
-            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
-        }
-        Ok(())
-    }
-
-    /// Creates a forward-only cursor that ends with the running transaction.
-    fn new_cursor(&self, prepared: &Prepared, columns: Arc<[OutputColumn]>, rows: Rows) -> Cursor {
-        Cursor {
-            columns,
-            rows_of: None,
-            rows,
-            at: 0,
-            failed: false,
-            scroll: false,
-            hold: false,
-            fresh: true,
-            depth: self.state.active_ref().map_or(0, |active| active.savepoints.len()),
-            binary: false,
-            text: self.source_of(prepared),
-            declared: self.settings.decoded().eval.statement_start,
-        }
-    }
-
-    /// Materializes all rows of a query, spilling to a file if necessary.
-    async fn keep_all(&mut self, mut running: Running, deadline: Option<Instant>) -> Result<Spool, Failure> {
-        let mut spool = self.core.analytics.spool();
-        while let Some(rows) = self.interruptible(deadline, running.rows.next()).await? {
-            let rows = rows?;
-            let push = self.core.analytics.compute(move || {
-                spool.push(rows)?;
-                Ok::<_, SqlError>(spool)
-            });
-            spool = self.interruptible(deadline, push).await???;
-        }
-        self.absorb(&running.reads);
-        Ok(spool)
-    }
-
-    pub(crate) async fn fetch(
-        &mut self,
-        name: &str,
-        direction: FetchDirection,
-        is_move: bool,
-        wish: Wish<'_>,
-        client: &mut impl Client,
-    ) -> Result<Completed, Failure> {
-        // Remove the cursor from the map, so that the session can be borrowed during the fetch.
-        let mut cursor = self.cursors.remove(name).ok_or_else(|| no_cursor(name))?;
-        let fetched = match cursor.failed {
-            true => {
-                let message = format!("portal \"{name}\" cannot be run");
-                Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).into())
-            }
-            false => self.fetch_from(&mut cursor, direction, is_move, wish, client).await,
-        };
-        cursor.failed |= fetched.is_err();
-        self.cursors.insert(name.to_owned(), cursor);
-        let words = if is_move { "MOVE" } else { "FETCH" };
-        Ok(Completed::rows(words, fetched?))
-    }
-
-    async fn fetch_from(
-        &mut self,
-        cursor: &mut Cursor,
-        direction: FetchDirection,
-        is_move: bool,
-        wish: Wish<'_>,
-        client: &mut impl Client,
-    ) -> Result<u64, Failure> {
-        let deadline = self.deadline();
-        if matches!(direction, FetchDirection::Absolute(row) if row < 0) {
-            self.remember_all(cursor, deadline).await?;
-        }
-        let step = cursor.step(direction)?;
-        let columns = cursor.columns.clone();
-        // With the extended protocol, the formats of Bind override BINARY.
-        let binary = Formats::All(Format::Binary);
-        let wish = if cursor.binary && wish.describe { Wish { formats: &binary, ..wish } } else { wish };
-        if wish.describe && !is_move {
-            client.row_description(&columns, wish.formats);
-        }
-        let wish = Wish { describe: false, ..wish };
-        let (mut count, mut gathered) = (0, Vec::new());
-        let mut walk = cursor.walk(step);
-        while let Some(mut row) = self.next_of(cursor, &mut walk, deadline).await? {
-            count += 1;
-            if is_move {
-                continue;
-            }
-            row.truncate(columns.len());
-            gathered.push(row);
-            if gathered.len() >= ROWS_GATHERED {
-                self.answer(&columns, &gathered, wish, client)?;
-                gathered.clear();
-                self.relieve(deadline, client).await?;
-                self.breathe(deadline).await?;
-            }
-        }
-        self.answer(&columns, &gathered, wish, client)?;
-        self.relieve(deadline, client).await?;
-        Ok(count)
-    }
-
-    /// Returns the next row of a FETCH.
-    async fn next_of(
-        &mut self,
-        cursor: &mut Cursor,
-        walk: &mut Walk,
-        deadline: Option<Instant>,
-    ) -> Result<Option<Vec<Datum>>, Failure> {
-        match &mut cursor.rows {
-            Rows::Kept(spool) => {
-                let Some(row) = walk.next_kept(&mut cursor.at, spool.len()) else { return Ok(None) };
-                if let Some(mut rows) = spool.recent(row - 1, 1) {
-                    return Ok(rows.pop());
+        CursorRows::Buffered { held, rows, ended } => {
+            let wanted = walk.rows_needed(cursor.at);
+            while rows.len() < wanted && !*ended {
+                match suspended::next_pending_row(backend, held, deadline).await? {
+                    Some(row) => rows.push(row),
+                    None => *ended = true,
                 }
-                let mut spool_away = std::mem::replace(spool, self.core.analytics.spool());
-                let read = self.core.analytics.compute(move || (spool_away.get(row - 1, 1), spool_away));
-                // This wait is not interruptible, because the task owns the spool.
-                let (found, back) = read.await?;
-                *spool = back;
-                Ok(found?.and_then(|mut rows| rows.pop()))
             }
-            Rows::Remembered { held, rows, ended } => {
-                let wanted = walk.wants(cursor.at);
-                while rows.len() < wanted && !*ended {
-                    match self.next_row(held, deadline).await? {
-                        Some(row) => rows.push(row),
-                        None => *ended = true,
-                    }
-                }
-                let found = walk.next_kept(&mut cursor.at, rows.len());
-                let row = found.and_then(|row| rows.get(row - 1).cloned());
-                if rows.len() * cursor.columns.len().max(1) > REMEMBERED_MAX && found == Some(rows.len()) && !*ended {
-                    cursor.rows = Rows::Coming { held: std::mem::take(held), current: row.clone() };
-                    cursor.scroll = false;
-                }
-                Ok(row)
+            let found = walk.next_materialized(&mut cursor.at, rows.len());
+            let row = found.and_then(|row| rows.get(row - 1).cloned());
+            if rows.len() * cursor.columns.len().max(1) > BUFFERED_VALUES_MAX && found == Some(rows.len()) && !*ended {
+                cursor.rows = CursorRows::Streaming { held: std::mem::take(held), current: row.clone() };
+                cursor.scroll = false;
             }
-            Rows::Changes(changes) => {
-                while let Coming::Next { wanted } = walk.next_coming(cursor.at) {
-                    let Some(key) = self.next_change(changes, deadline).await? else { break };
-                    cursor.at += 1;
-                    if wanted {
-                        return Ok(Some(key));
-                    }
+            Ok(row)
+        }
+        CursorRows::Changes(changes) => {
+            while let StreamAction::Next { wanted } = walk.next_streamed(cursor.at) {
+                let Some(key) = changes::next_change(backend, changes, deadline).await? else { break };
+                cursor.at += 1;
+                if wanted {
+                    return Ok(Some(key));
                 }
-                Ok(None)
             }
-            Rows::Coming { held, current } => loop {
-                match walk.next_coming(cursor.at) {
-                    Coming::Nothing => return Ok(None),
-                    Coming::Current => return Ok(current.clone()),
-                    Coming::Next { wanted } => match self.next_row(held, deadline).await? {
-                        Some(row) => {
-                            cursor.at += 1;
-                            *current = Some(row.clone());
-                            if wanted {
-                                return Ok(Some(row));
-                            }
+            Ok(None)
+        }
+        CursorRows::Streaming { held, current } => loop {
+            match walk.next_streamed(cursor.at) {
+                StreamAction::Nothing => return Ok(None),
+                StreamAction::Current => return Ok(current.clone()),
+                StreamAction::Next { wanted } => match suspended::next_pending_row(backend, held, deadline).await? {
+                    Some(row) => {
+                        cursor.at += 1;
+                        *current = Some(row.clone());
+                        if wanted {
+                            return Ok(Some(row));
                         }
-                        None => {
-                            // Move past the last row, but only once.
-                            cursor.at += usize::from(current.take().is_some() || cursor.at == 0);
-                            walk.end();
-                            return Ok(None);
-                        }
-                    },
-                }
-            },
+                    }
+                    None => {
+                        // Move past the last row, but only once.
+                        cursor.at += usize::from(current.take().is_some() || cursor.at == 0);
+                        walk.end();
+                        return Ok(None);
+                    }
+                },
+            }
+        },
+    }
+}
+
+/// Buffers all remaining rows, so that a position can be counted from the end.
+async fn buffer_all_rows(backend: &mut Backend, cursor: &mut Cursor, deadline: Option<Instant>) -> Result<(), Failure> {
+    let CursorRows::Buffered { held, rows, ended } = &mut cursor.rows else {
+        return Ok(());
+    };
+    while !*ended {
+        match suspended::next_pending_row(backend, held, deadline).await? {
+            Some(row) => rows.push(row),
+            None => *ended = true,
+        }
+        if rows.len() * cursor.columns.len().max(1) > BUFFERED_VALUES_MAX {
+            return Err(forward_only().into());
         }
     }
+    Ok(())
+}
 
-    /// Buffers all remaining rows, so that a position can be counted from the end.
-    async fn remember_all(&mut self, cursor: &mut Cursor, deadline: Option<Instant>) -> Result<(), Failure> {
-        let Rows::Remembered { held, rows, ended } = &mut cursor.rows else { return Ok(()) };
-        while !*ended {
-            match self.next_row(held, deadline).await? {
-                Some(row) => rows.push(row),
-                None => *ended = true,
-            }
-            if rows.len() * cursor.columns.len().max(1) > REMEMBERED_MAX {
-                return Err(forward_only().into());
-            }
+pub(crate) fn close_cursor(backend: &mut Backend, name: Option<&str>) -> Result<Completed, Failure> {
+    match name {
+        Some(name) => {
+            backend.session_state.get_mut().cursors.remove(name).ok_or_else(|| no_cursor(name))?;
+            Ok(Completed::tag("CLOSE CURSOR"))
         }
-        Ok(())
-    }
-
-    pub(crate) fn close_cursor(&mut self, name: Option<&str>) -> Result<Completed, Failure> {
-        match name {
-            Some(name) => {
-                self.cursors.remove(name).ok_or_else(|| no_cursor(name))?;
-                Ok(Completed::tag("CLOSE CURSOR"))
-            }
-            None => {
-                self.cursors.clear();
-                Ok(Completed::tag("CLOSE CURSOR ALL"))
-            }
+        None => {
+            backend.session_state.get_mut().cursors.clear();
+            Ok(Completed::tag("CLOSE CURSOR ALL"))
         }
     }
 }
 
 /// A FETCH in progress.
 #[derive(Debug)]
-struct Walk {
+struct FetchProgress {
     step: Step,
     /// The number of rows left to move.
     left: usize,
@@ -407,7 +418,7 @@ struct Walk {
 
 /// The next action of a FETCH on a streamed result.
 #[derive(PartialEq, Eq, Debug)]
-enum Coming {
+enum StreamAction {
     Nothing,
     /// Return the current row.
     Current,
@@ -417,9 +428,9 @@ enum Coming {
     },
 }
 
-impl Walk {
+impl FetchProgress {
     /// Advances over `len` materialized rows. Returns the 1-based number of the next row to return.
-    fn next_kept(&mut self, at: &mut usize, len: usize) -> Option<usize> {
+    fn next_materialized(&mut self, at: &mut usize, len: usize) -> Option<usize> {
         if self.left == 0 {
             return None;
         }
@@ -441,7 +452,7 @@ impl Walk {
     }
 
     /// Returns how many rows must be buffered for the next move from row `at`.
-    fn wants(&self, at: usize) -> usize {
+    fn rows_needed(&self, at: usize) -> usize {
         match self.step {
             _ if self.left == 0 => 0,
             Step::Forward(_) => at + 1,
@@ -451,23 +462,23 @@ impl Walk {
     }
 
     /// Returns the next action for a streaming cursor on row `at`.
-    fn next_coming(&mut self, at: usize) -> Coming {
+    fn next_streamed(&mut self, at: usize) -> StreamAction {
         if self.left == 0 {
-            return Coming::Nothing;
+            return StreamAction::Nothing;
         }
         match self.step {
             Step::Forward(_) | Step::Backward(_) => {
                 self.left -= 1;
-                Coming::Next { wanted: true }
+                StreamAction::Next { wanted: true }
             }
             Step::To(row) if row <= at => {
                 self.left = 0;
-                Coming::Current
+                StreamAction::Current
             }
             Step::To(row) => {
                 let wanted = row == at + 1;
                 self.left = usize::from(!wanted);
-                Coming::Next { wanted }
+                StreamAction::Next { wanted }
             }
         }
     }
@@ -479,23 +490,23 @@ impl Walk {
 
 impl Cursor {
     /// Returns the cursor's name, table and current `ctid`, for `WHERE CURRENT OF`.
-    pub(crate) fn place(&self, name: &str) -> Vec<Datum> {
+    pub(crate) fn current_of(&self, name: &str) -> Vec<Datum> {
         let row = match (&self.rows, self.at.checked_sub(1)) {
-            (_, None) | (Rows::Changes(_), _) => None,
-            (Rows::Coming { current, .. }, _) => current.clone(),
-            (Rows::Remembered { rows, .. }, Some(at)) => rows.get(at).cloned(),
-            (Rows::Kept(spool), Some(at)) => spool.recent(at, 1).and_then(|mut rows| rows.pop()),
+            (_, None) | (CursorRows::Changes(_), _) => None,
+            (CursorRows::Streaming { current, .. }, _) => current.clone(),
+            (CursorRows::Buffered { rows, .. }, Some(at)) => rows.get(at).cloned(),
+            (CursorRows::Materialized(spool), Some(at)) => spool.recent(at, 1).and_then(|mut rows| rows.pop()),
         };
         let address = row.filter(|_| self.rows_of.is_some()).and_then(|mut row| row.pop()).unwrap_or(Datum::Null);
         vec![Datum::text(name), self.rows_of.map_or(Datum::Null, |table| Datum::Oid(table.0)), address]
     }
 
-    fn walk(&self, step: Step) -> Walk {
+    fn start_fetch(&self, step: Step) -> FetchProgress {
         let left = match step {
             Step::Forward(count) | Step::Backward(count) => count,
             Step::To(_) => 1,
         };
-        Walk { step, left }
+        FetchProgress { step, left }
     }
 
     /// Translates a FETCH direction into a movement. Fails for a backward scan of a forward-only cursor.
@@ -512,9 +523,9 @@ impl Cursor {
         let count = |count: i64| usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
         let to = |row: i64| Step::To(usize::try_from(row.max(0)).unwrap_or(usize::MAX));
         let len = match &self.rows {
-            Rows::Kept(spool) => spool.len(),
-            Rows::Remembered { rows, .. } => rows.len(),
-            Rows::Coming { .. } | Rows::Changes(_) => 0,
+            CursorRows::Materialized(spool) => spool.len(),
+            CursorRows::Buffered { rows, .. } => rows.len(),
+            CursorRows::Streaming { .. } | CursorRows::Changes(_) => 0,
         };
         Ok(match direction {
             FetchDirection::All => Step::Forward(usize::MAX),
@@ -538,12 +549,10 @@ fn no_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
 
-impl Session {
-    /// Closes the cursors that end with the transaction. Those WITH HOLD survive unless their own transaction aborted.
-    pub(crate) fn close_transaction_cursors(&mut self, committed: bool) {
-        self.cursors.retain(|_, cursor| cursor.hold && (committed || !cursor.fresh));
-        self.cursors.values_mut().for_each(|cursor| cursor.fresh = false);
-    }
+/// Closes the cursors that end with the transaction. Those WITH HOLD survive unless their own transaction aborted.
+pub(crate) fn close_transaction_cursors(backend: &mut Backend, committed: bool) {
+    backend.session_state.get_mut().cursors.retain(|_, cursor| cursor.hold && (committed || !cursor.fresh));
+    backend.session_state.get_mut().cursors.values_mut().for_each(|cursor| cursor.fresh = false);
 }
 
 #[cfg(test)]
@@ -553,8 +562,8 @@ mod tests {
     /// Returns the row numbers that a cursor over `len` materialized rows yields, and its final position.
     fn fetched(at: usize, len: usize, step: Step) -> (Vec<usize>, usize) {
         let left = if let Step::Forward(count) | Step::Backward(count) = step { count } else { 1 };
-        let (mut walk, mut at) = (Walk { step, left }, at);
-        let rows = std::iter::from_fn(|| walk.next_kept(&mut at, len)).collect();
+        let (mut walk, mut at) = (FetchProgress { step, left }, at);
+        let rows = std::iter::from_fn(|| walk.next_materialized(&mut at, len)).collect();
         (rows, at)
     }
 
@@ -573,11 +582,14 @@ mod tests {
 
     #[test]
     fn rows_to_come_are_passed_or_returned() {
-        let mut walk = Walk { step: Step::To(3), left: 1 };
-        assert_eq!(walk.next_coming(1), Coming::Next { wanted: false });
-        assert_eq!(walk.next_coming(2), Coming::Next { wanted: true });
-        assert_eq!(walk.next_coming(3), Coming::Nothing);
-        assert_eq!(Walk { step: Step::To(2), left: 1 }.next_coming(2), Coming::Current);
-        assert_eq!(Walk { step: Step::Forward(1), left: 1 }.next_coming(2), Coming::Next { wanted: true });
+        let mut walk = FetchProgress { step: Step::To(3), left: 1 };
+        assert_eq!(walk.next_streamed(1), StreamAction::Next { wanted: false });
+        assert_eq!(walk.next_streamed(2), StreamAction::Next { wanted: true });
+        assert_eq!(walk.next_streamed(3), StreamAction::Nothing);
+        assert_eq!(FetchProgress { step: Step::To(2), left: 1 }.next_streamed(2), StreamAction::Current);
+        assert_eq!(
+            FetchProgress { step: Step::Forward(1), left: 1 }.next_streamed(2),
+            StreamAction::Next { wanted: true }
+        );
     }
 }

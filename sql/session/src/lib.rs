@@ -1,98 +1,40 @@
-//! # cairn-sql-session: statements, transactions and settings of one client
+//! # cairn-sql-session: the session of one client
 //!
-//! A session takes texts and messages from the wire, turns them into prepared statements (parser, binder, plan cache), runs
-//! them in transactions on its core, and says what happened to a [`Client`].
+//! A [`Session`] implements the messages of PostgreSQL's simple and extended protocols. It owns prepared statements,
+//! portals and cursors, dispatches each statement to the layer that runs it, and reports results to a [`Client`].
+//! [`Core`] assembles those layers for one thread. The wire layer and the node use only this crate.
 //!
 //! ```text
-//!   wire ---> Session::simple_query / parse / bind / execute / sync
-//!               |  prepare: text -> plan cache -> parser -> binder -> Prepared
-//!               |  run: begin_statement, table locks, back end, end_statement
-//!               v
-//!            short executor (on the core, synchronous) -----> Client (rows, tags, notices)
-//!               |  Stop::Wait / Fetch / Busy: take the rows back, wait, start the statement again
-//!            analytics (its own threads) -- batches of rows --^
+//!   wire --> Session::simple_query, parse, bind, execute, sync
+//!              |  point_read: a lone read by key begins, runs and commits without an await
+//!              v
+//!            dispatch --> exec (queries, writes, transactions), commands, plpgsql (triggers), distributed
 //! ```
 //!
-//! **Nothing here blocks.** Everything that takes time is awaited: row locks, the log, the reader pool, analytics. Between two
-//! awaits a session has the core to itself, which is what makes the short executor's work atomic.
+//! **Invariants**
+//! - A statement outside a transaction block is acknowledged only after its implicit commit is durable.
+//! - Every statement passes `authorize` in `dispatch`, except point reads, which the binder has already authorized.
+//! - No lower crate depends on this one. They run nested statements through the `Dispatcher` trait.
 //!
-//! **Restart.** A statement that must wait is taken back whole and starts again; nothing of it has left the session. That
-//! is why the answers are buffered in the [`Client`] and can be rewound.
-//!
-//! **Answers are true.** A commit is answered when the log says that it is durable. A statement outside a block is answered
-//! after its implicit commit.
-//!
-//! **The shortest way.** A lone read that finds all of its rows at once begins, runs and ends in one go (`at_once`). Everything else,
-//! and every error, goes the long way.
+//! **Reading order:** `session`, `protocol`, `portal`, `dispatch`, `utility`, `cursor`, `core`.
 
-mod advisory;
-mod ahead;
-mod aside;
-mod asked;
-mod at_once;
-mod authorize;
-mod block;
-mod call;
-mod cancel;
-mod changes;
-mod client;
-mod command;
-mod constraints;
-mod copy;
+mod compat;
 mod core;
 mod cursor;
-mod database;
-mod ddl;
-mod domains;
-mod explain;
-mod explain_estimate;
-mod explain_format;
-mod explain_tree;
-mod facts;
-mod failure;
-mod far;
-mod following;
-mod found;
-mod guest;
-mod host;
-mod large_object;
-mod lately;
-mod long;
+mod dispatch;
+mod dispatcher;
+mod function_call;
+mod long_messages;
 mod named;
-mod notify;
-mod overtaken;
-mod own_statement;
-mod pause;
-mod plan_cache;
+mod point_read;
 mod portal;
-mod prepare;
-mod prepared;
-mod procedure;
 mod protocol;
-mod query;
-mod redact;
-mod rest;
-mod result;
-mod role;
-mod role_switch;
-mod run;
+mod replan;
+mod services;
 mod session;
-mod sessions;
-mod set_config;
-pub mod settings;
-mod snapshot;
-mod stages;
-mod statement_calls;
-mod tag;
-mod temporary;
-mod transaction;
-mod triggers;
-mod two_phase;
-mod type_names;
+mod state;
+mod transfer;
 mod utility;
-mod wait;
-mod witness;
-mod write;
 
 pub use cairn_sql_binder::FarTier;
 pub use cairn_sql_catalog::CatalogError;
@@ -100,19 +42,27 @@ pub use cairn_sql_catalog::access::{AccessPolicy, AccessRule, FirstRolePassword,
 pub use cairn_sql_catalog::copied::Copied;
 pub use cairn_sql_catalog::replica_sets::{Applicant, Place, Release, ReplicaSet, SetInstance};
 pub use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, InstanceNow, Rebalancing};
+pub use cairn_sql_distributed::query::fast_path::FastPathOutcome;
+pub use cairn_sql_distributed::transaction::backup_point::BackupPoint;
+pub use cairn_sql_exec::backend::{ConnectInfo, LeadershipProof};
+pub use cairn_sql_exec::cancel::{CancelFlag, Termination};
+pub use cairn_sql_exec::client::{Client, CopyInput, Format, Formats, Severity};
+pub use cairn_sql_exec::core::activity::Origin;
+pub use cairn_sql_exec::core::reader::CatalogSnapshot;
+pub use cairn_sql_exec::core::replica_sets::PeerConnection;
+pub use cairn_sql_exec::core::standby::OpenFollowerError;
+pub use cairn_sql_exec::core::{CoreConfig, EngineEntry, LocalFuture, from_postgres_micros, to_postgres_micros};
+pub use cairn_sql_exec::failure::Failure;
+pub use cairn_sql_exec::plan::prepared::Columns;
+pub use cairn_sql_exec::settings;
+pub use cairn_sql_exec::tag::Tag;
+pub use cairn_sql_exec::transaction::notify::Notification;
 pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::Look;
 
-pub use crate::cancel::{CancelFlag, Termination};
-pub use crate::client::{Client, CopyInput, Format, Formats, Severity};
-pub use crate::core::{Core, CoreConfig, EngineEntry, LocalFuture, Services, from_postgres_micros, to_postgres_micros};
-pub use crate::failure::Failure;
-pub use crate::far::{Fared, Line, Mark, Marker};
-pub use crate::following::NoReaders;
-pub use crate::guest::{Luggage, Outlook};
-pub use crate::long::LONG_BYTES;
-pub use crate::notify::Notification;
-pub use crate::portal::Columns;
-pub use crate::session::{ConnectInfo, Proof, Session};
-pub use crate::sessions::Origin;
-pub use crate::tag::Tag;
+pub use crate::compat::*;
+pub use crate::core::{BackupPointSession, Core};
+pub use crate::long_messages::LONG_BYTES;
+pub use crate::services::Services;
+pub use crate::session::Session;
+pub use crate::transfer::SessionState;

@@ -3,29 +3,30 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::{OutputColumn, Statement as BoundStatement};
+use cairn_sql_binder::tree::Statement as BoundStatement;
 use cairn_sql_binder::utility::Utility;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Format, Formats};
+use cairn_sql_exec::execute::suspended::PendingRows;
+use cairn_sql_exec::plan::prepare;
+use cairn_sql_exec::plan::prepared::{Columns, Prepared};
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io, large};
 
-use crate::client::{Format, Formats};
-use crate::prepared::Prepared;
-use crate::rest::Held;
 use crate::session::Session;
-
-/// The result columns of a statement, or `None` if it returns no rows.
-pub type Columns = Option<Arc<[OutputColumn]>>;
+use crate::state::SessionStateExt;
+use crate::{dispatch, replan};
 
 /// A prepared statement of a session.
 #[derive(Debug)]
-pub(crate) struct Statement {
+pub(crate) struct NamedStatement {
     pub(crate) prepared: std::cell::RefCell<Rc<Prepared>>,
     /// The result columns at prepare time. They must not change.
     pub(crate) columns: Columns,
     pub(crate) params: Arc<[Type]>,
     /// The time at which it was prepared.
-    pub(crate) made: i64,
+    pub(crate) prepared_at: i64,
     /// The text of the PREPARE statement that created it, if any.
     pub(crate) from_sql: Option<Rc<str>>,
 }
@@ -33,29 +34,29 @@ pub(crate) struct Statement {
 /// A statement with its parameters, ready to run or running.
 #[derive(Debug)]
 pub(crate) struct Portal {
-    pub(crate) statement: Rc<Statement>,
+    pub(crate) statement: Rc<NamedStatement>,
     /// The parameter values. The first Execute takes them.
     pub(crate) params: Vec<Datum>,
     pub(crate) formats: Formats,
-    pub(crate) progress: Progress,
+    pub(crate) progress: PortalState,
     /// Whether the portal is WITH HOLD.
     pub(crate) hold: bool,
 }
 
 impl Portal {
     /// Returns whether the portal outlives its transaction.
-    pub(crate) fn holds(&self) -> bool {
+    pub(crate) fn is_holdable(&self) -> bool {
         self.hold
     }
 }
 
 /// The execution state of a portal.
 #[derive(Debug)]
-pub(crate) enum Progress {
+pub(crate) enum PortalState {
     /// Not yet executed.
     New,
     /// Suspended, with rows remaining.
-    Rows(Held),
+    Rows(PendingRows),
     /// Run to completion.
     Done,
 }
@@ -63,67 +64,88 @@ pub(crate) enum Progress {
 impl Session {
     /// Handles a Parse message.
     pub fn parse(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
-        let prepared = self.parsed(name, text, types)?;
-        self.name_statement(name, prepared)
+        let backend = &mut self.backend;
+        let prepared = prepare_for_parse(backend, name, text, types)?;
+        store_statement(backend, name, prepared)
     }
 
     /// Handles a Parse message without waiting. If DDL may be changing the statement's tables, returns the error that
-    /// tells the caller to use [`Self::parse_long`].
-    pub fn parse_at_once(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
-        let prepared = self.parsed(name, text, types)?;
-        if self.would_wait(&prepared) { Err(large::elsewhere()) } else { self.name_statement(name, prepared) }
-    }
-
-    fn parsed(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
-        self.check_new_statement(name)?;
-        self.note_time();
-        self.prepare_one(&self.meant(text)?, types)
-    }
-
-    pub(crate) fn name_statement(&mut self, name: &str, prepared: Rc<Prepared>) -> Result<(), SqlError> {
-        let statement = self.statement_of(prepared)?;
-        self.statements.insert(name, Rc::new(statement));
-        Ok(())
-    }
-
-    pub(crate) fn check_new_statement(&self, name: &str) -> Result<(), SqlError> {
-        if !name.is_empty() && self.statements.has(name) {
-            let message = format!("prepared statement \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, message));
+    /// tells the caller to use `parse_long`.
+    pub fn try_parse(&mut self, name: &str, text: &str, types: &[TypeId]) -> Result<(), SqlError> {
+        let backend = &mut self.backend;
+        let prepared = prepare_for_parse(backend, name, text, types)?;
+        if replan::would_wait_for_ddl(backend, &prepared) {
+            Err(large::elsewhere())
+        } else {
+            store_statement(backend, name, prepared)
         }
-        Ok(())
     }
+}
 
-    pub(crate) fn statement_of(&self, prepared: Rc<Prepared>) -> Result<Statement, SqlError> {
-        self.check_not_failed(&prepared)?;
-        let columns = self.columns_of(&prepared);
-        let made = self.settings.decoded().eval.statement_start;
-        Ok(Statement { params: prepared.params().into(), columns, prepared: prepared.into(), made, from_sql: None })
+fn prepare_for_parse(
+    backend: &mut Backend,
+    name: &str,
+    text: &str,
+    types: &[TypeId],
+) -> Result<Rc<Prepared>, SqlError> {
+    check_new_statement(backend, name)?;
+    backend.record_statement_time();
+    prepare::prepare_one(backend, &prepare::normalize_escapes(backend, text)?, types)
+}
+
+pub(crate) fn store_statement(backend: &mut Backend, name: &str, prepared: Rc<Prepared>) -> Result<(), SqlError> {
+    let statement = new_named_statement(backend, prepared)?;
+    backend.session_state.get_mut().statements.insert(name, Rc::new(statement));
+    Ok(())
+}
+
+pub(crate) fn check_new_statement(backend: &Backend, name: &str) -> Result<(), SqlError> {
+    if !name.is_empty() && backend.session_state.get().statements.has(name) {
+        let message = format!("prepared statement \"{name}\" already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, message));
     }
+    Ok(())
+}
 
-    /// Returns a statement's result columns. For EXECUTE and FETCH, these are the columns of the prepared statement or
-    /// cursor.
-    fn columns_of(&self, prepared: &Prepared) -> Columns {
-        let Some(BoundStatement::Utility(utility)) = prepared.statement() else {
-            return prepared.columns().map(Arc::from);
+pub(crate) fn new_named_statement(backend: &Backend, prepared: Rc<Prepared>) -> Result<NamedStatement, SqlError> {
+    dispatch::check_not_failed(backend, &prepared)?;
+    let columns = result_columns(backend, &prepared);
+    let made = backend.settings.decoded().eval.statement_start;
+    Ok(NamedStatement {
+        params: prepared.params().into(),
+        columns,
+        prepared: prepared.into(),
+        prepared_at: made,
+        from_sql: None,
+    })
+}
+
+/// Returns a statement's result columns. For EXECUTE and FETCH, these are the columns of the prepared statement or
+/// cursor.
+fn result_columns(backend: &Backend, prepared: &Prepared) -> Columns {
+    let Some(BoundStatement::Utility(utility)) = prepared.statement() else {
+        return prepared.columns().map(Arc::from);
+    };
+    match &**utility {
+        Utility::Execute { name, .. } => backend.session_state.get().statements.get(name)?.columns.clone(),
+        Utility::Fetch { name, is_move: false, .. } => {
+            Some(backend.session_state.get().cursors.get(name)?.columns.clone())
+        }
+        _ => prepared.columns().map(Arc::from),
+    }
+}
+
+pub(crate) fn find_statement(backend: &Backend, name: &str) -> Result<Rc<NamedStatement>, SqlError> {
+    backend.session_state.get().statements.get(name).cloned().ok_or_else(|| {
+        let message = match name {
+            "" => "unnamed prepared statement does not exist".to_owned(),
+            name => format!("prepared statement \"{name}\" does not exist"),
         };
-        match &**utility {
-            Utility::Execute { name, .. } => self.statements.get(name)?.columns.clone(),
-            Utility::Fetch { name, is_move: false, .. } => Some(self.cursors.get(name)?.columns.clone()),
-            _ => prepared.columns().map(Arc::from),
-        }
-    }
+        SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
+    })
+}
 
-    pub(crate) fn statement(&self, name: &str) -> Result<Rc<Statement>, SqlError> {
-        self.statements.get(name).cloned().ok_or_else(|| {
-            let message = match name {
-                "" => "unnamed prepared statement does not exist".to_owned(),
-                name => format!("prepared statement \"{name}\" does not exist"),
-            };
-            SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, message)
-        })
-    }
-
+impl Session {
     /// Handles a Bind message. `values` yields `count` values.
     pub fn bind<'a>(
         &mut self,
@@ -134,84 +156,99 @@ impl Session {
         formats: &Formats,
         result_formats: Formats,
     ) -> Result<(), SqlError> {
-        self.note_time();
-        let statement = self.check_bind(portal, statement, count, &result_formats)?;
+        let backend = &mut self.backend;
+        backend.record_statement_time();
+        let statement = check_bind(backend, portal, statement, count, &result_formats)?;
         let types = &statement.params;
-        let encoding = self.encoding();
+        let encoding = backend.encoding();
         let format = |index| formats.of(index);
         let params = match plain_params(types, values.clone(), format) {
             Some(params) => params,
-            None => self.with_eval(|context| match encoding.is_plain() {
+            None => backend.with_eval_context(|context| match encoding.is_plain() {
                 true => read_params(context, types, values, format),
-                false => read_recoded(context, types, values, format, encoding),
+                false => read_encoded_params(context, types, values, format, encoding),
             })?,
         };
-        self.keep_portal(portal, statement, params, result_formats);
+        store_portal(backend, portal, statement, params, result_formats);
         Ok(())
     }
+}
 
-    /// Validates the parameter count, portal name and result formats of a Bind message, and returns its statement.
-    pub(crate) fn check_bind(
-        &self,
-        portal: &str,
-        statement_name: &str,
-        count: usize,
-        result_formats: &Formats,
-    ) -> Result<Rc<Statement>, SqlError> {
-        let statement = self.statement(statement_name)?;
-        self.check_not_failed(&statement.prepared.borrow())?;
-        let wanted = statement.params.len();
-        if count != wanted {
-            let message = format!(
-                "bind message supplies {count} parameters, but prepared statement \"{statement_name}\" requires {wanted}"
-            );
-            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
-        }
-        if !portal.is_empty() && (self.portals.has(portal) || self.cursors.contains_key(portal)) {
-            let message = format!("cursor \"{portal}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
-        }
-        let returned = statement.columns.as_ref().map_or(0, |columns| columns.len());
-        if let Some(given) = result_formats.count()
-            && given != returned
-        {
-            let message = format!("bind message has {given} result formats but query has {returned} columns");
-            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
-        }
-        Ok(statement)
+/// Validates the parameter count, portal name and result formats of a Bind message, and returns its statement.
+pub(crate) fn check_bind(
+    backend: &Backend,
+    portal: &str,
+    statement_name: &str,
+    count: usize,
+    result_formats: &Formats,
+) -> Result<Rc<NamedStatement>, SqlError> {
+    let statement = find_statement(backend, statement_name)?;
+    dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
+    let wanted = statement.params.len();
+    if count != wanted {
+        let message = format!(
+            "bind message supplies {count} parameters, but prepared statement \"{statement_name}\" requires {wanted}"
+        );
+        return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     }
-
-    pub(crate) fn keep_portal(&mut self, name: &str, statement: Rc<Statement>, params: Vec<Datum>, formats: Formats) {
-        let portal = Portal { statement, params, formats, progress: Progress::New, hold: false };
-        self.portals.insert(name, portal);
+    if !portal.is_empty()
+        && (backend.session_state.get().portals.has(portal) || backend.session_state.get().cursors.contains_key(portal))
+    {
+        let message = format!("cursor \"{portal}\" already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
     }
+    let returned = statement.columns.as_ref().map_or(0, |columns| columns.len());
+    if let Some(given) = result_formats.count()
+        && given != returned
+    {
+        let message = format!("bind message has {given} result formats but query has {returned} columns");
+        return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
+    }
+    Ok(statement)
+}
 
+pub(crate) fn store_portal(
+    backend: &mut Backend,
+    name: &str,
+    statement: Rc<NamedStatement>,
+    params: Vec<Datum>,
+    formats: Formats,
+) {
+    let portal = Portal { statement, params, formats, progress: PortalState::New, hold: false };
+    backend.session_state.get_mut().portals.insert(name, portal);
+}
+
+impl Session {
     /// Handles Describe for a statement. Returns its parameter types and result columns.
     pub fn describe_statement(&mut self, name: &str) -> Result<(Arc<[Type]>, Columns), SqlError> {
-        let statement = self.statement(name)?;
-        self.check_not_failed(&statement.prepared.borrow())?;
+        let backend = &mut self.backend;
+        let statement = find_statement(backend, name)?;
+        dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
         Ok((statement.params.clone(), statement.columns.clone()))
     }
 
     /// Handles Describe for a portal or an SQL cursor. Returns its columns and their formats.
     pub fn describe_portal(&mut self, name: &str) -> Result<(Columns, Formats), SqlError> {
-        if let Some(cursor) = self.cursors.get(name) {
+        let backend = &mut self.backend;
+        if let Some(cursor) = backend.session_state.get().cursors.get(name) {
             return Ok((Some(cursor.columns.clone()), Formats::default()));
         }
-        let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
-        self.check_not_failed(&portal.statement.prepared.borrow())?;
+        let portal = backend.session_state.get().portals.get(name).ok_or_else(|| no_portal(name))?;
+        dispatch::check_not_failed(backend, &portal.statement.prepared.borrow())?;
         Ok((portal.statement.columns.clone(), portal.formats.clone()))
     }
 
     /// Handles Close for a statement. Portals created from it remain open.
     pub fn close_statement(&mut self, name: &str) {
-        self.statements.remove(name);
+        let backend = &mut self.backend;
+        backend.session_state.get_mut().statements.remove(name);
     }
 
     /// Handles Close for a portal.
     pub fn close_portal(&mut self, name: &str) {
-        self.portals.remove(name);
-        self.cursors.remove(name);
+        let backend = &mut self.backend;
+        backend.session_state.get_mut().portals.remove(name);
+        backend.session_state.get_mut().cursors.remove(name);
     }
 }
 
@@ -245,13 +282,13 @@ pub(crate) fn read_params<'a>(
             (Some(bytes), Format::Text) => cairn_sql_types::io::input(context, *ty, text_of(bytes)?)?,
             (Some(bytes), Format::Binary) => cairn_sql_types::io::receive(context, ty.id, bytes)?,
         };
-        params.push(in_domain(context, *ty, datum)?);
+        params.push(check_param_domain(context, *ty, datum)?);
     }
     Ok(params)
 }
 
 /// Checks a parameter value against its declared domain, if any.
-pub(crate) fn in_domain(context: &EvalContext<'_>, ty: Type, value: Datum) -> Result<Datum, SqlError> {
+pub(crate) fn check_param_domain(context: &EvalContext<'_>, ty: Type, value: Datum) -> Result<Datum, SqlError> {
     match ty.said.domain {
         Some(domain) => context.host.check_domain(domain, value, context),
         None => Ok(value),
@@ -259,7 +296,7 @@ pub(crate) fn in_domain(context: &EvalContext<'_>, ty: Type, value: Datum) -> Re
 }
 
 /// Decodes parameters sent in another client encoding. Text types need conversion in binary format too.
-fn read_recoded<'a>(
+fn read_encoded_params<'a>(
     context: &EvalContext<'_>,
     types: &[Type],
     values: impl Iterator<Item = Option<&'a [u8]>>,

@@ -3,35 +3,44 @@
 use std::rc::Rc;
 
 use cairn_sql_binder::parse;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, Formats};
+use cairn_sql_exec::core::activity;
+use cairn_sql_exec::execute::modify;
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
+use cairn_sql_exec::execute::suspended::{self, PendingRows};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::pool_bind;
+use cairn_sql_exec::plan::prepare::{self, ParameterizedStatement};
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::tag::Tag;
+use cairn_sql_exec::transaction::state::TransactionState;
+use cairn_sql_exec::transaction::{control, deferred};
 use cairn_sql_types::Datum;
 
-use crate::block::State;
-use crate::client::{Client, Formats};
-use crate::failure::Failure;
-use crate::long::LONG_BYTES;
-use crate::portal::{Portal, Progress, no_portal};
-use crate::prepare::Ready;
-use crate::rest::Held;
-use crate::run::{Completed, Wish};
+use crate::long_messages::{self, LONG_BYTES};
+use crate::portal::{NamedStatement, Portal, PortalState, no_portal};
 use crate::session::Session;
-use crate::tag::Tag;
+use crate::state::SessionStateExt;
+use crate::{dispatch, point_read, replan};
 
 impl Session {
     /// Handles a Query message. Its statements share an implicit transaction unless they begin or end blocks.
     pub async fn simple_query(&mut self, text: &str, client: &mut impl Client) -> Result<(), Failure> {
-        self.cancel.lower();
-        self.series_began = None;
-        self.note_time();
-        self.work(text);
-        self.portals.remove("");
-        self.statements.remove("");
-        let text = &*self.meant(text)?;
+        let backend = &mut self.backend;
+        backend.cancel.clear();
+        backend.pipeline_start = None;
+        backend.record_statement_time();
+        activity::report_active(backend, text);
+        backend.session_state.get_mut().portals.remove("");
+        backend.session_state.get_mut().statements.remove("");
+        let text = &*prepare::normalize_escapes(backend, text)?;
         if text.len() > LONG_BYTES {
-            return self.long_query(text, client).await;
+            return long_messages::long_query(backend, text, client).await;
         }
-        if let Some(Ready { prepared, params }) = self.ready_from_cache(text) {
-            self.run_simple(text, prepared, &params, true, client).await?;
-            return Ok(self.end_message(client).await?);
+        if let Some(ParameterizedStatement { prepared, params }) = prepare::lookup_simple_query(backend, text) {
+            run_simple(backend, text, prepared, &params, true, client).await?;
+            return Ok(end_implicit_transaction(backend, client).await?);
         }
         let statements = parse(text)?;
         if statements.is_empty() {
@@ -40,63 +49,71 @@ impl Session {
         }
         let alone = statements.len() == 1;
         for statement in &statements {
-            let prepared = self.bind_simple_wherever(statement).await?;
+            let prepared = pool_bind::bind_simple_async(backend, statement).await?;
             if alone {
-                self.keep_simple(text, &prepared);
+                prepare::cache_simple_query(backend, text, &prepared);
             }
-            self.run_simple(statement.text(), prepared, &[], alone, client).await?;
+            run_simple(backend, statement.text(), prepared, &[], alone, client).await?;
         }
-        Ok(self.end_message(client).await?)
+        Ok(end_implicit_transaction(backend, client).await?)
     }
+}
 
-    pub(crate) async fn run_simple(
-        &mut self,
-        text: &str,
-        prepared: Rc<crate::prepared::Prepared>,
-        params: &[Datum],
-        alone: bool,
-        client: &mut impl Client,
-    ) -> Result<(), Failure> {
-        let formats = Formats::default();
-        let wish = Wish { formats: &formats, rows_max: None, describe: true, alone };
-        let mark = client.mark();
-        let completed = match self.read_at_once(&prepared, params, wish, client) {
-            Some(completed) => completed,
-            None => match self.run(prepared.clone(), params, wish, client).await {
-                Ok(completed) => completed,
-                Err(failure) => {
-                    Box::pin(self.run_if_overtaken((prepared, failure), (text, mark), wish, client)).await?
-                }
-            },
-        };
-        // A violation of a deferred constraint must not discard the notices that the statement has sent.
-        if alone && matches!(&self.state, State::Implicit(active) if active.deferrals.next_due(true).is_some()) {
-            Box::pin(self.settle_constraints(true, self.deadline())).await?;
-        }
-        // Commit a single statement before completing it. Its output is still buffered, and is discarded if the commit
-        // fails.
-        if alone && let Err(error) = self.end_message(client).await {
-            client.rewind(mark);
-            return Err(error.into());
-        }
-        match completed {
-            Completed::Tag(tag) => client.command_complete(&tag),
-            Completed::Empty => client.empty_query(),
-            Completed::Suspended(_) => unreachable!("a simple query has no row limit"),
-        }
-        Ok(())
+pub(crate) async fn run_simple(
+    backend: &mut Backend,
+    text: &str,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    alone: bool,
+    client: &mut impl Client,
+) -> Result<(), Failure> {
+    let formats = Formats::default();
+    let options = ResultOptions { formats: &formats, rows_max: None, describe: true, alone };
+    let mark = client.mark();
+    let completed = match point_read::try_point_read(backend, &prepared, params, options, client) {
+        Some(completed) => completed,
+        None => match dispatch::run_statement(backend, prepared.clone(), params, options, client).await {
+            Ok(completed) => completed,
+            Err(failure) => {
+                Box::pin(replan::retry_if_invalidated(backend, (prepared, failure), (text, mark), options, client))
+                    .await?
+            }
+        },
+    };
+    // A violation of a deferred constraint must not discard the notices that the statement has sent.
+    if alone
+        && matches!(&backend.state, TransactionState::Implicit(active) if active.deferrals.next_due(true).is_some())
+    {
+        Box::pin(deferred::check_pending_constraints(backend, true, backend.statement_deadline())).await?;
     }
-
-    /// Commits the implicit transaction, at the end of a Query message or at Sync.
-    pub(crate) async fn end_message(&mut self, client: &mut impl Client) -> Result<(), cairn_sql_types::SqlError> {
-        self.series_began = None;
-        match &self.state {
-            State::Implicit(active) if active.only_reads => self.end_read().await,
-            State::Implicit(_) => self.commit(client).await,
-            _ => Ok(()),
-        }
+    // Commit a single statement before completing it. Its output is still buffered, and is discarded if the commit
+    // fails.
+    if alone && let Err(error) = end_implicit_transaction(backend, client).await {
+        client.rewind(mark);
+        return Err(error.into());
     }
+    match completed {
+        Completed::Tag(tag) => client.command_complete(&tag),
+        Completed::Empty => client.empty_query(),
+        Completed::Suspended(_) => unreachable!("a simple query has no row limit"),
+    }
+    Ok(())
+}
 
+/// Commits the implicit transaction, at the end of a Query message or at Sync.
+pub(crate) async fn end_implicit_transaction(
+    backend: &mut Backend,
+    client: &mut impl Client,
+) -> Result<(), cairn_sql_types::SqlError> {
+    backend.pipeline_start = None;
+    match &backend.state {
+        TransactionState::Implicit(active) if active.is_plain_read => control::commit_plain_read(backend).await,
+        TransactionState::Implicit(_) => control::commit_transaction(backend, client).await,
+        _ => Ok(()),
+    }
+}
+
+impl Session {
     /// Handles an Execute message, which starts or resumes a portal. `last` means that Sync follows directly.
     pub async fn execute(
         &mut self,
@@ -105,30 +122,31 @@ impl Session {
         last: bool,
         client: &mut impl Client,
     ) -> Result<(), Failure> {
-        self.cancel.lower();
-        self.note_time_again();
-        let portal = self.portals.get_mut(name).ok_or_else(|| no_portal(name))?;
+        let backend = &mut self.backend;
+        backend.cancel.clear();
+        backend.record_execute_time();
+        let portal = backend.session_state.get_mut().portals.get_mut(name).ok_or_else(|| no_portal(name))?;
         let statement = portal.statement.clone();
         let (params, formats) = (std::mem::take(&mut portal.params), std::mem::take(&mut portal.formats));
-        let progress = std::mem::replace(&mut portal.progress, Progress::Done);
+        let progress = std::mem::replace(&mut portal.progress, PortalState::Done);
         let completed = match progress {
-            Progress::New => {
-                let prepared = self.revalidated(&statement);
-                self.work(&prepared.text);
-                let wish = Wish { formats: &formats, rows_max, describe: false, alone: last };
-                match self.read_at_once(&prepared, &params, wish, client) {
+            PortalState::New => {
+                let prepared = replan::revalidate_statement(backend, &statement);
+                activity::report_active(backend, &prepared.text);
+                let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
+                match point_read::try_point_read(backend, &prepared, &params, options, client) {
                     Some(completed) => Ok(completed),
-                    None => match prepared.non_transactional_command().filter(|_| !self.core.is_host()) {
-                        Some(command) => Box::pin(self.run_and_commit(command, prepared, wish, client)).await,
-                        None => self.run(prepared, &params, wish, client).await,
+                    None => match prepared.non_transactional_command().filter(|_| !backend.core.is_reader()) {
+                        Some(command) => Box::pin(run_and_commit(backend, command, prepared, options, client)).await,
+                        None => dispatch::run_statement(backend, prepared, &params, options, client).await,
                     },
                 }
             }
-            Progress::Rows(held) => self.go_on(&statement, held, &formats, rows_max, client).await,
-            Progress::Done => Ok(Completed::Tag(done_tag(&statement))),
+            PortalState::Rows(held) => resume_portal(backend, &statement, held, &formats, rows_max, client).await,
+            PortalState::Done => Ok(Completed::Tag(done_tag(&statement))),
         };
         // BEGIN, COMMIT and DISCARD may have closed the portal.
-        let mut portal = self.portals.get_mut(name);
+        let mut portal = backend.session_state.get_mut().portals.get_mut(name);
         if let Some(portal) = &mut portal {
             portal.formats = formats;
         }
@@ -138,66 +156,72 @@ impl Session {
             Completed::Suspended(held) => {
                 client.portal_suspended();
                 if let Some(portal) = portal {
-                    portal.progress = Progress::Rows(held);
+                    portal.progress = PortalState::Rows(held);
                 }
             }
         }
         Ok(())
     }
+}
 
-    /// Executes a command that must be alone in its transaction. As in PostgreSQL it commits without waiting for Sync,
-    /// so the messages that follow it, and when they arrive, make no difference.
-    async fn run_and_commit(
-        &mut self,
-        command: &str,
-        prepared: Rc<crate::prepared::Prepared>,
-        wish: Wish<'_>,
-        client: &mut impl Client,
-    ) -> Result<Completed, Failure> {
-        self.check_not_failed(&prepared)?;
-        self.check_outside_block(command, wish)?;
-        let completed = self.run(prepared, &[], Wish { alone: true, ..wish }, client).await?;
-        self.end_message(client).await?;
-        Ok(completed)
-    }
+/// Executes a command that must be alone in its transaction. As in PostgreSQL it commits without waiting for Sync,
+/// so the messages that follow it, and when they arrive, make no difference.
+async fn run_and_commit(
+    backend: &mut Backend,
+    command: &str,
+    prepared: Rc<Prepared>,
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    dispatch::check_not_failed(backend, &prepared)?;
+    control::check_outside_block(backend, command, options)?;
+    let completed =
+        dispatch::run_statement(backend, prepared, &[], ResultOptions { alone: true, ..options }, client).await?;
+    end_implicit_transaction(backend, client).await?;
+    Ok(completed)
+}
 
-    async fn go_on(
-        &mut self,
-        statement: &crate::portal::Statement,
-        mut held: Held,
-        formats: &Formats,
-        rows_max: Option<u64>,
-        client: &mut impl Client,
-    ) -> Result<Completed, Failure> {
-        self.check_not_failed(&statement.prepared.borrow())?;
-        let columns = statement.columns.clone().unwrap_or_else(|| [].into());
-        let most = rows_max.unwrap_or(u64::MAX);
-        let sent = self.send_held(&mut held, &columns, formats, most, self.deadline(), client).await?;
-        Ok(match held.rows.is_empty() && held.more.is_none() {
-            false => Completed::Suspended(held),
-            true => match &**statement.prepared.borrow() {
-                write if write.statement().is_some_and(|write| write.target().is_some()) => {
-                    Completed::Tag(crate::write::tag(write, sent)?)
-                }
-                _ => Completed::rows("SELECT", sent),
-            },
-        })
-    }
+async fn resume_portal(
+    backend: &mut Backend,
+    statement: &NamedStatement,
+    mut held: PendingRows,
+    formats: &Formats,
+    rows_max: Option<u64>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
+    let columns = statement.columns.clone().unwrap_or_else(|| [].into());
+    let most = rows_max.unwrap_or(u64::MAX);
+    let sent =
+        suspended::send_pending_rows(backend, &mut held, &columns, formats, most, backend.statement_deadline(), client)
+            .await?;
+    Ok(match held.rows.is_empty() && held.more.is_none() {
+        false => Completed::Suspended(held),
+        true => match &**statement.prepared.borrow() {
+            write if write.statement().is_some_and(|write| write.target().is_some()) => {
+                Completed::Tag(modify::write_tag(write, sent)?)
+            }
+            _ => Completed::rows("SELECT", sent),
+        },
+    })
+}
 
+impl Session {
     /// Handles a Sync message, which ends the implicit transaction. `failed` means that an error has already aborted
     /// it.
     pub async fn sync(&mut self, failed: bool, client: &mut impl Client) -> Result<(), Failure> {
-        debug_assert!(!failed || !matches!(self.state, State::Implicit(_)), "the error has aborted it");
-        Ok(self.end_message(client).await?)
-    }
-
-    /// Closes the portals that end with the transaction.
-    pub(crate) fn close_transaction_portals(&mut self) {
-        self.portals.retain(Portal::holds);
+        let backend = &mut self.backend;
+        debug_assert!(!failed || !matches!(backend.state, TransactionState::Implicit(_)), "the error has aborted it");
+        Ok(end_implicit_transaction(backend, client).await?)
     }
 }
 
+/// Closes the portals that end with the transaction.
+pub(crate) fn close_transaction_portals(backend: &mut Backend) {
+    backend.session_state.get_mut().portals.retain(Portal::is_holdable);
+}
+
 /// The tag of a portal that is executed again after its end.
-fn done_tag(statement: &crate::portal::Statement) -> Tag {
+fn done_tag(statement: &NamedStatement) -> Tag {
     if statement.columns.is_some() { Tag::rows("SELECT", 0) } else { Tag::words("") }
 }

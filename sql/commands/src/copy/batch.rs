@@ -1,0 +1,86 @@
+//! Batched inserts for COPY FROM.
+
+use std::ops::Range;
+use std::time::Instant;
+
+use cairn_sql_catalog::trigger::Event;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::execute::bulk_load;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_short::Stop;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+
+use crate::copy::{CopyTarget, excerpt, spaces};
+
+/// Rows that are inserted together, with the number and byte range of each input line.
+#[derive(Default)]
+pub(crate) struct Batch {
+    pub(crate) rows: Vec<Vec<Datum>>,
+    pub(crate) lines: Vec<(u64, Range<usize>)>,
+}
+
+/// Inserts a batch. Each batch restarts separately, so that a wait does not lose earlier lines. `text` returns an
+/// input line for error messages.
+pub(crate) async fn insert_batch(
+    backend: &mut Backend,
+    target: &mut CopyTarget,
+    batch: &Batch,
+    text: impl Fn(&Range<usize>) -> Option<String>,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    if batch.rows.is_empty() {
+        return Ok(());
+    }
+    backend.begin_statement()?;
+    if target.table.calls_triggers(Event::Insert) {
+        let written = backend
+            .dispatcher
+            .insert_with_triggers(backend, &target.table, target.plan.columns(), &batch.rows, deadline)
+            .await?;
+        target.skipped += (batch.rows.len() - written) as u64;
+        return Ok(());
+    }
+    if backend
+        .remote
+        .insert_copied_rows_remotely(backend, &target.table, target.plan.columns(), &batch.rows, deadline)
+        .await?
+    {
+        return Ok(());
+    }
+    loop {
+        let done = backend.run_on_core(|exec, _| target.plan.insert(exec, &batch.rows), &[]);
+        match done {
+            Ok(_) => break,
+            Err(Stop::Error(error)) => return Err(locate_copy_error(backend, error, target, batch, text).into()),
+            Err(stop) => backend.wait_and_restart(stop, deadline).await?,
+        }
+    }
+    spaces::maybe_switch_spaces(backend, target, deadline).await?;
+    Ok(bulk_load::maybe_flush_bulk_load(backend, deadline).await?)
+}
+
+/// Adds the offending input line to a constraint error. Finds it by inserting the batch again, row by row.
+fn locate_copy_error(
+    backend: &mut Backend,
+    error: SqlError,
+    target: &CopyTarget,
+    batch: &Batch,
+    text: impl Fn(&Range<usize>) -> Option<String>,
+) -> SqlError {
+    // Foreign keys are checked after all rows are inserted, so their errors have no line.
+    let of_a_row = matches!(&error.state().0, b"23502" | b"23505" | b"23514" | b"22001" | b"54000");
+    if !of_a_row || backend.restart_statement().is_err() {
+        return error;
+    }
+    for (row, (line, place)) in batch.rows.iter().zip(&batch.lines) {
+        let done = backend.run_on_core(|exec, _| target.plan.insert(exec, std::slice::from_ref(row)), &[]);
+        let Err(Stop::Error(error)) = done else { continue };
+        // The line's text is omitted for a unique violation.
+        let text = text(place).filter(|_| error.state() != SqlState::UNIQUE_VIOLATION);
+        return error.context(|| match text {
+            Some(text) => format!("{}: \"{}\"", target.line_context(*line), excerpt(&text)),
+            None => target.line_context(*line),
+        });
+    }
+    error
+}

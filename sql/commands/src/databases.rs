@@ -1,0 +1,414 @@
+//! CREATE, ALTER and DROP DATABASE, and the stored defaults of ALTER DATABASE and ALTER ROLE ... SET.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cairn_sql_binder::utility::{DatabaseCommand, DatabaseOptions, DefaultsChange};
+use cairn_sql_catalog::functions::OWNER;
+use cairn_sql_catalog::shared::{Copied, Defaults, FIRST_DATABASE, Shared};
+use cairn_sql_catalog::{Catalog, CatalogError, Edit, Oid, large_objects};
+use cairn_sql_exec::auth::parameters::may_store_default;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::client_ref::ClientRef;
+use cairn_sql_exec::core::EngineEntry;
+use cairn_sql_exec::core::database::{Database, SharedChange};
+use cairn_sql_exec::execute::statements::ResultOptions;
+use cairn_sql_exec::failure::{Failure, catalog_error};
+use cairn_sql_exec::functions::side_effects::EXIT_POLL_INTERVAL;
+use cairn_sql_exec::settings::{assign, table};
+use cairn_sql_exec::transaction::{control, locks};
+use cairn_sql_short::ddl::Task;
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::Access;
+
+use crate::authorize::{authorize_database, authorize_defaults};
+use crate::ddl::apply::{self, Interruption};
+
+/// How long a command waits for other sessions to leave a database, as in PostgreSQL's `CountOtherDBBackends`.
+const SESSION_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+fn no_database(name: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
+}
+
+/// Changes the shared catalog in this transaction. `change` edits the catalog `base`, and returns the catalog of
+/// another database if it has created or changed one.
+pub(crate) async fn change_shared_catalog<T>(
+    backend: &mut Backend,
+    base: &Catalog,
+    deadline: Option<Instant>,
+    change: impl Fn(&mut Shared, &mut Edit<'_>) -> Result<(Option<Catalog>, T), CatalogError>,
+) -> Result<T, Failure> {
+    loop {
+        let mut shared = (*backend.shared_catalog()).clone();
+        let core = backend.core.clone();
+        let active = backend.state.active().expect("a transaction is running");
+        let done = core.with_shard(|shard| change(&mut shared, &mut Edit::new(shard, &mut active.txn, base)));
+        match done {
+            Ok((made, answer)) => {
+                let mut catalogs = active.shared.take().map(|earlier| earlier.catalogs).unwrap_or_default();
+                catalogs.extend(made.map(Arc::new));
+                active.shared = Some(SharedChange { shared: Arc::new(shared), catalogs });
+                return Ok(answer);
+            }
+            Err(CatalogError::Queued(ticket)) => {
+                locks::wait_for_lock(backend, ticket, deadline).await?;
+                backend.restart_statement()?;
+            }
+            Err(error) => return Err(catalog_error(error).into()),
+        }
+    }
+}
+
+pub async fn run_database_command(
+    backend: &mut Backend,
+    command: &DatabaseCommand,
+    result_options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<&'static str, Failure> {
+    let tag = match command {
+        DatabaseCommand::Create { .. } => "CREATE DATABASE",
+        DatabaseCommand::Drop { .. } => "DROP DATABASE",
+        _ => "ALTER DATABASE",
+    };
+    if tag != "ALTER DATABASE" {
+        control::check_outside_block(backend, tag, result_options)?;
+    }
+    wait_until_database_unused(backend, command, deadline).await?;
+    backend.ensure_transaction(None)?;
+    backend.begin_statement()?;
+    backend.check_writable(tag)?;
+    locks::lock_catalog(backend, deadline).await?;
+    authorize_database(backend, command)?;
+    match command {
+        DatabaseCommand::Create { name, template, owner, options } => {
+            let owner = owner.as_ref().map(|owner| backend.resolve_role(owner)).transpose()?;
+            create_database(backend, name, template.as_deref(), owner, options, deadline).await?;
+        }
+        DatabaseCommand::Drop { name, if_exists, .. } => {
+            if find_database_oid(backend, name).is_none()
+                && !backend.core.is_first_database(&backend.shared_catalog(), name)
+                && *if_exists
+            {
+                let notice = format!("database \"{name}\" does not exist, skipping");
+                let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+                client.notice(Severity::Notice, &notice);
+            } else {
+                let oid = resolve_database(backend, name)?;
+                drop_database(backend, name, deadline).await?;
+                backend.remote.schedule_remote_database_drop(backend, oid, ClientRef::new(client)).await?;
+            }
+        }
+        DatabaseCommand::Rename { name, to } => {
+            let oid = resolve_database(backend, name)?;
+            check_new_database_name(backend, to)?;
+            if oid == backend.database.oid {
+                return Err(SqlError::unsupported_message("current database cannot be renamed").into());
+            }
+            check_no_other_sessions(backend, "database", name, oid, deadline).await?;
+            let there = backend.core.remote_database_name(oid);
+            let rename = |database: &mut cairn_sql_catalog::shared::Database| {
+                (database.name, database.known_as) = (to.clone(), Some(there.clone()));
+            };
+            alter_database(backend, oid, deadline, rename).await?;
+        }
+        DatabaseCommand::Owner { name, owner } => {
+            if find_database_oid(backend, name).is_none()
+                && !backend.core.is_first_database(&backend.shared_catalog(), name)
+                && *name != backend.activity.database_name
+            {
+                return Err(no_database(name).into());
+            }
+            let owner = backend.resolve_role(owner)?;
+            let oid = resolve_database(backend, name)?;
+            alter_database(backend, oid, deadline, |database| database.owner = Some(owner.0)).await?;
+        }
+        DatabaseCommand::Alter { name, options } => {
+            let oid = resolve_database(backend, name)?;
+            if options.closed == Some(true) && oid == backend.database.oid {
+                let message = "cannot disallow connections for current database";
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).into());
+            }
+            alter_database(backend, oid, deadline, |database| apply_database_options(database, options)).await?;
+        }
+    }
+    Ok(tag)
+}
+
+/// Waits, before taking any lock, until no other session uses the database that the command needs exclusively.
+async fn wait_until_database_unused(
+    backend: &mut Backend,
+    command: &DatabaseCommand,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let (kind, name) = match command {
+        DatabaseCommand::Drop { name, .. } | DatabaseCommand::Rename { name, .. } => ("database", name),
+        DatabaseCommand::Create { template: Some(template), .. } => ("source database", template),
+        _ => return Ok(()),
+    };
+    let Some(oid) = find_database_oid(backend, name).filter(|oid| *oid != backend.database.oid) else { return Ok(()) };
+    if backend.transaction_modes().access == Access::ReadOnly {
+        return Ok(());
+    }
+    if let DatabaseCommand::Drop { .. } = command {
+        check_database_droppable(backend, oid, name)?;
+    }
+    // A prepared transaction makes the command fail, so no session is terminated then.
+    let has_prepared = backend.core.prepared.table().values().any(|prepared| prepared.database == oid.0);
+    if matches!(command, DatabaseCommand::Drop { force: true, .. }) && !has_prepared {
+        let found = backend.core.databases.borrow().get(&oid).cloned();
+        let others = found.map(|database| backend.core.sessions.in_database(&database, backend.process));
+        for process in others.unwrap_or_default() {
+            backend.core.backends.signal(process, true);
+        }
+    }
+    check_no_other_sessions(backend, kind, name, oid, deadline).await.map(drop)
+}
+
+async fn alter_database(
+    backend: &mut Backend,
+    oid: Oid,
+    deadline: Option<Instant>,
+    change: impl Fn(&mut cairn_sql_catalog::shared::Database),
+) -> Result<(), Failure> {
+    let base = backend.catalog();
+    let alter = |shared: &mut Shared, edit: &mut Edit<'_>| {
+        shared.alter(edit.shard, edit.txn, oid, &change).map(|()| (None, ()))
+    };
+    change_shared_catalog(backend, &base, deadline, alter).await
+}
+
+fn find_database_oid(backend: &Backend, name: &str) -> Option<Oid> {
+    backend.shared_catalog().database(name).map(cairn_sql_catalog::shared::Database::oid)
+}
+
+/// Returns the OID of the named database.
+pub(crate) fn resolve_database(backend: &Backend, name: &str) -> Result<Oid, SqlError> {
+    match find_database_oid(backend, name) {
+        Some(oid) => Ok(oid),
+        None if backend.database.oid == FIRST_DATABASE && *name == backend.activity.database_name => Ok(FIRST_DATABASE),
+        None if backend.core.is_first_database(&backend.shared_catalog(), name) => Ok(FIRST_DATABASE),
+        None => Err(no_database(name)),
+    }
+}
+
+fn check_new_database_name(backend: &Backend, name: &str) -> Result<(), SqlError> {
+    let shared = backend.shared_catalog();
+    // The name `postgres` is free once the first database has been renamed.
+    let free = name == "postgres" && shared.name_of_first().is_some();
+    match find_database_oid(backend, name).is_some() || backend.core.is_first_database(&shared, name) && !free {
+        false => Ok(()),
+        true => Err(SqlError::new(SqlState::of(b"42P04"), format!("database \"{name}\" already exists"))),
+    }
+}
+
+async fn create_database(
+    backend: &mut Backend,
+    name: &str,
+    template: Option<&str>,
+    owner: Option<Oid>,
+    options: &DatabaseOptions,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    check_new_database_name(backend, name)?;
+    let source = match template {
+        None | Some("template0" | "template1") => None,
+        Some(template) => Some(open_template(backend, template, deadline).await?),
+    };
+    let mut new = cairn_sql_catalog::shared::Database::named(name);
+    apply_database_options(&mut new, options);
+    new.ascii_ctype =
+        ctype_of_copy(options.ascii_ctype, source.as_ref().map(|source| source.catalog_spaces.ascii_ctype))?;
+    new.known_as = Some(backend.core.new_remote_database_name());
+    let owner = owner.unwrap_or(backend.session_identity().identity.role);
+    new.owner = Some(owner.0).filter(|_| owner != OWNER);
+    let (base, objects) = (backend.catalog(), source.map(|source| source.catalog_spaces.objects));
+    let EngineEntry { name: engine, code } = backend.core.config.large_objects.clone();
+    let create = |shared: &mut Shared, edit: &mut Edit<'_>| {
+        let (catalog, copied) = shared.create(edit, &new, objects)?;
+        let catalog = large_objects::provide(edit.shard, edit.txn, catalog, &engine, code)?;
+        Ok((Some(catalog), copied))
+    };
+    loop {
+        let copied = change_shared_catalog(backend, &base, deadline, create).await?;
+        match copy_template_rows(backend, copied, deadline).await {
+            Ok(()) => return Ok(()),
+            Err(Interruption::Failed(failure)) => return Err(failure),
+            Err(Interruption::Retry(stop)) => {
+                backend.state.active().expect("a transaction is running").shared = None;
+                backend.wait_and_restart(stop, deadline).await?;
+            }
+        }
+    }
+}
+
+/// Returns the template database, after checking that no other session uses it.
+async fn open_template(backend: &mut Backend, name: &str, deadline: Option<Instant>) -> Result<Rc<Database>, Failure> {
+    let oid = match find_database_oid(backend, name) {
+        Some(oid) => oid,
+        None if backend.core.is_first_database(&backend.shared_catalog(), name)
+            || *name == backend.activity.database_name =>
+        {
+            FIRST_DATABASE
+        }
+        None => {
+            let message = format!("template database \"{name}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message).into());
+        }
+    };
+    let database = check_no_other_sessions(backend, "source database", name, oid, deadline).await?;
+    if database.catalog().tables().any(|table| !table.clusters.is_empty() || !table.copies.is_empty()) {
+        return Err(SqlError::unsupported("copying a template database that has rows on other replica sets").into());
+    }
+    // Take a new snapshot, so that the copy includes the commits of sessions that have just left.
+    backend.restart_statement()?;
+    Ok(database)
+}
+
+/// Copies the template's rows and sequence positions into a new database.
+async fn copy_template_rows(
+    backend: &mut Backend,
+    copied: Copied,
+    deadline: Option<Instant>,
+) -> Result<(), Interruption> {
+    for (from, to) in copied.spaces {
+        apply::run_ddl_task(backend, &Task::CopySpace { from, to }, deadline).await?;
+    }
+    let mut sequences = backend.core.sequences.borrow_mut();
+    copied.places.into_iter().for_each(|(from, to)| sequences.copy(from, to));
+    drop(sequences);
+    Ok(control::flush_sequences(backend)?)
+}
+
+/// Fails with 55006 if other sessions remain in the database. `kind` names the database in the message.
+async fn check_no_other_sessions(
+    backend: &mut Backend,
+    kind: &str,
+    name: &str,
+    oid: Oid,
+    deadline: Option<Instant>,
+) -> Result<Rc<Database>, Failure> {
+    let found = backend.core.databases.borrow().get(&oid).cloned();
+    let Some(database) = found else { return Err(no_database(name).into()) };
+    let limit = backend.core.instant() + SESSION_EXIT_TIMEOUT;
+    loop {
+        let others = backend.core.sessions.in_database(&database, backend.process);
+        let left = backend.core.prepared.table().values().filter(|left| left.database == oid.0).count();
+        if left > 0 {
+            let detail = match left {
+                1 => "There is 1 prepared transaction using the database.".to_owned(),
+                count => format!("There are {count} prepared transactions using the database."),
+            };
+            let message = format!("{kind} \"{name}\" is being accessed by other users");
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message).detail(detail).into());
+        }
+        if others.is_empty() {
+            return Ok(database);
+        }
+        if backend.core.instant() >= limit {
+            let detail = match others.len() {
+                1 => "There is 1 other session using the database.".to_owned(),
+                count => format!("There are {count} other sessions using the database."),
+            };
+            let message = format!("{kind} \"{name}\" is being accessed by other users");
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message).detail(detail).into());
+        }
+        backend.interruptible(deadline, backend.core.sleep(EXIT_POLL_INTERVAL)).await?;
+    }
+}
+
+fn check_database_droppable(backend: &Backend, oid: Oid, name: &str) -> Result<(), SqlError> {
+    if oid == backend.database.oid {
+        return Err(SqlError::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
+    }
+    if oid == FIRST_DATABASE {
+        return Err(SqlError::unsupported(format!("dropping the first database \"{name}\"")));
+    }
+    if backend.shared_catalog().databases.iter().any(|made| made.oid() == oid && made.template) {
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
+    }
+    Ok(())
+}
+
+async fn drop_database(backend: &mut Backend, name: &str, deadline: Option<Instant>) -> Result<(), Failure> {
+    let oid = resolve_database(backend, name)?;
+    check_database_droppable(backend, oid, name)?;
+    let dropped = check_no_other_sessions(backend, "database", name, oid, deadline).await?.catalog();
+    let (base, own) = (backend.catalog(), dropped.clone());
+    let remove = |shared: &mut Shared, edit: &mut Edit<'_>| shared.remove(edit, &own).map(|()| (None, ()));
+    change_shared_catalog(backend, &base, deadline, remove).await?;
+    let active = backend.state.active().expect("a transaction is running");
+    // OID 0 matches no sequence, so the counters are removed when the transaction commits.
+    active.sequences.extend(dropped.places().map(|place| (Oid(0), place)));
+    Ok(())
+}
+
+/// Executes `ALTER DATABASE ... SET` and `ALTER ROLE ... SET`.
+pub async fn alter_stored_defaults(
+    backend: &mut Backend,
+    database: Option<&str>,
+    role: Option<&str>,
+    change: &DefaultsChange,
+    deadline: Option<Instant>,
+) -> Result<&'static str, Failure> {
+    let tag = if role.is_some() { "ALTER ROLE" } else { "ALTER DATABASE" };
+    backend.ensure_transaction(None)?;
+    backend.begin_statement()?;
+    backend.check_writable(tag)?;
+    locks::lock_catalog(backend, deadline).await?;
+    authorize_defaults(backend, database, role, change)?;
+    let database = database.map_or(Ok(Oid(0)), |name| resolve_database(backend, name))?;
+    let role = match role {
+        Some("") | None => Oid(0),
+        Some(role) => backend.resolve_role(role)?,
+    };
+    let mut values = backend.shared_catalog().defaults_of(database, role).to_vec();
+    match change {
+        DefaultsChange::ResetAll if backend.session_identity().identity.superuser => values.clear(),
+        DefaultsChange::ResetAll => values.retain(|(name, _)| !may_store_default(name)),
+        DefaultsChange::Set(name, None) => values.retain(|(own, _)| !own.eq_ignore_ascii_case(name)),
+        DefaultsChange::Set(name, Some(words)) => {
+            let value = assign::join_set_values(name, words)?;
+            // Check that the value is valid as a session default.
+            let value = backend.settings.canonical_value(name, Some(&value))?;
+            backend.settings.clone().set_default(name, &value)?;
+            let name = table::definition(name).map_or(name.as_str(), |definition| definition.name);
+            match values.iter_mut().find(|(own, _)| own == name) {
+                Some((_, old)) => *old = value,
+                None => values.push((name.to_owned(), value)),
+            }
+        }
+    }
+    let base = backend.catalog();
+    let new = Defaults { database: database.0, role: role.0, settings: values };
+    let set = |shared: &mut Shared, edit: &mut Edit<'_>| {
+        shared.set_defaults(edit.shard, edit.txn, new.clone()).map(|()| (None, ()))
+    };
+    change_shared_catalog(backend, &base, deadline, set).await?;
+    Ok(tag)
+}
+
+/// Whether a new database has the `LC_CTYPE` `C`. A copy keeps its template's, because its indexes depend on it.
+fn ctype_of_copy(wanted: Option<bool>, template: Option<bool>) -> Result<bool, SqlError> {
+    use cairn_sql_catalog::shared::ctype_name;
+    match (wanted, template) {
+        (Some(wanted), Some(template)) if wanted != template => {
+            let (new, old) = (ctype_name(wanted), ctype_name(template));
+            let message =
+                format!("new LC_CTYPE ({new}) is incompatible with the LC_CTYPE of the template database ({old})");
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .hint("Use the same LC_CTYPE as in the template database, or use template0 as template."))
+        }
+        _ => Ok(wanted.or(template).unwrap_or(false)),
+    }
+}
+
+/// Applies the options that the statement specifies.
+fn apply_database_options(database: &mut cairn_sql_catalog::shared::Database, options: &DatabaseOptions) {
+    database.template = options.template.unwrap_or(database.template);
+    database.closed = options.closed.unwrap_or(database.closed);
+    database.sessions_max = options.sessions_max.unwrap_or(database.sessions_max);
+}

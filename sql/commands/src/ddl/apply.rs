@@ -1,0 +1,254 @@
+//! DDL execution. Each change edits the catalog at once, then processes the rows in steps.
+//!
+//! ```text
+//!   change 1: catalog -> task, task ...      change 2: catalog -> task ...      publish (at COMMIT)
+//!                        |step|step|step|
+//!                             ^    ^  yield the core; check for cancel and statement_timeout
+//! ```
+//! A wait for a block fetch or a busy engine repeats only the current step. Only a lock wait restarts the whole
+//! statement.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::tree::Query;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::sequence::Position;
+use cairn_sql_catalog::{Edit, Oid};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::execute::offload::OffloadPolicy;
+use cairn_sql_exec::execute::{bulk_load, select};
+use cairn_sql_exec::failure::{Failure, txn_error};
+use cairn_sql_exec::functions::facts::LazyFacts;
+use cairn_sql_exec::functions::host::SessionHost;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_short::Stop;
+use cairn_sql_short::ddl::{DataContext, Place, Step, Task};
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError};
+
+use crate::ddl::{DdlContext, DdlResult};
+
+/// The command tag, notices and sequence changes to apply once the whole statement has succeeded.
+#[derive(Default)]
+pub(crate) struct ChangeResult {
+    tag: String,
+    notices: Vec<SqlError>,
+    sequences: Vec<(Oid, Oid)>,
+}
+
+/// The reason why an attempt did not complete.
+pub(crate) enum Interruption {
+    /// Wait for this condition, then restart the statement.
+    Retry(Stop),
+    Failed(Failure),
+}
+
+impl From<Stop> for Interruption {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::Error(error) => Interruption::Failed(error.into()),
+            other => Interruption::Retry(other),
+        }
+    }
+}
+
+impl From<SqlError> for Interruption {
+    fn from(error: SqlError) -> Self {
+        Interruption::Failed(error.into())
+    }
+}
+
+/// Runs the changes of one statement, retrying after waits, and gives the transaction a new private catalog.
+/// Returns the last change's command tag. If `temporary` is set, only the session's temporary objects change and
+/// the catalog lock is not required.
+pub async fn change_catalog(
+    backend: &mut Backend,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+    temporary: bool,
+    changes: &[impl Fn(&mut DdlContext<'_>) -> DdlResult],
+) -> Result<String, Failure> {
+    let before = backend.state.active_ref().map(|active| (active.catalog.clone(), active.temporary.clone()));
+    let changed = loop {
+        let setback = match try_catalog_changes(backend, changes, temporary, deadline).await {
+            Ok(changed) => break changed,
+            Err(setback) => setback,
+        };
+        let active = backend.state.active().expect("a transaction is running");
+        (active.catalog, active.temporary) = before.clone().unwrap_or_default();
+        match setback {
+            Interruption::Retry(stop) => backend.wait_and_restart(stop, deadline).await?,
+            Interruption::Failed(failure) => return Err(failure),
+        }
+    };
+    for notice in changed.notices {
+        let warning = notice.state().as_str().starts_with("01");
+        client.notice(if warning { Severity::Warning } else { Severity::Notice }, &notice);
+    }
+    backend.state.active().expect("a transaction is running").sequences.extend(changed.sequences);
+    Ok(changed.tag)
+}
+
+async fn try_catalog_changes(
+    backend: &mut Backend,
+    changes: &[impl Fn(&mut DdlContext<'_>) -> DdlResult],
+    temporary: bool,
+    deadline: Option<Instant>,
+) -> Result<ChangeResult, Interruption> {
+    let mut all = ChangeResult::default();
+    for change in changes {
+        let (changed, tasks) = try_catalog_change(backend, temporary, change)?;
+        all.tag = changed.tag;
+        all.notices.extend(changed.notices);
+        all.sequences.extend(changed.sequences);
+        for task in &tasks {
+            task.source().map(|table| require_all_rows_visible(backend, table.oid)).transpose()?;
+            run_ddl_task(backend, task, deadline).await?;
+        }
+    }
+    Ok(all)
+}
+
+/// Ensures that the statement sees every committed row of a table, or fails with 40001. The transaction's snapshot
+/// may be older than its table lock.
+pub fn require_all_rows_visible(backend: &mut Backend, table: Oid) -> Result<(), SqlError> {
+    // Other transactions wrote to the space in the committed catalog.
+    let Some(space) = backend.database.catalog().table(table).map(|table| table.space) else { return Ok(()) };
+    backend.with_txn(|shard, txn| shard.see_all_of(txn, space)).map_err(txn_error)
+}
+
+/// Edits the catalog without waiting. Returns the tasks that remain to be run on rows.
+pub(crate) fn try_catalog_change(
+    backend: &mut Backend,
+    temporary: bool,
+    change: impl Fn(&mut DdlContext<'_>) -> DdlResult,
+) -> Result<(ChangeResult, Vec<Task>), Stop> {
+    let own_schema = backend.temporary_schema();
+    let had_own = backend.temporary_objects().is_some();
+    let base = backend.catalog();
+    let modes = backend.transaction_modes();
+    let bind = backend.bind_settings();
+    let own = backend.uncommitted_shared();
+    let Backend { core, state, settings, activity, sequences, set_config, side_effects, scratch, .. } = backend;
+    let facts = LazyFacts::new(core, &base, settings, activity, modes, own);
+    let policy = OffloadPolicy::Inline;
+    let host = SessionHost { core, catalog: &base, facts, sequences, set_config, side_effects, offload_policy: policy };
+    let eval = EvalContext { settings: &settings.decoded().eval, host: &host };
+    let active = state.active().expect("a transaction is running");
+    let (changed, begun, tasks, mut catalog) = core.with_shard(|shard| {
+        let mut edit = Edit::new(shard, &mut active.txn, &base);
+        edit.temporary = temporary;
+        edit.creator = bind.identity.role;
+        let mut ddl = DdlContext {
+            edit,
+            eval: &eval,
+            engines: &core.config.engines,
+            row_ids: &mut core.row_ids.borrow_mut(),
+            scratch,
+            before: &base,
+            bind: &bind,
+            notices: Vec::new(),
+            sequences: Vec::new(),
+            temporary_schema: own_schema,
+            new_counters: Vec::new(),
+            tasks: Vec::new(),
+        };
+        let tag = change(&mut ddl)?;
+        let DdlContext { notices, sequences, new_counters: begun, tasks, edit, .. } = ddl;
+        Ok::<_, Stop>((ChangeResult { tag, notices, sequences }, begun, tasks, edit.into_catalog()))
+    })?;
+    let mut sequences = core.sequences.borrow_mut();
+    for (place, start) in begun {
+        sequences.set(place, Position { last: start, called: false });
+    }
+    drop(sequences);
+    let own = catalog.take_temporary(own_schema, core.next_temporary_version());
+    if had_own || own.is_some() {
+        active.temporary = Some(own.map(Arc::new));
+    }
+    if !temporary {
+        active.catalog = Some(Arc::new(catalog));
+    }
+    Ok((changed, tasks))
+}
+
+/// Runs a task in steps, yielding between them.
+pub(crate) async fn run_ddl_task(
+    backend: &mut Backend,
+    task: &Task,
+    deadline: Option<Instant>,
+) -> Result<(), Interruption> {
+    let mut place = Place::default();
+    loop {
+        backend.mark_progress();
+        bulk_load::maybe_flush_bulk_load(backend, deadline).await?;
+        match step_ddl_task(backend, task, &mut place) {
+            Ok(Step::Done) => return Ok(()),
+            Ok(Step::More) => backend.yield_and_check(deadline).await?,
+            Err(stop @ (Stop::Fetch(_) | Stop::Busy(_))) => {
+                backend.resolve_stop(stop, deadline).await.map_err(Interruption::Failed)?;
+                if !backend.resume_statement()? {
+                    return Err(Interruption::Retry(Stop::Restart));
+                }
+            }
+            Err(stop) => return Err(stop.into()),
+        }
+    }
+}
+
+/// Streams a query's rows into a table that the transaction has just created. Returns the row count.
+pub(crate) async fn fill_table_from_query(
+    backend: &mut Backend,
+    table: &Arc<Table>,
+    query: &Query,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<u64, Failure> {
+    let mut running = select::start_query(backend, query, prepared, params, deadline).await?;
+    let mut count = 0;
+    while let Some(rows) = backend.interruptible(deadline, running.rows.next()).await? {
+        let rows = rows?;
+        count += rows.len() as u64;
+        if !table.clusters.is_empty() {
+            backend.remote.load_new_table(backend, table, rows, deadline).await?;
+            continue;
+        }
+        let rows = Arc::new(rows);
+        match run_ddl_task(backend, &Task::InsertRows { table: table.clone(), rows }, deadline).await {
+            Ok(()) => {}
+            Err(Interruption::Failed(failure)) => return Err(failure),
+            Err(Interruption::Retry(_)) => {
+                return Err(SqlError::internal("unexpected wait while filling a new table").into());
+            }
+        }
+    }
+    select::finish_query(backend, &running);
+    Ok(count)
+}
+
+pub(crate) fn step_ddl_task(backend: &mut Backend, task: &Task, place: &mut Place) -> Result<Step, Stop> {
+    let catalog = backend.catalog();
+    let modes = backend.transaction_modes();
+    let own = backend.uncommitted_shared();
+    let Backend { core, state, settings, activity, sequences, set_config, side_effects, scratch, .. } = backend;
+    let facts = LazyFacts::new(core, &catalog, settings, activity, modes, own);
+    let policy = OffloadPolicy::Inline;
+    let host =
+        SessionHost { core, catalog: &catalog, facts, sequences, set_config, side_effects, offload_policy: policy };
+    let eval = EvalContext { settings: &settings.decoded().eval, host: &host };
+    let active = state.active().expect("a transaction is running");
+    core.with_shard(|shard| {
+        let mut data = DataContext {
+            shard,
+            txn: &mut active.txn,
+            catalog: &catalog,
+            eval: &eval,
+            row_ids: &mut core.row_ids.borrow_mut(),
+            scratch,
+        };
+        task.step(&mut data, place)
+    })
+}

@@ -1,0 +1,404 @@
+//! Dependency tracking for DROP. A dependent object makes DROP fail, and DROP ... CASCADE drops it too.
+//!
+//! ```text
+//! drop table t      constraint c on table child   depends on table t      CASCADE drops the constraint
+//!                   view v                        depends on table t      CASCADE drops the view
+//!                   view w                        depends on view v       and its dependents
+//! drop sequence s   default value for column a    depends on sequence s   CASCADE drops the default
+//! ```
+//!
+//! A view stores the list of relations that it reads. It depends on a column if it cannot be bound without that column.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cairn_sql_binder::relations_named;
+use cairn_sql_catalog::schema::{Relation, Sequence, Table, View};
+use cairn_sql_catalog::{Catalog, Oid, check_text};
+use cairn_sql_exec::plan::prepare;
+use cairn_sql_short::Stop;
+use cairn_sql_types::{SqlError, SqlState, TypeId};
+
+use crate::ddl::drop::owned_sequences;
+use crate::ddl::{DdlContext, stop_from_catalog_error};
+
+/// An object that depends on another.
+#[derive(Clone, Debug)]
+pub(crate) enum Dependent {
+    /// A member of a dropped schema. DROP SCHEMA drops it itself.
+    Member,
+    /// A foreign key: the OIDs of its table and of the key.
+    ForeignKey(Oid, Oid),
+    /// A view.
+    View(Oid),
+    /// The default of a table's column.
+    Default(Oid, usize),
+    /// An extension.
+    Extension(Oid),
+    /// A collation that has already been removed from the private catalog.
+    Collation,
+    /// A CHECK constraint: the OIDs of its table and of the constraint.
+    Check(Oid, Oid),
+    /// An index: the OIDs of its table and of the index.
+    Index(Oid, Oid),
+    /// A column that is generated from a dropped column, or that has a dropped type or collation.
+    Column(Oid, usize),
+    /// A statistics object: the OIDs of its table and of the object.
+    Statistics(Oid, Oid),
+    /// A trigger: the OIDs of its table and of the trigger.
+    Trigger(Oid, Oid),
+    /// A function.
+    Routine(Oid),
+    /// A domain over a dropped type, or a type in a dropped schema.
+    Type(TypeId),
+    /// An attribute of a composite type.
+    Attribute(TypeId, Arc<str>),
+}
+
+/// Dependent objects in message order, each with its DETAIL line.
+#[derive(Debug, Default)]
+pub(crate) struct Dependents {
+    pub(crate) found: Vec<(Dependent, String)>,
+    /// The description of each dependent, such as `view v`.
+    subjects: Vec<String>,
+}
+
+impl Dependents {
+    pub(crate) fn push(&mut self, dependent: Dependent, subject: String, object: &str) {
+        let line = format!("{subject} depends on {object}");
+        self.found.push((dependent, line));
+        self.subjects.push(subject);
+    }
+
+    /// Adds the relations of a dropped schema. Sequences owned by columns are not listed.
+    pub(crate) fn add_members(&mut self, work: &DdlContext<'_>, schema: &str, members: &[Oid]) {
+        let owned = |oid: &Oid| work.catalog().sequence(*oid).is_some_and(|sequence| sequence.owned_by.is_some());
+        for oid in members.iter().filter(|oid| !owned(oid)) {
+            self.push(Dependent::Member, work.describe_relation(*oid), &format!("schema {schema}"));
+        }
+    }
+
+    /// Adds the extensions of a dropped schema.
+    pub(crate) fn add_extensions(&mut self, work: &DdlContext<'_>, schema: Oid, name: &str) {
+        for extension in work.catalog().extensions().filter(|extension| extension.schema == schema) {
+            let subject = format!("extension {}", extension.name);
+            self.push(Dependent::Extension(extension.oid), subject, &format!("schema {name}"));
+        }
+    }
+
+    /// Adds a collation of a dropped schema.
+    pub(crate) fn add_collation(&mut self, subject: String, schema: &str) {
+        self.push(Dependent::Collation, subject, &format!("schema {schema}"));
+    }
+
+    /// Adds the statistics objects of a dropped schema.
+    pub(crate) fn add_statistics(&mut self, work: &DdlContext<'_>, schema: Oid, name: &str) {
+        for (table, own) in work.catalog().statistics().filter(|(_, own)| own.schema == schema.0) {
+            let subject = format!("statistics object {}", own.name);
+            self.push(Dependent::Statistics(table.oid, Oid(own.oid)), subject, &format!("schema {name}"));
+        }
+    }
+
+    /// Appends `other`, except for duplicates and parts of the relations in `going`, which are dropped anyway.
+    pub(crate) fn append_outside(&mut self, other: Dependents, going: &[Oid]) {
+        for ((dependent, line), subject) in other.found.into_iter().zip(other.subjects) {
+            let relation = match &dependent {
+                Dependent::ForeignKey(oid, _)
+                | Dependent::View(oid)
+                | Dependent::Default(oid, _)
+                | Dependent::Check(oid, _)
+                | Dependent::Index(oid, _)
+                | Dependent::Column(oid, _)
+                | Dependent::Trigger(oid, _)
+                | Dependent::Statistics(oid, _) => Some(*oid),
+                Dependent::Member
+                | Dependent::Collation
+                | Dependent::Extension(_)
+                | Dependent::Routine(_)
+                | Dependent::Type(_)
+                | Dependent::Attribute(..) => None,
+            };
+            let known = match &dependent {
+                Dependent::View(view) => self.has_view(*view),
+                Dependent::Routine(routine) => self.has_routine(*routine),
+                _ => false,
+            };
+            if !known && !relation.is_some_and(|oid| going.contains(&oid)) {
+                self.found.push((dependent, line));
+                self.subjects.push(subject);
+            }
+        }
+    }
+
+    pub(crate) fn has_type(&self, ty: TypeId) -> bool {
+        self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::Type(own) if *own == ty))
+    }
+
+    pub(crate) fn has_routine(&self, oid: Oid) -> bool {
+        self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::Routine(own) if *own == oid))
+    }
+
+    pub(crate) fn has_column(&self, table: Oid, column: usize) -> bool {
+        let is =
+            |dependent: &Dependent| matches!(dependent, Dependent::Column(own, at) if (*own, *at) == (table, column));
+        self.found.iter().any(|(dependent, _)| is(dependent))
+    }
+
+    fn has_view(&self, oid: Oid) -> bool {
+        self.found.iter().any(|(dependent, _)| matches!(dependent, Dependent::View(view) if *view == oid))
+    }
+
+    /// Returns error 2BP01, `cannot drop <object> because other objects depend on it`.
+    pub(crate) fn to_error(&self, object: &str) -> Stop {
+        let lines: Vec<&str> = self.found.iter().map(|(_, line)| line.as_str()).collect();
+        let (object, them) = if object.is_empty() { ("desired object(s)", "them") } else { (object, "it") };
+        let message = format!("cannot drop {object} because other objects depend on {them}");
+        Stop::Error(
+            SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .detail(lines.join("\n"))
+                .hint("Use DROP ... CASCADE to drop the dependent objects too."),
+        )
+    }
+
+    /// Returns the "drop cascades" notice, or `None` if there are no dependents.
+    pub(crate) fn notice(&self) -> Option<SqlError> {
+        let lines: Vec<String> = self.subjects.iter().map(|subject| format!("drop cascades to {subject}")).collect();
+        let notice = |message: &str| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message);
+        match lines.as_slice() {
+            [] => None,
+            [only] => Some(notice(only)),
+            lines => {
+                let message = format!("drop cascades to {} other objects", lines.len());
+                Some(notice(&message).detail(lines.join("\n")))
+            }
+        }
+    }
+}
+
+impl DdlContext<'_> {
+    /// Returns the objects outside `going` that depend on a relation in it.
+    pub(crate) fn dependents(&self, going: &[Oid]) -> Dependents {
+        let mut found = Dependents::default();
+        self.add_dependents(going, &mut found);
+        found
+    }
+
+    /// Appends the dependents of the relations in `going` to `found`.
+    pub(crate) fn add_dependents(&self, going: &[Oid], found: &mut Dependents) {
+        let all: BTreeSet<Oid> = going.iter().copied().collect();
+        for oid in going {
+            match self.catalog().relation_by_oid(*oid) {
+                Some(Relation::Table(table)) => {
+                    self.foreign_keys_on(table, &all, found);
+                    self.add_row_type_dependents(*oid, going, found);
+                    self.views_on(*oid, &all, found);
+                    for sequence in self.owned_sequences(*oid, None) {
+                        if let Some(sequence) = self.catalog().sequence(sequence) {
+                            self.defaults_on(sequence, &all, found);
+                        }
+                    }
+                }
+                Some(Relation::View(_)) => {
+                    self.add_row_type_dependents(*oid, going, found);
+                    self.views_on(*oid, &all, found);
+                }
+                Some(Relation::Sequence(sequence)) => {
+                    self.defaults_on(sequence, &all, found);
+                    self.views_on(*oid, &all, found);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns the dependents of a column that has already been dropped from the private catalog.
+    pub(crate) fn dependents_of_column(&self, before: &Table, column: usize) -> Dependents {
+        let mut found = Dependents::default();
+        let object = format!("column {} of table {}", before.columns[column].name, self.relation_name(before.oid));
+        for (table, key) in &before.referenced_by {
+            let Some(other) = self.catalog().table(*table) else { continue };
+            let Some(key) = other.foreign_keys.iter().find(|own| own.oid == *key) else { continue };
+            if key.target_columns.contains(&column) && !(*table == before.oid && key.columns.contains(&column)) {
+                let subject = format!("constraint {} on table {}", key.name, self.relation_name(*table));
+                found.push(Dependent::ForeignKey(*table, key.oid), subject, &object);
+            }
+        }
+        let own = BTreeSet::from([before.oid]);
+        // The sequences have already been removed from the private catalog.
+        for sequence in owned_sequences(self.before, before.oid, Some(column)) {
+            if let Some(sequence) = self.before.sequence(sequence) {
+                self.defaults_on(sequence, &own, &mut found);
+            }
+        }
+        for (at, other) in before.live_columns().filter(|(at, other)| other.generated && *at != column) {
+            if other.default.as_deref().is_some_and(|text| check_text::uses(text, &before.columns[column].name)) {
+                let subject = format!("column {} of table {}", other.name, self.relation_name(before.oid));
+                found.push(Dependent::Column(before.oid, at), subject, &object);
+            }
+        }
+        self.add_triggers(before, &object, &mut found, |own| own.uses(before, column));
+        for view in self.views_reading(before.oid) {
+            if !self.binds(&view) && !found.has_view(view.oid) {
+                found.push(Dependent::View(view.oid), self.describe_relation(view.oid), &object);
+                self.views_on(view.oid, &BTreeSet::new(), &mut found);
+            }
+        }
+        found
+    }
+
+    /// Drops the dependents, for CASCADE.
+    pub(crate) fn drop_dependents(&mut self, dependents: &Dependents) -> Result<(), Stop> {
+        self.notices.extend(dependents.notice());
+        for (dependent, _) in &dependents.found {
+            match dependent {
+                Dependent::Member | Dependent::Collation => {}
+                Dependent::ForeignKey(table, key) => {
+                    let mut changed = (*self.table(*table)?).clone();
+                    changed.foreign_keys.retain(|own| own.oid != *key);
+                    self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
+                }
+                Dependent::View(view) => self.edit.remove(*view).map_err(stop_from_catalog_error)?,
+                Dependent::Extension(extension) => {
+                    self.edit.remove_extension(*extension).map_err(stop_from_catalog_error)?
+                }
+                Dependent::Default(table, column) => {
+                    let mut changed = (*self.table(*table)?).clone();
+                    changed.columns[*column].default = None;
+                    self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
+                }
+                Dependent::Check(table, check) => {
+                    let mut changed = (*self.table(*table)?).clone();
+                    changed.checks.retain(|own| own.oid != *check);
+                    self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
+                }
+                Dependent::Index(_, index) => self.drop_one(*index)?,
+                Dependent::Column(table, column) => {
+                    // The notice above already lists the column's dependents.
+                    let told = self.notices.len();
+                    let table = self.table(*table)?;
+                    self.drop_column(&table, *column, true)?;
+                    self.notices.truncate(told);
+                }
+                Dependent::Statistics(table, own) => self.drop_statistics(*table, *own)?,
+                Dependent::Trigger(table, own) => self.drop_trigger(*table, *own)?,
+                Dependent::Routine(routine) => self.edit.remove_routine(*routine).map_err(stop_from_catalog_error)?,
+                Dependent::Type(ty) => self.edit.remove_type(*ty).map_err(stop_from_catalog_error)?,
+                Dependent::Attribute(ty, name) => self.drop_attribute(*ty, name)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the views that read this relation, oldest first.
+    pub(crate) fn views_reading(&self, oid: Oid) -> Vec<Arc<View>> {
+        let name = self.previous_name(oid);
+        let reads = |view: &Arc<View>| {
+            view.reads(oid).unwrap_or_else(|| name.as_ref().is_some_and(|name| view_names_relation(view, name)))
+        };
+        let mut views: Vec<Arc<View>> = self.catalog().stored_queries().filter(|view| reads(view)).cloned().collect();
+        views.sort_by_key(|view| view.oid);
+        views
+    }
+
+    /// Returns a relation's schema and name from before this statement, for views that store no list of relations.
+    fn previous_name(&self, oid: Oid) -> Option<(Arc<str>, Arc<str>)> {
+        let (schema, name, _) = self.before.relation_by_oid(oid)?.identity();
+        Some((self.before.schema_by_oid(schema)?.name.clone(), name))
+    }
+
+    /// Adds a view and, recursively, the views that read it.
+    pub(crate) fn add_view(&self, view: Oid, object: &str, found: &mut Dependents) {
+        if !found.has_view(view) {
+            found.push(Dependent::View(view), format!("view {}", self.relation_name(view)), object);
+            self.views_on(view, &BTreeSet::new(), found);
+        }
+    }
+
+    fn views_on(&self, oid: Oid, going: &BTreeSet<Oid>, found: &mut Dependents) {
+        let object = self.describe_relation(oid);
+        for view in self.views_reading(oid) {
+            if going.contains(&view.oid) || found.has_view(view.oid) || view.oid == oid {
+                continue;
+            }
+            found.push(Dependent::View(view.oid), self.describe_relation(view.oid), &object);
+            self.views_on(view.oid, going, found);
+        }
+    }
+
+    fn foreign_keys_on(&self, table: &Table, going: &BTreeSet<Oid>, found: &mut Dependents) {
+        for (other, key) in &table.referenced_by {
+            if going.contains(other) {
+                continue;
+            }
+            let Some(other) = self.catalog().table(*other) else { continue };
+            let Some(key) = other.foreign_keys.iter().find(|own| own.oid == *key) else { continue };
+            let subject = format!("constraint {} on table {}", key.name, self.relation_name(other.oid));
+            found.push(Dependent::ForeignKey(other.oid, key.oid), subject, &self.describe_relation(table.oid));
+        }
+    }
+
+    fn defaults_on(&self, sequence: &Sequence, going: &BTreeSet<Oid>, found: &mut Dependents) {
+        let call = reference_to(sequence.oid);
+        let users = self.catalog().tables_using(sequence.oid).iter().filter(|table| !going.contains(table));
+        let mut tables: Vec<&Arc<Table>> = users.filter_map(|table| self.catalog().table(*table)).collect();
+        tables.sort_by_key(|table| table.oid);
+        for table in tables {
+            for (at, column) in table.live_columns() {
+                if column.default.as_ref().is_some_and(|text| text.contains(&call)) {
+                    let subject =
+                        format!("default value for column {} of table {}", column.name, self.relation_name(table.oid));
+                    found.push(Dependent::Default(table.oid, at), subject, &self.describe_relation(sequence.oid));
+                }
+            }
+        }
+    }
+
+    /// Describes a relation for messages, such as `table t`, `view v` or `sequence s`.
+    pub(crate) fn describe_relation(&self, oid: Oid) -> String {
+        let kind = match self.before.relation_by_oid(oid) {
+            Some(Relation::View(_)) => "view",
+            Some(Relation::Table(table)) if table.materialized().is_some() => "materialized view",
+            Some(Relation::Sequence(_)) => "sequence",
+            Some(Relation::Index(..) | Relation::PrimaryKey(_)) => "index",
+            _ => "table",
+        };
+        format!("{kind} {}", self.relation_name(oid))
+    }
+
+    /// Returns a relation's name, schema-qualified unless the search path finds it.
+    pub(crate) fn relation_name(&self, oid: Oid) -> String {
+        let name = self.eval.host.reg_out(TypeId::REGCLASS, oid.0);
+        name.unwrap_or_else(|| oid.0.to_string())
+    }
+
+    pub(crate) fn binds(&self, view: &View) -> bool {
+        prepare::view_binds(self.catalog(), self.bind, self.eval, view)
+    }
+}
+
+/// Returns the text by which a stored default refers to a relation.
+pub(crate) fn reference_to(oid: Oid) -> String {
+    format!("'{}'::regclass", oid.0)
+}
+
+/// Returns whether a view's text names this relation.
+fn view_names_relation(view: &View, (schema, name): &(Arc<str>, Arc<str>)) -> bool {
+    // Stored view text always parses.
+    let named = relations_named(&view.query).unwrap_or_default();
+    named.iter().any(|(own_schema, own_name)| **own_schema == **schema && **own_name == **name)
+}
+
+/// Fails with 2BP01 if the sequence belongs to an identity column and so cannot be dropped alone.
+pub(crate) fn check_not_identity(catalog: &Catalog, sequence: &Sequence, shown: &str) -> Result<(), Stop> {
+    let Some((owner, column)) = sequence.owned_by else { return Ok(()) };
+    let Some(table) = catalog.table(owner) else { return Ok(()) };
+    let column = &table.columns[column];
+    if column.identity.is_none() || column.dropped {
+        return Ok(());
+    }
+    let whole = format!("column {} of table {}", column.name, table.name);
+    let message = format!("cannot drop sequence {shown} because {whole} requires it");
+    Err(Stop::Error(
+        SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).hint(format!("You can drop {whole} instead.")),
+    ))
+}

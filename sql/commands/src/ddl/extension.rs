@@ -1,0 +1,87 @@
+//! CREATE EXTENSION and DROP EXTENSION. An extension is a catalog row, and users of its types depend on it.
+
+use cairn_sql_catalog::extension::Extension;
+use cairn_sql_catalog::schema::Index;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_short::Stop;
+use cairn_sql_types::extension::TYPES;
+use cairn_sql_types::{SqlError, SqlState, TypeId};
+
+use crate::ddl::depend::{Dependent, Dependents};
+use crate::ddl::{DdlContext, DdlResult, stop_from_catalog_error};
+
+/// Returns the types that these extensions provide.
+pub(crate) fn types_of(catalog: &Catalog, extensions: &[Oid]) -> Vec<TypeId> {
+    let owner = |ty: &TypeId| catalog.extension(ty.extension()?);
+    let belongs = |ty: &TypeId| owner(ty).is_some_and(|extension| extensions.contains(&extension.oid));
+    TYPES.into_iter().filter(belongs).collect()
+}
+
+/// Returns the types of the extensions in these schemas.
+pub(crate) fn types_in(catalog: &Catalog, schemas: &[Oid]) -> Vec<TypeId> {
+    let inside = catalog.extensions().filter(|extension| schemas.contains(&extension.schema));
+    types_of(catalog, &inside.map(|extension| extension.oid).collect::<Vec<_>>())
+}
+
+impl DdlContext<'_> {
+    pub(crate) fn create_extension(&mut self, name: &str, schema: Oid) -> DdlResult {
+        if self.catalog().extension(name).is_some() {
+            let message = format!("extension \"{name}\" already exists");
+            return Err(Stop::Error(SqlError::new(SqlState::DUPLICATE_OBJECT, message)));
+        }
+        for ty in TYPES.into_iter().filter(|ty| ty.extension() == Some(name)) {
+            let own = ty.internal_name().unwrap_or_default();
+            if self.catalog().type_by_name(schema, &own).is_some() {
+                let message = format!("type \"{own}\" already exists");
+                return Err(Stop::Error(SqlError::new(SqlState::DUPLICATE_OBJECT, message)));
+            }
+        }
+        let oid = self.edit.new_oid().map_err(stop_from_catalog_error)?;
+        self.edit.put_extension(Extension { oid, name: name.into(), schema }).map_err(stop_from_catalog_error)?;
+        Ok("CREATE EXTENSION".to_owned())
+    }
+
+    pub(crate) fn drop_extensions(&mut self, extensions: &[Oid], cascade: bool) -> DdlResult {
+        let mut dependents = Dependents::default();
+        let types = types_of(self.catalog(), extensions);
+        for ty in &types {
+            self.add_type_dependents(*ty, &types, &mut dependents);
+        }
+        let names: Vec<_> = self.catalog().extensions().filter(|own| extensions.contains(&own.oid)).collect();
+        let names: Vec<String> = names.into_iter().map(|own| own.name.to_string()).collect();
+        self.add_indexes(&names, &mut dependents);
+        if !cascade && !dependents.found.is_empty() {
+            let object = if let [only] = names.as_slice() { format!("extension {only}") } else { String::new() };
+            return Err(dependents.to_error(&object));
+        }
+        self.drop_dependents(&dependents)?;
+        for oid in extensions {
+            self.edit.remove_extension(*oid).map_err(stop_from_catalog_error)?;
+        }
+        Ok("DROP EXTENSION".to_owned())
+    }
+
+    /// Adds the indexes that use an access method or operator class of these extensions.
+    fn add_indexes(&self, extensions: &[String], found: &mut Dependents) {
+        let goes = |name: Option<&str>| name.is_some_and(|name| extensions.iter().any(|own| own == name));
+        let mut tables: Vec<_> = self.catalog().tables().collect();
+        tables.sort_by_key(|table| table.oid);
+        for table in tables {
+            let needed = |index: &Index| {
+                if goes(index.method.extension()) {
+                    return Some(format!("access method {}", index.method.name()));
+                }
+                let mut classes = index.columns.iter().filter_map(|own| own.operator_class(table, index.method));
+                let class = classes.find(|class| goes(class.extension()))?;
+                Some(format!("operator class {} for access method {}", class.name, index.method.name()))
+            };
+            for index in &table.indexes {
+                let of_column = index.columns.iter().filter_map(|own| own.column());
+                let goes_anyway = of_column.into_iter().any(|column| found.has_column(table.oid, column));
+                if let Some(object) = needed(index).filter(|_| !goes_anyway) {
+                    found.push(Dependent::Index(table.oid, index.oid), self.describe_relation(index.oid), &object);
+                }
+            }
+        }
+    }
+}

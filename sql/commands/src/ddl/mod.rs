@@ -1,0 +1,440 @@
+//! DDL: transactional changes to the catalog and to the rows that it describes.
+//!
+//! A statement takes the catalog lock, which admits one transaction at a time, and an exclusive lock on each table that
+//! it touches. It edits the stored catalog rows and a private in-memory catalog. The short executor then processes rows
+//! in steps, to fill an index, rewrite a table or check a constraint. The private catalog is published at commit.
+
+pub(crate) mod alter;
+pub mod apply;
+pub(crate) mod collation;
+pub(crate) mod create;
+pub(crate) mod depend;
+pub mod drop;
+pub(crate) mod engine;
+pub(crate) mod extension;
+pub(crate) mod identity;
+pub(crate) mod keys;
+pub(crate) mod materialized;
+pub(crate) mod move_schema;
+pub mod online;
+pub(crate) mod privileges;
+pub(crate) mod reindex;
+pub(crate) mod retype;
+pub(crate) mod routine;
+pub(crate) mod statistics;
+pub(crate) mod trigger;
+pub(crate) mod user_types;
+pub(crate) mod views;
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::BindSettings;
+use cairn_sql_binder::ddl::{AlterTable, CollationDdl, Ddl, DropKind, SetTier};
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_catalog::comment::class;
+use cairn_sql_catalog::schema::{Relation, Table, TableKind};
+use cairn_sql_catalog::{Catalog, CatalogError, Edit, Oid};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::Client;
+use cairn_sql_exec::client_ref::ClientRef;
+use cairn_sql_exec::command_name::command_name;
+use cairn_sql_exec::core::EngineEntry;
+use cairn_sql_exec::execute::statements::Completed;
+use cairn_sql_exec::failure::{Failure, catalog_error};
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::revalidate;
+use cairn_sql_exec::transaction::{deferred, in_doubt, locks};
+use cairn_sql_short::Stop;
+use cairn_sql_short::ddl::Task;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::Wait;
+
+use crate::large_object;
+
+/// The execution context of one DDL change, and the notices and tasks that it produces.
+pub struct DdlContext<'a> {
+    pub edit: Edit<'a>,
+    pub eval: &'a EvalContext<'a>,
+    pub(crate) engines: &'a [EngineEntry],
+    pub(crate) row_ids: &'a mut cairn_sql_short::RowIds,
+    pub scratch: &'a mut cairn_sql_short::Scratch,
+    /// The catalog before this change.
+    pub before: &'a Catalog,
+    pub(crate) bind: &'a BindSettings,
+    pub(crate) notices: Vec<SqlError>,
+    /// Altered, restarted or dropped sequences, each with the OID of its previous counter. They are finalized at
+    /// commit.
+    pub sequences: Vec<(Oid, Oid)>,
+    /// The schema of the session's temporary objects.
+    pub(crate) temporary_schema: Oid,
+    /// New sequence counters with their start values. They are initialized before the statement's tasks run.
+    pub(crate) new_counters: Vec<(Oid, i64)>,
+    /// The remaining work on rows, in execution order.
+    pub(crate) tasks: Vec<Task>,
+}
+
+/// A DDL statement that was bound under the catalog lock. Earlier bindings of it must not be used.
+pub struct LockedDdl {
+    pub prepared: Rc<Prepared>,
+    /// Whether it affects only the session's temporary objects, in which case the lock is not held.
+    temporary: bool,
+}
+
+pub type DdlResult = Result<String, Stop>;
+
+/// Executes a client's DDL statement locally and on other replica sets. `alone` means that no other statement will
+/// run in the implicit transaction.
+pub async fn run_ddl_statement(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    alone: bool,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    if let Some(command) = ddl_of(&prepared)?.runs_alone().filter(|_| !alone || backend.in_block()) {
+        let message = format!("{command} cannot run inside a transaction block");
+        return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
+    }
+    let claimed = lock_catalog_and_rebind(backend, prepared, deadline).await?;
+    let completed = run_local_ddl(backend, &claimed, params, alone, deadline, client).await?;
+    let ddl = ddl_of(&claimed.prepared)?;
+    backend.remote.propagate_ddl(backend, ddl, deadline).await?;
+    if let Ddl::SetTier(new) = ddl {
+        backend.remote.wait_for_table_move(backend, new, deadline, ClientRef::new(client)).await?;
+    }
+    // Reset row-change capture, because rewritten rows are not changes.
+    backend.remote.begin_change_capture(backend);
+    Ok(completed)
+}
+
+/// Takes the catalog lock and rebinds the statement if necessary.
+pub async fn lock_catalog_and_rebind(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    deadline: Option<Instant>,
+) -> Result<LockedDdl, Failure> {
+    if let Some(statement) = prepared.statement() {
+        backend.check_writable(command_name(statement))?;
+    }
+    // DDL on the session's temporary objects needs no catalog lock.
+    let mut temporary =
+        is_temporary_ddl(backend, &prepared) && !in_doubt::skips_object_while_ddl_in_doubt(backend, &prepared);
+    if !temporary {
+        locks::lock_catalog(backend, deadline).await?;
+    }
+    let mut prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
+    if temporary && !is_temporary_ddl(backend, &prepared) {
+        locks::lock_catalog(backend, deadline).await?;
+        prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
+        temporary = false;
+    }
+    if matches!(prepared.statement(), Some(Statement::Ddl(ddl)) if backend.core.targets_removed_set(ddl)) {
+        // The catalog version is unchanged, so the plan cache would return the stale binding.
+        backend.core.plans.borrow_mut().clear();
+        prepared = Box::pin(revalidate::rebind(backend, &prepared)).await?;
+    }
+    Ok(LockedDdl { prepared, temporary })
+}
+
+/// Executes the local part of a DDL statement.
+pub(crate) async fn run_local_ddl(
+    backend: &mut Backend,
+    claimed: &LockedDdl,
+    params: &[Datum],
+    alone: bool,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let (prepared, temporary) = (&claimed.prepared, claimed.temporary);
+    let ddl = ddl_of(prepared)?;
+    for object in large_objects_of(ddl) {
+        Box::pin(large_object::check_large_object(backend, object.0, deadline)).await?;
+    }
+    let (tables, in_use) =
+        (tables_to_lock(backend, ddl), alone && !temporary && online::begin_online_move(backend, ddl));
+    for table in &tables {
+        if table.schema == Oid::PG_CATALOG {
+            let message = format!("permission denied: \"{}\" is a system catalog", table.name);
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).into());
+        }
+        if !in_use {
+            locks::lock_table_exclusive(backend, table, Wait::Wait, deadline).await?;
+        }
+    }
+    check_ddl_pending_constraints(backend, ddl)?;
+    if let Ddl::AlterTable { table, actions, tag } = ddl
+        && let ([AlterTable::SetEngine(engine)], true) = (&actions[..], in_use)
+    {
+        Box::pin(engine::change_engine(backend, (table, &tables), engine, deadline, client)).await?;
+        // The table's replica sets have changed engines. `propagate_ddl` must still move its global unique indexes,
+        // which follow its spaces.
+        backend.remote.record_catalog_before_ddl(backend, true);
+        return Ok(Completed::tag(tag));
+    }
+    backend.remote.record_catalog_before_ddl(backend, false);
+    match ddl {
+        Ddl::CreateTableAs { table, query: Some(query) } => {
+            return create::create_table_as(backend, prepared, table, query, params, temporary, deadline, client).await;
+        }
+        Ddl::SetTier(new) => {
+            backend.remote.set_tier(backend, new, &tables, deadline, ClientRef::new(client)).await?;
+            return Ok(Completed::Tag("ALTER TABLE".to_owned().into()));
+        }
+        Ddl::Reindex { tables, .. } => {
+            Box::pin(reindex::run_reindex(backend, tables, temporary, deadline, client)).await?;
+            return Ok(Completed::tag("REINDEX"));
+        }
+        Ddl::Refresh { table, query } => {
+            return materialized::refresh_materialized_view(
+                backend,
+                prepared,
+                table,
+                query.as_deref(),
+                deadline,
+                client,
+            )
+            .await;
+        }
+        _ => {}
+    }
+    let tag = match ddl {
+        // Each action may depend on the rows that the previous one produced.
+        Ddl::AlterTable { table, actions, tag } => {
+            let change = |action| move |context: &mut DdlContext<'_>| context.alter_table(table.oid, action);
+            let changes: Vec<_> = actions.iter().map(change).collect();
+            apply::change_catalog(backend, deadline, client, temporary, &changes).await?;
+            (*tag).to_owned()
+        }
+        _ => {
+            apply::change_catalog(
+                backend,
+                deadline,
+                client,
+                temporary,
+                &[|context: &mut DdlContext<'_>| context.run(ddl)],
+            )
+            .await?
+        }
+    };
+    if let Ddl::Grant(change) = ddl {
+        Box::pin(privileges::grant_on_other_databases(backend, change, deadline, client)).await?;
+    }
+    Ok(Completed::Tag(tag.into()))
+}
+
+/// Fails with 55006 if the table has pending deferred constraint checks.
+fn check_ddl_pending_constraints(backend: &Backend, ddl: &Ddl) -> Result<(), SqlError> {
+    match ddl {
+        Ddl::AlterTable { table, .. } | Ddl::SetTier(SetTier { table, .. }) => {
+            deferred::check_no_pending_constraints(backend, "ALTER TABLE", table)
+        }
+        Ddl::CreateIndex { table, .. } => deferred::check_no_pending_constraints(backend, "CREATE INDEX", table),
+        Ddl::Truncate { tables, .. } => {
+            tables.iter().try_for_each(|table| deferred::check_no_pending_constraints(backend, "TRUNCATE", table))
+        }
+        Ddl::Drop { kind: DropKind::Table, relations, .. } => {
+            let catalog = backend.catalog();
+            let mut tables = relations.iter().filter_map(|oid| catalog.table(*oid));
+            tables.try_for_each(|table| deferred::check_no_pending_constraints(backend, "DROP TABLE", table))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether a statement changes only the session's temporary objects.
+fn is_temporary_ddl(backend: &Backend, prepared: &Prepared) -> bool {
+    let Some(Statement::Ddl(ddl)) = prepared.statement() else { return false };
+    let catalog = backend.catalog();
+    let own =
+        |oid: &Oid| catalog.relation_by_oid(*oid).is_some_and(|relation| relation.identity().0.is_temporary_schema());
+    match &**ddl {
+        Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => table.schema.is_temporary_schema(),
+        Ddl::CreateIndex { table, .. } | Ddl::AlterTable { table, .. } => table.is_temporary(),
+        Ddl::CreateSequence { sequence, .. } | Ddl::AlterSequence { sequence, .. } => {
+            sequence.schema.is_temporary_schema()
+        }
+        Ddl::CreateView { view, .. } => view.schema.is_temporary_schema(),
+        Ddl::AlterView { view, .. } => view.schema.is_temporary_schema(),
+        Ddl::Rename { relation, .. } => own(relation),
+        Ddl::HandOver { class: class::RELATION, object, .. } => own(object),
+        Ddl::Drop { relations, .. } => relations.iter().all(own),
+        Ddl::Truncate { tables, .. } => tables.iter().all(|table| table.is_temporary()),
+        Ddl::Reindex { tables, .. } => tables.iter().all(|one| one.table.is_temporary()),
+        Ddl::Nothing { .. } | Ddl::LargeObjects { .. } => true,
+        _ => false,
+    }
+}
+
+/// Returns the tables that the statement must lock exclusively.
+pub fn tables_to_lock(backend: &Backend, ddl: &Ddl) -> Vec<Arc<Table>> {
+    let catalog = backend.catalog();
+    let of = |oid: &Oid| table_of(&catalog, *oid);
+    match ddl {
+        // Foreign keys of other tables may be affected by a type change or a dropped key.
+        Ddl::AlterTable { table, .. } => {
+            let others = table.referenced_by.iter().filter_map(|(other, _)| of(other));
+            std::iter::once(table.clone()).chain(others.filter(|other| other.oid != table.oid)).collect()
+        }
+        Ddl::CreateIndex { table, .. }
+        | Ddl::Refresh { table, .. }
+        | Ddl::SetIndexOptions { table, .. }
+        | Ddl::Cluster { table, .. } => vec![table.clone()],
+        Ddl::Rename { relation, .. } | Ddl::SetSchema { relation, .. } => of(relation).into_iter().collect(),
+        Ddl::Drop { relations, cascade, .. } => drop::tables_touched(&catalog, relations, *cascade),
+        Ddl::DropSchema { schemas, .. } => {
+            catalog.tables().filter(|table| schemas.contains(&table.schema)).cloned().collect()
+        }
+        Ddl::Truncate { tables, .. } => tables.clone(),
+        Ddl::Reindex { tables, .. } => tables.iter().map(|one| one.table.clone()).collect(),
+        Ddl::SetTier(new) => {
+            let targets = new.table.foreign_keys.iter().map(|key| &key.target);
+            let others = new.table.referenced_by.iter().map(|(other, _)| other).chain(targets).filter_map(of);
+            let mut tables: Vec<Arc<Table>> = others.chain([new.table.clone()]).collect();
+            tables.sort_by_key(|table| table.oid);
+            tables.dedup_by_key(|table| table.oid);
+            tables
+        }
+        Ddl::Statistics { changes, .. } => changes.iter().map(|change| change.table.clone()).collect(),
+        Ddl::Triggers { changes, .. } => changes.iter().map(|change| change.table.clone()).collect(),
+        Ddl::Type(ddl) => user_types::tables_touched(&catalog, ddl),
+        Ddl::Collation(CollationDdl::Drop { collations, cascade: true }) => {
+            collation::tables_with(&catalog, collations)
+        }
+        Ddl::DropExtensions { extensions, cascade: true } => {
+            user_types::tables_with(&catalog, &extension::types_of(&catalog, extensions))
+        }
+        _ => Vec::new(),
+    }
+}
+
+impl DdlContext<'_> {
+    fn run(&mut self, ddl: &Ddl) -> DdlResult {
+        match ddl {
+            Ddl::CreateTable(table) => self.create_table(table),
+            Ddl::CreateTableAs { table, .. } => {
+                let materialized = matches!(table.kind, TableKind::Materialized(_));
+                self.create_table(table)?;
+                Ok(if materialized { "CREATE MATERIALIZED VIEW" } else { "CREATE TABLE AS" }.to_owned())
+            }
+            Ddl::Refresh { .. } => Err(SqlError::internal("unexpected REFRESH in a single catalog change").into()),
+            Ddl::SetTier(_) => Err(SqlError::internal("unexpected SET TIER in a single catalog change").into()),
+            Ddl::Reindex { .. } => Err(SqlError::internal("unexpected REINDEX in a single catalog change").into()),
+            Ddl::CreateSchema { name, if_not_exists, owner } => self.create_schema(name, *if_not_exists, *owner),
+            Ddl::CreateExtension { name, schema } => self.create_extension(name, *schema),
+            Ddl::DropExtensions { extensions, cascade } => self.drop_extensions(extensions, *cascade),
+            Ddl::CreateIndex { table, index, exists, .. } => self.create_index(table, index, *exists),
+            Ddl::SetIndexOptions { table, index, options } => self.set_index_options(table, *index, options),
+            Ddl::Cluster { table, index } => self.cluster(table, Some(*index)),
+            Ddl::Maintained { tag, .. } => Ok((*tag).to_owned()),
+            Ddl::CreateSequence { sequence, exists } => self.create_sequence(sequence, *exists),
+            Ddl::AlterSequence { sequence, restart } => self.alter_sequence(sequence, *restart),
+            Ddl::CreateView { view, replaces } => self.create_view(view, *replaces),
+            Ddl::AlterTable { .. } => {
+                Err(SqlError::internal("unexpected ALTER TABLE in a single catalog change").into())
+            }
+            Ddl::AlterView { view, tag } => self.alter_view(view).map(|()| (*tag).to_owned()),
+            Ddl::Rename { relation, name, tag } => self.rename(*relation, name, tag),
+            Ddl::SetSchema { relation, schema, tag } => self.set_schema(*relation, *schema).map(|()| (*tag).to_owned()),
+            Ddl::RenameSchema { schema, name } => self.rename_schema(*schema, name),
+            Ddl::HandOver { class, object, owner, tag } => {
+                self.change_owner(*class, *object, *owner)?;
+                Ok((*tag).to_owned())
+            }
+            Ddl::Grant(change) => self.grant(change),
+            Ddl::Routine(ddl) => self.run_routine(ddl),
+            // The binder has already issued the IF EXISTS notices.
+            Ddl::Drop { kind, relations, cascade, .. } => self.drop_relations(*kind, relations, *cascade),
+            Ddl::DropSchema { schemas, cascade, .. } => self.drop_schemas(schemas, *cascade),
+            Ddl::Truncate { tables, restart_identity, cascade } => self.truncate(tables, *restart_identity, *cascade),
+            Ddl::Comment { subject, text } => {
+                self.edit.comment(*subject, text.as_deref()).map_err(stop_from_catalog_error)?;
+                Ok("COMMENT".to_owned())
+            }
+            Ddl::Statistics { changes, tag } => {
+                changes.iter().try_for_each(|change| self.change_statistics(change)).map(|()| (*tag).to_owned())
+            }
+            Ddl::Triggers { changes, tag } => {
+                changes.iter().try_for_each(|change| self.change_trigger(change)).map(|()| (*tag).to_owned())
+            }
+            Ddl::Accepted { tag } | Ddl::LargeObjects { tag, .. } => Ok((*tag).to_owned()),
+            Ddl::Type(ddl) => self.run_type(ddl),
+            Ddl::Collation(ddl) => self.run_collation(ddl),
+            Ddl::Nothing { notice, tag } => {
+                self.notices.push(SqlError::new(notice.state, notice.message.clone()));
+                Ok((*tag).to_owned())
+            }
+        }
+    }
+
+    pub fn catalog(&self) -> &Catalog {
+        &self.edit.catalog
+    }
+
+    fn notice(&mut self, message: impl Into<String>) {
+        self.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    }
+
+    pub fn table(&self, oid: Oid) -> Result<Arc<Table>, Stop> {
+        self.edit.catalog.table(oid).cloned().ok_or_else(|| {
+            Stop::Error(SqlError::new(SqlState::UNDEFINED_TABLE, format!("table with OID {} does not exist", oid.0)))
+        })
+    }
+
+    pub fn engine(&self, name: &str) -> Result<EngineEntry, Stop> {
+        Ok(engine_named(self.engines, name)?.clone())
+    }
+
+    /// Fails with 42P07 if the schema already has a relation with this name.
+    pub(crate) fn check_name_free(&self, schema: Oid, name: &str) -> Result<(), Stop> {
+        match self.edit.catalog.relation(schema, name) {
+            None => Ok(()),
+            Some(_) => {
+                let message = format!("relation \"{name}\" already exists");
+                Err(Stop::Error(SqlError::new(SqlState::DUPLICATE_TABLE, message)))
+            }
+        }
+    }
+}
+
+fn ddl_of(prepared: &Prepared) -> Result<&Ddl, SqlError> {
+    match prepared.statement() {
+        Some(Statement::Ddl(ddl)) => Ok(ddl),
+        _ => Err(SqlError::internal("not a data definition statement")),
+    }
+}
+
+/// Finds an engine by name, or fails with 42704.
+pub(crate) fn engine_named<'e>(engines: &'e [EngineEntry], name: &str) -> Result<&'e EngineEntry, SqlError> {
+    let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"));
+    engines.iter().find(|engine| &*engine.name == name).ok_or_else(missing)
+}
+
+/// Converts a catalog error into a [`Stop`].
+pub fn stop_from_catalog_error(error: CatalogError) -> Stop {
+    match error {
+        CatalogError::Queued(ticket) => Stop::Wait(ticket),
+        CatalogError::Txn(error) => Stop::from(error),
+        other => Stop::Error(catalog_error(other)),
+    }
+}
+
+/// Returns the large objects that a statement names.
+fn large_objects_of(ddl: &Ddl) -> &[Oid] {
+    match ddl {
+        Ddl::Comment { subject, .. } if subject.class == class::LARGE_OBJECT => std::slice::from_ref(&subject.object),
+        Ddl::LargeObjects { objects, .. } => objects,
+        _ => &[],
+    }
+}
+
+/// Returns the table with this OID, or the table of the index with this OID.
+pub(crate) fn table_of(catalog: &Catalog, oid: Oid) -> Option<Arc<Table>> {
+    match catalog.relation_by_oid(oid)? {
+        Relation::Table(table) | Relation::Index(table, _) | Relation::PrimaryKey(table) => Some(table.clone()),
+        Relation::View(_) | Relation::Sequence(_) | Relation::System(_) => None,
+    }
+}

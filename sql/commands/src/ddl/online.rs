@@ -1,0 +1,138 @@
+//! Locking for online table moves, to another engine or another tier.
+//!
+//! ```text
+//!   others     read and write .............................................| wait | read and write
+//!   the move   copies the rows | catches up | tries the lock | catches up | locks, catches up, commits
+//! ```
+//! A move is one transaction that holds the catalog lock, so any failure leaves the table in place. The move receives
+//! concurrent commits through a change subscription.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cairn_sql_binder::ddl::{AlterTable, Ddl};
+use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::failure::{Failure, txn_error};
+use cairn_sql_exec::transaction::locks;
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::{LockMode, SavepointId, Shard, Wait};
+
+/// The lock timeout of each attempt. It bounds how long other users of the table queue behind the move.
+const LOCK_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The pause between attempts. With the lock timeout it must not add up to one second, or the deadlock detector, which
+/// runs every second, would always sample the same phase.
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// The number of deadlocks after which the move fails. A deadlock that survives backing off involves the catalog lock.
+const DEADLOCKS_MAX: usize = 3;
+
+/// The number of subscribed changes processed in one step, which takes about a millisecond.
+pub(crate) const CHANGES_PER_STEP: usize = 2_048;
+
+/// Returns whether the statement can run online. A global table with replicas changes its engine under the table lock.
+fn can_run_online(ddl: &Ddl) -> bool {
+    match ddl {
+        Ddl::AlterTable { table, actions, .. } => {
+            matches!(actions[..], [AlterTable::SetEngine(_)]) && table.copies.is_empty()
+        }
+        Ddl::SetTier(_) => true,
+        _ => false,
+    }
+}
+
+/// Returns whether the statement is an online move that is alone in its transaction. If so, switches the
+/// transaction to READ COMMITTED, which is safe because the move last reads the rows under the table lock and
+/// changes none.
+pub(crate) fn begin_online_move(backend: &mut Backend, ddl: &Ddl) -> bool {
+    if !can_run_online(ddl) || backend.in_block() || backend.call_depth > 0 || !backend.with_txn(Shard::read_committed)
+    {
+        return false;
+    }
+    backend.remote.on_abort(backend);
+    backend.state.active().expect("a transaction is running").isolation = IsolationLevel::ReadCommitted;
+    true
+}
+
+/// Starts a new statement, which retains the move's work so far and takes a new snapshot.
+pub fn advance_snapshot(backend: &mut Backend) -> Result<(), SqlError> {
+    backend.with_txn(Shard::begin_statement).map_err(txn_error)
+}
+
+/// Locks tables exclusively without blocking their users for long. `catch_up` runs before each attempt and once the
+/// locks are held.
+pub async fn lock_tables_with_backoff(
+    backend: &mut Backend,
+    tables: &[Arc<Table>],
+    deadline: Option<Instant>,
+    mut catch_up: impl AsyncFnMut(&mut Backend) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let patience = Some(backend.settings.decoded().lock_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
+    let (mut waited, mut circles) = (Duration::ZERO, 0);
+    loop {
+        catch_up(backend).await?;
+        let before = backend.with_txn(Shard::savepoint);
+        backend.with_txn(|_, txn| {
+            txn.set_lock_timeout(Some(patience.map_or(LOCK_ATTEMPT_TIMEOUT, |own| own.min(LOCK_ATTEMPT_TIMEOUT))))
+        });
+        let locked = lock_tables_in_order(backend, tables, deadline).await;
+        backend.with_txn(|_, txn| txn.set_lock_timeout(patience));
+        let refused = match locked {
+            Ok(()) => {
+                backend.with_txn(|shard, txn| shard.release(txn, before)).map_err(txn_error)?;
+                catch_up(backend).await?;
+                // Start a new statement, so that a restart does not release the locks.
+                return Ok(advance_snapshot(backend)?);
+            }
+            Err(Failure::Sql(refused)) => refused,
+            Err(failure) => return Err(failure),
+        };
+        waited += LOCK_ATTEMPT_TIMEOUT + LOCK_RETRY_DELAY;
+        circles += usize::from(refused.state() == SqlState::DEADLOCK_DETECTED);
+        let goes_on = match refused.state() {
+            SqlState::LOCK_NOT_AVAILABLE => patience.is_none_or(|patience| waited < patience),
+            SqlState::DEADLOCK_DETECTED => circles < DEADLOCKS_MAX,
+            _ => false,
+        };
+        if !goes_on {
+            return Err(refused.into());
+        }
+        release_locks_since(backend, before)?;
+        backend.interruptible(deadline, backend.core.sleep(LOCK_RETRY_DELAY)).await?;
+    }
+}
+
+/// Waits until all transactions that currently use the table have ended.
+pub async fn wait_for_table_users(
+    backend: &mut Backend,
+    table: &Arc<Table>,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let before = backend.with_txn(Shard::savepoint);
+    lock_tables_with_backoff(backend, std::slice::from_ref(table), deadline, async |_| Ok(())).await?;
+    Ok(release_locks_since(backend, before)?)
+}
+
+/// Releases the table locks taken since the savepoint.
+fn release_locks_since(backend: &mut Backend, before: SavepointId) -> Result<(), SqlError> {
+    backend
+        .with_txn(|shard, txn| shard.rollback_to(txn, before).and_then(|()| shard.release(txn, before)))
+        .map_err(txn_error)
+}
+
+async fn lock_tables_in_order(
+    backend: &mut Backend,
+    tables: &[Arc<Table>],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    advance_snapshot(backend)?;
+    let core = backend.core.clone();
+    for table in core.lock_order.of(tables) {
+        let locked =
+            locks::lock_table_in_mode(backend, table, LockMode::Update, Wait::Wait, deadline, advance_snapshot).await;
+        locked.inspect_err(|_| core.lock_order.put_first(table))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! GRANT, REVOKE, ALTER DEFAULT PRIVILEGES and OWNER TO.
+
+use std::time::Instant;
+
+use cairn_sql_binder::BindSettings;
+use cairn_sql_binder::ddl::{GrantChange, Granted};
+use cairn_sql_catalog::comment::class;
+use cairn_sql_catalog::functions::OWNER;
+use cairn_sql_catalog::rights::{Grant, Kind, PassedOn, Privileges, Rights};
+use cairn_sql_catalog::role::Identity;
+use cairn_sql_catalog::schema::Relation;
+use cairn_sql_catalog::shared::Shared;
+use cairn_sql_catalog::{Catalog, Edit, Oid};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::core::database;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_short::Stop;
+use cairn_sql_types::{SqlError, SqlState};
+
+use crate::databases;
+use crate::ddl::{DdlContext, DdlResult, stop_from_catalog_error};
+
+impl DdlContext<'_> {
+    pub(crate) fn grant(&mut self, change: &GrantChange) -> DdlResult {
+        if let Some(places) = &change.defaults_of {
+            for (owner, schema) in places {
+                let wanted = if change.all { change.kind.all() } else { change.privileges };
+                let apply = |rights: &mut Rights| apply_grant(rights, change, change.kind, wanted, *owner);
+                self.edit.change_defaults(*owner, change.kind, *schema, apply).map_err(stop_from_catalog_error)?;
+            }
+            return Ok(change.tag.to_owned());
+        }
+        let database = self.catalog().home.database;
+        for own in change.objects.iter().filter(|own| !is_other_database(own, database)) {
+            if let Some(rights) = privileges_after(&self.edit.catalog, self.bind, change, own, &mut self.notices)? {
+                self.edit.put_acl(rights).map_err(stop_from_catalog_error)?;
+            }
+        }
+        Ok(change.tag.to_owned())
+    }
+
+    /// Executes ALTER ... OWNER TO. A table's owned sequences change owner with it.
+    pub(crate) fn change_owner(&mut self, class: Oid, object: Oid, owner: Oid) -> Result<(), Stop> {
+        let sequences = self.catalog().owned_sequences(object).iter().map(|(_, sequence)| (class::RELATION, *sequence));
+        let sequences: Vec<(Oid, Oid)> = sequences.filter(|_| class == class::RELATION).collect();
+        for (class, object) in std::iter::once((class, object)).chain(sequences) {
+            let mut rights = self.catalog().acl(class, object);
+            if rights.owner != owner.0 {
+                rights.hand_over(owner);
+                self.edit.put_acl(rights).map_err(stop_from_catalog_error)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_other_database(object: &Granted, current: Oid) -> bool {
+    object.kind == Kind::Database && object.object != current
+}
+
+/// The part of GRANT or REVOKE that concerns other databases. Each database stores its privileges in its own catalog.
+pub(crate) async fn grant_on_other_databases(
+    backend: &mut Backend,
+    change: &GrantChange,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<(), Failure> {
+    let current = backend.database.oid;
+    for database in change.objects.iter().filter(|object| is_other_database(object, current)) {
+        let base = database::catalog_of(backend, database.object).ok_or_else(|| {
+            SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{}\" does not exist", database.name))
+        })?;
+        let mut warnings = Vec::new();
+        let rights = privileges_after(&base, &backend.bind_settings(), change, database, &mut warnings)?;
+        warnings.iter().for_each(|warning| client.notice(Severity::Warning, warning));
+        let Some(rights) = rights else { continue };
+        let store = |_: &mut Shared, edit: &mut Edit<'_>| {
+            edit.put_acl(rights.clone()).map(|()| (Some(edit.catalog.clone()), ()))
+        };
+        databases::change_shared_catalog(backend, &base, deadline, store).await?;
+    }
+    Ok(())
+}
+
+/// An object's privileges after GRANT or REVOKE, or `None` if they do not change.
+fn privileges_after(
+    catalog: &Catalog,
+    bind: &BindSettings,
+    change: &GrantChange,
+    own: &Granted,
+    warnings: &mut Vec<SqlError>,
+) -> Result<Option<Rights>, SqlError> {
+    let kind = own.kind;
+    if let Some(Relation::System(_)) = catalog.relation_by_oid(own.object)
+        && kind.class() == class::RELATION
+    {
+        // Without roles there is nothing to restrict.
+        return match bind.shared.roles.is_empty() {
+            true => Ok(None),
+            false => Err(SqlError::unsupported("GRANT and REVOKE on system relations")),
+        };
+    }
+    let wanted = if change.all { kind.all() } else { change.privileges.within(kind.all()) };
+    let mut rights = catalog.acl(kind.class(), own.object);
+    let (grantor, may) = match kind == Kind::Database && bind.identity.has(bind.shared.owner_of(own.object)) {
+        // A database's stored privileges name the bootstrap superuser as its owner.
+        true => (OWNER, wanted),
+        false => grantor(&bind.identity, &rights, kind, wanted),
+    };
+    let (state, words) =
+        if change.revoke { (b"01006", "could be revoked for") } else { (b"01007", "were granted for") };
+    if may.is_empty() && !wanted.is_empty() {
+        if catalog.held(&bind.identity, kind, own.object, kind.all()).0.is_empty() {
+            let word = if kind == Kind::Relation { "table" } else { own.word };
+            let message = format!("permission denied for {word} {}", own.name);
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        warnings.push(SqlError::new(SqlState::of(state), format!("no privileges {words} \"{}\"", own.name)));
+        return Ok(None);
+    }
+    if may != wanted && !change.all {
+        warnings.push(SqlError::new(SqlState::of(state), format!("not all privileges {words} \"{}\"", own.name)));
+    }
+    apply_grant(&mut rights, change, kind, may, grantor).map_err(|PassedOn| {
+        SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
+            .hint("Use CASCADE to revoke them too.")
+    })?;
+    Ok(Some(rights))
+}
+
+/// The role in whose name `who` grants, and the subset of `wanted` for which that role has the grant option.
+fn grantor(who: &Identity, rights: &Rights, kind: Kind, wanted: Privileges) -> (Oid, Privileges) {
+    if who.has(Oid(rights.owner)) {
+        return (Oid(rights.owner), wanted);
+    }
+    let grants = rights.all_grants(kind);
+    let of = |role: &Oid| {
+        let own = grants.iter().filter(|own| own.grantee == role.0);
+        own.fold(Privileges::NONE, |all, own| all.and(own.grantable)).within(wanted)
+    };
+    let best = who.roles.iter().map(|role| (*role, of(role)));
+    best.max_by_key(|(role, may)| (may.names().count(), *role == who.role)).unwrap_or((who.role, Privileges::NONE))
+}
+
+/// Grants or revokes the privileges for each grantee.
+fn apply_grant(
+    rights: &mut Rights,
+    change: &GrantChange,
+    kind: Kind,
+    what: Privileges,
+    grantor: Oid,
+) -> Result<(), PassedOn> {
+    for grantee in &change.grantees {
+        let privileges = if change.revoke && change.option { Privileges::NONE } else { what };
+        let grantable = if change.option { what } else { Privileges::NONE };
+        let grant = Grant { grantee: grantee.0, grantor: grantor.0, privileges, grantable };
+        match change.revoke {
+            true => rights.revoke(kind, grant, change.cascade)?,
+            false => rights.grant(kind, grant),
+        }
+    }
+    Ok(())
+}

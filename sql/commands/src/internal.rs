@@ -1,0 +1,49 @@
+//! Internal statements, which the session runs as part of a client's statement without sending any output.
+
+use std::time::Instant;
+
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Formats, NullClient};
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
+use cairn_sql_exec::execute::{modify, select, suspended};
+use cairn_sql_exec::failure::{Failure, txn_error};
+use cairn_sql_exec::plan::prepare;
+use cairn_sql_exec::transaction::locks;
+use cairn_sql_types::{Datum, TypeId};
+
+use crate::ddl;
+
+/// Runs one internal statement and returns its rows. All names in `text` must be schema-qualified.
+pub async fn run_internal(
+    backend: &mut Backend,
+    text: &str,
+    types: &[TypeId],
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let prepared = prepare::prepare_one(backend, text, types)?;
+    let core = backend.core.clone();
+    let active = backend.state.active().expect("a transaction is running");
+    core.with_shard(|shard| shard.begin_part(&mut active.txn)).map_err(txn_error)?;
+    let prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
+    if let Some(Statement::Query(_)) = prepared.statement() {
+        let mut held = select::collect_query(backend, &prepared, params, deadline).await?;
+        let mut rows = Vec::with_capacity(held.rows.len());
+        while let Some(row) = suspended::next_pending_row(backend, &mut held, deadline).await? {
+            rows.push(row);
+        }
+        return Ok(rows);
+    }
+    if let Some(Statement::Ddl(_)) = prepared.statement() {
+        let claimed = Box::pin(ddl::lock_catalog_and_rebind(backend, prepared, deadline)).await?;
+        Box::pin(ddl::run_local_ddl(backend, &claimed, params, false, deadline, &mut NullClient)).await?;
+        return Ok(Vec::new());
+    }
+    let formats = Formats::default();
+    let options = ResultOptions { formats: &formats, rows_max: Some(0), describe: false, alone: false };
+    Ok(match modify::run_write(backend, prepared, params, options, deadline, &mut NullClient).await? {
+        Completed::Suspended(held) => held.rows.into(),
+        Completed::Tag(_) | Completed::Empty => Vec::new(),
+    })
+}

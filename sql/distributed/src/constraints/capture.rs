@@ -1,0 +1,225 @@
+//! Row-change capture. A participant reports the rows that each statement has changed to its coordinator, which
+//! enforces cross-shard constraints. The setting `cairn.witness` names the tables and columns to capture.
+//!
+//! ```text
+//!   statement -> its writes in the transaction -> ParameterStatus "cairn.witness": old and new row versions
+//! ```
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_catalog::schema::{Relation, Table};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::Client;
+use cairn_sql_exec::execute::bulk_load;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_short::Stop;
+use cairn_sql_types::io::send;
+use cairn_sql_types::{Datum, SqlError};
+use cairn_txn::{SpaceId, WriteMark};
+use rustc_hash::FxHashMap;
+
+use crate::state::RemoteStateExt;
+
+/// The name of the setting, and of the ParameterStatus message that carries the reports.
+pub(crate) const CAPTURE_SETTING: &str = "cairn.witness";
+
+/// The value of the setting that disables capture and allows a bulk load into a table that the transaction has created.
+pub(crate) const BULK_LOAD: &str = "fills";
+
+/// Separates the tables in the setting. [`FIELD_SEPARATOR`] separates the fields of one table: its number, schema, name and
+/// columns.
+pub(crate) const TABLE_SEPARATOR: char = '\u{1e}';
+
+pub(crate) const FIELD_SEPARATOR: char = '\u{1f}';
+
+/// Maximum number of writes examined between two yields.
+const STEP_ROWS: usize = 512;
+
+/// The row-change capture state of a session.
+#[derive(Default)]
+pub(crate) struct ChangeCapture {
+    /// The position of the statement's first write in the transaction.
+    pub(crate) mark: WriteMark,
+    tables: Option<Rc<CapturedTables>>,
+}
+
+struct CapturedTables {
+    text: Arc<str>,
+    version: u64,
+    tables: FxHashMap<SpaceId, CapturedTable>,
+}
+
+struct CapturedTable {
+    number: u32,
+    table: Arc<Table>,
+    columns: Vec<usize>,
+    /// All requested columns exist in the table.
+    has_all_columns: bool,
+}
+
+/// The table, old version and new version of a changed row.
+type CapturedChange<'a> = (&'a CapturedTable, Option<Vec<Datum>>, Option<Vec<Datum>>);
+
+/// Starts capturing at the transaction's next write.
+pub(crate) fn begin_change_capture(backend: &mut Backend) {
+    if (backend.settings.decoded().captured_tables.is_some() || backend.core.has_remote_tiers())
+        && let Some(active) = backend.state.active_ref()
+    {
+        backend.remote_state.get_mut().witness.mark = active.txn.write_mark();
+    }
+}
+
+/// Sends the row changes of a finished statement to the client, if it has requested them.
+pub(crate) async fn report_captured_changes(
+    backend: &mut Backend,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<(), Failure> {
+    match backend.settings.decoded().captured_tables.clone() {
+        Some(words) if *words == *BULK_LOAD && backend.state.active_ref().is_some() => {
+            bulk_load::flush_bulk_load(backend, deadline).await?
+        }
+        Some(words) => {
+            collect_change_reports(backend, words, deadline)
+                .await?
+                .iter()
+                .for_each(|report| client.parameter_status(CAPTURE_SETTING, report));
+        }
+        None => {}
+    }
+    Ok(())
+}
+
+/// Returns the encoded reports of the statement's changes to the tables that `words` names.
+pub(crate) async fn collect_change_reports(
+    backend: &mut Backend,
+    words: Arc<str>,
+    deadline: Option<Instant>,
+) -> Result<Vec<String>, Failure> {
+    let tables = parse_capture_setting(backend, words);
+    let (mut seen, mut report) = (0, Vec::new());
+    loop {
+        match next_captured_changes(backend, &tables, seen) {
+            Ok((changes, looked_at)) => {
+                if !changes.is_empty() {
+                    report.push(encode_change_report(backend, &changes)?);
+                }
+                if looked_at < STEP_ROWS {
+                    return Ok(report);
+                }
+                seen += looked_at;
+                backend.yield_and_check(deadline).await?;
+            }
+            Err(stop) => backend.resolve_stop(stop, deadline).await?,
+        }
+    }
+}
+
+fn parse_capture_setting(backend: &mut Backend, text: Arc<str>) -> Rc<CapturedTables> {
+    let version = backend.catalog_version();
+    if let Some(heard) = backend
+        .remote_state
+        .get()
+        .witness
+        .tables
+        .as_ref()
+        .filter(|heard| heard.version == version && heard.text == text)
+    {
+        return heard.clone();
+    }
+    let catalog = backend.catalog();
+    let subject = |words: &str| {
+        let mut words = words.split(FIELD_SEPARATOR);
+        let number = words.next()?.parse().ok()?;
+        let schema = catalog.schema(words.next()?)?;
+        let Some(Relation::Table(table)) = catalog.relation(schema.oid, words.next()?) else { return None };
+        let column = |name: &str| table.live_columns().find(|(_, column)| *column.name == *name).map(|(at, _)| at);
+        let columns: Vec<Option<usize>> = words.map(column).collect();
+        let is_known = columns.iter().all(Option::is_some);
+        let columns = columns.into_iter().flatten().collect();
+        Some((table.space, CapturedTable { number, table: table.clone(), columns, has_all_columns: is_known }))
+    };
+    let tables = text.split(TABLE_SEPARATOR).filter_map(subject).collect();
+    let watched = Rc::new(CapturedTables { text, version, tables });
+    backend.remote_state.get_mut().witness.tables = Some(watched.clone());
+    watched
+}
+
+/// Returns the next batch of changes after the first `seen` writes, and the number of writes examined.
+fn next_captured_changes<'a>(
+    backend: &Backend,
+    watched: &'a CapturedTables,
+    seen: usize,
+) -> Result<(Vec<CapturedChange<'a>>, usize), Stop> {
+    let Some(active) = backend.state.active_ref() else { return Ok((Vec::new(), 0)) };
+    let (mut changes, mut looked_at) = (Vec::new(), 0);
+    backend.core.with_shard(|shard| {
+        for write in active.txn.written_since(backend.remote_state.get().witness.mark).skip(seen).take(STEP_ROWS) {
+            looked_at += 1;
+            let Some(subject) = watched.tables.get(&write.space) else { continue };
+            if !subject.has_all_columns {
+                return Err(
+                    SqlError::internal("a table has different columns on the replica set that stores it").into()
+                );
+            }
+            let before = match write.before {
+                Some(own) => own.map(<[u8]>::to_vec),
+                None => {
+                    let mut row = Vec::new();
+                    shard.get_committed(&active.txn, write.space, write.key, &mut row)?.then_some(row)
+                }
+            };
+            let (before, after) = (subject.values(before.as_deref()), subject.values(write.now));
+            if !subject.is_same(before.as_ref(), after.as_ref()) {
+                changes.push((subject, before, after));
+            }
+        }
+        Ok((changes, looked_at))
+    })
+}
+
+fn encode_change_report(backend: &Backend, changes: &[CapturedChange<'_>]) -> Result<String, SqlError> {
+    let mut bytes = Vec::new();
+    backend.with_eval_context(|context| {
+        for (subject, before, after) in changes {
+            bytes.extend_from_slice(&subject.number.to_be_bytes());
+            for row in [before, after] {
+                bytes.push(u8::from(row.is_some()));
+                for (value, column) in row.iter().flatten().zip(&subject.columns) {
+                    let start = bytes.len();
+                    bytes.extend_from_slice(&(-1_i32).to_be_bytes());
+                    if !value.is_null() {
+                        send(context, subject.table.columns[*column].ty.id, value, &mut bytes);
+                        let length = (bytes.len() - start - 4) as u32;
+                        bytes[start..start + 4].copy_from_slice(&length.to_be_bytes());
+                    }
+                }
+            }
+        }
+        Ok(())
+    })?;
+    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    Ok(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect())
+}
+
+impl CapturedTable {
+    /// Decodes the captured columns of a row. A row that cannot be decoded was never visible, and counts as absent.
+    fn values(&self, row: Option<&[u8]>) -> Option<Vec<Datum>> {
+        let mut values = Vec::with_capacity(self.columns.len());
+        self.table.layout.decode_columns(row?, &self.columns, &mut values).ok()?;
+        Some(values)
+    }
+
+    fn is_same(&self, before: Option<&Vec<Datum>>, after: Option<&Vec<Datum>>) -> bool {
+        let ty = |at: usize| self.table.columns[self.columns[at]].ty.id;
+        match (before, after) {
+            (None, None) => true,
+            (Some(before), Some(after)) => {
+                before.iter().zip(after).enumerate().all(|(at, (one, other))| one.same(ty(at), other))
+            }
+            _ => false,
+        }
+    }
+}

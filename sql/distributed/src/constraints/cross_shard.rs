@@ -1,0 +1,348 @@
+//! Cross-shard constraints: finds the tables that have them, and processes the row changes that replica sets report.
+//!
+//! ```text
+//!   statement ---> replica set: runs it, and reports the changed rows (row-change capture)
+//!                  coordinator: updates global unique indexes and checks foreign keys,
+//!                               with further statements of the same transaction
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::TableUse;
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_catalog::schema::{ForeignKey, Relation, Table};
+use cairn_sql_catalog::spread::LISTS;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::failure::{Failure, txn_error};
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::transaction::locks;
+use cairn_sql_router::sharding::{distribution_columns, set_for_key};
+use cairn_sql_short::apart::UniqueKey;
+use cairn_sql_types::io::receive;
+use cairn_sql_types::{Datum, SqlError};
+use cairn_txn::{LockMode, Wait};
+
+use crate::constraints::capture::{self, FIELD_SEPARATOR, TABLE_SEPARATOR};
+use crate::constraints::foreign_keys;
+use crate::constraints::unique_keys::{self, distribution_key_of, global_index_name};
+use crate::dml::relocate::{self, MisplacedRows};
+use crate::state::RemoteStateExt;
+
+/// The cross-shard constraints of one database.
+#[derive(Default)]
+pub(crate) struct CrossShardConstraints {
+    /// The cache key: the catalog version, and the table whose distribution key the statement may change.
+    version: (u64, Option<Oid>),
+    pub(crate) tables: BTreeMap<Oid, Rc<TableConstraints>>,
+    /// The constrained tables, and all tables whose changes can cascade to them through foreign keys.
+    affected_tables: BTreeSet<Oid>,
+}
+
+/// The cross-shard constraints of one table.
+pub(crate) struct TableConstraints {
+    pub(crate) table: Arc<Table>,
+    /// The columns that row-change reports must contain.
+    columns: Vec<usize>,
+    /// Unique keys, each with the table that stores its global index.
+    pub(crate) global_indexes: Vec<(UniqueKey, Oid)>,
+    /// Foreign keys that reference rows on other replica sets.
+    pub(crate) parents: Vec<ForeignKey>,
+    /// Foreign keys by which rows on other replica sets reference this table, each with its referencing table.
+    pub(crate) children: Vec<(Arc<Table>, ForeignKey)>,
+}
+
+/// The old and new version of a changed row. Each has one value per table column, and NULL in the columns that were not
+/// captured.
+pub(crate) struct RowChange {
+    pub(crate) before: Option<Vec<Datum>>,
+    pub(crate) after: Option<Vec<Datum>>,
+    /// If there is no new version: whether the row was deleted. Otherwise its primary key has changed to an unknown
+    /// value.
+    pub(crate) deletes: bool,
+}
+
+/// A row-change report from one replica set.
+pub(crate) struct ChangeReport {
+    pub(crate) replica_set: Arc<str>,
+    pub(crate) payload: String,
+    /// The statement that caused the changes can delete rows.
+    pub(crate) deletes: bool,
+}
+
+/// Pairs the deletion and the insertion that represent a primary key change, if there is exactly one of each.
+fn pair_key_change(changes: &mut Vec<RowChange>) {
+    let goes = |change: &RowChange| change.after.is_none() && !change.deletes;
+    let comes = |change: &RowChange| change.before.is_none();
+    let (gone, came) =
+        (changes.iter().filter(|one| goes(one)).count(), changes.iter().filter(|one| comes(one)).count());
+    if (gone, came) == (1, 1)
+        && let Some(came) = changes.iter().position(comes)
+    {
+        let after = changes.swap_remove(came).after;
+        changes.iter_mut().filter(|one| goes(one)).for_each(|one| one.after.clone_from(&after));
+    }
+}
+
+impl CrossShardConstraints {
+    fn of(catalog: &Catalog, version: (u64, Option<Oid>)) -> Self {
+        let mut tables = BTreeMap::new();
+        let is_apart = |(other, key): &(Oid, Oid)| {
+            catalog.table(*other).is_some_and(|other| other.foreign_keys.iter().any(|own| own.oid == *key && own.apart))
+        };
+        let has_some = |table: &&Arc<Table>| {
+            table.spread.is_some()
+                || table.foreign_keys.iter().any(|key| key.apart)
+                || table.referenced_by.iter().any(is_apart)
+        };
+        for table in catalog.tables().filter(has_some) {
+            if let Some(concern) = TableConstraints::of(table, catalog, version.1 == Some(table.oid)) {
+                tables.insert(table.oid, Rc::new(concern));
+            }
+        }
+        let mut near: BTreeSet<Oid> = tables.keys().copied().collect();
+        let mut known = 0;
+        while known < near.len() {
+            known = near.len();
+            let own = catalog.tables().filter(|table| near.contains(&table.oid));
+            let targets: Vec<Oid> = own.flat_map(|table| &table.foreign_keys).map(|key| key.target).collect();
+            near.extend(targets);
+        }
+        Self { version, tables, affected_tables: near }
+    }
+
+    /// Builds the `cairn.witness` value that names the tables and columns to capture on a replica set. An empty name
+    /// means the coordinator.
+    fn capture_setting(&self, cluster: &str, catalog: &Catalog) -> String {
+        let is_there = |table: &Table| match cluster {
+            "" => table.clusters.is_empty(),
+            cluster => table.clusters.iter().any(|own| **own == *cluster),
+        };
+        let here = self.tables.values().filter(|concern| is_there(&concern.table));
+        let words = here.map(|concern| {
+            let table = &concern.table;
+            let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name);
+            let mut words = vec![table.oid.0.to_string(), schema.to_owned(), table.name.to_string()];
+            words.extend(concern.columns.iter().map(|column| table.columns[*column].name.to_string()));
+            words.join(&FIELD_SEPARATOR.to_string())
+        });
+        words.collect::<Vec<_>>().join(&TABLE_SEPARATOR.to_string())
+    }
+}
+
+impl TableConstraints {
+    fn of(table: &Arc<Table>, catalog: &Catalog, moves: bool) -> Option<Self> {
+        let key = |key: UniqueKey| match catalog.relation(catalog.schema(LISTS)?.oid, &global_index_name(table, &key)) {
+            Some(Relation::Table(list)) => Some((key, list.oid)),
+            _ => None,
+        };
+        let keys: Vec<(UniqueKey, Oid)> = match &table.spread {
+            Some(_) => UniqueKey::all(table, catalog).into_iter().filter_map(key).collect(),
+            None => Vec::new(),
+        };
+        let is_watched = |table: &Table| !table.references_off;
+        let parents = table.foreign_keys.iter().filter(|key| key.apart && is_watched(table)).cloned();
+        let child = |(child, key): &(Oid, Oid)| {
+            let child = catalog.table(*child)?;
+            let key = child.foreign_keys.iter().find(|own| own.oid == *key && own.apart)?;
+            Some((child.clone(), key.clone()))
+        };
+        let children = table.referenced_by.iter().filter_map(child).filter(|_| is_watched(table));
+        let (parents, children): (Vec<ForeignKey>, Vec<_>) = (parents.collect(), children.collect());
+        let matters = |column: &usize| {
+            (table.spread.is_some() && distribution_columns(table).contains(column))
+                || keys.iter().any(|(key, _)| key.depends_on(*column))
+                || parents.iter().any(|key| key.columns.contains(column))
+                || children.iter().any(|(_, key)| key.target_columns.contains(column))
+        };
+        let columns = table.live_columns().map(|(at, _)| at).filter(matters).collect();
+        let has_some = moves || !(keys.is_empty() && parents.is_empty() && children.is_empty());
+        has_some.then(|| Self { table: table.clone(), columns, global_indexes: keys, parents, children })
+    }
+
+    /// Decodes one row version of a report. It has the columns that [`CrossShardConstraints::words`] requested.
+    fn decode_row(&self, from: &mut ReportReader<'_>, backend: &Backend) -> Result<Option<Vec<Datum>>, SqlError> {
+        if from.take::<1>()? == [0] {
+            return Ok(None);
+        }
+        let mut row = vec![Datum::Null; self.table.columns.len()];
+        for column in &self.columns {
+            if let Ok(length) = usize::try_from(i32::from_be_bytes(from.take()?)) {
+                let bytes = from.bytes(length)?;
+                let ty = self.table.columns[*column].ty.id;
+                row[*column] = backend.with_eval_context(|context| receive(context, ty, bytes))?;
+            }
+        }
+        Ok(Some(row))
+    }
+}
+
+/// A reader over the bytes of a row-change report.
+struct ReportReader<'a>(&'a [u8]);
+
+impl<'a> ReportReader<'a> {
+    fn bytes(&mut self, length: usize) -> Result<&'a [u8], SqlError> {
+        let (bytes, rest) = self.0.split_at_checked(length).ok_or_else(malformed_report)?;
+        self.0 = rest;
+        Ok(bytes)
+    }
+
+    fn take<const N: usize>(&mut self) -> Result<[u8; N], SqlError> {
+        self.bytes(N)?.try_into().map_err(|_| malformed_report())
+    }
+}
+
+fn malformed_report() -> SqlError {
+    SqlError::internal("malformed row-change report from a replica set")
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let half = |digit: &u8| char::from(*digit).to_digit(16).map(|half| half as u8);
+    text.as_bytes().chunks(2).map(|pair| Some(half(pair.first()?)? << 4 | half(pair.get(1)?)?)).collect()
+}
+
+pub(crate) fn cross_shard_constraints(backend: &mut Backend) -> Rc<CrossShardConstraints> {
+    let version = (backend.catalog_version(), backend.remote_state.get().relocating_table);
+    match &backend.remote_state.get().constraint_cache {
+        Some(known) if known.version == version => known.clone(),
+        _ => {
+            let concerns = Rc::new(CrossShardConstraints::of(&backend.catalog(), version));
+            backend.remote_state.get_mut().constraint_cache = Some(concerns.clone());
+            concerns
+        }
+    }
+}
+
+/// Returns the `cairn.witness` value for a replica set.
+pub(crate) fn capture_setting_for(backend: &mut Backend, cluster: &str) -> String {
+    let concerns = cross_shard_constraints(backend);
+    if concerns.tables.is_empty() { String::new() } else { concerns.capture_setting(cluster, &backend.catalog()) }
+}
+
+/// Returns whether a statement can change rows that are subject to cross-shard constraints.
+pub(crate) fn affects_cross_shard_constraints(backend: &mut Backend, prepared: &Prepared) -> bool {
+    let concerns = cross_shard_constraints(backend);
+    prepared.tables().iter().any(|used| used.write && concerns.affected_tables.contains(&used.table))
+}
+
+/// Returns whether the database has any cross-shard constraint.
+pub(crate) fn has_cross_shard_constraints(backend: &mut Backend) -> bool {
+    backend.core.has_remote_tiers() && !cross_shard_constraints(backend).tables.is_empty()
+}
+
+/// Enables row-change capture on the coordinator if the statement writes local tables that cross-shard constraints
+/// depend on.
+pub(crate) fn enable_local_capture(backend: &mut Backend, prepared: &Prepared) {
+    let concerns = cross_shard_constraints(backend);
+    let is_near = |used: &TableUse| {
+        used.write
+            && concerns.affected_tables.contains(&used.table)
+            && backend.catalog().table(used.table).is_none_or(|table| table.clusters.is_empty())
+    };
+    backend.remote_state.get_mut().captures_locally =
+        !concerns.tables.is_empty() && prepared.tables().iter().any(is_near);
+    backend.remote_state.get_mut().may_delete =
+        matches!(prepared.statement(), Some(Statement::Delete(_) | Statement::Merge(_)));
+}
+
+/// Enforces cross-shard constraints for the reported row changes of the running statement, including the changes
+/// that referential actions cause.
+pub(crate) async fn enforce_cross_shard_constraints(
+    backend: &mut Backend,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    loop {
+        if backend.remote_state.get().captures_locally {
+            let words = Arc::from(capture_setting_for(backend, ""));
+            let deletes = backend.remote_state.get().may_delete;
+            for report in capture::collect_change_reports(backend, words, deadline).await? {
+                backend.remote_state.get_mut().change_reports.push(ChangeReport {
+                    replica_set: "".into(),
+                    payload: report,
+                    deletes,
+                });
+            }
+            capture::begin_change_capture(backend);
+        }
+        if backend.remote_state.get().change_reports.is_empty() {
+            break;
+        }
+        advance_command(backend)?;
+        let concerns = cross_shard_constraints(backend);
+        let (changes, strayed) = decode_change_reports(backend, &concerns)?;
+        if !strayed.is_empty() {
+            relocate::relocate_rows(backend, strayed, deadline).await?;
+        }
+        for (table, changes) in changes {
+            let concern = &concerns.tables[&table];
+            unique_keys::update_global_indexes(backend, concern, &changes, deadline).await?;
+            foreign_keys::enforce_foreign_keys(backend, concern, &changes, deadline).await?;
+        }
+    }
+    // Release the index entries that were reserved for rows that were not written.
+    for (list, keys) in std::mem::take(&mut backend.remote_state.get_mut().reserved_keys) {
+        unique_keys::delete_global_index_entries(backend, list, keys.into_iter().collect(), deadline).await?;
+    }
+    backend.remote_state.get_mut().captures_locally = false;
+    Ok(())
+}
+
+/// Starts a new command in the transaction: earlier writes stay, and later reads are as recent as the isolation
+/// level allows.
+pub(crate) fn advance_command(backend: &mut Backend) -> Result<(), SqlError> {
+    let core = backend.core.clone();
+    match backend.state.active() {
+        Some(active) => core.with_shard(|shard| shard.begin_statement(&mut active.txn)).map_err(txn_error),
+        None => Ok(()),
+    }
+}
+
+/// Decodes the pending reports. Returns the changes by table, and the rows that must move to another replica set.
+fn decode_change_reports(
+    backend: &mut Backend,
+    concerns: &CrossShardConstraints,
+) -> Result<(BTreeMap<Oid, Vec<RowChange>>, MisplacedRows), SqlError> {
+    let (mut changes, mut strayed) = (BTreeMap::<Oid, Vec<RowChange>>::new(), MisplacedRows::new());
+    for ChangeReport { replica_set: cluster, payload: report, deletes } in
+        std::mem::take(&mut backend.remote_state.get_mut().change_reports)
+    {
+        let bytes = from_hex(&report).ok_or_else(malformed_report)?;
+        let mut report = ReportReader(&bytes);
+        while !report.0.is_empty() {
+            let number = Oid(u32::from_be_bytes(report.take()?));
+            let concern = concerns.tables.get(&number).ok_or_else(malformed_report)?;
+            let table = &concern.table;
+            let before = concern.decode_row(&mut report, backend)?;
+            let after = concern.decode_row(&mut report, backend)?;
+            if let Some(row) = after.as_ref().filter(|_| table.spread.is_some())
+                && table.clusters.get(set_for_key(table, &distribution_key_of(table, row)?)?) != Some(&cluster)
+            {
+                let place = distribution_columns(table).iter().map(|column| row[*column].clone()).collect();
+                strayed.entry((number, cluster.clone())).or_default().push(place);
+            }
+            changes.entry(number).or_default().push(RowChange { before, after, deletes });
+        }
+    }
+    changes.values_mut().for_each(pair_key_change);
+    Ok((changes, strayed))
+}
+
+/// Takes the shared lock on a table that the statement does not name, so that its rows cannot move. Returns the
+/// table's definition as of the lock.
+pub(crate) async fn lock_table_placement(
+    backend: &mut Backend,
+    table: Oid,
+    deadline: Option<Instant>,
+) -> Result<Arc<Table>, Failure> {
+    // Restarting is safe, because the current command has written nothing yet.
+    let begin_again = |backend: &mut Backend| match backend.state.active() {
+        Some(active) => backend.core.with_shard(|shard| shard.restart_statement(&mut active.txn)).map_err(txn_error),
+        None => Ok(()),
+    };
+    locks::lock_table_in_mode(backend, table, LockMode::KeyShare, Wait::Wait, deadline, begin_again).await?;
+    let known = backend.catalog().table(table).cloned();
+    Ok(known.ok_or_else(|| SqlError::internal("a table required by a cross-shard constraint no longer exists"))?)
+}

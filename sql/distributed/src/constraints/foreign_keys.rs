@@ -1,0 +1,620 @@
+//! Cross-shard foreign keys. As in PostgreSQL, they are enforced by queries in the same transaction.
+//!
+//! ```text
+//!   child inserted, or its key changed    SELECT ... FROM parent ... FOR KEY SHARE
+//!   parent deleted, or its key changed    SELECT, DELETE or UPDATE of its children, on all their replica sets
+//! ```
+//!
+//! The lock on the parent row serializes the two. A transaction that removes the parent waits for those that reference
+//! it, and then sees their rows. A transaction that comes later finds no parent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_base::key::{KeyOrder, KeyWriter};
+use cairn_sql_binder::ddl::{AlterTable, Ddl};
+use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
+use cairn_sql_commands::ddl::apply;
+use cairn_sql_commands::internal;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::transaction::state::ActiveTransaction;
+use cairn_sql_router::placement::TableLocation;
+use cairn_sql_router::sharding::{
+    distribution_columns, expand_row, parameter_rows, quoted_column_list, set_for_values,
+};
+use cairn_sql_short::apart;
+use cairn_sql_types::comparison::KeyValue;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::key::KeyColumn;
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+
+use crate::constraints::cross_shard::{self, RowChange, TableConstraints};
+use crate::constraints::{conflicts, unique_keys};
+use crate::dml::batches;
+use crate::execute::unsupported;
+use crate::participant::pool::DistributedState;
+use crate::query::gather::ROWS_MAX;
+use crate::query::{partial, results, routing};
+use crate::state::RemoteStateExt;
+use crate::transaction::coordinator;
+use crate::transaction::pending_commits::RowSet;
+
+/// Maximum number of keys per statement.
+const BATCH_KEYS: usize = 1_000;
+
+/// A set of key values, indexed by their encoding.
+type KeyValues = BTreeMap<Vec<u8>, Vec<Datum>>;
+
+/// A deferred foreign key check.
+pub(crate) struct DeferredCheck {
+    /// The referencing table and its foreign key.
+    key: (Oid, Oid),
+    values: KeyValues,
+    /// The check is for removed parent keys, not for new child rows.
+    is_parent_removal: bool,
+    /// The savepoint depth at which the check has passed, if it has. A rollback to one of those savepoints makes it
+    /// pending again.
+    passed_at: Option<usize>,
+}
+
+impl DistributedState {
+    /// Returns the number of deferred checks, for a savepoint to record.
+    pub(crate) fn count_deferred_checks(&self) -> usize {
+        self.deferred_checks.len()
+    }
+
+    /// Restores the deferred checks after a rollback to a savepoint, which recorded `count`.
+    pub(crate) fn roll_back_deferred_checks(&mut self, savepoint: usize, count: usize) {
+        self.deferred_checks.truncate(count);
+        self.deferred_checks
+            .iter_mut()
+            .for_each(|due| due.passed_at = due.passed_at.filter(|savepoints| *savepoints <= savepoint));
+    }
+
+    /// Returns whether changes of a table have pending deferred checks.
+    pub(crate) fn has_deferred_checks(&self, table: &Table) -> bool {
+        let is_of_table = |due: &DeferredCheck| {
+            if due.is_parent_removal { table.referenced_by.contains(&due.key) } else { due.key.0 == table.oid }
+        };
+        self.deferred_checks.iter().any(|due| due.passed_at.is_none() && is_of_table(due))
+    }
+}
+
+/// A referenced key that was removed by deleting or updating its row.
+struct RemovedKey {
+    old: Vec<Datum>,
+    /// The row's new key, if it is known.
+    new: Option<Vec<Datum>>,
+    /// The row was deleted.
+    deletes: bool,
+}
+
+impl RemovedKey {
+    fn of(change: &RowChange, table: &Table, key: &ForeignKey) -> Option<Self> {
+        let old = non_null_key(change.before.as_ref()?, &key.target_columns)?;
+        let now = |row: &Vec<Datum>| key.target_columns.iter().map(|column| row[*column].clone()).collect();
+        let new: Option<Vec<Datum>> = change.after.as_ref().map(now);
+        let ty = |at: usize| table.columns[key.target_columns[at]].ty.id;
+        let is_same =
+            |new: &Vec<Datum>| old.iter().zip(new).enumerate().all(|(at, (one, other))| one.same(ty(at), other));
+        let stays = new.as_ref().is_some_and(is_same);
+        (!stays).then(|| Self { old, deletes: change.deletes && new.is_none(), new })
+    }
+
+    fn action(&self, key: &ForeignKey) -> ForeignAction {
+        if self.deletes { key.on_delete } else { key.on_update }
+    }
+}
+
+/// Enforces the foreign keys of changed rows: checks that their parents exist, and runs the referential actions on
+/// their children.
+pub(crate) async fn enforce_foreign_keys(
+    backend: &mut Backend,
+    concern: &TableConstraints,
+    changes: &[RowChange],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    if backend.settings.decoded().replica {
+        return Ok(());
+    }
+    let table = &concern.table;
+    for key in &concern.parents {
+        let mut wanted = KeyValues::new();
+        for change in changes {
+            let Some(row) = &change.after else { continue };
+            let Some(values) = referencing_values(backend, table, key, row)? else { continue };
+            let known = change.before.as_ref().and_then(|before| non_null_key(before, &key.columns));
+            let bytes = encode_columns(table, &key.columns, &values)?;
+            if known.map(|known| encode_columns(table, &key.columns, &known)).transpose()?.as_ref() != Some(&bytes) {
+                wanted.insert(bytes, values);
+            }
+        }
+        if !wanted.is_empty() && !defer_check(backend, table, key, &mut wanted, false) {
+            let missing = missing_parents(backend, key, &wanted, deadline).await?;
+            if let Some(values) = missing.into_values().next() {
+                coordinator::validate_reads_of_tables(backend, [table.oid, key.target], deadline).await?;
+                return Err(missing_parent_error(backend, table, key, &values)?.into());
+            }
+        }
+    }
+    for (child, key) in &concern.children {
+        run_referential_actions(backend, table, child, key, changes, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Returns the foreign key values of a row, or `None` if it references no row. Enforces MATCH FULL.
+fn referencing_values(
+    backend: &Backend,
+    table: &Arc<Table>,
+    key: &ForeignKey,
+    row: &[Datum],
+) -> Result<Option<Vec<Datum>>, SqlError> {
+    let values = non_null_key(row, &key.columns);
+    if values.is_none() && key.match_full && key.columns.iter().any(|column| !row[*column].is_null()) {
+        let catalog = backend.catalog();
+        return backend.with_eval_context(|context| Err(apart::mixed_nulls(table, key, &catalog, context)));
+    }
+    Ok(values)
+}
+
+/// Queues the check if the constraint is deferred. Returns whether it is.
+fn defer_check(backend: &mut Backend, table: &Table, key: &ForeignKey, values: &mut KeyValues, is_gone: bool) -> bool {
+    let deferred = |active: &ActiveTransaction| active.deferrals.is_deferred(key.oid, key.deferral);
+    if !backend.state.active_ref().is_some_and(deferred) {
+        return false;
+    }
+    let values = std::mem::take(values);
+    let newest = backend.state.active_ref().and_then(|active| active.savepoints.last());
+    let mut since = backend
+        .remote_state
+        .get_mut()
+        .deferred_checks
+        .iter_mut()
+        .skip(newest.map_or(0, |savepoint| savepoint.remote_checks));
+    match since
+        .find(|due| due.key == (table.oid, key.oid) && due.is_parent_removal == is_gone && due.passed_at.is_none())
+    {
+        Some(due) => due.values.extend(values),
+        None => backend.remote_state.get_mut().deferred_checks.push(DeferredCheck {
+            key: (table.oid, key.oid),
+            values,
+            is_parent_removal: is_gone,
+            passed_at: None,
+        }),
+    }
+    true
+}
+
+/// Runs the deferred checks whose constraints are now immediate. With `at_end`, runs all of them.
+pub(crate) async fn run_deferred_cross_shard_checks(
+    backend: &mut Backend,
+    at_end: bool,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let savepoints = backend.state.active_ref().map_or(0, |active| active.savepoints.len());
+    for at in 0..backend.remote_state.get().deferred_checks.len() {
+        let (catalog, due) = (backend.catalog(), &backend.remote_state.get().deferred_checks[at]);
+        let Some(table) = catalog.table(due.key.0).filter(|_| due.passed_at.is_none()) else { continue };
+        let Some(key) = table.foreign_keys.iter().find(|key| key.oid == due.key.1) else { continue };
+        let waits = |active: &ActiveTransaction| active.deferrals.is_deferred(key.oid, key.deferral);
+        if !at_end && backend.state.active_ref().is_some_and(waits) {
+            continue;
+        }
+        let parent = catalog.table(key.target).filter(|_| due.is_parent_removal);
+        let missing = missing_parents(backend, key, &due.values.clone(), deadline).await?;
+        if let Some(values) = first_referenced_key(backend, table, key, &missing, deadline).await? {
+            coordinator::validate_reads_of_tables(backend, [table.oid, key.target], deadline).await?;
+            return Err(match parent {
+                Some(parent) => still_referenced_error(backend, parent, &values, table, key)?,
+                None => missing_parent_error(backend, table, key, &values)?,
+            }
+            .into());
+        }
+        backend.remote_state.get_mut().deferred_checks[at].passed_at = Some(savepoints);
+    }
+    if savepoints == 0 {
+        backend.remote_state.get_mut().deferred_checks.retain(|due| due.passed_at.is_none());
+    }
+    Ok(())
+}
+
+fn missing_parent_error(
+    backend: &Backend,
+    table: &Arc<Table>,
+    key: &ForeignKey,
+    values: &[Datum],
+) -> Result<SqlError, SqlError> {
+    let catalog = backend.catalog();
+    backend.with_eval_context(|context| Ok(apart::no_parent(table, key, values, &catalog, context)))
+}
+
+fn still_referenced_error(
+    backend: &Backend,
+    parent: &Arc<Table>,
+    values: &[Datum],
+    child: &Arc<Table>,
+    key: &ForeignKey,
+) -> Result<SqlError, SqlError> {
+    let catalog = backend.catalog();
+    backend.with_eval_context(|context| Ok(apart::still_referenced(parent, values, child, key, &catalog, context)))
+}
+
+/// Returns the foreign key values that have no parent row. Locks the parents of the others.
+async fn missing_parents(
+    backend: &mut Backend,
+    key: &ForeignKey,
+    wanted: &KeyValues,
+    deadline: Option<Instant>,
+) -> Result<KeyValues, Failure> {
+    let mut missing = wanted.clone();
+    let target = cross_shard::lock_table_placement(backend, key.target, deadline).await?;
+    let types: Vec<TypeId> = key.target_columns.iter().map(|column| target.columns[*column].ty.id).collect();
+    // Index the values by their encoding in the referenced columns' types.
+    let mut there: BTreeMap<Vec<u8>, (&Vec<u8>, Vec<Datum>)> = BTreeMap::new();
+    for (own, values) in wanted {
+        if let Some(values) = convert_exactly(values, &types) {
+            there.insert(encode_columns(&target, &key.target_columns, &values)?, (own, values));
+        }
+    }
+    let concerns = cross_shard::cross_shard_constraints(backend);
+    let lists = concerns.tables.get(&target.oid).map_or(&[][..], |concern| &concern.global_indexes);
+    let count = key.target_columns.len();
+    if let Some((list_key, list)) = lists.iter().find(|(list, _)| list.is_over(&key.target_columns)) {
+        let mut listed: BTreeMap<Vec<u8>, &Vec<u8>> = BTreeMap::new();
+        for (own, values) in there.values() {
+            let row = expand_row(&target, &key.target_columns, values.iter().cloned());
+            if let Some(entry) = backend.with_eval_context(|context| list_key.of_row(&row, context))? {
+                listed.insert(entry, own);
+            }
+        }
+        let keys = listed.keys().cloned().collect();
+        for (found, _) in conflicts::look_up_global_index(backend, *list, keys, deadline).await? {
+            listed.get(&found.1).map(|own| missing.remove(*own));
+        }
+        return Ok(missing);
+    }
+    let mut by_set: BTreeMap<usize, Vec<Vec<Datum>>> = BTreeMap::new();
+    for (_, values) in there.values() {
+        let value_of =
+            |column: &usize| key.target_columns.iter().position(|own| own == column).map(|at| values[at].clone());
+        let set = match target.spread {
+            None => 0,
+            Some(_) => {
+                let place: Option<Vec<Datum>> = distribution_columns(&target).iter().map(value_of).collect();
+                set_for_values(
+                    &target,
+                    &place.ok_or_else(|| SqlError::internal("referenced key has no global unique index"))?,
+                )?
+            }
+        };
+        by_set.entry(set).or_default().push(values.clone());
+    }
+    for (set, rows) in by_set {
+        for rows in rows.chunks(BATCH_KEYS) {
+            let text = format!(
+                "SELECT {0} FROM {1} WHERE ({0}) IN ({2}) FOR KEY SHARE",
+                quoted_column_list(&target, &key.target_columns),
+                backend.qualified_table_name(&target),
+                parameter_rows(rows.len(), count, 0)
+            );
+            for found in run_foreign_key_query(
+                backend,
+                &target,
+                Some(set),
+                &key.target_columns,
+                &text,
+                &types,
+                rows,
+                &types,
+                deadline,
+            )
+            .await?
+            {
+                if let Some((own, _)) = there.get(&encode_columns(&target, &key.target_columns, &found)?) {
+                    missing.remove(*own);
+                }
+            }
+        }
+    }
+    Ok(missing)
+}
+
+/// Returns one of these key values that a child row references, if there is any.
+async fn first_referenced_key(
+    backend: &mut Backend,
+    child: &Arc<Table>,
+    key: &ForeignKey,
+    wanted: &KeyValues,
+    deadline: Option<Instant>,
+) -> Result<Option<Vec<Datum>>, Failure> {
+    let types: Vec<TypeId> = key.columns.iter().map(|column| child.columns[*column].ty.id).collect();
+    let rows: Vec<Vec<Datum>> = wanted.values().cloned().collect();
+    for rows in rows.chunks(BATCH_KEYS) {
+        let text = format!(
+            "SELECT {0} FROM {1} WHERE ({0}) IN ({2}) LIMIT 1",
+            quoted_column_list(child, &key.columns),
+            backend.qualified_table_name(child),
+            parameter_rows(rows.len(), types.len(), 0)
+        );
+        let found =
+            run_foreign_key_query(backend, child, None, &key.columns, &text, &types, rows, &types, deadline).await?;
+        if let Some(found) = found.into_iter().next() {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// Runs the referential actions of one foreign key for changed parent rows.
+async fn run_referential_actions(
+    backend: &mut Backend,
+    table: &Arc<Table>,
+    child: &Arc<Table>,
+    key: &ForeignKey,
+    changes: &[RowChange],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    if !changes.iter().any(|change| RemovedKey::of(change, table, key).is_some()) {
+        return Ok(());
+    }
+    let child = &cross_shard::lock_table_placement(backend, child.oid, deadline).await?;
+    let types: Vec<TypeId> = key.columns.iter().map(|column| child.columns[*column].ty.id).collect();
+    let (mut kept, mut unknown) = (KeyValues::new(), KeyValues::new());
+    let (mut deleted, mut updated) = (Vec::new(), Vec::new());
+    for gone in changes.iter().filter_map(|change| RemovedKey::of(change, table, key)) {
+        let Some(own) = convert_exactly(&gone.old, &types) else { continue };
+        match gone.action(key) {
+            ForeignAction::NoAction | ForeignAction::Restrict => kept.extend(single_key(child, key, &own)?),
+            ForeignAction::Cascade if gone.deletes => deleted.push(own),
+            ForeignAction::Cascade if gone.new.is_none() => unknown.extend(single_key(child, key, &own)?),
+            _ => updated.push((own, gone)),
+        }
+    }
+    let restricts =
+        |change| RemovedKey::of(change, table, key).is_some_and(|gone| gone.action(key) == ForeignAction::Restrict);
+    check_no_children(backend, table, child, key, kept, changes.iter().any(restricts), deadline).await?;
+    if first_referenced_key(backend, child, key, &unknown, deadline).await?.is_some() {
+        let what = "cross-shard ON UPDATE CASCADE for several changed keys in one statement";
+        return Err(unsupported(what).into());
+    }
+    for rows in deleted.chunks(BATCH_KEYS) {
+        let text = format!(
+            "DELETE FROM {} WHERE {}",
+            backend.qualified_table_name(child),
+            child_condition(child, key, rows.len())
+        );
+        run_foreign_key_query(backend, child, None, &key.columns, &text, &types, rows, &[], deadline).await?;
+    }
+    for (own, gone) in updated {
+        let old = single_key(child, key, &own)?;
+        update_children(backend, child, key, own, &gone, &types, deadline).await?;
+        if gone.action(key) == ForeignAction::SetDefault {
+            // The default may equal the removed key.
+            check_no_children(backend, table, child, key, old, false, deadline).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails with 23503 if child rows reference removed keys. With `restricts`, it does so even if another parent row
+/// now has the key.
+async fn check_no_children(
+    backend: &mut Backend,
+    table: &Arc<Table>,
+    child: &Arc<Table>,
+    key: &ForeignKey,
+    mut gone: KeyValues,
+    restricts: bool,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    if gone.is_empty() || (!restricts && defer_check(backend, child, key, &mut gone, true)) {
+        return Ok(());
+    }
+    // Another row of the statement may now have the key.
+    let missing = if restricts { gone } else { missing_parents(backend, key, &gone, deadline).await? };
+    let Some(values) = first_referenced_key(backend, child, key, &missing, deadline).await? else { return Ok(()) };
+    coordinator::validate_reads_of_tables(backend, [child.oid, table.oid], deadline).await?;
+    Err(still_referenced_error(backend, table, &values, child, key)?.into())
+}
+
+/// Applies ON UPDATE CASCADE, SET NULL or SET DEFAULT to the children of one removed key.
+async fn update_children(
+    backend: &mut Backend,
+    child: &Arc<Table>,
+    key: &ForeignKey,
+    own: Vec<Datum>,
+    gone: &RemovedKey,
+    types: &[TypeId],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let set_columns = match key.set_on_delete.as_slice() {
+        [_, ..] if gone.deletes => &key.set_on_delete,
+        _ => &key.columns,
+    };
+    if child.clusters.len() > 1 && set_columns.iter().any(|column| distribution_columns(child).contains(column)) {
+        return match first_referenced_key(backend, child, key, &single_key(child, key, &own)?, deadline).await? {
+            None => Ok(()),
+            Some(_) => Err(unsupported("a referential action that changes a DISTRIBUTED BY column").into()),
+        };
+    }
+    let action = gone.action(key);
+    let value = |(at, column): (usize, &usize)| {
+        let name = quote_ident(&child.columns[*column].name);
+        match action {
+            ForeignAction::Cascade => format!("{name} = ${}", types.len() + at + 1),
+            ForeignAction::SetDefault => format!("{name} = DEFAULT"),
+            _ => format!("{name} = NULL"),
+        }
+    };
+    let set: Vec<String> = set_columns.iter().enumerate().map(value).collect();
+    let (name, refer) = (backend.qualified_table_name(child), child_condition(child, key, 1));
+    let text = format!("UPDATE {name} SET {} WHERE {refer}", set.join(", "));
+    let mut values = own;
+    if let (ForeignAction::Cascade, Some(new)) = (action, &gone.new) {
+        values.extend(convert_exactly(new, types).ok_or_else(|| {
+            let message = "value out of range for the referencing column";
+            SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
+        })?);
+    }
+    // The new values have the same types as the old ones.
+    run_foreign_key_query(backend, child, None, &key.columns, &text, types, &[values], &[], deadline).await.map(drop)
+}
+
+/// Validates existing rows against the cross-shard foreign keys that an ALTER TABLE adds, validates or retypes.
+pub(crate) async fn validate_new_foreign_keys(
+    backend: &mut Backend,
+    ddl: &Ddl,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let Ddl::AlterTable { table, actions, .. } = ddl else { return Ok(()) };
+    let catalog = backend.catalog();
+    let Some(altered) = catalog.table(table.oid) else { return Ok(()) };
+    let is_asked = |own: &Table, key: &ForeignKey, action: &AlterTable| match action {
+        AlterTable::AddForeignKey(new) => own.oid == altered.oid && *new.name == *key.name,
+        AlterTable::ValidateConstraint { name } => own.oid == altered.oid && **name == *key.name,
+        AlterTable::SetTypes { columns, .. } => columns.iter().filter(|new| !new.keeps).any(|new| {
+            own.oid == altered.oid && key.columns.contains(&new.column)
+                || key.target == altered.oid && key.target_columns.contains(&new.column)
+        }),
+        _ => false,
+    };
+    let others: BTreeSet<Oid> = altered.referenced_by.iter().map(|(other, _)| *other).chain([altered.oid]).collect();
+    let tables = others.into_iter().filter_map(|other| catalog.table(other));
+    let keys = tables.flat_map(|table| table.foreign_keys.iter().map(move |key| (table, key)));
+    let keys = keys.filter(|(table, key)| {
+        key.apart && !key.not_valid && actions.iter().any(|action| is_asked(table, key, action))
+    });
+    for (table, key) in keys {
+        coordinator::lock_remote_exclusive(backend, std::slice::from_ref(table), deadline).await?;
+        apply::require_all_rows_visible(backend, table.oid)?;
+        // A SERIALIZABLE transaction has a different snapshot on each replica set. That of the parents must not be
+        // older than that of the children.
+        if backend.state.active_ref().is_some_and(|active| active.isolation == IsolationLevel::Serializable) {
+            let parent = catalog.table(key.target).cloned();
+            coordinator::lock_remote_for_full_scan(backend, parent.as_slice(), "ACCESS SHARE", deadline).await?;
+            apply::require_all_rows_visible(backend, key.target)?;
+        }
+        let types: Vec<TypeId> = key.columns.iter().map(|column| table.columns[*column].ty.id).collect();
+        let given =
+            key.columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&table.columns[*column].name)));
+        let query = format!(
+            "SELECT DISTINCT {} FROM {} WHERE {}",
+            quoted_column_list(table, &key.columns),
+            backend.qualified_table_name(table),
+            given.collect::<Vec<_>>().join(" OR ")
+        );
+        let check = async |backend: &mut Backend, rows: Vec<Vec<Datum>>| {
+            let mut wanted = KeyValues::new();
+            for values in rows {
+                let row = expand_row(table, &key.columns, values);
+                if let Some(values) = referencing_values(backend, table, key, &row)? {
+                    wanted.insert(encode_columns(table, &key.columns, &values)?, values);
+                }
+            }
+            match missing_parents(backend, key, &wanted, deadline).await?.into_values().next() {
+                Some(values) => Err(missing_parent_error(backend, table, key, &values)?.into()),
+                None => Ok(()),
+            }
+        };
+        match TableLocation::of_table(table) {
+            None => {
+                let rows = internal::run_internal(backend, &query, &[], &[], deadline).await?;
+                check(backend, rows).await?;
+            }
+            Some(location) => {
+                for set in &location.sets {
+                    batches::scan_remote_in_batches(backend, set, &query, &types, deadline, check).await?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Runs a statement on one table, locally or on all its replica sets. If `set` is given, runs it only on that
+/// replica set.
+#[expect(clippy::too_many_arguments, reason = "a statement, its values, its answers")]
+async fn run_foreign_key_query(
+    backend: &mut Backend,
+    table: &Arc<Table>,
+    set: Option<usize>,
+    key_columns: &[usize],
+    text: &str,
+    types: &[TypeId],
+    rows: &[Vec<Datum>],
+    answers: &[TypeId],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let all_types = types.iter().copied().cycle().take(rows.iter().map(Vec::len).sum());
+    backend.remote_state.get_mut().may_delete = text.starts_with("DELETE");
+    let Some(location) = TableLocation::of_table(table) else {
+        cross_shard::advance_command(backend)?;
+        backend.remote_state.get_mut().captures_locally = true;
+        let (types, values): (Vec<TypeId>, Vec<Datum>) = all_types.zip(rows.iter().flatten().cloned()).unzip();
+        backend.binds_as_owner = true;
+        let found = Box::pin(internal::run_internal(backend, text, &types, &values, deadline)).await;
+        backend.binds_as_owner = false;
+        return found;
+    };
+    let values = results::encode_values(backend, all_types.zip(rows.iter().flatten()))?;
+    let mut found = Vec::new();
+    let changes = !text.starts_with("SELECT");
+    // The parent's lock must last until the child commits, even if its replica set crashes. That replica set must
+    // therefore prepare.
+    let works = changes || text.ends_with("FOR KEY SHARE");
+    let is_keyed = !changes && set.is_some() && key_columns == table.primary_key();
+    backend.remote_state.get_mut().accessed_rows = match is_keyed {
+        true => Some((unique_keys::row_set_for_keys(table, rows)?, works)),
+        false if routing::has_shard_local_foreign_keys(backend, table) => None,
+        false => {
+            let mut any = RowSet::default();
+            any.add(table.oid, None);
+            Some((any, works))
+        }
+    };
+    for (at, cluster) in location.sets.iter().enumerate() {
+        if set.is_none_or(|set| set == at) {
+            found.extend(
+                partial::collect_remote_rows(backend, cluster, (text, &values), answers, ROWS_MAX, deadline).await?,
+            );
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the values of a key's columns, or `None` if one is NULL and the row references nothing.
+fn non_null_key(row: &[Datum], columns: &[usize]) -> Option<Vec<Datum>> {
+    columns.iter().map(|column| Some(row[*column].clone()).filter(|value| !value.is_null())).collect()
+}
+
+/// Converts values to other types, if those can represent them exactly.
+fn convert_exactly(values: &[Datum], types: &[TypeId]) -> Option<Vec<Datum>> {
+    let exact = values.iter().zip(types).map(|(value, ty)| match KeyValue::of(value.clone(), *ty) {
+        KeyValue::Exact(value) => Some(value),
+        KeyValue::Null | KeyValue::Below | KeyValue::Above => None,
+    });
+    exact.collect()
+}
+
+/// Builds the condition that matches the child rows of `keys` parameter rows.
+fn child_condition(child: &Table, key: &ForeignKey, keys: usize) -> String {
+    format!("({}) IN ({})", quoted_column_list(child, &key.columns), parameter_rows(keys, key.columns.len(), 0))
+}
+
+fn single_key(table: &Table, key: &ForeignKey, values: &[Datum]) -> Result<KeyValues, SqlError> {
+    Ok([(encode_columns(table, &key.columns, values)?, values.to_vec())].into())
+}
+
+fn encode_columns(table: &Table, columns: &[usize], values: &[Datum]) -> Result<Vec<u8>, SqlError> {
+    let mut bytes = Vec::new();
+    for (column, value) in columns.iter().zip(values) {
+        let part = KeyColumn { ty: table.columns[*column].ty.id, order: KeyOrder::ASC, nullable: false };
+        part.encode(value, &mut KeyWriter::new(&mut bytes))?;
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,8 @@
+//! Cross-shard constraints: unique keys and foreign keys whose rows are on several replica sets.
+
+pub(crate) mod capture;
+pub(crate) mod conflicts;
+pub(crate) mod cross_shard;
+pub(crate) mod foreign_keys;
+pub(crate) mod global_indexes;
+pub(crate) mod unique_keys;

@@ -1,0 +1,179 @@
+//! Global unique indexes. They enforce unique keys that do not include the distribution key, so that duplicates could
+//! be on different replica sets.
+//!
+//! ```text
+//!   person (id, email)  DISTRIBUTED BY (id)          id = 7 is on replica set 1
+//!   its global index    DISTRIBUTED BY (key)         'a@b.c' -> 7 can only be on replica set 2
+//! ```
+//!
+//! Each such index is a table in the schema [`LISTS`], sharded by the unique key. It is written in the same transaction
+//! as the indexed row, so its own primary key enforces uniqueness. An entry stores the row's distribution key, which
+//! stays valid when rebalancing moves the row.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_router::placement::TableLocation;
+use cairn_sql_router::sharding::{distribution_columns, encode_as_key, parameter_rows, set_for_values};
+use cairn_sql_short::apart::UniqueKey;
+use cairn_sql_types::{Datum, SqlError, TypeId};
+
+use crate::constraints::cross_shard::{self, RowChange, TableConstraints};
+use crate::query::{partial, results};
+use crate::state::RemoteStateExt;
+use crate::transaction::pending_commits::RowSet;
+
+/// Maximum number of keys per statement.
+const BATCH_KEYS: usize = 1_000;
+
+/// An index entry: the unique key, and the distribution key of its row.
+pub(crate) type GlobalIndexEntry = (Vec<u8>, Vec<u8>);
+
+/// Returns the name of the table that stores a key's global index. The name changes when the table is redistributed or
+/// rewritten, so that a new index is built.
+pub(crate) fn global_index_name(table: &Table, key: &UniqueKey) -> String {
+    let by: Vec<String> = distribution_columns(table).iter().map(usize::to_string).collect();
+    format!("{}_{}_{}", key.oid().0, key.space().0, by.join("_"))
+}
+
+/// Encodes the distribution key of a row.
+pub(crate) fn distribution_key_of(table: &Table, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
+    encode_as_key(table, distribution_columns(table), distribution_columns(table).iter().map(|column| &row[*column]))
+}
+
+/// Updates the global unique indexes for changed rows. Fails with 23505 on a duplicate.
+pub(crate) async fn update_global_indexes(
+    backend: &mut Backend,
+    concern: &TableConstraints,
+    changes: &[RowChange],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let table = &concern.table;
+    for (key, list) in &concern.global_indexes {
+        let listed = |backend: &Backend, row: &Option<Vec<Datum>>| -> Result<Option<GlobalIndexEntry>, SqlError> {
+            let Some(row) = row else { return Ok(None) };
+            let found = backend.with_eval_context(|context| key.of_row(row, context))?;
+            found.map(|found| Ok((found, distribution_key_of(table, row)?))).transpose()
+        };
+        let mut gone = BTreeSet::new();
+        let mut new: BTreeMap<Vec<u8>, (Vec<u8>, &Vec<Datum>)> = BTreeMap::new();
+        for change in changes {
+            let (before, after) = (listed(backend, &change.before)?, listed(backend, &change.after)?);
+            if before == after {
+                continue;
+            }
+            gone.extend(before.map(|(key, _)| key));
+            if let (Some((own, place)), Some(row)) = (after, &change.after)
+                && new.insert(own, (place, row)).is_some()
+            {
+                let catalog = backend.catalog();
+                return Err(backend.with_eval_context(|context| Err(key.duplicate(row, &catalog, context)))?);
+            }
+        }
+        let claimed = backend.remote_state.get_mut().reserved_keys.remove(list).unwrap_or_default();
+        gone.retain(|key| !claimed.contains(key));
+        // Release the keys that were reserved for rows that were not written.
+        gone.extend(claimed.iter().filter(|key| !new.contains_key(*key)).cloned());
+        delete_global_index_entries(backend, *list, gone.into_iter().collect(), deadline).await?;
+        let wanted = new.iter().filter(|(key, _)| !claimed.contains(*key));
+        let wanted = wanted.map(|(key, (place, _))| (key.clone(), place.clone())).collect();
+        let taken = insert_global_index_entries(backend, *list, wanted, deadline).await?;
+        if let Some((_, row)) = taken.iter().next().and_then(|taken| new.get(taken)) {
+            let catalog = backend.catalog();
+            return Err(backend.with_eval_context(|context| Err(key.duplicate(row, &catalog, context)))?);
+        }
+    }
+    Ok(())
+}
+
+/// Inserts entries into a global index. Returns the keys that already existed.
+pub(crate) async fn insert_global_index_entries(
+    backend: &mut Backend,
+    list: Oid,
+    keys: Vec<GlobalIndexEntry>,
+    deadline: Option<Instant>,
+) -> Result<BTreeSet<Vec<u8>>, Failure> {
+    let mut taken: BTreeSet<Vec<u8>> = keys.iter().map(|(key, _)| key.clone()).collect();
+    let rows = keys.into_iter().map(|(key, place)| vec![key, place]).collect();
+    let text = |name: &str, rows| {
+        format!("INSERT INTO {name} (key, place) VALUES {rows} ON CONFLICT (key) DO NOTHING RETURNING key")
+    };
+    for row in query_global_index(backend, list, rows, text, &[TypeId::BYTEA], deadline).await? {
+        if let [Datum::Bytea(key)] = row.as_slice() {
+            taken.remove(&key[..]);
+        }
+    }
+    Ok(taken)
+}
+
+/// Deletes keys from a global index.
+pub(crate) async fn delete_global_index_entries(
+    backend: &mut Backend,
+    list: Oid,
+    keys: Vec<Vec<u8>>,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let rows = keys.into_iter().map(|key| vec![key]).collect();
+    let text = |name: &str, rows| format!("DELETE FROM {name} WHERE key IN ({rows})");
+    query_global_index(backend, list, rows, text, &[], deadline).await.map(drop)
+}
+
+/// Runs a statement about some keys on the replica sets that store those keys of a global index.
+pub(crate) async fn query_global_index(
+    backend: &mut Backend,
+    list: Oid,
+    rows: Vec<Vec<Vec<u8>>>,
+    text: impl Fn(&str, String) -> String,
+    answers: &[TypeId],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let mut found = Vec::new();
+    if rows.is_empty() {
+        return Ok(found);
+    }
+    let about = backend.remote_state.get_mut().accessed_rows.take();
+    let list = cross_shard::lock_table_placement(backend, list, deadline).await?;
+    let Some(location) = TableLocation::of_table(&list) else {
+        return Err(SqlError::internal("global unique index is not sharded").into());
+    };
+    let mut by_set: BTreeMap<usize, Vec<Vec<Datum>>> = BTreeMap::new();
+    for row in rows {
+        let row: Vec<Datum> = row.into_iter().map(|bytes| Datum::Bytea(Arc::from(bytes))).collect();
+        by_set.entry(set_for_values(&list, &row[..1])?).or_default().push(row);
+    }
+    let name = backend.qualified_table_name(&list);
+    for (set, rows) in by_set {
+        for rows in rows.chunks(BATCH_KEYS) {
+            backend.remote_state.get_mut().accessed_rows = Some((row_set_for_keys(&list, rows)?, true));
+            let text = text(&name, parameter_rows(rows.len(), rows[0].len(), 0));
+            let values = results::encode_values(backend, rows.iter().flatten().map(|value| (TypeId::BYTEA, value)))?;
+            found.extend(
+                partial::collect_remote_rows(
+                    backend,
+                    &location.sets[set],
+                    (&text, &values),
+                    answers,
+                    BATCH_KEYS,
+                    deadline,
+                )
+                .await?,
+            );
+        }
+    }
+    backend.remote_state.get_mut().accessed_rows = about;
+    Ok(found)
+}
+
+/// Returns the row set for exactly these rows, each of which begins with the table's primary key.
+pub(crate) fn row_set_for_keys(table: &Table, rows: &[Vec<Datum>]) -> Result<RowSet, SqlError> {
+    let mut about = RowSet::default();
+    for row in rows {
+        about.add(table.oid, Some(&encode_as_key(table, table.primary_key(), row)?));
+    }
+    Ok(about)
+}

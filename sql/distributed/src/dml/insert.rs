@@ -1,0 +1,283 @@
+//! INSERT into remote tables. The coordinator computes the rows and sends each to the replica set that owns its key.
+//!
+//! The text of ON CONFLICT and RETURNING is forwarded unchanged if it has the same meaning on the replica sets.
+//! Otherwise the coordinator deparses ON CONFLICT and evaluates RETURNING itself.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use cairn_sql_binder::elsewhere::{InsertFrame, Writer, insert_frame};
+use cairn_sql_binder::tree::{Insert, InsertSource, OutputColumn, Statement};
+use cairn_sql_catalog::schema::{ForeignKey, Table};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, Formats, NullClient};
+use cairn_sql_exec::execute::modify::{self, WriteResult};
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
+use cairn_sql_exec::execute::{stages, suspended};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepare;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_router::placement::TableLocation;
+use cairn_sql_router::sharding::{
+    RoutedRow, expand_row, insert_values_clause, quoted_column_list, route_rows, rows_per_statement,
+};
+use cairn_sql_short::eval_constant;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
+
+use crate::constraints::{conflicts, cross_shard};
+use crate::dml::by_coordinator::{self, Returning};
+use crate::dml::row_by_row::{self, coordinator_upsert};
+use crate::query::evaluate;
+use crate::query::partial;
+use crate::query::results::{self, BinaryValue, RemoteResult};
+use crate::state::RemoteStateExt;
+
+/// Number of row-change reports that a COPY accumulates before they are processed.
+const PENDING_REPORTS_MAX: usize = 200;
+
+/// Returns whether the text of ON CONFLICT and RETURNING can be forwarded unchanged.
+pub(crate) fn can_forward_insert_clauses(backend: &Backend, insert: &Insert, prepared: &Prepared) -> bool {
+    *prepared.has_shippable_clauses.get_or_init(|| {
+        let is_renamed =
+            prepared.bound.as_ref().is_some_and(|bound| bound.flags.through_view || bound.flags.numbers_tables);
+        let mut statement = Statement::Insert(Box::new(insert.clone()));
+        !(prepared.is_fragment || is_renamed)
+            && statement.frame_stands_alone(&prepared.text, &backend.catalog(), &insert.table)
+    })
+}
+
+/// Runs an INSERT for which `can_forward_insert_clauses` holds.
+pub(crate) async fn insert_with_forwarded_clauses(
+    backend: &mut Backend,
+    insert: &Insert,
+    prepared: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let frame = insert_frame(prepared.text_as_bound())?;
+    let (into, rows) = compute_insert_rows(backend, insert, prepared, params, deadline).await?;
+    let rows =
+        conflicts::reserve_arbiter_keys(backend, insert, &into, route_rows(&insert.table, &into, rows)?, deadline)
+            .await?;
+    let mut answer = RemoteResult::begin(prepared, options, client);
+    answer.add_command_tag("INSERT 0 0");
+    let own = results::encode_params(backend, prepared, params)?;
+    insert_remote_rows(backend, &insert.table, &into, rows, (frame, own), &mut answer, deadline, client).await?;
+    Ok(answer.finish())
+}
+
+/// Runs an INSERT whose ON CONFLICT or RETURNING text cannot be forwarded.
+pub(crate) async fn insert_with_deparsed_clauses(
+    backend: &mut Backend,
+    insert: &Insert,
+    write: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<WriteResult, Failure> {
+    let settled = modify::evaluate_conflict_subqueries(backend, write, params, deadline).await?;
+    let write = settled.as_ref().unwrap_or(write);
+    let insert = if let Some(Statement::Insert(settled)) = write.statement() { settled } else { insert };
+    let (into, rows) = compute_insert_rows(backend, insert, write, params, deadline).await?;
+    insert_computed_rows(backend, &Insert { columns: into, ..insert.clone() }, write, rows, params, deadline).await
+}
+
+/// Inserts computed rows, which have values for all of `insert.columns`.
+pub(crate) async fn insert_computed_rows(
+    backend: &mut Backend,
+    insert: &Insert,
+    write: &Prepared,
+    rows: Vec<Vec<Datum>>,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<WriteResult, Failure> {
+    if let Some(upsert) = coordinator_upsert(insert) {
+        return Box::pin(row_by_row::upsert_rows(backend, (insert, upsert), write, rows, params, deadline)).await;
+    }
+    let (table, into) = (&insert.table, &insert.columns);
+    by_coordinator::expect_row_movement(backend, write.statement())?;
+    let (catalog, settings) = (backend.catalog(), backend.bind_settings());
+    let mut tail = backend
+        .with_eval_context(|eval| Writer { catalog: &catalog, settings: &settings, eval, params }.conflict(insert))?;
+    let returning = Returning { table, rel: insert.rel, targets: &insert.returning, checks: &insert.checks };
+    let live: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
+    let mut columns = Vec::new();
+    if returning.is_wanted() {
+        let returned = |ty: Type| OutputColumn { name: "".into(), ty, source: None };
+        columns.push(returned(Type::plain(TypeId::XID)));
+        columns.extend(live.iter().map(|column| returned(table.columns[*column].ty)));
+        tail += " RETURNING own.xmax";
+        tail.extend(live.iter().map(|column| format!(", own.{}", quote_ident(&table.columns[*column].name))));
+    }
+    let rows = conflicts::reserve_arbiter_keys(backend, insert, into, route_rows(table, into, rows)?, deadline).await?;
+    let formats = Formats::default();
+    let (mut answer, frame) = (RemoteResult::buffered(&columns, &formats), InsertFrame { alias: "own", tail: &tail });
+    insert_remote_rows(backend, table, into, rows, (frame, Vec::new()), &mut answer, deadline, &mut NullClient).await?;
+    // In RETURNING, the relation of the proposed row has a single column: `xmax`.
+    let proposed = insert.on_conflict.as_ref().and_then(|conflict| conflict.proposed());
+    let rows: Vec<_> = answer.held.rows.iter().map(|row| expand_row(table, &live, row[1..].iter().cloned())).collect();
+    let xmax = answer.held.rows.iter().map(|row| proposed.map(|rel| ((rel, 0), &row[0])).into_iter().collect());
+    let changed: Vec<_> = rows.iter().map(Vec::as_slice).zip(xmax).collect();
+    let written = by_coordinator::evaluate_returning(backend, &returning, &changed, params, deadline).await?;
+    Ok(WriteResult { count: answer.rows.unwrap_or(0), ..written })
+}
+
+/// Computes the rows of an INSERT, including defaults. Also returns the columns that they have values for.
+async fn compute_insert_rows(
+    backend: &mut Backend,
+    insert: &Insert,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<(Vec<usize>, Vec<Vec<Datum>>), Failure> {
+    let rows = match (insert.source.to_query(), &insert.source) {
+        (None, InsertSource::Values(rows)) => {
+            let types = || insert.columns.iter().map(|column| insert.table.columns[*column].ty);
+            let mut computed = Vec::with_capacity(rows.len());
+            for row in rows {
+                let values = |context: &EvalContext<'_>| {
+                    let values = row.iter().zip(types());
+                    values.map(|(value, ty)| eval_constant(value, ty, params, context)).collect()
+                };
+                computed.push(evaluate::evaluate_row::<Vec<Datum>>(backend, params, deadline, values).await?);
+            }
+            computed
+        }
+        (query, _) => {
+            let query = query.ok_or_else(|| SqlError::internal("INSERT has no row source"))?;
+            stages::run_distributed_query(backend, query, prepared, params, deadline).await?
+        }
+    };
+    append_defaults(backend, insert, rows, params, deadline).await
+}
+
+/// Appends the defaults of omitted columns, evaluated once per row.
+async fn append_defaults(
+    backend: &mut Backend,
+    insert: &Insert,
+    mut rows: Vec<Vec<Datum>>,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<(Vec<usize>, Vec<Vec<Datum>>), Failure> {
+    let mut into = insert.columns.clone();
+    into.extend(insert.defaults.iter().map(|(column, _)| *column));
+    let ty = |column: &usize| insert.table.columns[*column].ty;
+    let defaults = |context: &EvalContext<'_>| {
+        insert.defaults.iter().map(|(column, value)| eval_constant(value, ty(column), params, context)).collect()
+    };
+    if !insert.defaults.is_empty() {
+        for row in &mut rows {
+            row.extend(evaluate::evaluate_row::<Vec<Datum>>(backend, params, deadline, defaults).await?);
+        }
+    }
+    Ok((into, rows))
+}
+
+/// Inserts rows of COPY FROM if their table is remote. Returns whether it is.
+pub(crate) async fn insert_copied_rows_remotely(
+    backend: &mut Backend,
+    table: &Table,
+    into: &[usize],
+    rows: &[Vec<Datum>],
+    deadline: Option<Instant>,
+) -> Result<bool, Failure> {
+    if TableLocation::of_table(table).is_none() {
+        return Ok(false);
+    }
+    // Bind an INSERT of these columns to obtain the defaults of the others.
+    let nulls = vec!["NULL"; into.len()].join(", ");
+    let text = format!(
+        "INSERT INTO {} ({}) VALUES ({nulls})",
+        backend.qualified_table_name(table),
+        quoted_column_list(table, into)
+    );
+    let prepared = prepare::prepare_one(backend, &text, &[])?;
+    let Some(Statement::Insert(insert)) = prepared.statement() else {
+        return Err(SqlError::internal("internal INSERT was bound as another kind of statement").into());
+    };
+    let (into, rows) = append_defaults(backend, insert, rows.to_vec(), &[], deadline).await?;
+    insert_remote_rows_silently(backend, table, &into, rows, deadline).await?;
+    let is_own = |key: &ForeignKey| key.target == table.oid;
+    if backend.remote_state.get().change_reports.len() >= PENDING_REPORTS_MAX && !table.foreign_keys.iter().any(is_own)
+    {
+        // Without a self-referencing foreign key, later rows cannot affect the checks of these.
+        cross_shard::enforce_cross_shard_constraints(backend, deadline).await?;
+    }
+    Ok(true)
+}
+
+/// Inserts rows on their replica sets without sending a result to the client.
+pub(crate) async fn insert_remote_rows_silently(
+    backend: &mut Backend,
+    table: &Table,
+    into: &[usize],
+    rows: Vec<Vec<Datum>>,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let formats = Formats::default();
+    let mut answer = RemoteResult::buffered(&[], &formats);
+    let nothing = (InsertFrame::default(), Vec::new());
+    let rows = route_rows(table, into, rows)?;
+    insert_remote_rows(backend, table, into, rows, nothing, &mut answer, deadline, &mut NullClient).await
+}
+
+/// Inserts rows on their replica sets. Each INSERT gets the alias and trailing clauses of the original statement,
+/// and the parameters `own` that they use.
+#[expect(clippy::too_many_arguments, reason = "two call sites")]
+async fn insert_remote_rows(
+    backend: &mut Backend,
+    table: &Table,
+    into: &[usize],
+    rows: Vec<RoutedRow>,
+    (InsertFrame { alias, tail }, own): (InsertFrame<'_>, Vec<BinaryValue>),
+    answer: &mut RemoteResult<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<(), Failure> {
+    let Some(location) = TableLocation::of_table(table) else {
+        return Err(SqlError::internal("target table is not remote").into());
+    };
+    let mut by_set: BTreeMap<usize, Vec<(usize, Vec<Datum>)>> = BTreeMap::new();
+    let count = rows.len();
+    for (at, (set, row)) in rows.into_iter().enumerate() {
+        by_set.entry(set).or_default().push((at, row));
+    }
+    // RETURNING rows from several replica sets are put back into input order.
+    let types: Vec<TypeId> = answer.columns.iter().map(|column| column.ty.id).collect();
+    let mut returned = (by_set.len() > 1 && !types.is_empty()).then(BTreeMap::<usize, Vec<Datum>>::new);
+    let alias = if alias.is_empty() { String::new() } else { format!(" AS {alias}") };
+    let head = format!("INSERT INTO {}{alias}", backend.qualified_table_name(table));
+    for (set, rows) in by_set {
+        for rows in rows.chunks(rows_per_statement(into.len())) {
+            let text = format!("{head} {} {tail}", insert_values_clause(table, into, rows.len(), own.len()));
+            let into_types = into.iter().map(|column| table.columns[*column].ty.id);
+            let mut values = own.clone();
+            for (_, row) in rows {
+                values.extend(results::encode_values(backend, into_types.clone().zip(row))?);
+            }
+            let set = &location.sets[set];
+            let Some(returned) = &mut returned else {
+                results::run_and_forward(backend, set, None, (&text, &values), answer, deadline, client).await?;
+                continue;
+            };
+            let found =
+                partial::collect_remote_rows(backend, set, (&text, &values), &types, rows.len(), deadline).await?;
+            answer.add_command_tag(&format!("INSERT 0 {}", found.len()));
+            // If some input rows returned nothing, the results cannot be matched to them and go last.
+            let is_whole = found.len() == rows.len();
+            let places = rows.iter().map(|(at, _)| if is_whole { *at } else { count + at });
+            returned.extend(places.zip(found));
+        }
+    }
+    if let Some(returned) = returned {
+        answer.held.rows = returned.into_values().collect::<Vec<_>>().into();
+        let most = answer.options.rows_max.unwrap_or(u64::MAX);
+        let (columns, formats) = (answer.columns, answer.options.formats);
+        answer.sent +=
+            suspended::send_pending_rows(backend, &mut answer.held, columns, formats, most, deadline, client).await?;
+    }
+    Ok(())
+}

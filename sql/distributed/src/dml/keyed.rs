@@ -1,0 +1,286 @@
+//! Access to remote rows by key: locks, updates and deletes them on their replica sets.
+//!
+//! A table without a primary key has hidden row ids, which each replica set assigns independently and exposes as
+//! `ctid`. On the coordinator, the high bits of a row id hold the replica set's position in the table's list.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use cairn_sql_binder::tree::{LockStrength, LockWait};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_commands::changes::ctid_of;
+use cairn_sql_commands::internal;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepare::bind_column_default;
+use cairn_sql_router::sharding::{
+    distribution_columns, encode_as_key, expand_row, parameter_rows, rows_per_statement, set_for_values, types_of,
+};
+use cairn_sql_short::eval_constant;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, TypeId};
+
+use crate::dml::batches;
+use crate::query::{evaluate, partial, results};
+use crate::state::RemoteStateExt;
+
+/// Number of low bits that hold a replica set's own row id.
+const ROW_ID_BITS: u32 = 47;
+
+/// Returns the coordinator's row id for a `ctid` on the replica set at position `set`.
+pub(crate) fn row_id(set: usize, address: &Datum) -> Result<i64, SqlError> {
+    let Datum::Packed(_, address) = address else { return Err(SqlError::internal("remote row has no ctid")) };
+    let own = address.iter().fold(0, |own, byte| own << 8 | i64::from(*byte));
+    Ok((set as i64) << ROW_ID_BITS | own)
+}
+
+/// The row identity of a table: its primary key, or else its row id. Rows passed to the methods begin with these
+/// values.
+pub(crate) struct RowKey<'t>(pub(crate) &'t Table);
+
+impl RowKey<'_> {
+    /// Returns the number of key values.
+    pub(crate) fn len(&self) -> usize {
+        self.0.primary_key().len().max(1)
+    }
+
+    /// Encodes the key of a row. Two encodings are equal exactly if the keys are.
+    pub(crate) fn bytes(&self, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
+        match (self.0.primary_key(), row) {
+            ([], [Datum::Int8(id), ..]) => Ok(id.to_be_bytes().to_vec()),
+            (key, _) => encode_as_key(self.0, key, row),
+        }
+    }
+
+    /// Returns the key columns for remote SQL, in which the table has the alias `own`.
+    fn names(&self) -> Vec<String> {
+        match self.0.primary_key() {
+            [] => vec!["own.ctid".to_owned()],
+            key => key.iter().map(|column| format!("own.{}", quote_ident(&self.0.columns[*column].name))).collect(),
+        }
+    }
+
+    pub(crate) fn types(&self) -> Vec<TypeId> {
+        match self.0.primary_key() {
+            [] => vec![TypeId::TID],
+            key => types_of(self.0, key),
+        }
+    }
+
+    /// Returns a select list of the key and these columns, and its types.
+    pub(crate) fn select_list(&self, columns: &[usize]) -> (String, Vec<TypeId>) {
+        let mut names = self.names();
+        names.extend(columns.iter().map(|column| format!("own.{}", quote_ident(&self.0.columns[*column].name))));
+        (names.join(", "), [self.types(), types_of(self.0, columns)].concat())
+    }
+
+    /// Converts a key received from a replica set to the coordinator's form.
+    pub(crate) fn globalize(&self, set: usize, row: &mut [Datum]) -> Result<(), SqlError> {
+        if self.0.primary_key().is_empty() {
+            row[0] = Datum::Int8(row_id(set, &row[0])?);
+        }
+        Ok(())
+    }
+
+    /// Builds the condition that matches the keys of `rows` parameter rows, each `width` parameters wide.
+    fn key_condition(&self, rows: usize, width: usize) -> String {
+        let key = |row: usize| parameter_rows(1, self.len(), row * width);
+        let keys = (0..rows).map(key).collect::<Vec<_>>().join(", ");
+        match self.0.primary_key() {
+            [] => format!("own.ctid = ANY (ARRAY[{keys}])"),
+            _ if rows == 1 => format!("({}) = {keys}", self.names().join(", ")),
+            _ => format!("({}) IN ({keys})", self.names().join(", ")),
+        }
+    }
+
+    /// Groups rows by the replica sets that may store them, and converts their keys to the remote form.
+    fn group_by_set(
+        &self,
+        rows: impl Iterator<Item = Vec<Datum>>,
+    ) -> Result<BTreeMap<usize, Vec<Vec<Datum>>>, SqlError> {
+        let (table, key) = (self.0, self.0.primary_key());
+        let mut by_set: BTreeMap<usize, Vec<Vec<Datum>>> = BTreeMap::new();
+        for mut row in rows {
+            let value = |column: &usize| key.iter().position(|own| own == column).map(|at| row[at].clone());
+            let sets = match (key, &row[0], distribution_columns(table).iter().map(value).collect::<Option<Vec<_>>>()) {
+                ([], Datum::Int8(id), _) => {
+                    let (set, own) = ((id >> ROW_ID_BITS) as usize, id & ((1 << ROW_ID_BITS) - 1));
+                    row[0] = ctid_of(own);
+                    set..set + 1
+                }
+                (.., Some(place)) => set_for_values(table, &place).map(|set| set..set + 1)?,
+                (.., None) => 0..table.clusters.len().max(1),
+            };
+            sets.for_each(|set| by_set.entry(set).or_default().push(row.clone()));
+        }
+        Ok(by_set)
+    }
+}
+
+/// The operation to apply to rows.
+#[derive(Clone, Copy)]
+pub(crate) enum RowOperation<'a> {
+    /// Assigns these columns the values that follow the key.
+    Update(&'a [usize]),
+    Delete,
+}
+
+/// Locks rows, and returns the keys of those that were locked.
+pub(crate) async fn lock_by_key(
+    backend: &mut Backend,
+    table: &Table,
+    rows: &[&[Datum]],
+    (strength, wait): (LockStrength, LockWait),
+    deadline: Option<Instant>,
+) -> Result<BTreeSet<Vec<u8>>, Failure> {
+    let strength = match strength {
+        LockStrength::KeyShare => "KEY SHARE",
+        LockStrength::Share => "SHARE",
+        LockStrength::NoKeyUpdate => "NO KEY UPDATE",
+        LockStrength::Update => "UPDATE",
+    };
+    let wait = match wait {
+        LockWait::Wait => "",
+        LockWait::NoWait => " NOWAIT",
+        LockWait::SkipLocked => " SKIP LOCKED",
+    };
+    let (key, name) = (RowKey(table), backend.qualified_table_name(table));
+    let (names, types) = key.select_list(&[]);
+    let lock = |among: &str| format!("SELECT {names} FROM {name} AS own WHERE {among} FOR {strength}{wait}");
+    let keys = rows.iter().map(|row| row[..key.len()].to_vec()).collect();
+    let locked = run_for_keys(backend, table, keys, lock, &types, deadline).await?;
+    Ok(locked.iter().map(|found| key.bytes(found)).collect::<Result<_, _>>()?)
+}
+
+/// Runs a statement on every replica set that may store rows with these keys. `text` receives the key condition,
+/// which uses the table alias `own`. Result rows have the types `returned` and begin with the key.
+pub(crate) async fn run_for_keys(
+    backend: &mut Backend,
+    table: &Table,
+    keys: Vec<Vec<Datum>>,
+    text: impl Fn(&str) -> String,
+    returned: &[TypeId],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let (key, mut rows) = (RowKey(table), Vec::new());
+    for (set, keys) in key.group_by_set(keys.into_iter())? {
+        for keys in keys.chunks(rows_per_statement(key.len())) {
+            let (text, values) = (text(&key.key_condition(keys.len(), key.len())), keys.concat());
+            for mut row in
+                query_table_on_set(backend, (table, set), &text, (&key.types(), &values), returned, deadline).await?
+            {
+                key.globalize(set, &mut row)?;
+                rows.push(row);
+            }
+        }
+    }
+    Ok(rows)
+}
+
+/// Runs a statement on one replica set of a table, or locally if the table is local, and returns its rows. `types`
+/// repeats to cover all parameters.
+pub(crate) async fn query_table_on_set(
+    backend: &mut Backend,
+    (table, set): (&Table, usize),
+    text: &str,
+    (types, values): (&[TypeId], &[Datum]),
+    returned: &[TypeId],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let types = types.iter().copied().cycle().take(values.len());
+    let Some(cluster) = table.clusters.get(set) else {
+        return Box::pin(internal::run_internal(backend, text, &types.collect::<Vec<_>>(), values, deadline)).await;
+    };
+    let values = results::encode_values(backend, types.zip(values))?;
+    partial::collect_remote_rows(backend, cluster, (text, &values), returned, usize::MAX, deadline).await
+}
+
+/// Fills a new column of a remote table with its default, which the coordinator evaluates for each row.
+pub(crate) async fn fill_remote_column(
+    backend: &mut Backend,
+    table: &Table,
+    column: usize,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let (catalog, settings, key) = (backend.catalog(), backend.bind_settings(), RowKey(table));
+    let default =
+        backend.with_fold_context(|context| bind_column_default(&catalog, &settings, context, table, column))?;
+    let query = format!("SELECT {} FROM {} AS own", key.names().join(", "), backend.qualified_table_name(table));
+    for (set, cluster) in table.clusters.iter().enumerate() {
+        let value = |context: &EvalContext<'_>| eval_constant(&default, table.columns[column].ty, &[], context);
+        let fill = async |backend: &mut Backend, mut rows: Vec<Vec<Datum>>| {
+            for row in &mut rows {
+                key.globalize(set, row)?;
+                row.push(evaluate::evaluate_row(backend, &[], deadline, value).await?);
+            }
+            change_by_key(backend, table, RowOperation::Update(&[column]), &rows, false, deadline).await.map(drop)
+        };
+        batches::scan_remote_in_batches(backend, cluster, &query, &key.types(), deadline, fill).await?;
+    }
+    // The rows were only rewritten, so they need no constraint checks.
+    backend.remote_state.get_mut().discard_change_reports();
+    Ok(())
+}
+
+/// Updates or deletes rows, whose keys must be distinct. For each row that existed, returns its position in `rows`,
+/// in ascending order. With `returns`, it also returns all columns of the new or deleted version.
+pub(crate) async fn change_by_key(
+    backend: &mut Backend,
+    table: &Table,
+    change: RowOperation<'_>,
+    rows: &[Vec<Datum>],
+    returns: bool,
+    deadline: Option<Instant>,
+) -> Result<Vec<(usize, Vec<Datum>)>, Failure> {
+    let key = RowKey(table);
+    let assigned = if let RowOperation::Update(assigned) = change { assigned } else { &[] };
+    let types = [key.types(), types_of(table, assigned), vec![TypeId::INT8]].concat();
+    let live: Vec<usize> = table.live_columns().map(|(at, _)| at).filter(|_| returns).collect();
+    let answers = [vec![TypeId::INT8], types_of(table, &live)].concat();
+    let numbered = rows.iter().zip(0..).map(|(row, number)| [&row[..types.len() - 1], &[Datum::Int8(number)]].concat());
+    backend.remote_state.get_mut().may_delete = matches!(change, RowOperation::Delete);
+    let mut changed = Vec::new();
+    for (set, rows) in key.group_by_set(numbered)? {
+        for rows in rows.chunks(rows_per_statement(types.len())) {
+            let text = change.to_sql(&key, &backend.qualified_table_name(table), rows.len(), &live);
+            for row in
+                query_table_on_set(backend, (table, set), &text, (&types, &rows.concat()), &answers, deadline).await?
+            {
+                let mut row = row.into_iter();
+                let Some(Datum::Int8(number)) = row.next() else {
+                    return Err(SqlError::internal("remote row has no row number").into());
+                };
+                changed.push((number as usize, if returns { expand_row(table, &live, row) } else { Vec::new() }));
+            }
+        }
+    }
+    changed.sort_by_key(|(number, _)| *number);
+    Ok(changed)
+}
+
+impl RowOperation<'_> {
+    /// Builds the remote statement for `rows` parameter rows, each with a key, new values and a row number. The
+    /// statement returns the row number and the columns `returned`.
+    fn to_sql(self, key: &RowKey<'_>, name: &str, rows: usize, returned: &[usize]) -> String {
+        let quoted = |column: &usize| quote_ident(&key.0.columns[*column].name);
+        let assigned = if let RowOperation::Update(assigned) = self { assigned } else { &[] };
+        let width = key.len() + assigned.len() + 1;
+        // One row needs no join.
+        let value = |at: usize| if rows == 1 { format!("${}", at + 1) } else { format!("found.column{}", at + 1) };
+        let mut filter = vec![key.key_condition(rows, width)];
+        let mut found = String::new();
+        if rows > 1 {
+            filter.extend(key.names().iter().enumerate().map(|(at, name)| format!("{name} = {}", value(at))));
+            let word = if assigned.is_empty() { "USING" } else { "FROM" };
+            found = format!(" {word} (VALUES {}) AS found", parameter_rows(rows, width, 0));
+        }
+        let set = assigned.iter().zip(key.len()..).map(|(column, at)| format!("{} = {}", quoted(column), value(at)));
+        let head = match self {
+            RowOperation::Update(_) => format!("UPDATE {name} AS own SET {}", set.collect::<Vec<_>>().join(", ")),
+            RowOperation::Delete => format!("DELETE FROM {name} AS own"),
+        };
+        let returned: String = returned.iter().map(|column| format!(", own.{}", quoted(column))).collect();
+        format!("{head}{found} WHERE {} RETURNING {}{returned}", filter.join(" AND "), value(width - 1))
+    }
+}

@@ -1,0 +1,11 @@
+//! Distributed INSERT, UPDATE, DELETE, MERGE and COPY, and the replicas of global tables.
+
+pub(crate) mod batches;
+pub(crate) mod by_coordinator;
+pub(crate) mod copy;
+pub(crate) mod global_tables;
+pub(crate) mod insert;
+pub(crate) mod keyed;
+pub(crate) mod merge;
+pub(crate) mod relocate;
+pub(crate) mod row_by_row;

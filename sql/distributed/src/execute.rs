@@ -1,0 +1,204 @@
+//! Distributed statement execution.
+//!
+//! The coordinator sends a statement unchanged if its replica sets can run it independently, merges their results if a
+//! merge plan exists, and otherwise runs it itself over rows that it fetches.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::plan_constants;
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::Client;
+use cairn_sql_exec::command_name::command_name;
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions, is_plain_read};
+use cairn_sql_exec::execute::suspended::{self, PendingRows};
+use cairn_sql_exec::execute::{locality, modify, select, stages};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_router::merge::MergePlan;
+use cairn_sql_router::placement::StatementLocation;
+use cairn_sql_router::route::table_with_key_update;
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+
+use crate::constraints::cross_shard;
+use crate::dml::{by_coordinator, global_tables, insert};
+use crate::participant::connection::ExecutionMode;
+use crate::query::results::{self, RemoteResult};
+use crate::query::{fast_path, gather, partial, routing, sizes};
+use crate::schema::propagate;
+use crate::state::RemoteStateExt;
+use crate::transaction::{coordinator, snapshot};
+
+/// Returns the 0A000 error for an unsupported feature.
+pub(crate) fn unsupported(what: &str) -> SqlError {
+    SqlError::unsupported(what)
+}
+
+/// Runs a statement that may access remote tables. Returns its result, or, as the inner `Err`, the statement that
+/// remains to be run locally.
+pub async fn run_distributed(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
+    let alone = options.alone && !backend.in_block();
+    if matches!(prepared.statement(), Some(Statement::Ddl(_))) {
+        return Ok(Err(propagate::fetch_rows_for_ddl(backend, prepared, params, deadline).await?));
+    }
+    if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sizes) {
+        Box::pin(sizes::refresh_remote_sizes(backend, deadline)).await?;
+    }
+    if !backend.accesses_remote_tables(&prepared) && !locality::writes_by_key(backend, &prepared, params) {
+        return Ok(Err(prepared));
+    }
+    Box::pin(global_tables::sync_global_replicas(backend, deadline)).await?;
+    select::check_locking_allowed(backend, &prepared)?;
+    let Some(mut statement) = prepared.statement().cloned() else { return Ok(Err(prepared)) };
+    if prepared.tables().iter().any(|used| used.write) {
+        backend.check_tables_writable(command_name(&statement), prepared.tables())?;
+    }
+    let changes = !matches!(statement, Statement::Query(_));
+    backend.remote_state.get_mut().accessed_rows =
+        (!prepared.locks()).then(|| (routing::accessed_row_set(backend, &mut statement, params), changes));
+    backend.remote_state.get_mut().relocating_table = table_with_key_update(&statement);
+    let runs_others = prepared.calls_procedures() || modify::fires_triggers(backend, &prepared);
+    backend.remote_state.get_mut().is_autocommit =
+        alone && !runs_others && !cross_shard::affects_cross_shard_constraints(backend, &prepared);
+    backend.remote_state.get_mut().is_fast_path_eligible = alone
+        && backend.core.shared_snapshot.get().is_some()
+        && fast_path::fast_path_target(backend, &prepared, params).is_some();
+    if let (StatementLocation::Remote(location), true) =
+        (locality::locate_statement(backend, &prepared), routing::can_push_down(backend, &prepared, &mut statement))
+    {
+        if let Some(sets) = routing::pushdown_targets(backend, &location, &prepared, &mut statement, params)? {
+            return Ok(Ok(run_pushed_down(backend, &sets, &prepared, params, options, deadline, client).await?));
+        }
+        if let Some(merge) = partial::choose_merge(backend, &mut statement, &prepared, params)? {
+            let sets = routing::route_in_location(backend, &location, &mut statement, params)?.0.sets;
+            match Box::pin(run_scatter_gather(backend, (&sets, merge), &prepared, params, options, deadline, client))
+                .await
+            {
+                // Too many rows to merge in memory. Fall back to fetching them, which can spill to a file.
+                Err(Failure::Sql(error)) if error.state() == SqlState::PROGRAM_LIMIT_EXCEEDED => {}
+                done => return done,
+            }
+        }
+    }
+    Box::pin(run_on_coordinator(backend, prepared, params, options, deadline, client)).await
+}
+
+/// Pushes a statement down unchanged to these replica sets, and concatenates their results.
+async fn run_pushed_down(
+    backend: &mut Backend,
+    sets: &[Arc<str>],
+    prepared: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let (text, values) = (prepared.text_as_bound(), results::encode_params(backend, prepared, params)?);
+    let changes = prepared.query().is_none() || prepared.tables().iter().any(|used| used.write);
+    let mut answer = RemoteResult::begin(prepared, options, client);
+    // An autocommit statement on one replica set commits there in one phase.
+    let alone =
+        sets.len() == 1 && backend.remote_state.get().is_autocommit && !backend.remote_state.get().has_participants();
+    if alone && changes {
+        coordinator::wait_before_one_phase_commit(backend, &sets[0], deadline).await?;
+    }
+    if sets.len() > 1 && !changes && !prepared.locks() {
+        snapshot::hold_statement_snapshot(backend, sets, deadline).await?;
+        results::run_and_forward_on_all(backend, sets, (text, &values), &mut answer, deadline, client).await?;
+    } else {
+        let alone = alone.then(|| {
+            if is_plain_read(prepared) && !changes { ExecutionMode::Autocommit } else { ExecutionMode::Incremental }
+        });
+        // Writes and locks visit the replica sets in a fixed order, to avoid deadlocks.
+        for set in sets {
+            results::run_and_forward(backend, set, alone, (text, &values), &mut answer, deadline, client).await?;
+        }
+    }
+    Ok(answer.finish())
+}
+
+/// Runs a query on each of these replica sets, and merges their partial results.
+async fn run_scatter_gather(
+    backend: &mut Backend,
+    (sets, merge): (&[Arc<str>], MergePlan),
+    prepared: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
+    if matches!(merge, MergePlan::Append) {
+        return Ok(Ok(run_pushed_down(backend, sets, prepared, params, options, deadline, client).await?));
+    }
+    let values = results::encode_params(backend, prepared, params)?;
+    snapshot::hold_statement_snapshot(backend, sets, deadline).await?;
+    if let MergePlan::PartialAggregates(apart) = &merge {
+        return Ok(Err(partial::finish_partial_aggregation(backend, prepared, apart, sets, &values, deadline).await?));
+    }
+    let types: Vec<TypeId> = prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id).collect();
+    let rows = partial::collect_and_merge(backend, sets, (prepared.text_as_bound(), &values), &types, &merge, deadline)
+        .await?;
+    let mut answer = RemoteResult::begin(prepared, options, client);
+    answer.add_command_tag(&format!("SELECT {}", rows.len()));
+    answer.held.rows = rows.into();
+    let most = options.rows_max.unwrap_or(u64::MAX);
+    suspended::send_pending_rows(backend, &mut answer.held, answer.columns, options.formats, most, deadline, client)
+        .await?;
+    Ok(Ok(answer.finish()))
+}
+
+/// Runs a statement that cannot be pushed down. The coordinator fetches remote rows, and sends changes by key.
+async fn run_on_coordinator(
+    backend: &mut Backend,
+    whole: Rc<Prepared>,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
+    if let Some(write) =
+        whole.statement().filter(|_| locality::writes_remote_table(&whole) && whole.has_constants.get() != Some(&false))
+    {
+        // As in PostgreSQL, an error in a constant expression fails the write before it consumes sequence values.
+        let computes = backend.with_fold_context(|context| plan_constants(write, params, context))?;
+        whole.has_constants.get_or_init(|| computes);
+    }
+    let prepared = if whole.may_have_stages() {
+        stages::run_stages_and_locks(backend, whole, params, deadline).await?
+    } else {
+        whole
+    };
+    let Some(statement) = prepared.statement().filter(|_| locality::writes_by_key(backend, &prepared, params)) else {
+        return Ok(Err(gather::gather_remote_rows(backend, prepared, params, deadline).await?));
+    };
+    if modify::fires_triggers(backend, &prepared) {
+        return Ok(Err(prepared));
+    }
+    if let Some(apart) = statement.returning_apart() {
+        return Ok(Ok(modify::write_with_returning_query(
+            backend, &prepared, apart, params, options, deadline, client,
+        )
+        .await?));
+    }
+    if let Statement::Insert(insert) = statement
+        && insert::can_forward_insert_clauses(backend, insert, &prepared)
+    {
+        return Ok(Ok(insert::insert_with_forwarded_clauses(
+            backend, insert, &prepared, params, options, deadline, client,
+        )
+        .await?));
+    }
+    let written = by_coordinator::run_remote_write(backend, &prepared, params, deadline).await?;
+    options.describe_to(&prepared, client);
+    let held = PendingRows { rows: written.rows.into(), ..PendingRows::default() };
+    Ok(Ok(modify::finish_write(backend, &prepared, written.count, held, options, deadline, client).await?))
+}

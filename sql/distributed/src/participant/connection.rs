@@ -1,0 +1,442 @@
+//! Remote session: the client side of the PostgreSQL protocol, with which the coordinator runs statements on another
+//! replica set.
+//!
+//! A remote session that is dropped with a request in flight cancels that request.
+
+use std::fmt::Display;
+use std::io::ErrorKind;
+use std::rc::Rc;
+
+use cairn_sql_exec::core::replica_sets::PeerConnection;
+use cairn_sql_exec::failure::serialization_failure;
+use cairn_sql_protocol::backend::{bare, message, text};
+use cairn_sql_types::{SqlError, SqlState, TypeId};
+use futures::FutureExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+
+use crate::constraints::capture::CAPTURE_SETTING;
+
+/// Number of rows requested per Execute message.
+const FETCH_ROWS: i32 = 1_000;
+
+/// Maximum message size, the same as for clients.
+const MESSAGE_BYTES_MAX: usize = (1 << 30) - 1;
+
+/// Protocol 3.0.
+const PROTOCOL_VERSION: u32 = 3 << 16;
+
+/// The code that replaces the protocol version in a CancelRequest.
+const CANCEL_REQUEST_CODE: u32 = 80_877_102;
+
+/// A row as received, with its values in binary format.
+pub(crate) type RawRow = Vec<Option<Vec<u8>>>;
+
+/// Sends a packet to the same replica set on a new connection, without waiting for a response.
+pub(crate) type OutOfBandSender = Box<dyn Fn(Vec<u8>)>;
+
+/// Requests cancellation of the running statement. The request may arrive late, so the remote session must not be
+/// reused afterwards.
+pub(crate) type CancelHandle = Rc<dyn Fn()>;
+
+/// How a remote session executes a statement.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ExecutionMode {
+    /// Rows are fetched on demand, and nothing commits before [`RemoteSession::commit`], even if the request is delayed in the
+    /// network.
+    Incremental,
+    /// The statement runs to completion as a transaction of its own, in one round trip.
+    Autocommit,
+}
+
+/// The coordinator's connection to a session on another replica set.
+pub(crate) struct RemoteSession {
+    connection: BufReader<Box<dyn PeerConnection>>,
+    output: Vec<u8>,
+    /// A transaction block is open, so Sync does not commit.
+    in_block: bool,
+    /// The execution mode of the running statement.
+    mode: ExecutionMode,
+    /// The portal is suspended, and its next rows have not been requested yet.
+    has_more: bool,
+    /// Number of rows that earlier Execute messages of the statement have returned.
+    rows_returned: usize,
+    /// The process id of the remote session.
+    pub(crate) process: i32,
+    /// The BackendKeyData, which a CancelRequest must contain.
+    cancel_key: Vec<u8>,
+    /// The last command tag.
+    tag: String,
+    /// A request was sent, and its ReadyForQuery has not been received.
+    pub(crate) in_flight: bool,
+    /// The row-change reports received so far.
+    pub(crate) change_reports: Vec<String>,
+    cancel_handle: CancelHandle,
+}
+
+impl Drop for RemoteSession {
+    /// Cancels the running statement, whose result can no longer be read.
+    fn drop(&mut self) {
+        if self.in_flight {
+            (self.cancel_handle)();
+        }
+    }
+}
+
+/// One batch of a statement's rows.
+pub(crate) struct RowBatch {
+    pub(crate) rows: Vec<RawRow>,
+    /// The command tag, if this is the last batch.
+    pub(crate) tag: Option<String>,
+}
+
+impl RemoteSession {
+    /// Starts a session for this user and database. The connection must already be authenticated.
+    pub(crate) async fn open(
+        line: Box<dyn PeerConnection>,
+        user: &str,
+        database: &str,
+        aside: Option<OutOfBandSender>,
+    ) -> Result<Self, SqlError> {
+        let mut packet = vec![0; 4];
+        packet.extend_from_slice(&PROTOCOL_VERSION.to_be_bytes());
+        for word in ["user", user, "database", database, "client_encoding", "UTF8"] {
+            text(&mut packet, word);
+        }
+        packet.push(0);
+        let length = packet.len() as u32;
+        packet[..4].copy_from_slice(&length.to_be_bytes());
+        let mut remote = Self {
+            connection: BufReader::new(line),
+            output: packet,
+            in_block: false,
+            mode: ExecutionMode::Incremental,
+            has_more: false,
+            rows_returned: 0,
+            process: 0,
+            cancel_key: Vec::new(),
+            tag: String::new(),
+            in_flight: false,
+            change_reports: Vec::new(),
+            cancel_handle: Rc::new(|| {}),
+        };
+        remote.read_until_ready().await?;
+        if let Some(aside) = aside {
+            let request = [
+                &(8 + remote.cancel_key.len() as u32).to_be_bytes()[..],
+                &CANCEL_REQUEST_CODE.to_be_bytes(),
+                &remote.cancel_key,
+            ]
+            .concat();
+            remote.cancel_handle = Rc::new(move || aside(request.clone()));
+        }
+        Ok(remote)
+    }
+
+    /// Runs a command with the simple query protocol, and returns its rows as text.
+    pub(crate) async fn command(&mut self, command: &str) -> Result<Vec<Vec<Option<String>>>, SqlError> {
+        message(&mut self.output, b'Q', |out| text(out, command));
+        let as_text = |value: Option<Vec<u8>>| value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        let rows = self.read_until_ready().await?;
+        Ok(rows.into_iter().map(|row| row.into_iter().map(as_text).collect()).collect())
+    }
+
+    /// Queues a statement with its parameters in binary format. [`Self::next`] returns its rows.
+    pub(crate) fn start<'v>(
+        &mut self,
+        statement: &str,
+        types: &[TypeId],
+        values: impl Iterator<Item = Option<&'v [u8]>>,
+        pace: ExecutionMode,
+    ) {
+        (self.mode, self.has_more, self.rows_returned) = (pace, false, 0);
+        let out = &mut self.output;
+        message(out, b'P', |out| {
+            out.push(0);
+            text(out, statement);
+            out.extend_from_slice(&(types.len() as u16).to_be_bytes());
+            types.iter().for_each(|ty| out.extend_from_slice(&ty.0.to_be_bytes()));
+        });
+        message(out, b'B', |out| {
+            // Bind the unnamed statement to the unnamed portal, with all parameters in binary format.
+            out.extend_from_slice(&[0, 0, 0, 1, 0, 1]);
+            out.extend_from_slice(&(types.len() as u16).to_be_bytes());
+            for value in values {
+                match value {
+                    Some(bytes) => {
+                        out.extend_from_slice(&(bytes.len() as u32).to_be_bytes());
+                        out.extend_from_slice(bytes);
+                    }
+                    None => out.extend_from_slice(&(-1i32).to_be_bytes()),
+                }
+            }
+            out.extend_from_slice(&[0, 1, 0, 1]);
+        });
+        self.queue_execute();
+    }
+
+    /// Commits the transaction block, or the statement whose rows have all been fetched.
+    pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
+        match self.in_block {
+            true => message(&mut self.output, b'Q', |out| text(out, "COMMIT")),
+            false => bare(&mut self.output, b'S'),
+        }
+        self.read_until_ready().await.map(drop)
+    }
+
+    /// Translates an error that occurred after a committing request was sent. If the response is incomplete, the
+    /// outcome is unknown: 40003.
+    pub(crate) fn commit_error(&self, error: SqlError) -> SqlError {
+        if !self.in_flight {
+            return error;
+        }
+        let message = format!("{}: the outcome of the commit on the replica set is unknown", error.fields().message);
+        SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
+    }
+
+    /// Returns a handle that cancels the running statement while the caller keeps waiting for its response.
+    pub(crate) fn cancel_handle(&self) -> CancelHandle {
+        self.cancel_handle.clone()
+    }
+
+    /// Starts a COPY. Returns whether it is a COPY TO, the number of columns, and whether the format is binary.
+    pub(crate) async fn start_copy(&mut self, command: &str) -> Result<(bool, usize, bool), SqlError> {
+        message(&mut self.output, b'Q', |out| text(out, command));
+        self.flush().await?;
+        loop {
+            let (kind, body) = self.read_message().await?;
+            match (kind, body.as_slice()) {
+                (b'G' | b'H', [binary, one, other, ..]) => {
+                    return Ok((kind == b'H', u16::from_be_bytes([*one, *other]).into(), *binary != 0));
+                }
+                (b'E', _) => {
+                    self.read_until_ready().await?;
+                    return Err(parse_error_response(&body));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns the next chunk of COPY TO data, or `None` at the end.
+    pub(crate) async fn receive_copy_data(&mut self) -> Result<Option<Vec<u8>>, SqlError> {
+        loop {
+            let (kind, body) = self.read_message().await?;
+            match kind {
+                b'd' => return Ok(Some(body)),
+                b'c' => return Ok(None),
+                b'E' => {
+                    self.read_until_ready().await?;
+                    return Err(parse_error_response(&body));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Sends a chunk of COPY FROM data.
+    pub(crate) async fn send_copy_data(&mut self, data: &[u8]) -> Result<(), SqlError> {
+        message(&mut self.output, b'd', |out| out.extend_from_slice(data));
+        self.flush().await
+    }
+
+    /// Finishes a COPY and returns its command tag. `from` is true if the data came from the remote session.
+    pub(crate) async fn finish_copy(&mut self, from: bool) -> Result<String, SqlError> {
+        if !from {
+            bare(&mut self.output, b'c');
+        }
+        self.read_until_ready().await?;
+        Ok(std::mem::take(&mut self.tag))
+    }
+
+    fn queue_execute(&mut self) {
+        let most = if self.mode == ExecutionMode::Autocommit { 0 } else { FETCH_ROWS };
+        message(&mut self.output, b'E', |out| {
+            out.push(0);
+            out.extend_from_slice(&most.to_be_bytes());
+        });
+        let then = if self.syncs() { b'S' } else { b'H' };
+        bare(&mut self.output, then);
+    }
+
+    /// Returns whether Sync follows each Execute. Outside a transaction block, Sync commits the statement.
+    fn syncs(&self) -> bool {
+        self.in_block || self.mode == ExecutionMode::Autocommit
+    }
+
+    /// Sends the queued statement, or the request for its next rows, without waiting for the response.
+    pub(crate) async fn send_pending(&mut self) -> Result<(), SqlError> {
+        if std::mem::take(&mut self.has_more) {
+            self.queue_execute();
+        }
+        self.flush().await
+    }
+
+    /// Returns the next batch of rows of the running statement.
+    pub(crate) async fn next_batch(&mut self) -> Result<RowBatch, SqlError> {
+        self.send_pending().await?;
+        let mut rows = Vec::new();
+        loop {
+            let (kind, body) = self.read_message().await?;
+            match kind {
+                b'D' if self.mode == ExecutionMode::Autocommit && rows.len() + 1 == FETCH_ROWS as usize => {
+                    rows.push(parse_data_row(&body)?);
+                    return Ok(RowBatch { rows, tag: None });
+                }
+                b'D' => rows.push(parse_data_row(&body)?),
+                b's' | b'C' => {
+                    if self.syncs() {
+                        self.read_until_ready().await?;
+                    }
+                    if kind == b'C' {
+                        return Ok(RowBatch {
+                            tag: Some(self.tag_with_total_rows(parse_cstring(&body), rows.len())),
+                            rows,
+                        });
+                    }
+                    (self.has_more, self.rows_returned) = (true, self.rows_returned + rows.len());
+                    return Ok(RowBatch { rows, tag: None });
+                }
+                b'E' => {
+                    if !self.syncs() {
+                        bare(&mut self.output, b'S');
+                    }
+                    self.read_until_ready().await?;
+                    return Err(parse_error_response(&body));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Corrects the row count of a command tag, which covers only the last Execute.
+    fn tag_with_total_rows(&self, tag: String, last: usize) -> String {
+        match tag.rsplit_once(' ') {
+            Some((words, _)) if self.rows_returned > 0 => format!("{words} {}", self.rows_returned + last),
+            _ => tag,
+        }
+    }
+
+    /// Sends the queued messages and reads responses until ReadyForQuery.
+    async fn read_until_ready(&mut self) -> Result<Vec<RawRow>, SqlError> {
+        self.flush().await?;
+        let (mut rows, mut failed) = (Vec::new(), None);
+        loop {
+            let (kind, body) = self.read_message().await?;
+            match kind {
+                b'D' => rows.push(parse_data_row(&body)?),
+                b'E' => failed = Some(parse_error_response(&body)),
+                b'C' => self.tag = parse_cstring(&body),
+                b'K' => self.store_cancel_key(body),
+                b'Z' => return failed.map_or(Ok(rows), Err),
+                _ => {}
+            }
+            // No ReadyForQuery follows a FATAL error. Report it as an ERROR, because the client's own connection stays
+            // open.
+            if let Some(error) = failed.take_if(|error| error.fields().fatal) {
+                let (state, message) = (error.state(), error.fields().message.clone());
+                let was_let_in = !self.cancel_key.is_empty();
+                return Err(match state {
+                    SqlState::INVALID_CATALOG_NAME => SqlError::new(state, message),
+                    _ if was_let_in || state == SqlState::ADMIN_SHUTDOWN => connection_lost(message),
+                    _ => SqlError::new(SqlState::CONNECTION_EXCEPTION, message),
+                });
+            }
+        }
+    }
+
+    /// Returns whether the connection is still open. An idle session receives data only when it is being terminated.
+    pub(crate) fn is_open(&mut self) -> bool {
+        self.connection.read_u8().now_or_never().is_none()
+    }
+
+    fn store_cancel_key(&mut self, key: Vec<u8>) {
+        self.process = key.first_chunk().map_or(0, |bytes| i32::from_be_bytes(*bytes));
+        self.cancel_key = key;
+    }
+
+    async fn flush(&mut self) -> Result<(), SqlError> {
+        self.in_flight |= !self.output.is_empty();
+        let sent = async {
+            self.connection.write_all(&self.output).await?;
+            self.connection.flush().await
+        };
+        let sent = sent.await.map_err(connection_lost);
+        self.output.clear();
+        sent
+    }
+
+    async fn read_message(&mut self) -> Result<(u8, Vec<u8>), SqlError> {
+        let kind = self.connection.read_u8().await.map_err(connection_lost)?;
+        let length = self.connection.read_u32().await.map_err(connection_lost)? as usize;
+        if !(4..=MESSAGE_BYTES_MAX).contains(&length) {
+            return Err(invalid_message());
+        }
+        let mut body = Vec::new();
+        let read =
+            (&mut self.connection).take(length as u64 - 4).read_to_end(&mut body).await.map_err(connection_lost)?;
+        if kind == b'Z' {
+            self.in_flight = false;
+            self.in_block = body != b"I";
+        }
+        if kind == b'S'
+            && let Some(report) = body.strip_prefix(CAPTURE_SETTING.as_bytes()).and_then(|rest| rest.strip_prefix(&[0]))
+        {
+            self.change_reports.push(parse_cstring(report));
+        }
+        if read == length - 4 { Ok((kind, body)) } else { Err(connection_lost(ErrorKind::UnexpectedEof)) }
+    }
+}
+
+/// Returns the 40001 error for a lost connection and remote session. A retry may reach a new leader.
+fn connection_lost(reason: impl Display) -> SqlError {
+    serialization_failure(format!("the connection to a replica set was lost: {reason}"))
+}
+
+fn invalid_message() -> SqlError {
+    SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid protocol message from a replica set")
+}
+
+fn parse_data_row(body: &[u8]) -> Result<RawRow, SqlError> {
+    let (count, mut rest) = body.split_first_chunk().ok_or_else(invalid_message)?;
+    let mut row = Vec::new();
+    for _ in 0..u16::from_be_bytes(*count) {
+        let (length, behind) = rest.split_first_chunk().ok_or_else(invalid_message)?;
+        rest = behind;
+        row.push(match usize::try_from(i32::from_be_bytes(*length)) {
+            Ok(length) => {
+                let (value, behind) = rest.split_at_checked(length).ok_or_else(invalid_message)?;
+                rest = behind;
+                Some(value.to_vec())
+            }
+            Err(_) => None,
+        });
+    }
+    Ok(row)
+}
+
+fn parse_cstring(body: &[u8]) -> String {
+    String::from_utf8_lossy(body.strip_suffix(&[0]).unwrap_or(body)).into_owned()
+}
+
+/// Parses an ErrorResponse.
+fn parse_error_response(body: &[u8]) -> SqlError {
+    let mut error = SqlError::new(SqlState::INTERNAL_ERROR, "");
+    for field in body.split(|byte| *byte == 0) {
+        let Some((code, value)) = field.split_first() else { continue };
+        let value = String::from_utf8_lossy(value).into_owned();
+        let fields = error.fields_mut();
+        match code {
+            b'S' => fields.fatal = value == "FATAL",
+            b'C' => fields.state = value.as_bytes().try_into().map_or(fields.state, SqlState),
+            b'M' => fields.message = value,
+            b'D' => fields.detail = Some(value),
+            b'H' => fields.hint = Some(value),
+            b's' => fields.schema = Some(value),
+            b't' => fields.table = Some(value),
+            b'c' => fields.column = Some(value),
+            b'n' => fields.constraint = Some(value),
+            _ => {}
+        }
+    }
+    error
+}

@@ -1,0 +1,121 @@
+//! Additional databases on remote replica sets.
+//!
+//! Each database gets a unique remote name when it is created, which a rename does not change. The coordinator creates
+//! the database on a replica set when a session first needs it, and drops it after DROP DATABASE has committed.
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::shared::FIRST_DATABASE;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::core::Core;
+use cairn_sql_exec::core::replica_sets::is_generated_name;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{SqlError, SqlState};
+
+use crate::participant::connection::{OutOfBandSender, RemoteSession};
+use crate::participant::fencing;
+use crate::participant::pool::unreachable_error;
+use crate::state::RemoteStateExt;
+use crate::transaction::pending_commits::RowSet;
+use crate::transaction::recovery;
+
+/// A database that the current transaction drops.
+pub(crate) struct DroppedDatabase {
+    oid: Oid,
+    remote_name: String,
+    /// The replica sets that have the database.
+    clusters: Vec<Arc<str>>,
+}
+
+/// Drops a database from the other replica sets if it no longer exists on the coordinator. Warns the client about
+/// each replica set on which that fails.
+pub(crate) async fn drop_remote_database(
+    core: &Core,
+    DroppedDatabase { oid, remote_name: name_there, clusters }: DroppedDatabase,
+    client: &mut impl Client,
+) {
+    if core.databases.borrow().contains_key(&oid) {
+        return;
+    }
+    let command = format!("DROP DATABASE IF EXISTS {name_there} WITH (FORCE)");
+    for cluster in clusters {
+        let dropped = async {
+            recovery::open_admin_session(core, &cluster, &core.config.database).await?.command(&command).await
+        };
+        if let Err(reason) = dropped.await {
+            warn_not_dropped(&name_there, &cluster, &reason, client);
+        }
+    }
+}
+
+/// Opens a remote session for a user and database. Creates the database on the replica set if it is missing.
+pub(crate) async fn open_remote_session(
+    core: &Core,
+    cluster: &str,
+    user: &str,
+    database: Oid,
+    aside: impl Fn() -> OutOfBandSender,
+) -> Result<RemoteSession, SqlError> {
+    let name = core.remote_database_name(database);
+    let open = async || {
+        let line = core
+            .connect_to_set(cluster)
+            .await
+            .map_err(|reason| SqlError::new(SqlState::CONNECTION_EXCEPTION, reason))?;
+        let mut remote = RemoteSession::open(line, user, &name, Some(aside())).await?;
+        fencing::take_fencing_lock(core, &mut remote).await?;
+        Ok::<_, SqlError>(remote)
+    };
+    let opened = match open().await {
+        Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME && database != FIRST_DATABASE => {
+            let mut first = recovery::open_admin_session(core, cluster, &core.config.database).await?;
+            // CREATE DATABASE fails if another session has just created it, so the error counts only if connecting
+            // fails again.
+            let is_ascii = core.databases.borrow().get(&database).is_some_and(|own| own.catalog_spaces.ascii_ctype);
+            let ctype = if is_ascii { " LC_CTYPE 'C'" } else { "" };
+            let made = first.command(&format!("CREATE DATABASE {}{ctype}", quote_ident(&name))).await;
+            open().await.map_err(|error| made.err().unwrap_or(error))
+        }
+        opened => opened,
+    };
+    opened.map_err(|error| match error.state() {
+        SqlState::SERIALIZATION_FAILURE => error,
+        _ => unreachable_error(cluster, &error.fields().message),
+    })
+}
+
+/// Schedules a database to be dropped from the other replica sets after DROP DATABASE has committed.
+pub(crate) async fn schedule_remote_database_drop(
+    backend: &mut Backend,
+    database: Oid,
+    client: &mut impl Client,
+) -> Result<(), SqlError> {
+    let name = backend.core.remote_database_name(database);
+    if !backend.core.has_remote_tiers() || !is_generated_name(&name) {
+        return Ok(());
+    }
+    let (mark, tiers) = (recovery::cluster_id(&backend.core).await?, backend.core.remote_tiers());
+    let mut clusters: Vec<Arc<str>> = Vec::new();
+    for (cluster, _) in tiers.iter().flat_map(|tier| &tier.clusters) {
+        let is_ours = async {
+            // A prepared transaction keeps the database in use until the replica set has received its outcome.
+            recovery::wait_for_notifications(&backend.core, cluster, &RowSet::any()).await?;
+            recovery::check_database_ownership(&backend.core, cluster, &name, &mark).await
+        };
+        match is_ours.await {
+            Ok(()) => clusters.push(cluster.clone()),
+            Err(error) if error.state() == SqlState::INVALID_CATALOG_NAME => {}
+            Err(reason) => warn_not_dropped(&name, cluster, &reason, client),
+        }
+    }
+    backend.remote_state.get_mut().dropped_database =
+        Some(DroppedDatabase { oid: database, remote_name: name, clusters });
+    Ok(())
+}
+
+fn warn_not_dropped(name: &str, cluster: &str, reason: &SqlError, client: &mut impl Client) {
+    let stays = format!("could not drop database {name} on replica set \"{cluster}\": {}", reason.fields().message);
+    client.notice(Severity::Warning, &SqlError::new(reason.state(), stays));
+}

@@ -1,0 +1,234 @@
+//! Semi-join reduction: fetches the remote rows that a query on the coordinator needs.
+//!
+//! ```text
+//!   SELECT ... FROM post JOIN person ON person.id = author WHERE post.id = 7
+//!   post      WHERE id = 7            the most restricted table is fetched first
+//!   person    WHERE id IN (31)        later tables are filtered by the join keys found so far
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_base::key::{KeyOrder, KeyWriter};
+use cairn_sql_binder::elsewhere::{Mention, Place, TableRows, Writer};
+use cairn_sql_binder::tree::{ROW_ID_COLUMN, RelId, Statement};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_commands::internal;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepare;
+use cairn_sql_router::sharding::{distribution_columns, parameter_rows, set_for_values};
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::key::{encode_key, is_indexable};
+use cairn_sql_types::{Datum, SqlError, TypeId};
+
+use crate::dml::keyed::row_id;
+use crate::query::fetched::{FetchedRows, RowBuffer};
+use crate::query::results::{self, BinaryValue};
+use crate::query::routing;
+use crate::transaction::snapshot;
+
+/// Maximum number of join keys in an IN list.
+const VALUES_MAX: usize = 500;
+
+/// A remote query with its result.
+type CachedResult = (RemoteQuery, Arc<FetchedRows>);
+
+/// A remote query: its replica sets, text and parameters.
+type RemoteQuery = (Vec<Arc<str>>, String, Vec<BinaryValue>);
+
+/// The state of fetching one statement's remote tables.
+struct Fetch {
+    /// Filtered local tables, which can supply join keys.
+    local: Vec<Mention>,
+    /// Constant rows of the statement, which can supply join keys.
+    constant_rows: BTreeMap<RelId, Vec<Vec<Datum>>>,
+    fetched: BTreeMap<RelId, Arc<FetchedRows>>,
+    results: Vec<CachedResult>,
+}
+
+impl Fetch {
+    /// Ranks a table for fetching. Lower ranks are fetched first.
+    fn rank(&self, mention: &Mention) -> usize {
+        let says = |(_, (rel, _)): &(usize, Place)| {
+            self.fetched.contains_key(rel)
+                || self.constant_rows.contains_key(rel)
+                || self.local.iter().any(|near| near.rel == *rel)
+        };
+        match () {
+            () if (0..mention.table.columns.len()).any(|column| mention.among(column).is_some()) => 0,
+            () if mention.equal.iter().any(says) => 1,
+            () => 2 + usize::from(mention.conditions.is_empty()),
+        }
+    }
+}
+
+/// Fetches the rows that a statement may need from the remote tables that satisfy `wanted`.
+pub(crate) async fn fetch_remote_tables(
+    backend: &mut Backend,
+    statement: &mut Statement,
+    wanted: impl Fn(&Mention) -> bool,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<TableRows, Failure> {
+    let given = statement.take_in_constants();
+    let read = statement.columns_read();
+    let is_far = |mention: &Mention| !mention.table.clusters.is_empty();
+    let (mut left, mut near): (Vec<Mention>, Vec<Mention>) = statement.mentions().into_iter().partition(is_far);
+    // The copies of a duplicated subquery share their relation ids.
+    let mut seen = BTreeSet::new();
+    left.retain(|mention| wanted(mention) && seen.insert(mention.rel));
+    near.retain(|mention| !mention.conditions.is_empty() && !mention.table.is_temporary());
+    // Fetch the same columns for all references to a table, so that they can share one result.
+    let mut columns: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
+    let mut clusters = BTreeSet::new();
+    for mention in &left {
+        columns.entry(mention.table.oid).or_default().extend(read.get(&mention.rel).into_iter().flatten());
+        clusters.extend(routing::route_mention(backend, mention, params)?.sets);
+    }
+    if !clusters.is_empty() {
+        snapshot::hold_statement_snapshot(backend, &Vec::from_iter(clusters), deadline).await?;
+    }
+    let mut fetch = Fetch { local: near, constant_rows: given, fetched: BTreeMap::new(), results: Vec::new() };
+    while let Some(next) = (0..left.len()).min_by_key(|at| fetch.rank(&left[*at])) {
+        let mention = left.remove(next);
+        let columns = columns_to_fetch(&mention.table, &columns[&mention.table.oid]);
+        let rows = fetch_remote_table(backend, &mention, &columns, &mut fetch, params, deadline).await?;
+        fetch.fetched.insert(mention.rel, rows);
+    }
+    Ok(fetch.fetched.into_iter().map(|(rel, rows)| (rel, rows as _)).collect())
+}
+
+async fn fetch_remote_table(
+    backend: &mut Backend,
+    mention: &Mention,
+    read: &[usize],
+    fetch: &mut Fetch,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Arc<FetchedRows>, Failure> {
+    let table = &mention.table;
+    let mut filters: Vec<String> = deparse_filter(backend, mention, params)?.into_iter().collect();
+    let (mut sets, mut values) = (routing::route_mention(backend, mention, params)?.sets, Vec::new());
+    if let Some((column, matching)) = known_join_keys(backend, mention, fetch, params, deadline).await? {
+        if matching.is_empty() {
+            return Ok(Arc::new(FetchedRows::new(table, read, RowBuffer::default())));
+        }
+        if distribution_columns(table) == [column] {
+            let places =
+                matching.chunks(1).map(|value| set_for_values(table, value)).collect::<Result<BTreeSet<_>, _>>()?;
+            sets.retain(|set| places.iter().any(|place| table.clusters[*place] == *set));
+        }
+        let ty = table.columns[column].ty.id;
+        values = results::encode_values(backend, matching.iter().map(|value| (ty, value)))?;
+        let list = parameter_rows(1, values.len(), 0);
+        filters.push(format!("{} IN {list}", quote_ident(&table.columns[column].name)));
+    }
+    let column = |at: &usize| match table.columns.get(*at) {
+        Some(column) => (quote_ident(&column.name), column.ty.id),
+        None => ("ctid".to_owned(), TypeId::TID),
+    };
+    let (names, types): (Vec<String>, Vec<TypeId>) = read.iter().map(column).unzip();
+    let filter = if filters.is_empty() { String::new() } else { format!(" WHERE {}", filters.join(" AND ")) };
+    let question =
+        (sets, format!("SELECT {} FROM {}{filter}", names.join(", "), backend.qualified_table_name(table)), values);
+    if let Some((_, rows)) = fetch.results.iter().find(|(asked, _)| *asked == question) {
+        return Ok(rows.clone());
+    }
+    let (sets, text, values) = &question;
+    let mut pile = RowBuffer::default();
+    let keep = async |backend: &mut Backend, at: usize, mut rows: Vec<Vec<Datum>>| {
+        let set = table.clusters.iter().position(|own| *own == sets[at]).unwrap_or_default();
+        for address in rows.iter_mut().filter_map(|row| row.last_mut()).filter(|_| read.contains(&ROW_ID_COLUMN)) {
+            *address = Datum::Int8(row_id(set, address)?);
+        }
+        pile.add(rows, backend, deadline).await
+    };
+    results::for_each_remote_batch(backend, sets, (text, values), &types, deadline, keep).await?;
+    let rows = Arc::new(FetchedRows::new(table, read, pile));
+    fetch.results.push((question, rows.clone()));
+    Ok(rows)
+}
+
+fn deparse_filter(backend: &Backend, mention: &Mention, params: &[Datum]) -> Result<Option<String>, SqlError> {
+    let (catalog, settings) = (backend.catalog(), backend.bind_settings());
+    backend.with_eval_context(|eval| {
+        Ok(Writer { catalog: &catalog, settings: &settings, eval, params }.conditions(mention))
+    })
+}
+
+/// Returns the join column with the fewest known values, and those values, if there are at most [`VALUES_MAX`].
+async fn known_join_keys(
+    backend: &mut Backend,
+    mention: &Mention,
+    fetch: &Fetch,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Option<(usize, Vec<Datum>)>, Failure> {
+    let mut fewest: Option<(usize, Vec<Datum>)> = None;
+    for (column, (rel, other)) in mention.equal.iter().filter(|(own, (_, other))| *own.max(other) != ROW_ID_COLUMN) {
+        let ty = mention.table.columns[*column].ty.id;
+        if !is_indexable(ty) {
+            continue;
+        }
+        let values = match fetch.fetched.get(rel).map(|rows| rows.values(*other)) {
+            Some(Some(values)) => distinct_join_keys(values, ty)?,
+            Some(None) => None,
+            None if let Some(rows) = fetch.constant_rows.get(rel) => {
+                distinct_join_keys(rows.iter().map(|row| &row[*other]), ty)?
+            }
+            None => match fetch.local.iter().find(|near| near.rel == *rel) {
+                Some(near) => local_join_keys(backend, near, *other, params, deadline).await?,
+                None => None,
+            },
+        };
+        if let Some(values) = values
+            && fewest.as_ref().is_none_or(|(_, known)| values.len() < known.len())
+        {
+            fewest = Some((*column, values));
+        }
+    }
+    Ok(fewest)
+}
+
+/// Returns the distinct values of a column in the qualifying rows of a local table, if there are at most
+/// [`VALUES_MAX`] rows.
+async fn local_join_keys(
+    backend: &mut Backend,
+    near: &Mention,
+    column: usize,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Option<Vec<Datum>>, Failure> {
+    let Some(filter) = deparse_filter(backend, near, params)? else { return Ok(None) };
+    let (name, table) = (quote_ident(&near.table.columns[column].name), backend.qualified_table_name(&near.table));
+    let text = format!("SELECT {name} FROM {table} WHERE {filter} LIMIT {}", VALUES_MAX + 1);
+    if prepare::prepare_one(backend, &text, &[]).is_err() {
+        // A user who may read a view can lack the privilege on its tables.
+        return Ok(None);
+    }
+    let rows = internal::run_internal(backend, &text, &[], &[], deadline).await?;
+    let ty = near.table.columns[column].ty.id;
+    Ok(if rows.len() > VALUES_MAX { None } else { distinct_join_keys(rows.iter().flatten(), ty)? })
+}
+
+/// Returns the columns to fetch from a table, with the hidden row id last.
+fn columns_to_fetch(table: &Table, read: &BTreeSet<usize>) -> Vec<usize> {
+    let live = table.live_columns().map(|(at, _)| at);
+    live.chain([ROW_ID_COLUMN]).filter(|column| read.contains(column)).collect()
+}
+
+/// Returns the distinct non-null values, if there are at most [`VALUES_MAX`].
+fn distinct_join_keys<'a>(values: impl Iterator<Item = &'a Datum>, ty: TypeId) -> Result<Option<Vec<Datum>>, SqlError> {
+    let mut known: BTreeMap<Vec<u8>, Datum> = BTreeMap::new();
+    for value in values.filter(|value| !value.is_null()) {
+        let mut key = Vec::new();
+        encode_key(value, ty, KeyOrder::ASC, &mut KeyWriter::new(&mut key))?;
+        known.entry(key).or_insert_with(|| value.clone());
+        if known.len() > VALUES_MAX {
+            return Ok(None);
+        }
+    }
+    Ok(Some(known.into_values().collect()))
+}

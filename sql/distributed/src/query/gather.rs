@@ -1,0 +1,140 @@
+//! Queries that run on the coordinator: each remote table is replaced by its fetched rows.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use cairn_sql_binder::TableUse;
+use cairn_sql_binder::elsewhere::Mention;
+use cairn_sql_binder::tree::{Cte, Query, Statement};
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::execute::row_calls;
+use cairn_sql_exec::execute::stages::{self, statement_fragment};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_router::placement::TableLocation;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+
+use crate::execute::unsupported;
+use crate::query::{evaluate, fetch};
+
+/// Maximum number of remote rows that one operation holds in memory.
+pub(crate) const ROWS_MAX: usize = 1_000_000;
+
+/// Returns the statement with its remote tables replaced by their rows.
+pub(crate) async fn gather_remote_rows(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Rc<Prepared>, Failure> {
+    let Some(mut statement) = prepared.statement().cloned() else { return Ok(prepared) };
+    if prepared.calls_on_core() {
+        evaluate::inline_sequence_values(backend, &mut statement, params)?;
+    }
+    inline_remote_tables(backend, &mut statement, |_| true, params, deadline).await?;
+    let rest = without_remote_tables(backend, statement_fragment(&prepared, statement)?);
+    // Only the analytics executor can read fetched rows, and only the session's core can make these calls.
+    if let Some(query) = rest.query().filter(|query| query.calls_apart().is_some_and(|apart| apart.has_calls()))
+        && let Some(answer) = Box::pin(row_calls::run_split_query(backend, &rest, params, deadline)).await?
+    {
+        backend.offloaded.clear();
+        let answer = Query::of_rows(query.columns.clone(), answer.rows.into());
+        return Ok(Rc::new(statement_fragment(&rest, Statement::Query(Box::new(answer)))?));
+    }
+    Ok(rest)
+}
+
+/// Replaces the remote tables that satisfy `wanted` by their rows.
+async fn inline_remote_tables(
+    backend: &mut Backend,
+    statement: &mut Statement,
+    wanted: impl Fn(&Mention) -> bool,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let found = fetch::fetch_remote_tables(backend, statement, wanted, params, deadline).await?;
+    if statement.locked_relations().iter().any(|rel| found.contains_key(rel)) {
+        return Err(unsupported("FOR UPDATE/SHARE on a remote table in this subquery").into());
+    }
+    statement.put_rows(&found);
+    Ok(())
+}
+
+/// Fetches, before a data-modifying CTE runs, the rows that the rest of the statement reads from the remote tables
+/// that the CTE changes. The rest of the statement must not see those changes.
+pub(crate) async fn prefetch_before_cte_write(
+    backend: &mut Backend,
+    stage: &Statement,
+    items: Vec<&mut Cte>,
+    rest: &mut Statement,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let Some(target) = stage.target().filter(|table| !table.clusters.is_empty()) else { return Ok(()) };
+    for item in items {
+        match &mut item.write {
+            Some(write) => prefetch_changed_tables(backend, write, target, params, deadline).await?,
+            None => {
+                let mut query = Statement::Query(item.query.clone());
+                prefetch_changed_tables(backend, &mut query, target, params, deadline).await?;
+                if let Statement::Query(query) = query {
+                    item.query = query;
+                }
+            }
+        }
+    }
+    prefetch_changed_tables(backend, rest, target, params, deadline).await
+}
+
+async fn prefetch_changed_tables(
+    backend: &mut Backend,
+    statement: &mut Statement,
+    changed: &Table,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let target = statement.target().filter(|_| !matches!(statement, Statement::Insert(_))).map(|table| table.oid);
+    if target == Some(changed.oid) {
+        return Err(unsupported("modifying the same remote table twice in a statement with WITH").into());
+    }
+    // Referential actions may also change the referencing tables.
+    let follows = |table: Oid| Some(table) != target && changed.referenced_by.iter().any(|(other, _)| *other == table);
+    let is_changed = |mention: &Mention| mention.table.oid == changed.oid || follows(mention.table.oid);
+    inline_remote_tables(backend, statement, is_changed, params, deadline).await
+}
+
+/// Removes the remote tables from the table list of a statement that no longer accesses them.
+pub(crate) fn without_remote_tables(backend: &Backend, mut rest: Prepared) -> Rc<Prepared> {
+    let catalog = backend.catalog();
+    if let Some(bound) = &mut rest.bound {
+        let near =
+            |used: &TableUse| catalog.table(used.table).is_none_or(|table| TableLocation::of_table(table).is_none());
+        bound.tables.retain(near);
+    }
+    Rc::new(rest)
+}
+
+/// Fetches the remote rows of a query inside another command, such as DECLARE. Returns `None` if it reads no remote
+/// table.
+pub(crate) async fn gather_for_nested_query(
+    backend: &mut Backend,
+    query: &Query,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Option<Rc<Prepared>>, Failure> {
+    if !backend.accesses_remote_tables(prepared) {
+        return Ok(None);
+    }
+    if let Some(rows) = stages::materialize_staged_query(backend, query, prepared, params, deadline).await? {
+        return Ok(Some(without_remote_tables(backend, rows)));
+    }
+    let inner = statement_fragment(prepared, Statement::Query(Box::new(query.clone())))?;
+    gather_remote_rows(backend, Rc::new(inner), params, deadline).await.map(Some)
+}
+
+pub(crate) fn too_many_remote_rows() -> SqlError {
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("cannot hold more than {ROWS_MAX} remote rows in memory"))
+}

@@ -1,0 +1,14 @@
+//! Distributed queries: routing, fetching rows and merging results.
+
+pub(crate) mod evaluate;
+pub(crate) mod explain;
+pub mod fast_path;
+pub(crate) mod fast_path_gate;
+pub(crate) mod fetch;
+pub(crate) mod fetched;
+pub(crate) mod gather;
+pub(crate) mod locking;
+pub(crate) mod partial;
+pub(crate) mod results;
+pub(crate) mod routing;
+pub(crate) mod sizes;

@@ -1,0 +1,145 @@
+//! Routing in the context of a session: the replica sets that run a statement, and the rows that it may touch.
+
+use std::sync::Arc;
+
+use cairn_sql_binder::Bound;
+use cairn_sql_binder::elsewhere::Mention;
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::{Column, Table};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::execute::modify;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_router::placement::TableLocation;
+use cairn_sql_router::route::{Route, possible_keys, route_statement, route_table};
+use cairn_sql_router::sharding::distribution_columns;
+use cairn_sql_types::{Datum, SqlError};
+
+use crate::dml::relocate::check_distribution_key_update;
+use crate::dml::row_by_row;
+use crate::transaction::pending_commits::RowSet;
+
+/// Returns a conservative set of the rows that a statement accesses.
+pub(crate) fn accessed_row_set(backend: &Backend, statement: &mut Statement, params: &[Datum]) -> RowSet {
+    let mut rows = RowSet::default();
+    let changes = match &*statement {
+        Statement::Query(_) => None,
+        Statement::Insert(insert) => {
+            rows.add(insert.table.oid, None);
+            Some((insert.table.clone(), false))
+        }
+        Statement::Update(update) => {
+            let moves = update.assignments.iter().any(|(column, _)| update.table.primary_key().contains(column));
+            Some((update.table.clone(), moves))
+        }
+        Statement::Delete(delete) => Some((delete.table.clone(), false)),
+        _ => return RowSet::any(),
+    };
+    if let Some((table, moves)) = changes {
+        // Foreign keys read or change other tables.
+        if has_shard_local_foreign_keys(backend, &table) {
+            return RowSet::any();
+        }
+        if moves {
+            rows.add(table.oid, None);
+        }
+    }
+    for mention in statement.mentions() {
+        match keys_from_conditions(backend, &mention, mention.table.primary_key(), params) {
+            Some(keys) => keys.iter().for_each(|key| rows.add(mention.table.oid, Some(key))),
+            None => rows.add(mention.table.oid, None),
+        }
+    }
+    rows
+}
+
+/// Returns whether a table's replica sets locally enforce a foreign key from or to it.
+pub(crate) fn has_shard_local_foreign_keys(backend: &Backend, table: &Table) -> bool {
+    let catalog = backend.catalog();
+    let is_there = |(other, key): &(Oid, Oid)| {
+        let other = catalog.table(*other);
+        other.is_none_or(|other| other.foreign_keys.iter().any(|own| own.oid == *key && !own.apart))
+    };
+    table.foreign_keys.iter().any(|key| !key.apart) || table.referenced_by.iter().any(is_there)
+}
+
+/// Returns the replica sets that can each run the unchanged statement independently, or `None` if it needs the
+/// coordinator.
+pub(crate) fn pushdown_targets(
+    backend: &Backend,
+    location: &TableLocation,
+    prepared: &Prepared,
+    statement: &mut Statement,
+    params: &[Datum],
+) -> Result<Option<Vec<Arc<str>>>, SqlError> {
+    match &*statement {
+        // The coordinator evaluates defaults, because it owns the sequences.
+        Statement::Insert(insert)
+            if !insert.defaults.is_empty() || insert.table.columns.iter().any(Column::has_coordinator_default) =>
+        {
+            return Ok(None);
+        }
+        statement if row_by_row::updates_referenced_keys(backend, statement, params) => return Ok(None),
+        _ if location.sets.len() == 1 => return Ok(Some(location.sets.clone())),
+        _ if prepared.is_staged() => return Ok(None),
+        Statement::Insert(_) | Statement::Merge(_) => return Ok(None),
+        Statement::Update(update)
+            if update.assignments.iter().any(|(at, _)| distribution_columns(&update.table).contains(at)) =>
+        {
+            check_distribution_key_update(&update.table, backend)?;
+        }
+        _ => {}
+    }
+    let (route, mentions) = route_in_location(backend, location, statement, params)?;
+    // A write that involves only one table can run independently on each replica set.
+    let is_apart = mentions == 1 && !matches!(statement, Statement::Query(_));
+    Ok((route.sets.len() == 1 || is_apart).then_some(route.sets))
+}
+
+/// Calls `possible_keys` with the session's settings.
+pub(crate) fn keys_from_conditions(
+    backend: &Backend,
+    mention: &Mention,
+    columns: &[usize],
+    params: &[Datum],
+) -> Option<Vec<Vec<u8>>> {
+    backend.with_eval_context(|context| Ok(possible_keys(context, mention, columns, params))).ok()?
+}
+
+/// Calls `route_table` with the session's settings.
+pub(crate) fn route_mention(backend: &Backend, mention: &Mention, params: &[Datum]) -> Result<Route, SqlError> {
+    backend.with_eval_context(|context| route_table(context, mention, params))
+}
+
+/// Calls `route_statement` with the session's settings.
+pub(crate) fn route_in_location(
+    backend: &Backend,
+    location: &TableLocation,
+    statement: &mut Statement,
+    params: &[Datum],
+) -> Result<(Route, usize), SqlError> {
+    backend.with_eval_context(|context| route_statement(context, location, statement, params))
+}
+
+/// Returns whether a statement's text has the same meaning on the replica sets of its tables, so that it can be
+/// pushed down.
+pub(crate) fn can_push_down(backend: &Backend, prepared: &Prepared, statement: &mut Statement) -> bool {
+    let Some(Bound { flags, .. }) = &prepared.bound else { return false };
+    if prepared.has_stale_literals(&backend.settings) {
+        return false;
+    }
+    *prepared.is_shippable.get_or_init(|| {
+        let catalog = backend.catalog();
+        let tables: Vec<Arc<Table>> =
+            prepared.tables().iter().filter_map(|used| catalog.table(used.table)).cloned().collect();
+        // Triggers fire on the coordinator.
+        let hides_writes = flags.staged || matches!(statement, Statement::Merge(_));
+        let may_call = hides_writes && catalog.tables().any(|table| !table.triggers.is_empty());
+        !(flags.sessions
+            || flags.numbers_tables
+            || flags.through_view
+            || may_call
+            || modify::fires_triggers(backend, prepared))
+            && statement.stands_alone(&prepared.text, &catalog, &tables)
+    })
+}

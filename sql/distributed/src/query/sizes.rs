@@ -1,0 +1,44 @@
+//! Sizes of remote tables, for `pg_relation_size`, `n_live_tup` and related statistics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_catalog::functions::size::SizesThere;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_types::SqlError;
+use cairn_txn::SpaceId;
+
+use crate::transaction::recovery;
+
+/// Selects the schema, name, row count and size of all user tables and indexes.
+const SIZES: &str = "SELECT nspname, relname, pg_stat_get_live_tuples(c.oid), pg_relation_size(c.oid) \
+                     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'i') AND c.oid >= 16384";
+
+/// Refreshes the cached sizes from all replica sets that store rows of the database.
+pub(crate) async fn refresh_remote_sizes(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+    let catalog = backend.database.catalog();
+    let mut spaces: BTreeMap<(&str, &str, &str), SpaceId> = BTreeMap::new();
+    for table in catalog.tables() {
+        let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name);
+        let indexes = table.indexes.iter().map(|index| (&*index.name, index.space));
+        for (name, space) in indexes.chain([(&*table.name, table.space)]) {
+            spaces.extend(table.clusters.iter().map(|cluster| ((&**cluster, schema, name), space)));
+        }
+    }
+    let (database, mut sizes) = (backend.core.remote_database_name(backend.database.oid), SizesThere::default());
+    for cluster in spaces.keys().map(|(cluster, ..)| *cluster).collect::<BTreeSet<_>>() {
+        let asked =
+            async { recovery::open_admin_session(&backend.core, cluster, &database).await?.command(SIZES).await };
+        for row in backend.interruptible(deadline, asked).await?? {
+            let [Some(schema), Some(name), Some(rows), Some(bytes)] = row.as_slice() else { continue };
+            if let Some(space) = spaces.get(&(cluster, schema, name)) {
+                let size = sizes.entry(*space).or_default();
+                size.rows += rows.parse().unwrap_or(0);
+                size.bytes += bytes.parse().unwrap_or(0);
+            }
+        }
+    }
+    backend.database.remote_sizes.replace(Arc::new(sizes));
+    Ok(())
+}

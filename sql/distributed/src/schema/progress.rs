@@ -1,0 +1,262 @@
+//! Rebalancing progress, for `cairn status` and the view `cairn_share`.
+//!
+//! Which tables are due to move follows from the catalog and the weights, so a report shows a change of weight at once.
+//! Row counts, blocking sessions and errors are recorded by the rebalancer, in memory only.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cairn_sql_binder::FarTier;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::spread::{Moving, Spread};
+use cairn_sql_catalog::system::cluster::{MoveState, Rebalancing, TableMove};
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_exec::core::Core;
+use cairn_sql_exec::core::activity::{ActivityState, SessionActivity};
+use cairn_txn::TxnId;
+
+use crate::schema::rebalancer::{emptied_set, wanted_shares};
+use crate::state::CoreStateExt;
+use crate::transaction::snapshot_placement::{SnapshotGate, snapshot_readers};
+
+/// A transaction counts as a blocker if the rebalancer waits for it in two consecutive samples this far apart.
+const SAMPLE: Duration = Duration::from_millis(100);
+
+/// The part of the rebalancer's state that other sessions read.
+#[derive(Default)]
+pub(crate) struct Rebalancer {
+    /// The transaction of the running step.
+    pub(crate) txn: Cell<Option<TxnId>>,
+    pub(crate) gate: SnapshotGate,
+    /// The record of each table, by database and table.
+    records: RefCell<BTreeMap<(Oid, Oid), Record>>,
+}
+
+/// What the rebalancer has recorded about one table.
+#[derive(Clone, Default)]
+struct Record {
+    scan: Option<Scan>,
+    /// The running step copies the whole table.
+    is_copying: bool,
+    /// Sessions that the last step waited for, with their transactions at that time.
+    blockers: Vec<(i32, TxnId)>,
+    /// Why the last step failed.
+    error: Option<String>,
+}
+
+/// The rebalancer's progress through the rows of a table.
+#[derive(Clone)]
+pub(crate) struct Scan {
+    /// The position that the counts belong to.
+    pub(crate) position: Moving,
+    pub(crate) rows_scanned: u64,
+    /// An estimate from the start of the move.
+    pub(crate) rows_expected: u64,
+}
+
+impl Rebalancer {
+    /// Returns the counts for a table, unless they belong to another position, as after a failed commit.
+    pub(crate) fn scan(&self, database: Oid, table: Oid, position: &Moving) -> Option<Scan> {
+        let scan = self.records.borrow().get(&(database, table))?.scan.clone();
+        scan.filter(|scan| scan.position == *position)
+    }
+
+    pub(crate) fn record_scan(&self, database: Oid, table: Oid, scan: Option<Scan>) {
+        self.records.borrow_mut().entry((database, table)).or_default().scan = scan;
+    }
+
+    pub(crate) fn record_copying(&self, database: Oid, tables: &[Arc<Table>]) {
+        self.update(database, tables, |record| record.is_copying = true);
+    }
+
+    pub(crate) fn record_success(&self, database: Oid, tables: &[Arc<Table>]) {
+        self.update(database, tables, |record| *record = Record { scan: record.scan.take(), ..Record::default() });
+    }
+
+    /// Records a failed step. `error` is `None` if the step only conflicted with other transactions.
+    pub(crate) fn record_failure(&self, database: Oid, tables: &[Arc<Table>], error: Option<&str>) {
+        self.update(database, tables, |record| (record.is_copying, record.error) = (false, error.map(str::to_owned)));
+    }
+
+    /// Discards the records of a database, except for the tables that still have to move.
+    pub(crate) fn retain(&self, database: Oid, unfinished: &BTreeSet<Oid>) {
+        self.records.borrow_mut().retain(|(own, table), _| *own != database || unfinished.contains(table));
+    }
+
+    fn update(&self, database: Oid, tables: &[Arc<Table>], change: impl Fn(&mut Record)) {
+        let mut records = self.records.borrow_mut();
+        for table in tables {
+            change(records.entry((database, table.oid)).or_default());
+        }
+    }
+}
+
+/// Records the sessions that satisfy a condition as the blockers of these tables.
+pub(crate) fn record_blockers(
+    core: &Core,
+    database: Oid,
+    tables: &[Arc<Table>],
+    blocks: impl Fn(&SessionActivity) -> bool,
+) {
+    let sessions = core.sessions.all();
+    let blockers = sessions.iter().filter(|session| blocks(session));
+    let blockers: Vec<_> = blockers.map(|session| (session.process, session.txn.get())).collect();
+    core.remote_state.get().rebalancer.update(database, tables, |record| record.blockers.clone_from(&blockers));
+}
+
+/// Runs concurrently with a step, and records whose locks it waits for.
+pub(crate) async fn watch_blockers(core: &Core, database: Oid, tables: &[Arc<Table>]) -> Infallible {
+    let mut previous: Vec<TxnId> = Vec::new();
+    loop {
+        core.sleep(SAMPLE).await;
+        let txn = core.remote_state.get().rebalancer.txn.get();
+        let current = txn.map(|txn| core.with_shard(|shard| shard.blockers(txn))).unwrap_or_default();
+        previous.retain(|txn| current.contains(txn));
+        if !previous.is_empty() {
+            record_blockers(core, database, tables, |backend| previous.contains(&backend.txn.get()));
+        }
+        previous = current;
+    }
+}
+
+/// Returns the tables of a database whose rows are moving or due to move.
+pub(crate) fn table_moves(core: &Core, database: Oid, catalog: &Catalog) -> BTreeMap<Oid, TableMove> {
+    let (tiers, sessions) = (core.remote_tiers(), core.sessions.all());
+    let records = core.remote_state.get().rebalancer.records.borrow();
+    let running: BTreeSet<(i32, TxnId)> = sessions
+        .iter()
+        .filter(|session| session.state.get() != ActivityState::Idle)
+        .map(|session| (session.process, session.txn.get()))
+        .collect();
+    let blockers_of = |table: &Table| -> Vec<i32> {
+        let recorded = records.get(&(database, table.oid)).into_iter().flat_map(|record| &record.blockers);
+        recorded.filter(|blocker| running.contains(*blocker)).map(|(process, _)| *process).collect()
+    };
+    // No rows move until every replica set has its replicas of the global tables.
+    let global = catalog.tables().filter(|table| table.clusters.is_empty());
+    let common: Vec<i32> = global.flat_map(|table| blockers_of(table)).collect();
+    let describe = |table: &Arc<Table>| {
+        let tier = tiers.iter().find(|tier| Some(tier.name.as_str()) == table.tier.as_deref())?;
+        let record = records.get(&(database, table.oid)).cloned().unwrap_or_default();
+        let mut found = planned_move(table, tier, &record)?;
+        let blockers: BTreeSet<i32> = blockers_of(table).into_iter().chain(common.iter().copied()).collect();
+        (found.blocking_pids, found.error) = (blockers.into_iter().collect(), record.error);
+        Some((table.oid, found))
+    };
+    catalog.tables().filter_map(describe).collect()
+}
+
+/// Returns the tiers whose rows are moving or due to move.
+pub fn rebalancing(core: &Core) -> Vec<Rebalancing> {
+    moves_by_tier(core).into_iter().map(|(tier, moves)| summarize(tier, &moves)).collect()
+}
+
+/// Returns the lines of `cairn status` about rebalancing.
+pub fn rebalancing_notes(core: &Core) -> Vec<String> {
+    let (mut notes, mut has_error) = (Vec::new(), false);
+    for (tier, moves) in moves_by_tier(core) {
+        let Rebalancing { tier, tables, percent, blocking_pids, error, .. } = summarize(tier, &moves);
+        let started = moves.iter().filter(|one| one.has_started).count();
+        notes.push(match started {
+            0 => format!("Rows of tier {tier} are due to move, tables: {tables} (view cairn_share)."),
+            _ => format!(
+                "Rows of tier {tier} are moving, tables in progress: {started} ({percent}% done), \
+                     tables due: {} (view cairn_share).",
+                tables - started
+            ),
+        });
+        notes.extend(describe_blockers(core, &format!("The move in tier {tier}"), &blocking_pids));
+        has_error |= error.is_some();
+        notes.extend(error.map(|error| format!("The move in tier {tier} has failed and is retried: {error}")));
+    }
+    for set in core.replica_sets().iter().filter(|set| set.leaves && !core.is_used(&set.name())) {
+        let name = set.name();
+        let readers = snapshot_readers(core, |snapshot| snapshot.is_open_on(&name));
+        notes.extend(describe_blockers(core, &format!("The removal of replica set {name}"), &readers));
+    }
+    let error = core.remote_state.get().rebalance_error.borrow();
+    if !has_error && !error.is_empty() {
+        notes.push(format!("Rebalancing has failed and is retried: {error}"));
+    }
+    notes
+}
+
+fn moves_by_tier(core: &Core) -> BTreeMap<String, Vec<TableMove>> {
+    let mut by_tier: BTreeMap<String, Vec<TableMove>> = BTreeMap::new();
+    for database in core.databases.borrow().values() {
+        let catalog = database.catalog();
+        for (table, found) in table_moves(core, database.oid, &catalog) {
+            let tier = catalog.table(table).and_then(|table| table.tier.as_deref());
+            by_tier.entry(tier.unwrap_or_default().to_owned()).or_default().push(found);
+        }
+    }
+    by_tier
+}
+
+/// Returns one status line for each of these blocking sessions.
+fn describe_blockers(core: &Core, subject: &str, processes: &[i32]) -> Vec<String> {
+    let line = |session: &SessionActivity| {
+        let seconds = (core.now() - session.transaction_began.get()).max(0) / 1_000_000;
+        format!(
+            "{subject} waits for the transaction of process {} (user {:?}, database {:?}, application {:?}), \
+                 open for {seconds} s.",
+            session.process,
+            session.user,
+            session.database_name,
+            session.application.borrow().as_str()
+        )
+    };
+    let sessions = core.sessions.all();
+    sessions.iter().filter(|session| processes.contains(&session.process)).map(|session| line(session)).collect()
+}
+
+/// Returns what remains to be done for a table under the current weights.
+fn planned_move(table: &Table, tier: &FarTier, record: &Record) -> Option<TableMove> {
+    let buckets = |sets: &[Arc<str>], sizes: Vec<u16>| -> Vec<_> { sets.iter().cloned().zip(sizes).collect() };
+    match &table.spread {
+        None => {
+            let must_move = tier.weight(table.clusters.first()?) == 0 && tier.clusters.iter().any(|set| set.1 > 0);
+            must_move.then(|| TableMove { has_started: record.is_copying, ..TableMove::default() })
+        }
+        Some(Spread { moving: Some(moving), .. }) => {
+            let scan = record.scan.as_ref().filter(|scan| scan.position.shares == moving.shares);
+            Some(TableMove {
+                has_started: true,
+                buckets_wanted: buckets(&table.clusters, moving.shares.sizes(table.clusters.len())),
+                rows: scan.map(|scan| (scan.rows_scanned, scan.rows_expected.max(scan.rows_scanned))),
+                ..TableMove::default()
+            })
+        }
+        Some(spread) => {
+            let (sets, shares) = wanted_shares(spread, &table.clusters, tier);
+            if shares != spread.shares {
+                let buckets_wanted = buckets(&sets, shares.sizes(sets.len()));
+                return Some(TableMove { buckets_wanted, ..TableMove::default() });
+            }
+            emptied_set(spread, &table.clusters, tier)?;
+            Some(TableMove { has_started: true, has_moved_all_rows: true, ..TableMove::default() })
+        }
+    }
+}
+
+/// Summarizes the moves of one tier's tables.
+fn summarize(tier: String, moves: &[TableMove]) -> Rebalancing {
+    let blockers: BTreeSet<i32> = moves.iter().flat_map(|one| one.blocking_pids.iter().copied()).collect();
+    let total = TableMove {
+        has_moved_all_rows: moves.iter().any(|one| one.has_moved_all_rows)
+            && moves.iter().all(|one| one.has_moved_all_rows || !one.has_started),
+        rows: moves.iter().filter_map(|one| one.rows).reduce(|sum, rows| (sum.0 + rows.0, sum.1 + rows.1)),
+        ..TableMove::default()
+    };
+    Rebalancing {
+        tier,
+        state: moves.iter().map(TableMove::state).max().unwrap_or(MoveState::Pending).name().to_owned(),
+        tables: moves.len(),
+        percent: total.percent(),
+        blocking_pids: blockers.into_iter().collect(),
+        error: moves.iter().find_map(|one| one.error.clone()),
+    }
+}

@@ -1,0 +1,413 @@
+//! DDL for remote tables.
+//!
+//! A statement first changes the coordinator's catalog, which has the complete definitions. Each replica set then
+//! receives the commands for the differences in its own tables ([`Outline`]), in the same transaction.
+//!
+//! No such command commits on its own, even if it is idempotent. A command delayed in the network could otherwise
+//! arrive after the coordinator has given up and retried, and replace a table that has rows by then.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::ddl::{AlterTable, Ddl, Indexes};
+use cairn_sql_binder::elsewhere::Writer;
+use cairn_sql_binder::tree::{Query, Statement};
+use cairn_sql_catalog::outline::{FirstValue, Outline};
+use cairn_sql_catalog::schema::{Table, TableKey};
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_commands::ddl;
+use cairn_sql_commands::ddl::drop::referencing_tables;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::execute::stages::statement_fragment;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_router::placement::TableLocation;
+use cairn_sql_types::user::UserType;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+
+use crate::constraints::{cross_shard, foreign_keys, global_indexes};
+use crate::dml::{batches, global_tables, keyed};
+use crate::execute;
+use crate::participant::pool::{self, Participant, quote_string};
+use crate::query::gather;
+use crate::schema::redistribute;
+use crate::state::RemoteStateExt;
+use crate::transaction::recovery;
+
+/// The initial values of added or retyped columns, by table and column.
+pub(crate) type InitialValues = BTreeMap<(Oid, usize), FirstValue>;
+
+/// Returns the replica sets that store rows or replicas of any table.
+fn sets_with_tables(catalog: &Catalog) -> BTreeSet<Arc<str>> {
+    catalog.tables().flat_map(|table| table.clusters.iter().chain(&table.copies)).cloned().collect()
+}
+
+/// Returns the query that populates the table of a CREATE TABLE AS or REFRESH.
+fn source_query(ddl: &Ddl) -> Option<&Query> {
+    match ddl {
+        Ddl::CreateTableAs { query, .. } | Ddl::Refresh { query, .. } => query.as_deref(),
+        _ => None,
+    }
+}
+
+/// Prepares a DDL statement for local execution, by fetching the remote rows that its query reads.
+pub(crate) async fn fetch_rows_for_ddl(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Rc<Prepared>, Failure> {
+    let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
+    backend.remote_state.get_mut().remote_work_done = true;
+    if source_query(ddl).is_none() {
+        return Ok(prepared);
+    }
+    // Lock the catalog first: once the rows are embedded, the statement cannot be bound again.
+    let prepared = ddl::lock_catalog_and_rebind(backend, prepared, deadline).await?.prepared;
+    let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
+    let Some(query) = source_query(ddl) else { return Ok(prepared) };
+    let Some(brought) = gather::gather_for_nested_query(backend, query, &prepared, params, deadline).await? else {
+        return Ok(prepared);
+    };
+    let mut ddl = ddl.clone();
+    if let Ddl::CreateTableAs { query, .. } | Ddl::Refresh { query, .. } = &mut *ddl {
+        *query = brought.query().cloned().map(Box::new);
+    }
+    Ok(Rc::new(statement_fragment(&brought, Statement::Ddl(ddl))?))
+}
+
+/// Applies a DDL statement to the other replica sets, after it has run on the coordinator and before it commits.
+pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Option<Instant>) -> Result<(), Failure> {
+    let Some(before) = backend.remote_state.get().catalog_before_ddl.clone() else { return Ok(()) };
+    match ddl {
+        Ddl::CreateTable(new) | Ddl::CreateTableAs { table: new, query: None } if !new.exists => {
+            global_indexes::sync_global_indexes(backend, false, deadline).await?;
+            return create_new_remote_table(backend, new.schema, &new.name, deadline).await;
+        }
+        Ddl::CreateIndex { table, index, exists: false, .. } => {
+            check_remote_index_name(backend, table, &index.name, deadline).await?
+        }
+        Ddl::Truncate { tables, .. } => return truncate_remote(backend, tables, &before, deadline).await,
+        Ddl::Reindex { tables, .. } => return reindex_remote(backend, tables, &before, deadline).await,
+        // These statements have already updated the replica sets.
+        Ddl::SetTier(_) | Ddl::CreateTableAs { .. } => {
+            return global_indexes::sync_global_indexes(backend, true, deadline).await;
+        }
+        _ => {}
+    }
+    global_tables::drop_keyless_replicas(backend, deadline).await?;
+    let values = initial_column_values(backend, ddl)?;
+    let misplaced = redistribute::detach_misplaced_tables(backend, ddl, &before, deadline).await?;
+    propagate_catalog_changes(backend, &before, &values, None, deadline).await?;
+    for table in misplaced {
+        redistribute::redistribute_table(backend, table, deadline).await?;
+    }
+    global_indexes::sync_global_indexes(backend, true, deadline).await?;
+    foreign_keys::validate_new_foreign_keys(backend, ddl, deadline).await
+}
+
+/// Creates the named table on its replica sets, if it is a remote table.
+pub(crate) async fn create_new_remote_table(
+    backend: &mut Backend,
+    schema: Oid,
+    name: &str,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let catalog = backend.catalog();
+    let made = catalog.relation(schema, name).and_then(|made| catalog.table(made.identity().2));
+    match made.and_then(|table| Some((table, TableLocation::of_table(table)?))) {
+        Some((table, location)) => {
+            create_remote_tables(backend, std::slice::from_ref(table), &location, deadline).await
+        }
+        None => Ok(()),
+    }
+}
+
+/// Sends all replica sets the changes since the catalog `before`. Skips the table `remade`, which already has its
+/// new definition at its current location.
+pub(crate) async fn propagate_catalog_changes(
+    backend: &mut Backend,
+    before: &Catalog,
+    values: &InitialValues,
+    remade: Option<Oid>,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let catalog = backend.catalog();
+    let fills: Vec<_> = values.iter().filter(|(_, value)| matches!(value, FirstValue::FromHere)).collect();
+    let mut last = Vec::new();
+    for cluster in sets_with_tables(before) {
+        let (was, is) =
+            (Outline { catalog: before, cluster: &cluster }, Outline { catalog: &catalog, cluster: &cluster });
+        let mut changes = is.changes_since(was, values, remade)?;
+        changes.columns.splice(0..0, free_renamed_table_names(backend, was, is, remade, deadline).await?);
+        changes.columns.extend(mark_remote_types(backend, is, &is.types_new_since(was, remade), deadline).await?);
+        if fills.is_empty() {
+            changes.columns.append(&mut changes.rules);
+        }
+        run_participant_commands(backend, &cluster, &changes.columns, deadline).await?;
+        last.push((cluster, changes.rules));
+    }
+    for ((table, column), _) in fills {
+        let (Some(was), Some(is)) = (before.table(*table), catalog.table(*table)) else { continue };
+        if is.clusters.is_empty() {
+            global_tables::rewrite_replicas(backend, is, deadline).await?;
+            continue;
+        }
+        // If the primary key changes, the replica sets have dropped the old one by now and have not created the new
+        // one yet.
+        let key = if was.primary_key() == is.primary_key() { is.key.clone() } else { TableKey::RowId };
+        keyed::fill_remote_column(backend, &Table { key, ..(**is).clone() }, *column, deadline).await?;
+    }
+    for (cluster, rules) in last {
+        run_participant_commands(backend, &cluster, &rules, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Returns the commands that drop this database's leftover tables from a replica set, where renamed tables need
+/// their names.
+async fn free_renamed_table_names(
+    backend: &mut Backend,
+    was: Outline<'_>,
+    is: Outline<'_>,
+    remade: Option<Oid>,
+    deadline: Option<Instant>,
+) -> Result<Vec<String>, Failure> {
+    let old: BTreeSet<String> = was.tables().map(|table| was.name(table)).collect();
+    let kept = was.tables().filter_map(|table| is.catalog.table(table.oid));
+    let kept = kept.filter(|table| table.is_on(is.cluster) && Some(table.oid) != remade);
+    let mut commands = Vec::new();
+    for name in kept.map(|table| is.name(table)).filter(|name| !old.contains(name)) {
+        commands.push(free_remote_table_name(backend, &is.cluster.into(), &name, deadline).await?);
+    }
+    Ok(commands)
+}
+
+/// Returns the command that frees a table name on a replica set. Fails with 42P07 if this database did not create
+/// the existing relation.
+async fn free_remote_table_name(
+    backend: &mut Backend,
+    cluster: &Arc<str>,
+    name: &str,
+    deadline: Option<Instant>,
+) -> Result<String, Failure> {
+    let mark = recovery::cluster_id(&backend.core).await?;
+    check_remote_name(backend, cluster, name, &foreign_object_query("class", name, &mark), deadline).await?;
+    Ok(format!("DROP TABLE IF EXISTS {name} CASCADE"))
+}
+
+/// Returns the column values that an ALTER TABLE assigns to existing remote rows.
+fn initial_column_values(backend: &Backend, ddl: &Ddl) -> Result<InitialValues, SqlError> {
+    let (catalog, settings, mut values) = (backend.catalog(), backend.bind_settings(), InitialValues::new());
+    let Ddl::AlterTable { table, actions, .. } = ddl else { return Ok(values) };
+    let Some(now) = catalog.table(table.oid).filter(|now| TableLocation::of_definition(now).is_some()) else {
+        return Ok(values);
+    };
+    for action in actions {
+        match action {
+            AlterTable::AddColumn { column: new, exists: false } => {
+                let Some((at, column)) = now.column(&new.name) else { continue };
+                if catalog.needs_relation(column.declared().id) {
+                    return Err(execute::unsupported("adding a column of a table's row type to a remote table"));
+                }
+                let is_of_here =
+                    new.sequence.is_some() || new.default_expr.as_ref().is_some_and(|value| value.needs_here());
+                let value = match &new.default {
+                    // The replicas' rows are found by their primary key.
+                    _ if is_of_here && now.clusters.is_empty() && now.primary_key() != table.primary_key() => {
+                        let what = "adding a column with a sequence while changing a global table's primary key";
+                        return Err(execute::unsupported(what));
+                    }
+                    _ if is_of_here => Some(FirstValue::FromHere),
+                    default => default.clone().map(FirstValue::Text),
+                };
+                values.extend(value.map(|value| ((now.oid, at), value)));
+            }
+            AlterTable::SetTypes { columns, .. } => {
+                for new in columns {
+                    let text = backend.with_eval_context(|eval| {
+                        Writer { catalog: &catalog, settings: &settings, eval, params: &[] }
+                            .new_value(table, &new.value)
+                    })?;
+                    values.insert((now.oid, new.column), FirstValue::Text(text));
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(values)
+}
+
+/// Truncates tables, and those that reference them, on their replica sets.
+async fn truncate_remote(
+    backend: &mut Backend,
+    tables: &[Arc<Table>],
+    before: &Catalog,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let mut tables: Vec<Arc<Table>> =
+        tables.iter().cloned().chain(referencing_tables(before, tables).into_iter().map(|(other, _)| other)).collect();
+    // TRUNCATE has allocated new spaces, so the tables need new global unique indexes.
+    global_indexes::sync_global_indexes(backend, false, deadline).await?;
+    tables.extend(global_indexes::global_indexes_of(backend, &tables));
+    for cluster in sets_with_tables(before) {
+        let names: Vec<String> = tables
+            .iter()
+            .filter(|table| table.is_on(&cluster))
+            .map(|table| backend.qualified_table_name(table))
+            .collect();
+        if !names.is_empty() {
+            // CASCADE adds no table: all referencing tables are already listed.
+            run_participant_commands(backend, &cluster, &[format!("TRUNCATE {} CASCADE", names.join(", "))], deadline)
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+/// Rebuilds indexes on their replica sets.
+async fn reindex_remote(
+    backend: &mut Backend,
+    tables: &[Indexes],
+    before: &Catalog,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    for cluster in sets_with_tables(before) {
+        let mut commands = Vec::new();
+        for one in tables.iter().filter(|one| one.table.is_on(&cluster)) {
+            let indexes = one.table.indexes.iter().filter(|index| one.has(index));
+            commands.extend(
+                indexes.map(|index| format!("REINDEX INDEX {}", backend.qualified_name(one.table.schema, &index.name))),
+            );
+        }
+        run_participant_commands(backend, &cluster, &commands, deadline).await?;
+    }
+    // REINDEX has allocated new spaces, so the tables need new global unique indexes.
+    global_indexes::sync_global_indexes(backend, true, deadline).await
+}
+
+/// Enables row-change capture for a statement that is about to run, if its local writes need it.
+pub fn prepare_write_capture(backend: &mut Backend, prepared: &Prepared) {
+    if prepared.tables().iter().any(|used| used.write) {
+        cross_shard::enable_local_capture(backend, prepared);
+    }
+}
+
+/// Creates empty tables on the replica sets of `location`. Drops leftover tables of this database that have the same
+/// names.
+pub(crate) async fn create_remote_tables(
+    backend: &mut Backend,
+    tables: &[Arc<Table>],
+    location: &TableLocation,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let (catalog, mark) = (backend.catalog(), recovery::cluster_id(&backend.core).await?);
+    for cluster in &location.sets {
+        let outline = Outline { catalog: &catalog, cluster };
+        let mut commands = outline.extensions_and_collations();
+        for table in tables {
+            let way = free_remote_table_name(backend, cluster, &outline.name(table), deadline).await?;
+            commands.extend([outline.provide_schema(table.schema), way]);
+        }
+        let types = outline.types_lacking(tables);
+        commands.extend(types.iter().flat_map(|ty| outline.make_type(ty)));
+        commands.extend(mark_remote_types(backend, outline, &types, deadline).await?);
+        // Add foreign keys after all tables exist.
+        let mut last = Vec::new();
+        for table in tables {
+            let (own, references) = outline.completion(table, &|other| tables.iter().any(|table| table.oid == other));
+            commands.extend([outline.create(table), format!("COMMENT ON TABLE {} IS '{mark}'", outline.name(table))]);
+            commands.extend(own);
+            last.extend(references);
+        }
+        run_participant_commands(backend, cluster, &[commands, last].concat(), deadline).await?;
+    }
+    Ok(())
+}
+
+/// Returns the commands that mark new types as owned by this database. They must be sent together with the commands
+/// that create the types, because an unmarked type counts as foreign. Fails with 42P07 if a foreign type has one of
+/// the names.
+async fn mark_remote_types(
+    backend: &mut Backend,
+    outline: Outline<'_>,
+    types: &[Arc<UserType>],
+    deadline: Option<Instant>,
+) -> Result<Vec<String>, Failure> {
+    let mut commands = Vec::new();
+    for name in types.iter().map(|ty| outline.type_name(ty)) {
+        let mark = recovery::cluster_id(&backend.core).await?;
+        check_remote_name(
+            backend,
+            &outline.cluster.into(),
+            &name,
+            &foreign_object_query("type", &name, &mark),
+            deadline,
+        )
+        .await?;
+        commands.push(format!("COMMENT ON TYPE {name} IS '{mark}'"));
+    }
+    Ok(commands)
+}
+
+/// Fails with 42P07 if a replica set uses the name of a new index for anything but an index of the same table.
+async fn check_remote_index_name(
+    backend: &mut Backend,
+    table: &Table,
+    index: &str,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let name = backend.qualified_name(table.schema, index);
+    let others = format!(
+        "SELECT 1 FROM pg_class WHERE oid = to_regclass({0}) AND NOT EXISTS \
+             (SELECT FROM pg_index WHERE indexrelid = to_regclass({0}) AND indrelid = to_regclass({1}))",
+        quote_string(&name),
+        quote_string(&backend.qualified_table_name(table))
+    );
+    for cluster in table.clusters.iter().chain(&table.copies) {
+        check_remote_name(backend, cluster, &name, &others, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Fails with 42P07 if the query `others` returns a row on a replica set, meaning that the name is taken.
+async fn check_remote_name(
+    backend: &mut Backend,
+    cluster: &Arc<str>,
+    name: &str,
+    others: &str,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let ask = async |backend: &mut Backend, participant: &mut Participant| {
+        Ok(backend.interruptible(deadline, participant.remote.command(others)).await??)
+    };
+    if pool::with_participant(backend, cluster, true, deadline, ask).await?.is_empty() {
+        return Ok(());
+    }
+    let message = format!("relation or type {name} already exists on replica set \"{cluster}\"");
+    Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
+        .detail("The existing object was not created by this database.")
+        .hint("Choose another name, or drop the object on that replica set.")
+        .into())
+}
+
+/// Runs commands on a replica set as part of the current transaction.
+pub(crate) async fn run_participant_commands(
+    backend: &mut Backend,
+    cluster: &Arc<str>,
+    commands: &[String],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    if commands.is_empty() {
+        return Ok(());
+    }
+    batches::run_participant_command(backend, cluster, &commands.join(";\n"), deadline).await
+}
+
+/// Builds the query that finds a relation or type of this name without the ownership mark. `kind` is `class` or `type`.
+fn foreign_object_query(kind: &str, name: &str, mark: &str) -> String {
+    let object = format!("to_reg{kind}({})", quote_string(name));
+    format!("SELECT 1 WHERE {object} IS NOT NULL AND obj_description({object}, 'pg_{kind}') IS DISTINCT FROM '{mark}'")
+}

@@ -1,0 +1,693 @@
+//! Rebalancer. Moves the rows of sharded tables when a replica set is added, is removed or changes its weight.
+//!
+//! ```text
+//!   begin   create the tables on new replica sets            old and new shares; no row has moved
+//!   step    move the next key range, in one transaction      keys up to this one are at their new location
+//!   ...     steps are short; clients use the tables between them
+//!   end     drop the tables from sets that have no buckets   new shares
+//! ```
+//!
+//! Tables of one tier whose distribution keys have the same types move together, so that joins and foreign keys stay
+//! local to one replica set. The position of a move is stored in the catalog and commits with the moved rows, so the
+//! move resumes after any crash.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cairn_base::fault;
+use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
+use cairn_sql_binder::FarTier;
+use cairn_sql_binder::ddl::{Ddl, SetTier};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::spread::{Moving, Shares, Spread};
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_commands::ddl::{self, DdlContext, apply, online, stop_from_catalog_error};
+use cairn_sql_exec::backend::{Backend, ConnectInfo};
+use cairn_sql_exec::cancel::CancelFlag;
+use cairn_sql_exec::client::NullClient;
+use cairn_sql_exec::core::Core;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::transaction::{control, locks};
+use cairn_sql_router::placement::TableLocation;
+use cairn_sql_router::sharding::{distribution_columns, parameter_rows, quoted_column_list, set_for_values};
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::key::{decode_key, encode_key};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+
+use crate::dml::global_tables::needs_replicas;
+use crate::participant::pool::{self, Participant, quote_string};
+use crate::participant::replica_sets;
+use crate::query::gather::ROWS_MAX;
+use crate::query::partial;
+use crate::query::results::{self, BinaryValue};
+use crate::schema::progress::{self, Scan};
+use crate::schema::set_tier::{self, LoadTarget};
+use crate::schema::{migration, propagate};
+use crate::state::CoreStateExt;
+use crate::transaction::snapshot_placement::{ClosedGate, wait_for_snapshot_readers};
+use crate::transaction::{coordinator, deadlock};
+
+/// Maximum number of rows per statement.
+const BATCH_ROWS: usize = 500;
+
+/// Minimum pause between two steps. The pause lasts at least as long as the step did, so that clients have the tables
+/// to themselves for half of the time.
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+
+/// The `lock_timeout` for the final table lock after a whole table has been copied. The wait blocks DDL. On timeout the
+/// copy is discarded and repeated later.
+const CUTOVER_LOCK_TIMEOUT: &str = "5s";
+
+/// Time limit for dropping tables from a departing replica set. After it the tables stay behind, unreachable for
+/// clients.
+const DROP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a step waits for READ ONLY transactions that need a table on the replica set that it is about to leave.
+const SNAPSHOT_WAIT: Duration = Duration::from_secs(1);
+
+/// Identifies the tables that move together: by tier, replica sets and distribution key types.
+type ColocationGroup<'a> = (&'a str, &'a Vec<Arc<str>>, Vec<u32>);
+
+/// The next rebalancing step for a group of tables.
+#[derive(Debug)]
+enum Step {
+    /// Continue a move that is in progress.
+    Move(Vec<Arc<Table>>),
+    /// Start a move to these replica sets, with these shares.
+    Begin(Vec<Arc<Table>>, Vec<Arc<str>>, Shares),
+    /// Drop the tables from the replica set at this position, which has none of their rows.
+    Leave(Vec<Arc<Table>>, usize),
+    /// Move an unsharded table to this replica set.
+    MoveUnsharded(Arc<Table>, Arc<str>),
+    /// Create a replica of a global table on this replica set.
+    AddReplica(Arc<Table>, Arc<str>),
+    /// Drop the replicas of a global table that these replica sets no longer need.
+    DropReplicas(Arc<Table>, Vec<Arc<str>>),
+}
+
+/// Tables, by qualified name, that remain to be dropped from departing replica sets. No step depends on such a replica
+/// set, because it may be down.
+struct PendingDrops {
+    clusters: Vec<Arc<str>>,
+    names: Vec<String>,
+}
+
+impl Step {
+    fn tables(&self) -> &[Arc<Table>] {
+        match self {
+            Self::Move(tables) | Self::Begin(tables, ..) | Self::Leave(tables, _) => tables,
+            Self::MoveUnsharded(table, _) | Self::AddReplica(table, _) | Self::DropReplicas(table, _) => {
+                std::slice::from_ref(table)
+            }
+        }
+    }
+
+    /// Returns the next step, ignoring the tables in `except`.
+    fn next(catalog: &Catalog, tiers: &[FarTier], except: &BTreeSet<Oid>) -> Option<Self> {
+        let copies = catalog.tables().filter(|table| !except.contains(&table.oid));
+        if let Some(copies) = copies.into_iter().find_map(|table| Self::for_global_table(table, catalog, tiers)) {
+            return Some(copies);
+        }
+        let mut families: BTreeMap<ColocationGroup<'_>, Vec<Arc<Table>>> = BTreeMap::new();
+        let mut whole = None;
+        for table in catalog.tables().filter(|table| !table.clusters.is_empty() && !except.contains(&table.oid)) {
+            let Some(tier) = tiers.iter().find(|tier| Some(tier.name.as_str()) == table.tier.as_deref()) else {
+                continue;
+            };
+            if table.spread.is_some() {
+                let types: Vec<u32> =
+                    distribution_columns(table).iter().map(|column| table.columns[*column].ty.id.0).collect();
+                families.entry((tier.name.as_str(), &table.clusters, types)).or_default().push(table.clone());
+            } else if tier.weight(&table.clusters[0]) == 0 {
+                let other = tier.clusters.iter().find(|(_, weight)| *weight > 0);
+                whole = whole.or(other.map(|(other, _)| Self::MoveUnsharded(table.clone(), other.clone())));
+            }
+        }
+        let step = |((name, clusters, types), tables): (&ColocationGroup<'_>, &Vec<Arc<Table>>)| {
+            let (tier, mut tables) = (tiers.iter().find(|tier| tier.name == *name)?, tables.clone());
+            // Tables that arrive from another tier adopt the placement of the tables already in this tier, so that
+            // joined rows are co-located.
+            let is_there = |((own, others, alike), _): &(&ColocationGroup<'_>, _)| {
+                (own, alike) == (name, types)
+                    && others.iter().all(|one| tier.weight(one) > 0 && !clusters.contains(one))
+            };
+            let is_new = clusters.iter().all(|one| tier.clusters.iter().all(|(own, _)| own != one));
+            let there = families.iter().find(is_there).filter(|_| is_new).map(|(_, tables)| &*tables[0]);
+            // Placements can differ within a group: a table may have been added or skipped while the others moved.
+            while let Some(spread) = tables.first().and_then(|table| table.spread.clone()) {
+                let alike = tables.extract_if(.., |table| table.spread.as_ref() == Some(&spread)).collect();
+                let step = Self::for_group(alike, &spread, clusters, tier, there);
+                if step.is_some() {
+                    return step;
+                }
+            }
+            None
+        };
+        families.iter().find_map(step).or(whole)
+    }
+
+    /// Returns the next step for tables that move together. If `there` is set, they adopt that table's placement on
+    /// other replica sets.
+    fn for_group(
+        tables: Vec<Arc<Table>>,
+        spread: &Spread,
+        clusters: &[Arc<str>],
+        tier: &FarTier,
+        there: Option<&Table>,
+    ) -> Option<Self> {
+        if spread.moving.is_some() {
+            return Some(Self::Move(tables));
+        }
+        if let Some(Table { clusters: others, spread: Some(Spread { shares, moving: None }), .. }) = there {
+            return Some(Self::Begin(tables, [clusters, others].concat(), shares.behind(clusters.len())));
+        }
+        let (all, shares) = wanted_shares(spread, clusters, tier);
+        if shares != spread.shares {
+            return Some(Self::Begin(tables, all, shares));
+        }
+        emptied_set(spread, clusters, tier).map(|left| Self::Leave(tables, left))
+    }
+
+    fn for_global_table(table: &Arc<Table>, catalog: &Catalog, tiers: &[FarTier]) -> Option<Self> {
+        // A replica set that is being drained needs its replica until its last row has moved.
+        let has_rows = |cluster| catalog.tables().any(|other| other.clusters.contains(cluster));
+        let all = || tiers.iter().flat_map(|tier| &tier.clusters);
+        let all = || all().filter(|(cluster, weight)| *weight > 0 || has_rows(cluster)).map(|(cluster, _)| cluster);
+        let wanted = needs_replicas(table, catalog);
+        let extra = table.copies.iter().filter(|copy| !wanted || !all().any(|cluster| cluster == *copy));
+        let extra: Vec<Arc<str>> = extra.cloned().collect();
+        if !extra.is_empty() {
+            return Some(Self::DropReplicas(table.clone(), extra));
+        }
+        // Tables that this table references are replicated first.
+        let is_ready = |target: &Table| all().all(|cluster| target.copies.contains(cluster));
+        let mut targets = table.foreign_keys.iter().map(|key| key.target).filter(|target| *target != table.oid);
+        if !wanted || !targets.all(|target| catalog.table(target).is_some_and(|target| is_ready(target))) {
+            return None;
+        }
+        all()
+            .find(|cluster| !table.copies.contains(cluster))
+            .map(|cluster| Self::AddReplica(table.clone(), cluster.clone()))
+    }
+}
+
+/// The replica sets and shares that a table should have under its tier's weights. Its current sets come first.
+pub(crate) fn wanted_shares(spread: &Spread, sets: &[Arc<str>], tier: &FarTier) -> (Vec<Arc<str>>, Shares) {
+    let mut all = sets.to_vec();
+    let others = tier.clusters.iter().filter(|(one, weight)| *weight > 0 && !sets.contains(one));
+    all.extend(others.map(|(one, _)| one.clone()));
+    let weights: Vec<u32> = all.iter().map(|set| tier.weight(set)).collect();
+    (all, spread.shares.toward(&weights))
+}
+
+/// The position of a replica set that has neither buckets nor weight, so that the table can be dropped from it.
+pub(crate) fn emptied_set(spread: &Spread, sets: &[Arc<str>], tier: &FarTier) -> Option<usize> {
+    let sizes = spread.shares.sizes(sets.len());
+    (0..sets.len()).find(|at| sets.len() > 1 && sizes[*at] == 0 && tier.weight(&sets[*at]) == 0)
+}
+
+/// Rebalances all databases until no work is left. The server calls this periodically.
+pub async fn rebalance_tiers(core: &Rc<Core>) -> Result<(), SqlError> {
+    loop {
+        let (mut done, mut is_held) = (Ok(()), false);
+        let shared = core.shared.borrow().clone();
+        let first = shared.name_of_first().unwrap_or(&core.config.database);
+        let others = shared.databases.iter().filter(|other| !other.closed).map(|other| other.name.as_str());
+        for database in std::iter::once(first).chain(others) {
+            let mut held = BTreeSet::new();
+            done = done.and(rebalance_round(core, database, &mut held).await);
+            is_held |= !held.is_empty();
+        }
+        done = done.and(replica_sets::remove_drained_sets(core).await);
+        let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
+        // Success stores an empty string, which clears the error of an earlier round.
+        core.remote_state.get().rebalance_error.replace(trouble.unwrap_or_default());
+        // A busy table is often locked. Retry it now instead of waiting for the next periodic call.
+        if !is_held {
+            return done;
+        }
+    }
+}
+
+/// Rebalances one database. Tables that other transactions have locked are retried for as long as `waits` returns
+/// true.
+pub(crate) async fn rebalance_database(
+    core: &Rc<Core>,
+    database: &str,
+    waits: impl Fn() -> bool,
+) -> Result<(), SqlError> {
+    loop {
+        let mut held = BTreeSet::new();
+        let done = rebalance_round(core, database, &mut held).await;
+        if held.is_empty() || !waits() {
+            return done;
+        }
+    }
+}
+
+/// Runs one round. Tables that other transactions have locked are skipped and added to `held`. Returns the first
+/// error at the end of the round.
+async fn rebalance_round(core: &Rc<Core>, database: &str, held: &mut BTreeSet<Oid>) -> Result<(), SqlError> {
+    let _alone = core.remote_state.get().rebalance_lock.lock().await;
+    // Tables whose step has failed are skipped until the next round.
+    let mut stuck = BTreeSet::new();
+    let mut done = Ok(());
+    let mut backend: Option<Backend> = None;
+    let rebalancer = &core.remote_state.get().rebalancer;
+    while !core.has_failed() {
+        let (oid, catalog) = core.find_database(database, &core.config.owner).map(|it| (it.oid, it.catalog()))?;
+        let except = &stuck | &*held;
+        let Some(step) = Step::next(&catalog, &core.remote_tiers(), &except) else {
+            rebalancer.retain(oid, &except);
+            break;
+        };
+        let backend = match &mut backend {
+            Some(backend) => backend,
+            none => none.insert(open_internal_session(core, "cairn moves rows", database)?),
+        };
+        let began = core.instant();
+        let outcome = tokio::select! {
+            biased;
+            outcome = run_rebalance_step(backend, &except) => outcome,
+            never = progress::watch_blockers(core, oid, step.tables()) => match never {},
+        };
+        rebalancer.txn.set(None);
+        if let Err(failure) = outcome {
+            let error = SqlError::from(failure);
+            let meets_others =
+                [SqlState::LOCK_NOT_AVAILABLE, SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED]
+                    .contains(&error.fields().state);
+            let message = (!meets_others).then_some(error.fields().message.as_str());
+            rebalancer.record_failure(oid, step.tables(), message);
+            let tables = step.tables().iter().map(|table| table.oid);
+            match step {
+                _ if !meets_others => {
+                    stuck.extend(tables);
+                    done = done.and(Err(error));
+                }
+                // Retry at once: rows that reference the global table cannot move to the replica set before it.
+                Step::AddReplica(..) => {}
+                _ => held.extend(tables),
+            }
+        } else {
+            rebalancer.record_success(oid, step.tables());
+        }
+        core.sleep(core.instant().duration_since(began).max(MIN_PAUSE)).await;
+    }
+    if let Some(mut backend) = backend {
+        backend.close();
+    }
+    done
+}
+
+/// Opens an internal session for background work, with `name` as its `application_name`.
+pub(crate) fn open_internal_session(core: &Rc<Core>, name: &str, database: &str) -> Result<Backend, SqlError> {
+    let settings = [
+        ("application_name", name),
+        ("default_transaction_isolation", "read committed"),
+        // Roughly bounds how long clients queue behind the session's lock requests.
+        ("lock_timeout", "300ms"),
+        // Moved rows must not trigger foreign key checks, referential actions or triggers.
+        ("session_replication_role", "replica"),
+    ];
+    let info = ConnectInfo {
+        user: core.config.owner.clone(),
+        database: Some(database.to_owned()),
+        settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        origin: Default::default(),
+        process: (core.next_random() >> 33) as i32,
+        cancel: CancelFlag::default(),
+    };
+    Backend::open(core.clone(), info)
+}
+
+async fn run_rebalance_step(backend: &mut Backend, except: &BTreeSet<Oid>) -> Result<(), Failure> {
+    let mut gate = None;
+    let left =
+        with_catalog_lock(backend, async |backend| apply_rebalance_step(backend, except, &mut gate).await).await?;
+    drop(gate);
+    if let Some(PendingDrops { clusters, names }) = left {
+        for cluster in &clusters {
+            let _ =
+                with_catalog_lock(backend, async |backend| drop_leftover_tables(backend, cluster, &names).await).await;
+        }
+    }
+    Ok(())
+}
+
+/// Runs `work` in a transaction of its own that holds the catalog lock.
+async fn with_catalog_lock<T>(
+    backend: &mut Backend,
+    work: impl AsyncFnOnce(&mut Backend) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    backend.record_statement_time();
+    backend.ensure_transaction(None)?;
+    backend.core.remote_state.get().rebalancer.txn.set(Some(backend.activity.txn.get()));
+    let done = async {
+        backend.begin_statement()?;
+        locks::lock_catalog(backend, None).await?;
+        work(backend).await
+    };
+    match done.await {
+        Ok(done) => Ok(control::commit_transaction(backend, &mut NullClient).await.map(|()| done)?),
+        Err(failure) => {
+            control::abort_transaction(backend, &mut NullClient);
+            Err(failure)
+        }
+    }
+}
+
+/// Drops tables from a replica set, except those that the catalog has placed on it again.
+async fn drop_leftover_tables(backend: &mut Backend, cluster: &Arc<str>, names: &[String]) -> Result<(), Failure> {
+    let catalog = backend.catalog();
+    let there = catalog.tables().filter(|table| table.is_on(cluster));
+    let there: BTreeSet<String> = there.map(|table| backend.qualified_table_name(table)).collect();
+    let left = names.iter().filter(|name| !there.contains(*name));
+    let commands: Vec<String> = left.map(|name| format!("DROP TABLE IF EXISTS {name} CASCADE")).collect();
+    propagate::run_participant_commands(backend, cluster, &commands, Some(backend.core.instant() + DROP_TIMEOUT)).await
+}
+
+/// Runs the next step, and returns the tables to drop after the commit. A step that closes the snapshot gate stores
+/// the guard in `gate`, and the caller holds it until the commit.
+async fn apply_rebalance_step(
+    backend: &mut Backend,
+    except: &BTreeSet<Oid>,
+    gate: &mut Option<ClosedGate>,
+) -> Result<Option<PendingDrops>, Failure> {
+    let (core, database) = (backend.core.clone(), backend.database.oid);
+    let Some(step) = Step::next(&backend.catalog(), &backend.core.remote_tiers(), except) else { return Ok(None) };
+    match step {
+        Step::Move(tables) => {
+            ping_replica_sets(backend, &tables[0].clusters).await?;
+            estimate_rows_to_move(backend, &tables).await?;
+            lock_tables_for_rebalance(backend, &tables).await?;
+            coordinator::lock_remote_exclusive(backend, &tables, None).await?;
+            move_next_range(backend, &tables).await?;
+        }
+        Step::Begin(tables, clusters, shares) => {
+            let old = &tables[0].clusters;
+            let sets: Vec<Arc<str>> = clusters.iter().filter(|cluster| !old.contains(cluster)).cloned().collect();
+            if !sets.is_empty() {
+                propagate::create_remote_tables(backend, &tables, &TableLocation::in_tier_of(&tables[0], sets), None)
+                    .await?;
+            }
+            lock_tables_for_rebalance(backend, &tables).await?;
+            let begin = |spread: &Spread| {
+                let moving = Moving { shares: shares.clone(), upto: Vec::new() };
+                Spread { moving: Some(moving), ..spread.clone() }
+            };
+            update_placement(backend, &tables, begin, &clusters).await?;
+        }
+        Step::Leave(tables, left) => {
+            let mut clusters = tables[0].clusters.clone();
+            let leaves = vec![clusters.remove(left)];
+            wait_for_snapshot_readers(&core, database, &tables, &leaves[0], SNAPSHOT_WAIT).await?;
+            let without = |spread: &Spread| Spread::at_rest(spread.shares.without(left));
+            let change = async |backend: &mut Backend| update_placement(backend, &tables, without, &clusters).await;
+            return remove_tables_from_sets(backend, leaves, &tables, change).await.map(Some);
+        }
+        Step::MoveUnsharded(table, cluster) => {
+            // The commit drops the table from its old replica set, so no snapshot may need it by then.
+            let (tables, old) = ([table.clone()], table.clusters[0].clone());
+            wait_for_snapshot_readers(&core, database, &tables, &old, SNAPSHOT_WAIT).await?;
+            core.remote_state.get().rebalancer.record_copying(database, &tables);
+            let new = SetTier {
+                tier: table.tier.as_deref().unwrap_or_default().to_owned(),
+                clusters: vec![cluster],
+                distribution: table.distribution.clone(),
+                spread: None,
+                table,
+            };
+            let users = ddl::tables_to_lock(backend, &Ddl::SetTier(new.clone()));
+            backend.settings.set("lock_timeout", Some(CUTOVER_LOCK_TIMEOUT), true)?;
+            set_tier::set_tier(backend, &new, &users, None, &mut NullClient).await?;
+            *gate = Some(ClosedGate::new(&core, database));
+            wait_for_snapshot_readers(&core, database, &tables, &old, SNAPSHOT_WAIT).await?;
+        }
+        Step::AddReplica(table, cluster) => {
+            let (tables, location) =
+                (std::slice::from_ref(&table), TableLocation::in_tier_of(&table, vec![cluster.clone()]));
+            propagate::create_remote_tables(backend, tables, &location, None).await?;
+            backend.settings.set("lock_timeout", Some(CUTOVER_LOCK_TIMEOUT), true)?;
+            let there = Table { clusters: location.sets, ..(*table).clone() };
+            migration::migrate_table(backend, (&table, &there), tables, None).await?;
+            let copies = table.copies.iter().cloned().chain([cluster]).collect();
+            store_rebalanced_tables(backend, &[Table { copies, ..(*table).clone() }]).await?;
+        }
+        Step::DropReplicas(table, extra) => {
+            let copies = table.copies.iter().filter(|copy| !extra.contains(copy)).cloned().collect();
+            let change = async |backend: &mut Backend| {
+                store_rebalanced_tables(backend, &[Table { copies, ..(*table).clone() }]).await
+            };
+            return remove_tables_from_sets(backend, extra, std::slice::from_ref(&table), change).await.map(Some);
+        }
+    }
+    Ok(None)
+}
+
+/// Applies a catalog `change` that removes these tables from `clusters`. Replica sets that stay in their tier drop
+/// the tables in the same transaction, because leftover tables would conflict with later DDL. Returns the others.
+async fn remove_tables_from_sets(
+    backend: &mut Backend,
+    clusters: Vec<Arc<str>>,
+    tables: &[Arc<Table>],
+    change: impl AsyncFnOnce(&mut Backend) -> Result<(), Failure>,
+) -> Result<PendingDrops, Failure> {
+    let tiers = backend.core.remote_tiers();
+    let (stay, go): (Vec<_>, _) = clusters.into_iter().partition(|one| tiers.iter().any(|tier| tier.weight(one) > 0));
+    let names: Vec<String> = tables.iter().map(|table| backend.qualified_table_name(table)).collect();
+    ping_replica_sets(backend, &stay).await?;
+    lock_tables_for_rebalance(backend, tables).await?;
+    change(backend).await?;
+    for cluster in &stay {
+        drop_leftover_tables(backend, cluster, &names).await?;
+    }
+    Ok(PendingDrops { clusters: go, names })
+}
+
+async fn ping_replica_sets(backend: &mut Backend, clusters: &[Arc<str>]) -> Result<(), Failure> {
+    let answer = async |backend: &mut Backend, participant: &mut Participant| {
+        Ok(deadlock::run_remote_command(backend, participant, "SELECT", None).await?)
+    };
+    for cluster in clusters {
+        pool::with_participant(backend, cluster, true, None, answer).await?;
+    }
+    Ok(())
+}
+
+/// Locks the tables exclusively until the step ends. Call this only after every replica set that the step needs has
+/// responded: one that is starting or electing a leader must not block the clients of the others.
+async fn lock_tables_for_rebalance(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
+    let tables = if fault!(MoveUnderWriters) { &[] } else { tables };
+    online::lock_tables_with_backoff(backend, tables, None, async |_| Ok(())).await
+}
+
+/// Stores the new placement of these tables in the catalog.
+async fn update_placement(
+    backend: &mut Backend,
+    tables: &[Arc<Table>],
+    spread: impl Fn(&Spread) -> Spread,
+    clusters: &[Arc<str>],
+) -> Result<(), Failure> {
+    let changed = |table: &Arc<Table>| Table {
+        clusters: clusters.to_vec(),
+        spread: table.spread.as_ref().map(&spread),
+        ..(**table).clone()
+    };
+    store_rebalanced_tables(backend, &tables.iter().map(changed).collect::<Vec<_>>()).await
+}
+
+async fn store_rebalanced_tables(backend: &mut Backend, tables: &[Table]) -> Result<(), Failure> {
+    let change = |ddl: &mut DdlContext<'_>| {
+        for mut table in tables.iter().cloned() {
+            ddl.edit.mark_rebalanced(&mut table);
+            ddl.edit.put_table(table).map_err(stop_from_catalog_error)?;
+        }
+        Ok(String::new())
+    };
+    apply::change_catalog(backend, None, &mut NullClient, false, &[change]).await.map(drop)
+}
+
+/// Records row counts for the tables that have none: at the start of a move, and after a restart.
+async fn estimate_rows_to_move(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
+    let (core, database) = (backend.core.clone(), backend.database.oid);
+    for table in tables {
+        let Some(Spread { moving: Some(moving), .. }) = &table.spread else { continue };
+        if core.remote_state.get().rebalancer.scan(database, table.oid, moving).is_some() {
+            continue;
+        }
+        let (name, (column, ty)) = (backend.qualified_table_name(table), first_distribution_column(table));
+        let all = format!("SELECT pg_stat_get_live_tuples({}::regclass::oid)", quote_string(&name));
+        let rows_expected = sum_over_sets(backend, table, (&all, &[])).await?;
+        let mut rows_scanned = 0;
+        if let Some(last) = last_moved(ty, moving)? {
+            let (filter, values) = key_range_filter(backend, &column, ty, (None, Some(&last)))?;
+            rows_scanned =
+                sum_over_sets(backend, table, (&format!("SELECT count(*) FROM {name}{filter}"), &values)).await?;
+        }
+        let scan = Scan { position: moving.clone(), rows_scanned, rows_expected };
+        core.remote_state.get().rebalancer.record_scan(database, table.oid, Some(scan));
+    }
+    Ok(())
+}
+
+/// Adds up the `bigint` that a query returns on each replica set of a table.
+async fn sum_over_sets(backend: &mut Backend, table: &Table, query: (&str, &[BinaryValue])) -> Result<u64, Failure> {
+    let mut sum = 0;
+    for set in &table.clusters {
+        for value in
+            partial::collect_remote_rows(backend, set, query, &[TypeId::INT8], 1, None).await?.into_iter().flatten()
+        {
+            if let Datum::Int8(count) = value {
+                sum += count.unsigned_abs();
+            }
+        }
+    }
+    Ok(sum)
+}
+
+/// Moves the rows of the next key range.
+async fn move_next_range(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
+    let Some(Spread { moving: Some(moving), .. }) = &tables[0].spread else { return Ok(()) };
+    let ty = tables[0].columns[distribution_columns(&tables[0])[0]].ty.id;
+    let after = last_moved(ty, moving)?;
+    let mut upto: Option<(Vec<u8>, Datum)> = None;
+    for table in tables {
+        for set in &table.clusters {
+            if let Some(value) = find_range_end(backend, table, set, after.as_ref()).await? {
+                let key = encode_key_value(ty, &value)?;
+                if upto.as_ref().is_none_or(|(least, _)| key < *least) {
+                    upto = Some((key, value));
+                }
+            }
+        }
+    }
+    let spread = match &upto {
+        Some((key, _)) => {
+            let shares =
+                tables[0].spread.as_ref().map_or_else(|| moving.shares.clone(), |spread| spread.shares.clone());
+            Spread { shares, moving: Some(Moving { shares: moving.shares.clone(), upto: key.clone() }) }
+        }
+        None => Spread::at_rest(moving.shares.clone()),
+    };
+    for table in tables {
+        let moved = Arc::new(Table { spread: Some(spread.clone()), ..(**table).clone() });
+        let range = (after.as_ref(), upto.as_ref().map(|(_, value)| value));
+        // Delete from all replica sets before inserting, so that a row that has just arrived is not scanned again.
+        let (mut rows, mut scanned) = (Vec::new(), 0);
+        for (at, set) in table.clusters.iter().enumerate() {
+            rows.extend(extract_moving_rows(backend, &moved, at, set, range, &mut scanned).await?);
+        }
+        let load = LoadTarget::of(moved);
+        for rows in rows.chunks(BATCH_ROWS) {
+            set_tier::load_moved_rows(backend, &load, rows.to_vec(), None).await?;
+        }
+        let (rebalancer, database) = (&backend.core.remote_state.get().rebalancer, backend.database.oid);
+        let scan = rebalancer.scan(database, table.oid, moving).zip(spread.moving.clone());
+        let scan = scan.map(|(scan, position)| Scan { position, rows_scanned: scan.rows_scanned + scanned, ..scan });
+        rebalancer.record_scan(database, table.oid, scan);
+    }
+    update_placement(backend, tables, |_| spread.clone(), &tables[0].clusters).await
+}
+
+/// Returns the value of the first distribution column that ends one step's worth of rows on a replica set, or
+/// `None` if fewer rows remain.
+async fn find_range_end(
+    backend: &mut Backend,
+    table: &Table,
+    set: &Arc<str>,
+    after: Option<&Datum>,
+) -> Result<Option<Datum>, Failure> {
+    let (column, ty) = first_distribution_column(table);
+    let (filter, values) = key_range_filter(backend, &column, ty, (after, None))?;
+    let skipped = backend.core.config.rows_moved - 1;
+    let text = format!(
+        "SELECT {column} FROM {}{filter} ORDER BY {column} LIMIT 1 OFFSET {skipped}",
+        backend.qualified_table_name(table)
+    );
+    let found = partial::collect_remote_rows(backend, set, (&text, &values), &[ty], 1, None).await?;
+    Ok(found.into_iter().flatten().next())
+}
+
+/// Deletes and returns the rows in a key range that now belong to another replica set. Adds the number of rows in
+/// the range to `scanned`.
+async fn extract_moving_rows(
+    backend: &mut Backend,
+    table: &Table,
+    at: usize,
+    set: &Arc<str>,
+    range: (Option<&Datum>, Option<&Datum>),
+    scanned: &mut u64,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let (column, ty) = first_distribution_column(table);
+    let (filter, values) = key_range_filter(backend, &column, ty, range)?;
+    let (name, key) = (backend.qualified_table_name(table), distribution_columns(table));
+    let types = |columns: &[usize]| columns.iter().map(|column| table.columns[*column].ty.id).collect::<Vec<TypeId>>();
+    let text = format!("SELECT {} FROM {name}{filter}", quoted_column_list(table, key));
+    let mut leave: BTreeMap<Vec<u8>, Vec<Datum>> = BTreeMap::new();
+    for row in partial::collect_remote_rows(backend, set, (&text, &values), &types(key), ROWS_MAX, None).await? {
+        *scanned += 1;
+        if set_for_values(table, &row)? != at {
+            let bytes = row.iter().zip(types(key)).map(|(value, ty)| encode_key_value(ty, value));
+            leave.insert(bytes.collect::<Result<Vec<_>, _>>()?.concat(), row);
+        }
+    }
+    let all = LoadTarget::columns_of(table);
+    let and = if filter.is_empty() { " WHERE" } else { " AND" };
+    let mut rows = Vec::new();
+    let keys: Vec<Vec<Datum>> = leave.into_values().collect();
+    for keys in keys.chunks(BATCH_ROWS) {
+        let text = format!(
+            "DELETE FROM {name}{filter}{and} ({}) IN ({}) RETURNING {}",
+            quoted_column_list(table, key),
+            parameter_rows(keys.len(), key.len(), values.len()),
+            quoted_column_list(table, &all)
+        );
+        let mut values = values.clone();
+        for key_values in keys {
+            values.extend(results::encode_values(backend, types(key).into_iter().zip(key_values))?);
+        }
+        rows.extend(
+            partial::collect_remote_rows(backend, set, (&text, &values), &types(&all), ROWS_MAX - rows.len(), None)
+                .await?,
+        );
+    }
+    Ok(rows)
+}
+
+/// Builds a WHERE clause for the range `(after, upto]` of a column, with its parameters.
+fn key_range_filter(
+    backend: &Backend,
+    column: &str,
+    ty: TypeId,
+    (after, upto): (Option<&Datum>, Option<&Datum>),
+) -> Result<(String, Vec<BinaryValue>), SqlError> {
+    let bounds = [(">", after), ("<=", upto)];
+    let given: Vec<(&str, &Datum)> = bounds.into_iter().filter_map(|(sign, value)| Some((sign, value?))).collect();
+    let text = given.iter().zip(1..).map(|((sign, _), at)| format!("{column} {sign} ${at}"));
+    let text = text.collect::<Vec<_>>().join(" AND ");
+    let values = results::encode_values(backend, given.iter().map(|(_, value)| (ty, *value)))?;
+    Ok((if text.is_empty() { text } else { format!(" WHERE {text}") }, values))
+}
+
+/// Returns the quoted name and the type of the first column of a table's distribution key.
+fn first_distribution_column(table: &Table) -> (String, TypeId) {
+    let column = &table.columns[distribution_columns(table)[0]];
+    (quote_ident(&column.name), column.ty.id)
+}
+
+/// Returns the greatest value of the first distribution column whose rows have moved.
+fn last_moved(ty: TypeId, moving: &Moving) -> Result<Option<Datum>, SqlError> {
+    match moving.upto.as_slice() {
+        [] => Ok(None),
+        key => Ok(Some(decode_key(ty, KeyOrder::ASC, &mut KeyReader::new(key))?)),
+    }
+}
+
+fn encode_key_value(ty: TypeId, value: &Datum) -> Result<Vec<u8>, SqlError> {
+    let mut key = Vec::new();
+    encode_key(value, ty, KeyOrder::ASC, &mut KeyWriter::new(&mut key))?;
+    Ok(key)
+}

@@ -1,0 +1,58 @@
+//! Online `ALTER TABLE ... SET USING` for remote tables.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::spaces::table_lock_key;
+use cairn_sql_commands::ddl::online;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_types::functions::quote_ident;
+
+use crate::participant::pool::{self, Participant};
+use crate::state::CoreStateExt;
+use crate::transaction::deadlock;
+
+/// Marks an engine change in progress. While it exists, the table's replica sets may replace its spaces at any time.
+struct EngineChangeGuard(Rc<Core>);
+
+impl Drop for EngineChangeGuard {
+    fn drop(&mut self) {
+        self.0.remote_state.get().engine_change.take();
+    }
+}
+
+/// Changes a table's engine on each of its replica sets, outside the current transaction. The engine affects only
+/// performance, so an interrupted statement can simply be repeated.
+pub(crate) async fn change_remote_engine(
+    backend: &mut Backend,
+    table: &Arc<Table>,
+    engine: &str,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    backend.core.remote_state.get().engine_change.replace(Some(table.clone()));
+    let _changes = EngineChangeGuard(backend.core.clone());
+    // Wait for transactions that began to use the table before the change was registered.
+    online::wait_for_table_users(backend, table, deadline).await?;
+    let text = format!("ALTER TABLE {} SET USING {}", backend.qualified_table_name(table), quote_ident(engine));
+    for cluster in &table.clusters {
+        let work = async |backend: &mut Backend, participant: &mut Participant| {
+            Ok(deadlock::run_remote_command(backend, participant, &text, deadline).await?)
+        };
+        pool::with_participant(backend, cluster, true, deadline, work).await?;
+    }
+    Ok(())
+}
+
+/// Returns the `LOCK TABLE` command that a replica set needs before it holds a statement snapshot during an engine
+/// change. The table's new spaces would not contain that snapshot.
+pub(crate) fn engine_change_lock_command(backend: &mut Backend, cluster: &Arc<str>) -> Option<String> {
+    let table = backend.core.remote_state.get().engine_change.borrow().clone()?;
+    let (objects, key) = (backend.database.catalog_spaces.objects, table_lock_key(table.oid));
+    let uses_it = backend.with_txn(|shard, txn| shard.lock_held(txn, objects, &key)).is_some();
+    let matters = uses_it && table.clusters.contains(cluster);
+    matters.then(|| format!("LOCK TABLE {} IN ACCESS SHARE MODE", backend.qualified_table_name(&table)))
+}

@@ -1,0 +1,176 @@
+//! Row placement as of a snapshot. A READ ONLY transaction reads every replica set at the snapshot of its first
+//! statement, so it must look for rows where they were then, whatever the rebalancer has moved since.
+//!
+//! The transaction stores the catalog of that instant. Its statements use the newest catalog, except that tables which
+//! only the rebalancer has rewritten get their old placement back. The replica sets still have the old row versions,
+//! because the transaction's snapshots there are open. The rebalancer drops a table from a replica set only after the
+//! snapshots that need it have ended.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
+use cairn_sql_router::placement::{Placement, without_empty_sets};
+use cairn_sql_types::{SqlError, SqlState};
+use tokio::sync::Notify;
+
+use crate::participant::pool;
+use crate::schema::progress;
+use crate::state::{CoreStateExt, RemoteStateExt};
+
+/// How often the rebalancer checks whether the snapshots that it waits for have ended.
+const POLL: Duration = Duration::from_millis(20);
+
+/// One consistent snapshot of a database on all replica sets. Transactions that import it share this value.
+pub(crate) struct DistributedSnapshot {
+    pub(crate) database: Oid,
+    /// The catalog when the snapshot was taken.
+    catalog: Arc<Catalog>,
+    /// The name under which each replica set has exported its part.
+    pub(crate) names: RefCell<Vec<(Arc<str>, String)>>,
+    /// A READ ONLY transaction uses it.
+    pub(crate) has_reader: Cell<bool>,
+    /// The last result of [`Self::placement`], and the catalog that it was derived from.
+    cached: RefCell<(Arc<Catalog>, Option<Rc<Placement>>)>,
+}
+
+impl DistributedSnapshot {
+    pub(crate) fn new(database: Oid, catalog: Arc<Catalog>) -> Self {
+        let cached = RefCell::new((catalog.clone(), None));
+        Self { database, catalog, names: RefCell::default(), has_reader: Cell::new(false), cached }
+    }
+
+    /// Returns whether the snapshot finds rows of this table on this replica set.
+    pub(crate) fn reads(&self, database: Oid, table: Oid, set: &Arc<str>) -> bool {
+        let table = self.catalog.table(table).filter(|_| self.database == database);
+        table.is_some_and(|table| without_empty_sets(table).clusters.contains(set))
+    }
+
+    /// Returns whether the snapshot is open on this replica set.
+    pub(crate) fn is_open_on(&self, set: &str) -> bool {
+        self.catalog.has_rows_on(set)
+    }
+
+    /// Returns the snapshot's placement applied to the `newest` catalog, or `None` if no table was rebalanced in
+    /// between.
+    fn placement(&self, newest: Arc<Catalog>) -> Option<Rc<Placement>> {
+        let mut cached = self.cached.borrow_mut();
+        if !Arc::ptr_eq(&cached.0, &newest) {
+            let restored: Vec<Table> = newest.tables().filter_map(|now| self.restore(now, &newest)).collect();
+            let placement = (!restored.is_empty()).then(|| {
+                let (tables, mut catalog) = (restored.iter().map(|table| table.oid).collect(), (*newest).clone());
+                restored.into_iter().for_each(|table| catalog.put_table(table));
+                catalog.renew_version();
+                Rc::new(Placement { catalog: Arc::new(catalog), tables })
+            });
+            *cached = (newest, placement);
+        }
+        cached.1.clone()
+    }
+
+    /// Returns the newest definition of a table with its placement at the snapshot, if only the rebalancer has
+    /// rewritten it.
+    fn restore(&self, now: &Table, newest: &Catalog) -> Option<Table> {
+        let then = self.catalog.table(now.oid).filter(|then| then.rewritten_at < now.rewritten_at)?;
+        if self.catalog.rewritten_by_ddl_at(then) != newest.rewritten_by_ddl_at(now)
+            || then.distribution != now.distribution
+        {
+            return None;
+        }
+        let Table { clusters, spread, mut copies, rewritten_at, .. } = without_empty_sets(then);
+        copies.retain(|set| now.copies.contains(set));
+        let is_available = clusters.iter().all(|set| now.clusters.contains(set));
+        is_available.then(|| Table { clusters, spread, copies, rewritten_at, ..now.clone() })
+    }
+}
+
+/// Delays new READ ONLY snapshots of one database while the rebalancer commits the move of an unsharded table.
+#[derive(Default)]
+pub(crate) struct SnapshotGate {
+    closed_for: Cell<Option<Oid>>,
+    opened: Notify,
+}
+
+impl SnapshotGate {
+    pub(crate) fn is_open(&self, database: Oid) -> bool {
+        self.closed_for.get() != Some(database)
+    }
+
+    pub(crate) async fn until_open(&self, database: Oid) {
+        while !self.is_open(database) {
+            self.opened.notified().await;
+        }
+    }
+}
+
+/// Opens the [`SnapshotGate`] again when it is dropped.
+pub(crate) struct ClosedGate(Rc<Core>);
+
+impl ClosedGate {
+    pub(crate) fn new(core: &Rc<Core>, database: Oid) -> Self {
+        core.remote_state.get().rebalancer.gate.closed_for.set(Some(database));
+        Self(core.clone())
+    }
+}
+
+impl Drop for ClosedGate {
+    fn drop(&mut self) {
+        let gate = &self.0.remote_state.get().rebalancer.gate;
+        gate.closed_for.set(None);
+        gate.opened.notify_waiters();
+    }
+}
+
+/// Returns the sessions whose READ ONLY snapshots satisfy a condition.
+pub(crate) fn snapshot_readers(core: &Core, matches: impl Fn(&Rc<DistributedSnapshot>) -> bool) -> Vec<i32> {
+    let snapshots = core.remote_state.get().snapshots.borrow();
+    let found = snapshots.iter().filter(|(_, snapshot)| snapshot.has_reader.get() && matches(snapshot));
+    found.map(|(process, _)| *process).collect()
+}
+
+/// Waits for the end of the READ ONLY snapshots that are open now and find rows of these tables on this replica set.
+/// After `patience` it records their sessions as blockers and fails with 55P03.
+pub(crate) async fn wait_for_snapshot_readers(
+    core: &Core,
+    database: Oid,
+    tables: &[Arc<Table>],
+    set: &Arc<str>,
+    patience: Duration,
+) -> Result<(), SqlError> {
+    let mut open: Vec<Rc<DistributedSnapshot>> = core.remote_state.get().snapshots.borrow().values().cloned().collect();
+    open.retain(|snapshot| tables.iter().any(|table| snapshot.reads(database, table.oid, set)));
+    let end = core.instant() + patience;
+    loop {
+        let readers = snapshot_readers(core, |snapshot| open.iter().any(|other| Rc::ptr_eq(snapshot, other)));
+        if readers.is_empty() {
+            return Ok(());
+        }
+        if core.instant() >= end {
+            progress::record_blockers(core, database, tables, |backend| readers.contains(&backend.process));
+            let message = format!("read-only transactions still use replica set \"{set}\"");
+            return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message));
+        }
+        core.sleep(POLL).await;
+    }
+}
+
+/// Returns the older placement that the current transaction reads with, if there is one.
+pub(crate) fn placement_at_snapshot(backend: &Backend) -> Option<Rc<Placement>> {
+    let own = backend
+        .remote_state
+        .get()
+        .snapshot_registration
+        .as_ref()
+        .filter(|_| backend.remote_state.get().has_snapshot)
+        .map(|shares| &shares.snapshot);
+    let snapshot = own.or(backend.remote_state.get().imported_snapshot.as_ref())?;
+    if !pool::is_always_read_only(backend) || snapshot.database != backend.database.oid {
+        return None;
+    }
+    snapshot.placement(backend.database.catalog())
+}

@@ -1,0 +1,6 @@
+//! The current user, and the privilege checks that do not belong to one command.
+
+pub mod current_role;
+pub mod parameters;
+pub mod redact;
+pub mod role_switch;

@@ -1,0 +1,49 @@
+//! Privilege checks for configuration parameters and for the server's files.
+
+use cairn_sql_types::{SqlError, SqlState};
+
+use crate::backend::Backend;
+use crate::settings::table::definition;
+
+/// Parameters that a coordinator sets in its participant sessions. They choose `now()`, hold a snapshot, and report
+/// changed rows, so clients may not set them.
+const PARTICIPANT_PARAMETERS: [&str; 3] = ["cairn.transaction_start", "cairn.moment", "cairn.witness"];
+
+pub type Checked = Result<(), SqlError>;
+
+pub fn denied(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+}
+
+/// Fails with 42501 if only a superuser may set the parameter. `participant`: the session works for a coordinator.
+pub(crate) fn check_parameter(name: &str, participant: bool, is_superuser: impl FnOnce() -> bool) -> Checked {
+    let is_guarded = definition(name).is_some_and(|definition| {
+        definition.context == "superuser" || !participant && PARTICIPANT_PARAMETERS.contains(&definition.name)
+    });
+    match is_guarded && !is_superuser() {
+        true => Err(parameter_denied(name)),
+        false => Ok(()),
+    }
+}
+
+/// Whether a role other than a superuser may store a default for the parameter. A custom parameter is refused,
+/// because applications trust the values that an administrator has stored for a role.
+pub fn may_store_default(name: &str) -> bool {
+    match definition(name) {
+        Some(definition) => definition.context != "superuser-backend" && check_parameter(name, false, || false).is_ok(),
+        None => !name.contains('.'),
+    }
+}
+
+pub fn parameter_denied(name: &str) -> SqlError {
+    denied(format!("permission denied to set parameter \"{name}\""))
+}
+
+/// Fails with 42501 if the session may not access server files.
+pub fn check_file_access(backend: &Backend) -> Result<(), SqlError> {
+    match backend.core.config.files && !backend.files_denied {
+        true => Ok(()),
+        false => Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to access server files")
+            .hint("Anyone can COPY to stdout or from stdin. Set instance.pg.files to allow file access.")),
+    }
+}

@@ -1,0 +1,370 @@
+//! Session state: settings, the transaction, prepared statements and portals.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_base::LogIndex;
+use cairn_sql_short::Scratch;
+use cairn_sql_types::encoding::Encoding;
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::SnapshotView;
+use tokio::sync::Notify;
+
+use crate::auth::current_role::{IS_SUPERUSER, compute_identity};
+use crate::auth::parameters::check_parameter;
+use crate::cancel::CancelFlag;
+use crate::client::Severity;
+use crate::core::Core;
+use crate::core::activity::{self, Origin, SessionActivity};
+use crate::core::database::{Database, apply_stored_defaults};
+use crate::core::reader::OffloadedActivity;
+use crate::dispatcher::Dispatcher;
+use crate::execute::offload::OffloadedCalls;
+use crate::functions::host::SessionSequences;
+use crate::functions::set_config::PendingSettings;
+use crate::functions::side_effects::SideEffects;
+use crate::layers::{Layers, RemoteSlot, RoutineSlot, SessionSlot, Slot};
+use crate::remote::Remote;
+use crate::settings::Settings;
+use crate::transaction::advisory::{AdvisoryKey, AdvisoryMode};
+use crate::transaction::descriptors::Descriptors;
+use crate::transaction::notify::{Notification, PendingNotifications};
+use crate::transaction::state::{Characteristics, Modes, TransactionState};
+use crate::transaction::temp_objects::{self, TemporaryObjects};
+
+/// The parameters of a new connection.
+#[derive(Debug)]
+pub struct ConnectInfo {
+    /// The user name.
+    pub user: String,
+    /// The database name. Defaults to the user name.
+    pub database: Option<String>,
+    /// Initial settings.
+    pub settings: Vec<(String, String)>,
+    /// The connection's addresses and TLS details.
+    pub origin: Origin,
+    /// The session's process ID, as `pg_backend_pid()` reports it.
+    pub process: i32,
+    /// The flag that cancel requests set.
+    pub cancel: CancelFlag,
+}
+
+/// One client's session.
+pub struct Backend {
+    pub core: Rc<Core>,
+    pub database: Rc<Database>,
+    /// The activity record that other sessions can read.
+    pub activity: Rc<SessionActivity>,
+    pub process: i32,
+    pub cancel: CancelFlag,
+    pub settings: Settings,
+    pub state: TransactionState,
+    pub sequences: RefCell<SessionSequences>,
+    /// The arrival time of the first message since the last Sync, which is the timestamp of their shared transaction.
+    pub pipeline_start: Option<i64>,
+    /// Whether the next Execute can reuse the recorded statement timestamp. See `record_execute_time`.
+    pub(crate) time_recorded: Cell<bool>,
+    /// Settings that a failure or a function has changed and that still need a ParameterStatus message.
+    pub unreported_settings: Vec<&'static str>,
+    /// The transaction has changed the role, so `is_superuser` may differ from the value last reported.
+    pub(crate) role_changed: bool,
+    pub set_config: RefCell<PendingSettings>,
+    /// The statement's other deferred side effects.
+    pub side_effects: SideEffects,
+    /// The transaction-level advisory locks, in acquisition order.
+    pub transaction_locks: Vec<(AdvisoryKey, AdvisoryMode)>,
+    /// The transaction's pending LISTEN, UNLISTEN and NOTIFY actions.
+    pub(crate) pending_notifications: PendingNotifications,
+    /// Signals that notifications are available. `None` if the session does not listen.
+    pub notification_signal: Option<Rc<Notify>>,
+    pub scratch: Scratch,
+    /// The transaction's own writes at the start of a staged statement, which are all that its stages may see.
+    pub before_stages: Option<SnapshotView>,
+    pub offloaded: OffloadedCalls,
+    /// The session's latest commit. Later reads must see it even if it has not been acknowledged yet.
+    pub last_commit: LogIndex,
+    /// The characteristics for AND CHAIN after a failed block's transaction was aborted. `None` means the defaults.
+    pub(crate) failed_block: Option<Characteristics>,
+    pub proof: LeadershipProof,
+    /// Temporary tables, views and sequences.
+    pub temporary: TemporaryObjects,
+    pub large_objects: Descriptors,
+    /// The access rule denies this client the server's files.
+    pub(crate) files_denied: bool,
+    /// The current nesting depth of PL/pgSQL calls.
+    pub call_depth: usize,
+    /// Notices that functions have raised and that are not yet sent.
+    pub deferred_notices: Vec<(Severity, SqlError)>,
+    /// The number of consecutive short reads.
+    pub consecutive_reads: u32,
+    /// An internal statement is being bound, with the privileges of the bootstrap superuser.
+    pub binds_as_owner: bool,
+    /// Runs nested statements, commands and routines.
+    pub dispatcher: &'static dyn Dispatcher,
+    /// Reaches tables on other replica sets.
+    pub remote: &'static dyn Remote,
+    /// Prepared statements, portals and cursors.
+    pub session_state: Slot<SessionSlot>,
+    /// Parsed PL/pgSQL functions.
+    pub routine_cache: Slot<RoutineSlot>,
+    /// Connections to participants, and the state of the distributed transaction.
+    pub remote_state: Slot<RemoteSlot>,
+    /// The activity record shared with the primary core, if this is an offloaded session.
+    pub offloaded_activity: Option<Arc<OffloadedActivity>>,
+}
+
+/// Evidence of leadership. A durable commit proves that the reads before it were not stale, which matters on a leader
+/// that may have been replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LeadershipProof {
+    /// The number of this session's commits that wrote something.
+    pub commits: u64,
+    /// Whether nothing has been read since the last of them.
+    pub fresh: bool,
+}
+
+impl Backend {
+    /// Opens a session, after checking the role, the database and the startup settings.
+    pub fn open(core: Rc<Core>, info: ConnectInfo) -> Result<Self, SqlError> {
+        let database_name = info.database.clone().unwrap_or_else(|| info.user.clone());
+        let role = core.login_role(&info.user)?;
+        let database = core.find_database(&database_name, &info.user)?;
+        core.check_connect_privilege(role, &database, &database_name)?;
+        let mut settings = core.settings.clone();
+        settings.database.clone_from(&database_name);
+        settings.use_ctype(database.catalog_spaces.ascii_ctype);
+        apply_stored_defaults(&mut settings, &core.shared.borrow(), database.oid, role);
+        settings.set_internal("session_authorization", &info.user);
+        for (name, value) in &info.settings {
+            check_parameter(name, false, || core.shared.borrow().is_superuser(role))?;
+            settings.set_default(name, value)?;
+        }
+        let activity = Rc::new(SessionActivity {
+            process: info.process,
+            user: info.user.clone(),
+            role: Cell::new(role),
+            switched: RefCell::default(),
+            participant: Cell::default(),
+            database: database.clone(),
+            database_name,
+            origin: info.origin,
+            began: core.now(),
+            application: RefCell::new(settings.get("application_name")?),
+            state: Cell::default(),
+            changed: Cell::new(core.now()),
+            statement_began: Cell::default(),
+            transaction_began: Cell::default(),
+            txn: Cell::default(),
+            query: RefCell::default(),
+            remote_blockers: RefCell::default(),
+            wait_event: Cell::default(),
+            trigger_depth: Cell::default(),
+            offloaded: RefCell::default(),
+        });
+        let who = compute_identity(&settings, &activity, &core.shared.borrow(), &core.config.owner);
+        settings.set_internal(IS_SUPERUSER, who.is_superuser_setting());
+        core.sessions.register(activity.clone());
+        core.backends.register(info.process, info.cancel.clone(), core.shared.borrow().identity(role, database.oid));
+        let side_effects = SideEffects::new(info.process, database.oid, core.advisory.clone(), core.backends.clone());
+        let Layers { dispatcher, remote } = core.layers;
+        Ok(Self {
+            dispatcher,
+            remote,
+            session_state: dispatcher.new_session_state(),
+            routine_cache: dispatcher.new_routine_cache(),
+            remote_state: remote.new_state(),
+            binds_as_owner: false,
+            database,
+            activity,
+            core,
+            process: info.process,
+            cancel: info.cancel,
+            settings,
+            state: TransactionState::Idle,
+            pipeline_start: None,
+            time_recorded: Cell::new(false),
+            sequences: RefCell::default(),
+            unreported_settings: Vec::new(),
+            role_changed: false,
+            set_config: RefCell::default(),
+            side_effects,
+            transaction_locks: Vec::new(),
+            pending_notifications: PendingNotifications::default(),
+            notification_signal: None,
+            scratch: Scratch::default(),
+            before_stages: None,
+            offloaded: OffloadedCalls::default(),
+            last_commit: LogIndex::ZERO,
+            failed_block: None,
+            proof: LeadershipProof::default(),
+            temporary: TemporaryObjects::default(),
+            large_objects: Descriptors::default(),
+            files_denied: false,
+            call_depth: 0,
+            deferred_notices: Vec::new(),
+            consecutive_reads: 0,
+            offloaded_activity: None,
+        })
+    }
+
+    /// Makes this a participant session. Its read-only transactions see the newest commits and wait for the log if
+    /// necessary, because the coordinator's clients may already have seen those commits on other replica sets.
+    pub fn become_participant(&mut self) {
+        self.last_commit = LogIndex::MAX;
+        self.activity.participant.set(true);
+    }
+
+    /// Denies the session the server's files, even if this instance's configuration allows them.
+    pub fn deny_files(&mut self) {
+        self.files_denied = true;
+    }
+
+    /// Returns the settings that are reported by ParameterStatus, with their values.
+    pub fn reported_settings(&self) -> Vec<(&'static str, String)> {
+        self.settings.reported().into_iter().map(|(definition, value)| (definition.name, value)).collect()
+    }
+
+    /// Returns the client encoding.
+    pub fn encoding(&self) -> Encoding {
+        self.settings.decoded().encoding
+    }
+
+    /// Returns `tcp_keepalives_idle`, `_interval` and `_count`. 0 means the system default.
+    pub fn keepalive(&self) -> [u32; 3] {
+        self.settings.decoded().keepalive
+    }
+
+    /// Returns whether asynchronous messages may be pending. `take_changed_settings` and `take_notifications` return them.
+    pub fn has_async_messages(&self) -> bool {
+        !self.unreported_settings.is_empty() || self.notification_signal.is_some() || self.role_changed
+    }
+
+    /// Returns the reported settings that have changed without a ParameterStatus. The caller sends them before
+    /// ReadyForQuery.
+    pub fn take_changed_settings(&mut self) -> Vec<(&'static str, String)> {
+        if self.role_changed {
+            // The end of the transaction can restore the previous role.
+            self.role_changed = !matches!(self.state, TransactionState::Idle);
+            let value = self.session_identity().is_superuser_setting();
+            if !self.settings.get(IS_SUPERUSER).is_ok_and(|reported| reported == value) {
+                self.settings.set_internal(IS_SUPERUSER, value);
+                self.unreported_settings.push(IS_SUPERUSER);
+            }
+        }
+        let changed: Vec<_> =
+            self.unreported_settings.drain(..).filter_map(|name| Some((name, self.settings.get(name).ok()?))).collect();
+        for (name, value) in &changed {
+            if *name == "application_name" {
+                value.clone_into(&mut self.activity.application.borrow_mut());
+            }
+        }
+        changed
+    }
+
+    /// Returns `client_min_messages`.
+    pub fn min_messages(&self) -> Severity {
+        self.settings.decoded().min_messages
+    }
+
+    /// Returns the number of consecutive short reads and single-shard fast-path statements.
+    pub fn reads_in_a_row(&self) -> u32 {
+        // A reader core would not know that it must wait for in-doubt transactions.
+        if !self.core.in_doubt.is_empty() {
+            return 0;
+        }
+        self.consecutive_reads
+    }
+
+    /// Returns the evidence of leadership that this session's commits provide.
+    pub fn proof(&self) -> LeadershipProof {
+        self.proof
+    }
+
+    /// Returns whether a transaction block is open.
+    pub fn in_block(&self) -> bool {
+        self.state.in_block()
+    }
+
+    /// Returns whether the transaction block has failed.
+    pub fn is_failed(&self) -> bool {
+        matches!(self.state, TransactionState::Failed(_))
+    }
+
+    /// Waits, while the client is idle, for termination or an idle timeout. Returns the FATAL error.
+    pub async fn idle(&self) -> SqlError {
+        activity::report_idle(self);
+        let decoded = self.settings.decoded();
+        let (timeout, state, message) = match self.state {
+            TransactionState::Idle => (decoded.idle_session_timeout_ms, b"57P05", "idle-session timeout"),
+            _ => (decoded.idle_in_transaction_timeout_ms, b"25P03", "idle-in-transaction timeout"),
+        };
+        loop {
+            let ended = self.cancel.raised();
+            if timeout > 0 {
+                let limit = std::time::Duration::from_millis(timeout);
+                if self.core.timeout(limit, ended).await.is_err() {
+                    let message = format!("terminating connection due to {message}");
+                    let mut error = SqlError::new(SqlState::of(state), message);
+                    error.fields_mut().fatal = true;
+                    return error;
+                }
+            } else {
+                ended.await;
+            }
+            if self.cancel.is_terminated() {
+                return self.cancel.error();
+            }
+            // Ignore a cancel request that arrives between statements.
+            self.cancel.clear();
+        }
+    }
+
+    /// Waits for notifications. They are not delivered inside a transaction.
+    pub async fn wait_for_notifications(&self) {
+        match &self.notification_signal {
+            Some(mail) if matches!(self.state, TransactionState::Idle) => mail.notified().await,
+            _ => std::future::pending().await,
+        }
+    }
+
+    /// Returns the notifications that can be delivered now.
+    pub fn take_notifications(&mut self) -> Vec<Notification> {
+        match self.notification_signal.is_some() && matches!(self.state, TransactionState::Idle) {
+            true => self.core.notifications.borrow_mut().take(self.process),
+            false => Vec::new(),
+        }
+    }
+
+    /// Closes the session: aborts its transaction, releases its locks and drops its temporary objects.
+    pub fn close(&mut self) {
+        if let Some(active) = self.state.take() {
+            self.core.with_shard(|shard| shard.abort(active.txn));
+        }
+        self.core.sessions.unregister(self.process);
+        self.core.backends.unregister(self.process);
+        self.core.advisory.unlock_all(self.process, true);
+        if self.notification_signal.take().is_some() {
+            self.core.notifications.borrow_mut().unlisten_all(self.process);
+        }
+        // If the log has failed, the next startup removes them.
+        let _ = temp_objects::drop_temporary_objects(self);
+    }
+
+    /// Returns whether the next statement sees a catalog that other sessions do not share.
+    pub(crate) fn has_private_catalog(&self) -> bool {
+        self.state.active_ref().is_some_and(|active| active.catalog.is_some() || active.temporary.is_some())
+            || self.snapshot_placement().is_some()
+    }
+
+    /// Returns the modes of the running transaction, or of the next one.
+    pub fn transaction_modes(&self) -> Modes {
+        self.state.modes(self.settings.decoded())
+    }
+}
+
+impl Drop for Backend {
+    fn drop(&mut self) {
+        self.close();
+    }
+}

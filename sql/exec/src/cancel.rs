@@ -1,0 +1,98 @@
+//! Query cancellation and session termination, which any thread can request.
+
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+
+use cairn_sql_types::{SqlError, SqlState};
+use futures::task::AtomicWaker;
+
+/// Why the server terminates a session.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Termination {
+    /// A shutdown, `pg_terminate_backend` or `DROP DATABASE`.
+    Administrator,
+    /// Another instance becomes the leader of the replica set.
+    LeaderChange,
+    /// The instance that forwards the client's connection has stopped responding.
+    ForwarderLost,
+}
+
+impl Termination {
+    /// The FATAL error that the client receives. Its SQLSTATE is always 57P01, on which pools reconnect.
+    pub fn error(self) -> SqlError {
+        let terminating = |why: &str| SqlError::new(SqlState::ADMIN_SHUTDOWN, format!("terminating connection {why}"));
+        let mut error = match self {
+            Self::Administrator => terminating("due to administrator command"),
+            Self::LeaderChange => terminating("due to a leader change").hint("Reconnect to any running instance."),
+            Self::ForwarderLost => terminating("because the instance that forwarded it stopped responding")
+                .hint("Reconnect to any running instance."),
+        };
+        error.fields_mut().fatal = true;
+        error
+    }
+}
+
+/// A flag that a cancel request sets and the start of a statement clears.
+#[derive(Clone, Debug, Default)]
+pub struct CancelFlag(Arc<Inner>);
+
+#[derive(Debug, Default)]
+struct Inner {
+    raised: AtomicBool,
+    termination: OnceLock<Termination>,
+    /// Only the session's own task waits.
+    waker: AtomicWaker,
+}
+
+impl CancelFlag {
+    /// Cancels the running statement. Can be called from any thread.
+    pub fn raise(&self) {
+        self.0.raised.store(true, Ordering::Release);
+        self.0.waker.wake();
+    }
+
+    /// Terminates the session by administrator command. Can be called from any thread.
+    pub fn end_session(&self) {
+        self.terminate(Termination::Administrator);
+    }
+
+    /// Terminates the session. The client receives the first reason that was given. Can be called from any thread.
+    pub fn terminate(&self, reason: Termination) {
+        self.0.termination.get_or_init(|| reason);
+        self.raise();
+    }
+
+    /// Clears the flag, because earlier cancel requests do not apply to a new statement.
+    pub fn clear(&self) {
+        self.0.raised.store(false, Ordering::Release);
+    }
+
+    /// Returns whether a cancel request is pending.
+    pub fn is_raised(&self) -> bool {
+        self.0.raised.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the session has been terminated.
+    pub(crate) fn is_terminated(&self) -> bool {
+        self.0.termination.get().is_some()
+    }
+
+    /// Waits for a cancel or termination request. Only one task may wait at a time.
+    pub async fn raised(&self) {
+        poll_fn(|context| {
+            self.0.waker.register(context.waker());
+            if self.is_raised() || self.is_terminated() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    /// Returns the error that an interrupted statement reports.
+    pub fn error(&self) -> SqlError {
+        if let Some(reason) = self.0.termination.get() {
+            return reason.error();
+        }
+        SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
+    }
+}

@@ -1,0 +1,566 @@
+//! The session registry of a core. It provides `pg_stat_activity`, `pg_locks` and `pg_blocking_pids`, and detects
+//! deadlocks that involve advisory locks.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use cairn_sql_analytics::Progress;
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::role::{Identity, MONITOR, READ_ALL_STATS};
+use cairn_sql_catalog::schema::Relation;
+use cairn_sql_catalog::spaces::locked_table;
+use cairn_sql_catalog::system::activity::{self, Activity, HeldLock, Locked};
+use cairn_sql_catalog::system::cluster::{ClusterNow, Holdings, SHARES, rows_stored, shares};
+use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::{LockMode, SeenLock, SpaceId, TxnId};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::auth::role_switch::SwitchedRole;
+use crate::backend::Backend;
+use crate::cancel::CancelFlag;
+use crate::core::Core;
+use crate::core::database::Database;
+use crate::core::reader::OffloadedActivity;
+use crate::plan::prepared::Prepared;
+use crate::transaction::state::TransactionState;
+
+/// The maximum length of the recorded query text, like PostgreSQL's `track_activity_query_size`.
+const QUERY_BYTES_MAX: usize = 1023;
+
+/// The addresses and TLS details of a connection.
+#[derive(Clone, Debug, Default)]
+pub struct Origin {
+    /// The client's address, or `None` for a Unix socket.
+    pub client: Option<SocketAddr>,
+    /// The server address that the client connected to.
+    pub server: Option<SocketAddr>,
+    /// The TLS version, cipher and key size in bits.
+    pub tls: Option<(String, String, i32)>,
+}
+
+/// The `state` of a session in `pg_stat_activity`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ActivityState {
+    /// Running a statement.
+    Active,
+    /// Waiting for the client outside a transaction.
+    #[default]
+    Idle,
+    /// Waiting for the client in a transaction.
+    InTransaction,
+    /// Waiting for the client in a failed transaction.
+    InFailed,
+}
+
+impl ActivityState {
+    fn name(self) -> &'static str {
+        match self {
+            ActivityState::Active => "active",
+            ActivityState::Idle => "idle",
+            ActivityState::InTransaction => "idle in transaction",
+            ActivityState::InFailed => "idle in transaction (aborted)",
+        }
+    }
+}
+
+/// The activity record of a session, which other sessions can read. Updating it costs a few stores per statement.
+#[derive(Debug)]
+pub struct SessionActivity {
+    pub process: i32,
+    pub user: String,
+    /// The role that the client logged in as.
+    pub role: Cell<Oid>,
+    /// The role that temporarily replaces its current user.
+    pub(crate) switched: RefCell<Option<SwitchedRole>>,
+    /// It is a participant in a coordinator's transactions, not a client's session.
+    pub(crate) participant: Cell<bool>,
+    pub database: Rc<Database>,
+    /// The database name that the client used.
+    pub database_name: String,
+    pub origin: Origin,
+    pub began: i64,
+    pub application: RefCell<String>,
+    pub state: Cell<ActivityState>,
+    /// The time of the last state change.
+    pub changed: Cell<i64>,
+    pub(crate) statement_began: Cell<i64>,
+    pub transaction_began: Cell<i64>,
+    /// The running transaction, or the last.
+    pub txn: Cell<TxnId>,
+    /// The text of its last statement, truncated.
+    pub query: RefCell<String>,
+    /// The sessions that block its participant on another replica set.
+    pub remote_blockers: RefCell<Vec<i32>>,
+    /// `wait_event_type`, `wait_event`, and the start of the wait.
+    pub wait_event: Cell<Option<(&'static str, &'static str, i64)>>,
+    /// The nesting depth of triggers.
+    pub trigger_depth: Cell<i32>,
+    /// The session's activity on a reader core, while it is offloaded.
+    pub offloaded: RefCell<Option<Arc<OffloadedActivity>>>,
+}
+
+impl SessionActivity {
+    /// Records the start of a statement.
+    pub(crate) fn start_statement(&self, text: &str, now: i64) {
+        let mut query = self.query.borrow_mut();
+        query.clear();
+        query.push_str(truncate_query(text));
+        self.statement_began.set(now);
+        self.changed.set(now);
+        self.state.set(ActivityState::Active);
+    }
+
+    /// Returns whether `text` is the recorded query.
+    fn is_last_query(&self, text: &str) -> bool {
+        *self.query.borrow() == truncate_query(text)
+    }
+
+    /// Returns the recorded query, unless it may have been truncated.
+    pub fn whole_query(&self) -> Option<String> {
+        Some(self.query.borrow().clone()).filter(|query| query.len() + 4 <= QUERY_BYTES_MAX)
+    }
+
+    /// Copies the activity of an offloaded session into this record.
+    fn read_offloaded_activity(&self) {
+        let published = self.offloaded.borrow();
+        let Some(offloaded) = published.as_ref() else { return };
+        let works = offloaded.active.load(Ordering::Relaxed);
+        self.state.set(if works { ActivityState::Active } else { ActivityState::Idle });
+        self.changed.set(offloaded.changed.load(Ordering::Relaxed));
+        self.query.borrow_mut().clone_from(&offloaded.query.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    /// Whether `reader` may see this session's query, state and client address.
+    fn is_visible_to(&self, reader: &Identity) -> bool {
+        [self.role.get(), READ_ALL_STATS, MONITOR].into_iter().any(|role| reader.has(role))
+    }
+
+    fn to_row_data(&self, waits_for_table: bool) -> Activity {
+        self.read_offloaded_activity();
+        let doing = self.state.get();
+        let time = |at: i64| (at != 0).then_some(at);
+        let waits_for = match (self.wait_event.get(), doing) {
+            (Some(("Lock", "transactionid", _)), _) if waits_for_table => Some(("Lock", "relation")),
+            (Some((kind, event, _)), _) => Some((kind, event)),
+            (None, ActivityState::Active) => None,
+            (None, _) => Some(("Client", "ClientRead")),
+        };
+        Activity {
+            database: (self.database.oid, self.database_name.clone()),
+            process: self.process,
+            role: self.role.get(),
+            user: self.user.clone(),
+            application: self.application.borrow().clone(),
+            address: self.origin.client.map(|client| client.ip()),
+            port: self.origin.client.map_or(-1, |client| client.port().into()),
+            began: self.began,
+            transaction: time(self.transaction_began.get()).filter(|_| doing != ActivityState::Idle),
+            statement: time(self.statement_began.get()),
+            changed: time(self.changed.get()),
+            waits_for,
+            state: doing.name(),
+            writes_as: None,
+            query: self.query.borrow().clone(),
+        }
+    }
+}
+
+/// Truncates a query text for the activity record.
+fn truncate_query(text: &str) -> &str {
+    &text[..text.floor_char_boundary(QUERY_BYTES_MAX)]
+}
+
+/// All sessions of a core, by process ID.
+#[derive(Debug, Default)]
+pub struct Sessions(RefCell<BTreeMap<i32, Rc<SessionActivity>>>);
+
+impl Sessions {
+    pub(crate) fn register(&self, activity: Rc<SessionActivity>) {
+        let database = &activity.database;
+        database.total_sessions.set(database.total_sessions.get() + 1);
+        database.session_count.set(database.session_count.get() + 1);
+        self.0.borrow_mut().insert(activity.process, activity);
+    }
+
+    pub fn unregister(&self, process: i32) {
+        if let Some(activity) = self.0.borrow_mut().remove(&process) {
+            let database = &activity.database;
+            database.session_count.set(database.session_count.get() - 1);
+        }
+    }
+
+    /// Returns the process IDs of the sessions in a database, except `but`.
+    pub fn in_database(&self, database: &Rc<Database>, but: i32) -> Vec<i32> {
+        let sessions = self.0.borrow();
+        let others = sessions.values().filter(|other| Rc::ptr_eq(&other.database, database) && other.process != but);
+        others.map(|other| other.process).collect()
+    }
+
+    /// Returns the number of sessions logged in as this role.
+    pub(crate) fn count_by_role(&self, role: Oid) -> usize {
+        self.0.borrow().values().filter(|other| other.role.get() == role).count()
+    }
+
+    pub fn all(&self) -> Vec<Rc<SessionActivity>> {
+        self.0.borrow().values().cloned().collect()
+    }
+}
+
+/// The cancel flags of all sessions. Can be used from any thread.
+#[derive(Clone, Debug, Default)]
+pub struct SignalTargets(Arc<Mutex<FxHashMap<i32, SignalTarget>>>);
+
+#[derive(Debug)]
+struct SignalTarget {
+    cancel: CancelFlag,
+    /// The login role.
+    user: Identity,
+}
+
+impl SignalTargets {
+    fn all(&self) -> MutexGuard<'_, FxHashMap<i32, SignalTarget>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn register(&self, process: i32, cancel: CancelFlag, user: Identity) {
+        self.all().insert(process, SignalTarget { cancel, user });
+    }
+
+    pub fn unregister(&self, process: i32) {
+        self.all().remove(&process);
+    }
+
+    /// Returns whether the session exists.
+    pub fn has(&self, process: i32) -> bool {
+        self.all().contains_key(&process)
+    }
+
+    /// Returns the session's login role.
+    pub(crate) fn user(&self, process: i32) -> Option<Identity> {
+        self.all().get(&process).map(|backend| backend.user.clone())
+    }
+
+    /// Cancels a session's statement, or terminates the session if `for_good` is set. Returns `false` if it does not
+    /// exist.
+    pub fn signal(&self, process: i32, for_good: bool) -> bool {
+        let all = self.all();
+        let Some(SignalTarget { cancel, .. }) = all.get(&process) else { return false };
+        if for_good {
+            cancel.end_session()
+        } else {
+            cancel.raise()
+        }
+        true
+    }
+}
+
+/// A snapshot of all sessions' activity, taken for one statement.
+#[derive(Debug, Default)]
+pub struct ActivitySnapshot {
+    rows: FxHashMap<&'static str, Vec<Vec<Datum>>>,
+    blockers: FxHashMap<i32, Vec<i32>>,
+}
+
+impl ActivitySnapshot {
+    /// Sets the rows of a relation.
+    pub fn insert(&mut self, relation: &'static str, rows: Vec<Vec<Datum>>) {
+        self.rows.insert(relation, rows);
+    }
+
+    /// Returns the rows of an activity view.
+    pub(crate) fn rows(&self, relation: &str) -> Vec<Vec<Datum>> {
+        self.rows.get(relation).cloned().unwrap_or_default()
+    }
+
+    /// Returns the processes that block a session.
+    pub fn blockers(&self, process: i32) -> &[i32] {
+        self.blockers.get(&process).map_or(&[], Vec::as_slice)
+    }
+
+    /// Shows a lock wait on another replica set like a local one.
+    fn add_remote_wait(&mut self, wait: &RemoteWait, sessions: &Sessions) {
+        self.blockers.insert(wait.process, wait.blockers.clone());
+        for row in self.rows.get_mut(activity::ACTIVITY).into_iter().flatten() {
+            activity::show_lock_wait(row, wait.process, wait.event);
+        }
+        if let Some(rows) = self.rows.get_mut(activity::LOCKS) {
+            for lock in wait.locks(&sessions.all()) {
+                let is_shown = |row: &Vec<Datum>| activity::is_own_transaction_lock(row, lock.process);
+                if lock.waits_since.is_some() || !rows.iter().any(is_shown) {
+                    rows.push(lock.row());
+                }
+            }
+        }
+    }
+}
+
+/// Process IDs by transaction.
+type ByTxn = FxHashMap<TxnId, i32>;
+
+fn by_txn(sessions: &[Rc<SessionActivity>]) -> ByTxn {
+    sessions.iter().map(|session| (session.txn.get(), session.process)).collect()
+}
+
+impl Core {
+    /// Takes an activity snapshot as visible to `reader`. It includes `pg_locks` if `locks` is set.
+    fn activity_snapshot(&self, reader: &Identity, locks: bool, others: Option<&[ClusterNow]>) -> ActivitySnapshot {
+        let sessions = self.sessions.all();
+        let by_txn = by_txn(&sessions);
+        let blockers = sessions.iter().map(|session| (session.process, self.blockers(session, &by_txn)));
+        let blockers = blockers.filter(|(_, blockers)| !blockers.is_empty()).collect();
+        let mut snapshot = ActivitySnapshot { blockers, ..ActivitySnapshot::default() };
+        let homes = self.table_lock_spaces();
+        let row = |session: &Rc<SessionActivity>| {
+            let place = self.with_shard(|shard| shard.waits_in(session.txn.get()));
+            let activity = session.to_row_data(place.is_some_and(|space| homes.contains(&space)));
+            if session.is_visible_to(reader) { activity.row() } else { activity.restricted_row() }
+        };
+        snapshot.rows.insert(activity::ACTIVITY, sessions.iter().map(row).collect());
+        let progress = |running: &Progress| {
+            let session = sessions.iter().find(|session| session.process == running.process)?;
+            let (read, expected) = running.rows();
+            let query = session.is_visible_to(reader).then(|| session.to_row_data(false).query);
+            Some(activity::progress(
+                running.process,
+                read,
+                expected,
+                query.as_deref().unwrap_or(activity::HIDDEN_QUERY),
+            ))
+        };
+        let running = self.analytics.running();
+        snapshot.rows.insert(activity::PROGRESS, running.iter().filter_map(|running| progress(running)).collect());
+        let tls = |session: &Rc<SessionActivity>| activity::tls(session.process, session.origin.tls.as_ref());
+        let visible = || sessions.iter().filter(|session| session.is_visible_to(reader));
+        snapshot.rows.insert(activity::TLS, visible().map(tls).collect());
+        snapshot.rows.insert(activity::GSS, visible().map(|session| activity::gss(session.process)).collect());
+        let own = ClusterNow { holdings: others.map(|_| self.holdings()), ..self.services.cluster() };
+        snapshot.rows.extend(own.rows(others.unwrap_or_default()));
+        if locks {
+            let advisory = self.advisory.list_locks();
+            let all = advisory.iter().chain(&self.locks(&sessions, &homes)).map(HeldLock::row).collect();
+            snapshot.rows.insert(activity::LOCKS, all);
+        }
+        snapshot
+    }
+
+    /// Returns this replica set's row count and prepared transactions.
+    pub fn holdings(&self) -> Holdings {
+        let rows = self.databases.borrow().values().map(|it| rows_stored(&it.catalog(), &self.engines)).sum();
+        let table = self.prepared.table();
+        Holdings { rows, prepared: table.values().filter(|it| it.promised).map(|it| (it.gid.clone(), it.at)).collect() }
+    }
+
+    /// Returns the spaces that hold table locks.
+    fn table_lock_spaces(&self) -> FxHashSet<SpaceId> {
+        self.databases.borrow().values().map(|database| database.catalog_spaces.objects).collect()
+    }
+
+    /// Lists locks as PostgreSQL shows them: a wait for a row appears as a wait for the transaction that holds it.
+    fn locks(&self, sessions: &[Rc<SessionActivity>], homes: &FxHashSet<SpaceId>) -> Vec<HeldLock> {
+        let owners: FxHashMap<TxnId, &Rc<SessionActivity>> =
+            sessions.iter().map(|session| (session.txn.get(), session)).collect();
+        let seen = self.with_shard(|shard| shard.seen_locks(|space| homes.contains(&space)));
+        let lock = |session: &SessionActivity, what, mode, waits: bool| {
+            let since = session.wait_event.get().map_or(session.changed.get(), |(.., since)| since);
+            let (database, process) = (session.database.oid, session.process);
+            HeldLock { what, database, process, mode, waits_since: waits.then_some(since) }
+        };
+        let id = |txn: TxnId| Locked::Transaction(txn.0 as u32);
+        let mut locks = Vec::new();
+        for session in sessions.iter().filter(|session| session.state.get() != ActivityState::Idle) {
+            locks.push(lock(session, Locked::Virtual, "ExclusiveLock", false));
+        }
+        let writers: FxHashSet<TxnId> = seen.owners.iter().map(|(txn, _)| *txn).collect();
+        for (txn, session) in writers.iter().filter_map(|txn| Some((*txn, *owners.get(txn)?))) {
+            locks.push(lock(session, id(txn), "ExclusiveLock", false));
+        }
+        for SeenLock { txn, space, key, mode, granted } in &seen.each {
+            let Some(session) = owners.get(txn) else { continue };
+            if homes.contains(space) {
+                let Some(table) = locked_table(key) else { continue };
+                let writes = || self.writes_to(session, table, *txn, &seen.owners);
+                let mode = match mode {
+                    LockMode::KeyShare if writes() => "RowExclusiveLock",
+                    LockMode::KeyShare => "AccessShareLock",
+                    LockMode::Share => "ShareLock",
+                    LockMode::NoKeyUpdate => "ShareUpdateExclusiveLock",
+                    LockMode::Update => "AccessExclusiveLock",
+                };
+                locks.push(lock(session, Locked::Relation(table), mode, !granted));
+            } else if !granted {
+                let blockers = self.with_shard(|shard| shard.blockers(*txn));
+                locks.extend(blockers.into_iter().map(|blocker| lock(session, id(blocker), "ShareLock", true)));
+            }
+        }
+        locks
+    }
+
+    fn writes_to(
+        &self,
+        session: &SessionActivity,
+        table: cairn_sql_catalog::Oid,
+        txn: TxnId,
+        owners: &FxHashSet<(TxnId, SpaceId)>,
+    ) -> bool {
+        match session.database.catalog().relation_by_oid(table) {
+            Some(Relation::Table(table)) => table.spaces().any(|space| owners.contains(&(txn, space))),
+            _ => false,
+        }
+    }
+
+    fn blockers(&self, session: &SessionActivity, by_txn: &ByTxn) -> Vec<i32> {
+        let mut blockers = self.advisory.blockers(session.process);
+        let of_txn = self.with_shard(|shard| shard.blockers(session.txn.get()));
+        blockers.extend(of_txn.iter().filter_map(|txn| by_txn.get(txn)));
+        blockers.extend_from_slice(&session.remote_blockers.borrow());
+        blockers.sort_unstable();
+        blockers.dedup();
+        blockers
+    }
+
+    /// Returns a deadlock error if `process`, which has just begun to wait, is part of a cycle. The lock table detects
+    /// cycles of row locks itself. This search also follows advisory locks.
+    pub fn detect_deadlock(&self, process: i32) -> Option<SqlError> {
+        let all = self.sessions.all();
+        let by_txn = by_txn(&all);
+        let sessions: FxHashMap<i32, &Rc<SessionActivity>> =
+            all.iter().map(|session| (session.process, session)).collect();
+        let next = |process: i32| sessions.get(&process).map_or_else(Vec::new, |it| self.blockers(it, &by_txn));
+        let mut path = vec![(process, next(process))];
+        let mut seen = FxHashSet::default();
+        while let Some((_, open)) = path.last_mut() {
+            match open.pop() {
+                Some(found) if found == process => {
+                    let circle: Vec<i32> = path.iter().map(|(process, _)| *process).collect();
+                    return Some(self.deadlock_error(&circle));
+                }
+                Some(other) if seen.insert(other) => path.push((other, next(other))),
+                Some(_) => {}
+                None => {
+                    path.pop();
+                }
+            }
+        }
+        None
+    }
+
+    fn deadlock_error(&self, circle: &[i32]) -> SqlError {
+        let line = |(at, process): (usize, &i32)| {
+            let blocker = circle[(at + 1) % circle.len()];
+            let wanted = self.advisory.describe_wait(*process).unwrap_or_else(|| "ShareLock on a row".to_owned());
+            format!("Process {process} waits for {wanted}; blocked by process {blocker}.")
+        };
+        let lines: Vec<String> = circle.iter().enumerate().map(line).collect();
+        SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
+            .detail(lines.join("\n"))
+            .hint("See server log for query details.")
+    }
+}
+
+/// Fetches the status of the other replica sets, for a statement that reads it.
+pub(crate) async fn fetch_replica_set_status(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+    let mut clusters = backend.interruptible(deadline, backend.core.services.other_clusters(&backend.core)).await?;
+    let tiers = backend.core.remote_tiers();
+    for (name, weight) in tiers.iter().flat_map(|tier| &tier.clusters) {
+        clusters.iter_mut().filter(|it| it.name.as_deref() == Some(name)).for_each(|it| it.weight = Some(*weight));
+    }
+    backend.side_effects.replica_sets = clusters;
+    Ok(())
+}
+
+/// Takes the activity snapshot for a statement that may read the activity views.
+pub fn take_activity_snapshot(backend: &mut Backend, prepared: &Prepared) {
+    let Some(flags) = prepared.bound.as_ref().map(|bound| bound.flags).filter(|flags| flags.sessions) else {
+        return;
+    };
+    let reader = flags.activity_reader.map(|role| backend.shared_catalog().identity(role, backend.database.oid));
+    let reader = reader.unwrap_or_else(|| backend.session_identity().identity);
+    let mut snapshot = backend.core.activity_snapshot(
+        &reader,
+        flags.locks,
+        flags.clusters.then_some(&backend.side_effects.replica_sets[..]),
+    );
+    backend.dispatcher.add_session_rows(backend, &mut snapshot);
+    if flags.waits {
+        backend
+            .side_effects
+            .remote_waits
+            .iter()
+            .for_each(|wait| snapshot.add_remote_wait(wait, &backend.core.sessions));
+    }
+    if flags.shares {
+        let catalog = backend.catalog();
+        snapshot.rows.insert(
+            SHARES,
+            shares(&catalog, &backend.core.layers.remote.table_moves(&backend.core, backend.database.oid, &catalog)),
+        );
+    }
+    backend.side_effects.activity = Some(Arc::new(snapshot));
+}
+
+/// Records that the session is waiting for its client.
+pub(crate) fn report_idle(backend: &Backend) {
+    backend.side_effects.apply_unlocks();
+    backend.time_recorded.set(false);
+    backend.activity.changed.set(backend.core.now());
+    backend.activity.state.set(match backend.state {
+        TransactionState::Idle => ActivityState::Idle,
+        TransactionState::Failed(_) => ActivityState::InFailed,
+        TransactionState::Implicit(_) | TransactionState::Block(_) => ActivityState::InTransaction,
+    });
+    if let Some(offloaded) = &backend.offloaded_activity {
+        offloaded.changed.store(backend.activity.changed.get(), Ordering::Relaxed);
+        offloaded.active.store(false, Ordering::Relaxed);
+    }
+}
+
+/// Records that the session is running a statement.
+pub fn report_active(backend: &Backend, text: &str) {
+    let now = backend.settings.decoded().eval.statement_start;
+    if let Some(offloaded) = &backend.offloaded_activity {
+        offloaded.changed.store(now, Ordering::Relaxed);
+        offloaded.active.store(true, Ordering::Relaxed);
+        if !backend.activity.is_last_query(text) {
+            truncate_query(text).clone_into(&mut offloaded.query.lock().unwrap_or_else(PoisonError::into_inner));
+        }
+    }
+    backend.activity.start_statement(text, now);
+}
+
+/// A session whose remote session waits for a lock.
+#[derive(Clone, Debug)]
+pub struct RemoteWait {
+    pub process: i32,
+    /// Its `wait_event`.
+    pub event: &'static str,
+    /// The coordinator's sessions that it waits for.
+    pub blockers: Vec<i32>,
+}
+
+impl RemoteWait {
+    /// Returns the rows that PostgreSQL shows in `pg_locks` for such a wait: the waiter requests a lock on the
+    /// blocker's transaction, which the blocker holds. Transaction 0 represents a blocker that is not a session of the
+    /// coordinator.
+    pub fn locks(&self, sessions: &[Rc<SessionActivity>]) -> Vec<HeldLock> {
+        let find = |process: &i32| sessions.iter().find(|session| session.process == *process);
+        let Some(waiter) = find(&self.process) else { return Vec::new() };
+        let lock = |session: &SessionActivity, what, mode, waits_since| HeldLock {
+            what,
+            database: session.database.oid,
+            process: session.process,
+            mode,
+            waits_since,
+        };
+        let since = Some(waiter.statement_began.get());
+        let Some(blocker) = self.blockers.iter().find_map(find) else {
+            return vec![lock(waiter, Locked::Transaction(0), "ShareLock", since)];
+        };
+        let transaction = Locked::Transaction(blocker.txn.get().0 as u32);
+        vec![lock(blocker, transaction, "ExclusiveLock", None), lock(waiter, transaction, "ShareLock", since)]
+    }
+}

@@ -1,0 +1,213 @@
+//! Databases. Each has its own catalog, and a session connects to one. All share the transaction manager, the log and
+//! the engines.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_sql_catalog::functions::size::SizesThere;
+use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::shared::{FIRST_DATABASE, Home, Shared};
+use cairn_sql_catalog::system::DatabaseNow;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_types::{SqlError, SqlState};
+
+use crate::backend::Backend;
+use crate::core::Core;
+use crate::settings::Settings;
+
+/// A database that sessions can connect to.
+#[derive(Debug)]
+pub struct Database {
+    pub oid: Oid,
+    /// The spaces that store its catalog and hold its table locks.
+    pub catalog_spaces: Home,
+    catalog: RefCell<Arc<Catalog>>,
+    /// The number of connected sessions.
+    pub(crate) session_count: Cell<i32>,
+    /// The total number of sessions so far.
+    pub(crate) total_sessions: Cell<i64>,
+    /// The number of committed transactions.
+    pub commits: Cell<i64>,
+    /// The number of aborted transactions.
+    pub(crate) rollbacks: Cell<i64>,
+    /// The sizes of its tables on other replica sets, as last fetched.
+    pub remote_sizes: RefCell<Arc<SizesThere>>,
+}
+
+impl Database {
+    pub(crate) fn new(catalog: Catalog) -> Rc<Self> {
+        Rc::new(Self {
+            oid: catalog.home.database,
+            catalog_spaces: catalog.home,
+            catalog: RefCell::new(Arc::new(catalog)),
+            session_count: Cell::default(),
+            total_sessions: Cell::default(),
+            commits: Cell::default(),
+            rollbacks: Cell::default(),
+            remote_sizes: RefCell::default(),
+        })
+    }
+
+    /// Returns the latest committed catalog.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.catalog.borrow().clone()
+    }
+
+    /// Returns the version of the latest committed catalog.
+    pub(crate) fn version(&self) -> u64 {
+        self.catalog.borrow().version
+    }
+
+    /// Publishes the catalog of a committed transaction.
+    pub(crate) fn publish(&self, catalog: Catalog) {
+        *self.catalog.borrow_mut() = Arc::new(catalog);
+    }
+
+    /// Counts a commit or rollback.
+    pub fn count_transaction(&self, committed: bool) {
+        let counter = if committed { &self.commits } else { &self.rollbacks };
+        counter.set(counter.get() + 1);
+    }
+}
+
+/// A transaction's uncommitted changes to the shared catalog.
+#[derive(Clone, Debug)]
+pub struct SharedChange {
+    pub shared: Arc<Shared>,
+    /// Catalogs of other databases that it has created or changed, oldest first.
+    pub catalogs: Vec<Arc<Catalog>>,
+}
+
+impl Core {
+    /// Finds the database that a client connects to. The first database matches its own name and `postgres`. Until it
+    /// is renamed, it also matches the user's name if no other database does, because clients default to that name.
+    pub fn find_database(&self, asked: &str, user: &str) -> Result<Rc<Database>, SqlError> {
+        let shared = self.shared.borrow();
+        let fatal = |state, message: String| {
+            let mut error = SqlError::new(state, message);
+            error.fields_mut().fatal = true;
+            error
+        };
+        let made = shared.database(asked);
+        let by_user = asked == user && shared.name_of_first().is_none();
+        let first = || (self.is_first_database(&shared, asked) || by_user).then_some(FIRST_DATABASE);
+        let oid = made.map(cairn_sql_catalog::shared::Database::oid).or_else(first);
+        let made = made.or(shared.first.as_ref().filter(|_| oid == Some(FIRST_DATABASE)));
+        let databases = self.databases.borrow();
+        let Some(found) = oid.and_then(|oid| databases.get(&oid)) else {
+            return Err(fatal(SqlState::INVALID_CATALOG_NAME, format!("database \"{asked}\" does not exist")));
+        };
+        if made.is_some_and(|made| made.closed) {
+            let message = format!("database \"{asked}\" is not currently accepting connections");
+            return Err(fatal(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        let most = made.and_then(|made| made.sessions_max).map(|most| most as usize);
+        if most.is_some_and(|most| found.session_count.get() as usize >= most) {
+            return Err(fatal(
+                SqlState::TOO_MANY_CONNECTIONS,
+                format!("too many connections for database \"{asked}\""),
+            ));
+        }
+        Ok(found.clone())
+    }
+
+    /// Fails with 42501 if the role lacks the CONNECT privilege.
+    pub(crate) fn check_connect_privilege(
+        &self,
+        role: Oid,
+        database: &Rc<Database>,
+        name: &str,
+    ) -> Result<(), SqlError> {
+        let shared = self.shared.borrow();
+        let identity = shared.identity(role, database.oid);
+        if !database.catalog().held_on_database(&shared, &identity, Privileges::CONNECT).0.is_empty() {
+            return Ok(());
+        }
+        let message = format!("permission denied for database \"{name}\"");
+        let mut error = SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message);
+        error.fields_mut().fatal = true;
+        Err(error.detail("User does not have CONNECT privilege."))
+    }
+
+    pub(crate) fn end_sessions_in(&self, database: &Rc<Database>) {
+        for process in self.sessions.in_database(database, 0) {
+            self.backends.signal(process, true);
+        }
+    }
+
+    /// Returns whether `name` means the first database, provided that no other has it. Tools connect to `postgres` by
+    /// default.
+    pub fn is_first_database(&self, shared: &Shared, name: &str) -> bool {
+        name == shared.name_of_first().unwrap_or(&self.config.database) || name == "postgres"
+    }
+
+    /// Returns the current catalog and statistics of every database.
+    pub(crate) fn database_stats(&self) -> Vec<DatabaseNow> {
+        let now = |database: &Rc<Database>| DatabaseNow {
+            catalog: database.catalog(),
+            sessions: database.session_count.get(),
+            visits: database.total_sessions.get(),
+            commits: database.commits.get(),
+            rollbacks: database.rollbacks.get(),
+        };
+        self.databases.borrow().values().map(now).collect()
+    }
+
+    /// Publishes a committed change to the shared catalog, opening new databases and closing dropped ones.
+    pub(crate) fn publish_shared(&self, change: SharedChange) {
+        let SharedChange { shared, catalogs } = change;
+        let mut databases = self.databases.borrow_mut();
+        databases.retain(|oid, database| {
+            let stays = *oid == FIRST_DATABASE || shared.databases.iter().any(|made| made.oid() == *oid);
+            if !stays {
+                // Terminate the sessions that connected during the drop.
+                self.end_sessions_in(database);
+            }
+            stays
+        });
+        for catalog in catalogs.into_iter().map(Arc::unwrap_or_clone) {
+            let oid = catalog.home.database;
+            match databases.get(&oid) {
+                Some(database) => database.publish(catalog),
+                None => drop(databases.insert(oid, Database::new(catalog))),
+            }
+        }
+        // Cached plans depend on the roles of the owners of views and functions, and on the owner of the database.
+        let before = self.shared.borrow().clone();
+        for database in databases.values() {
+            if before.roles != shared.roles || before.owner_of(database.oid) != shared.owner_of(database.oid) {
+                let mut catalog = Catalog::clone(&database.catalog());
+                catalog.renew_version();
+                database.publish(catalog);
+            }
+        }
+        drop(databases);
+        *self.shared.borrow_mut() = shared;
+    }
+}
+
+/// Applies the stored defaults to a new session's settings. The most specific one wins.
+pub(crate) fn apply_stored_defaults(settings: &mut Settings, shared: &Shared, database: Oid, role: Oid) {
+    let any = Oid(0);
+    for (database, role) in [(any, any), (database, any), (any, role), (database, role)] {
+        for (name, value) in shared.defaults_of(database, role) {
+            // The value was valid when it was stored. If it no longer is, the session starts without it.
+            let _ = settings.set_default(name, value);
+        }
+    }
+}
+
+impl Backend {
+    pub fn shared_catalog(&self) -> Arc<Shared> {
+        let own = self.state.active_ref().and_then(|active| active.shared.as_ref());
+        own.map_or_else(|| self.core.shared.borrow().clone(), |own| own.shared.clone())
+    }
+}
+
+/// The catalog of another database, including this transaction's changes to it.
+pub fn catalog_of(backend: &Backend, database: Oid) -> Option<Arc<Catalog>> {
+    let own = backend.state.active_ref().and_then(|active| active.shared.as_ref());
+    let changed = own.and_then(|own| own.catalogs.iter().rfind(|catalog| catalog.home.database == database));
+    changed.cloned().or_else(|| backend.core.databases.borrow().get(&database).map(|found| found.catalog()))
+}

@@ -1,0 +1,100 @@
+//! Fast-path gate. While it is open, reader cores may send single-shard statements directly to a shard.
+//!
+//! Only the primary core opens and closes it. A permit replaces the table lock of such a statement, so DDL closes the
+//! gate and waits for the permits of running writes.
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Instant;
+
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_types::SqlError;
+use tokio::sync::Notify;
+
+use crate::backend::Backend;
+
+/// The gate, shared by all cores. Only the primary core opens and closes it.
+#[derive(Debug, Default)]
+pub struct FastPathGate {
+    /// A generation counter, which is odd while the gate is open.
+    generation: AtomicU64,
+    /// Number of fast-path writes in flight.
+    writes_in_flight: AtomicUsize,
+    drained: Notify,
+}
+
+/// The permit for one fast-path statement.
+pub struct Permit<'a> {
+    pub gate: &'a FastPathGate,
+    generation: u64,
+    is_write: bool,
+}
+
+impl FastPathGate {
+    pub fn is_open(&self) -> bool {
+        self.generation.load(Ordering::SeqCst) % 2 == 1
+    }
+
+    pub fn open(&self) {
+        self.generation.fetch_or(1, Ordering::SeqCst);
+    }
+
+    /// Closes the gate: no further fast-path statement starts.
+    pub fn close(&self) {
+        if self.is_open() {
+            self.generation.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    /// Returns a permit, or `None` if the gate is closed.
+    pub fn try_permit(&self, changes: bool) -> Option<Permit<'_>> {
+        // Increment before reading the generation: if this statement misses the closing of the gate, the primary core
+        // sees the count.
+        if changes {
+            self.writes_in_flight.fetch_add(1, Ordering::SeqCst);
+        }
+        Some(Permit { gate: self, generation: self.generation.load(Ordering::SeqCst), is_write: changes })
+            .filter(|pass| pass.generation % 2 == 1)
+    }
+
+    /// Waits, after the gate has been closed, until no fast-path write is in flight.
+    pub async fn wait_for_writes(&self) {
+        loop {
+            let quiet = self.drained.notified();
+            if self.writes_in_flight.load(Ordering::SeqCst) == 0 {
+                return;
+            }
+            quiet.await;
+        }
+    }
+}
+
+impl Permit<'_> {
+    /// Returns whether the gate has stayed open since the permit was issued.
+    pub fn is_valid(&self) -> bool {
+        self.gate.generation.load(Ordering::SeqCst) == self.generation
+    }
+}
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        if self.is_write && self.gate.writes_in_flight.fetch_sub(1, Ordering::SeqCst) == 1 && !self.gate.is_open() {
+            self.gate.drained.notify_waiters();
+        }
+    }
+}
+
+/// Returns whether fast-path statements can access rows of this table.
+pub fn is_fast_path_table(table: &Table) -> bool {
+    !table.clusters.is_empty() || !table.copies.is_empty()
+}
+
+/// Closes the gate and waits for fast-path writes after the transaction has locked a table exclusively. Fast-path
+/// statements take no table locks on the coordinator.
+pub(crate) async fn drain_fast_path(backend: &Backend, table: Oid, deadline: Option<Instant>) -> Result<(), SqlError> {
+    if !backend.database.catalog().table(table).is_some_and(|table| is_fast_path_table(table)) {
+        return Ok(());
+    }
+    backend.core.fast_path_gate.close();
+    backend.interruptible(deadline, backend.core.fast_path_gate.wait_for_writes()).await
+}

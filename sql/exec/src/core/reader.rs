@@ -1,0 +1,237 @@
+//! Offloaded read-only sessions, which run on a reader core that has no shard of its own.
+//!
+//! ```text
+//!   primary core                                        reader core
+//!   session --- settings, prepared statements --------> offloaded session: plain reads from the engines
+//!      ^ sleeps                                            | any other statement, or any error
+//!      +-------------------------- returns and retries the statement
+//! ```
+//! A reader core needs no messages from the primary core. It reads at the published watermark ([`Tide`]), up to which
+//! all commits are applied, using a shared catalog snapshot ([`CatalogSnapshot`]). Reads are suspended during schema changes.
+//! Offloaded reads have no side effects, so any that cannot complete is retried on the primary core.
+//!
+//! Statements on the shards of the server's own cores use the single-shard fast path.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cairn_base::seam::Clock;
+use cairn_base::{EngineCode, Fate, LogIndex};
+use cairn_sql_analytics::Analytics;
+use cairn_sql_catalog::shared::Shared;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::{Look, Shard, Tide};
+use rustc_hash::FxHashMap;
+
+use crate::backend::Backend;
+use crate::core::database::Database;
+use crate::core::gate::FastPathGate;
+use crate::core::standby::LoadedMetadata;
+use crate::core::{Core, CoreConfig, Runtime, initial_settings};
+use crate::layers::Layers;
+use crate::plan::prepared::Prepared;
+
+/// The catalog snapshot and read watermark that the primary core publishes to reader cores.
+#[derive(Debug)]
+pub struct CatalogSnapshot {
+    /// The watermark up to which the engines can be read.
+    pub tide: Arc<Tide>,
+    /// The gate of the single-shard fast path.
+    pub gate: Arc<FastPathGate>,
+    published: Mutex<Catalogs>,
+}
+
+/// The catalogs of all databases, and the shared catalog.
+#[derive(Clone, Debug)]
+struct Catalogs {
+    catalogs: Vec<Arc<Catalog>>,
+    shared: Arc<Shared>,
+}
+
+impl CatalogSnapshot {
+    fn lock_catalogs(&self) -> MutexGuard<'_, Catalogs> {
+        self.published.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A schema change in progress, during which reader cores are suspended. Dropping it without `reshaped` suspends them
+/// permanently.
+#[must_use = "reader cores are suspended until the schema change ends"]
+pub(crate) struct SchemaChangeGuard(Arc<CatalogSnapshot>);
+
+/// The activity record through which an offloaded session appears in `pg_stat_activity`.
+#[derive(Debug, Default)]
+pub struct OffloadedActivity {
+    pub active: AtomicBool,
+    pub changed: AtomicI64,
+    pub query: Mutex<String>,
+}
+
+impl Core {
+    fn current_catalogs(&self) -> Catalogs {
+        let catalogs = self.databases.borrow().values().map(|database| database.catalog()).collect();
+        Catalogs { catalogs, shared: self.shared.borrow().clone() }
+    }
+
+    /// Publishes this core's data to `hosts` reader cores.
+    pub fn publish_to_readers(&self, hosts: usize) -> Arc<CatalogSnapshot> {
+        let watermark = Arc::new(Tide::new(hosts));
+        let catalog_snapshot = Arc::new(CatalogSnapshot {
+            tide: watermark.clone(),
+            gate: self.fast_path_gate.clone(),
+            published: Mutex::new(self.current_catalogs()),
+        });
+        // The server calls this once, at startup.
+        let _ = self.shared_snapshot.set(catalog_snapshot.clone());
+        self.with_shard(|shard| shard.share(watermark));
+        catalog_snapshot
+    }
+
+    /// Suspends reader cores before a schema change commits.
+    pub(crate) fn begin_schema_change(&self) -> Option<SchemaChangeGuard> {
+        let catalog_snapshot = self.shared_snapshot.get()?;
+        catalog_snapshot.tide.shut();
+        Some(SchemaChangeGuard(catalog_snapshot.clone()))
+    }
+
+    /// Publishes the catalogs and resumes reader cores, after the schema change was applied or aborted.
+    pub(crate) fn end_schema_change(&self, reshaping: Option<SchemaChangeGuard>) {
+        if let Some(SchemaChangeGuard(catalog_snapshot)) = reshaping {
+            *catalog_snapshot.lock_catalogs() = self.current_catalogs();
+            catalog_snapshot.tide.open();
+        }
+    }
+
+    /// Suspends reader cores until `index` is durable. They read only durable data, but clients may already know of
+    /// commits up to `index`.
+    pub fn suspend_readers_until(self: &Rc<Self>, index: LogIndex) {
+        let Some(catalog_snapshot) = self.shared_snapshot.get().filter(|_| index > self.waits.durable_index()) else {
+            return;
+        };
+        let (core, watermark) = (self.clone(), catalog_snapshot.tide.clone());
+        watermark.shut();
+        tokio::task::spawn_local(async move {
+            if core.waits.durable(index).await == Fate::Happened {
+                watermark.open();
+            }
+        });
+    }
+
+    /// Opens a reader core. `shard` must use the engines of the core that published `catalog_snapshot`.
+    #[expect(clippy::too_many_arguments, reason = "each is a part of the core")]
+    pub fn open_reader(
+        config: CoreConfig,
+        shard: Shard,
+        catalog_snapshot: &Arc<CatalogSnapshot>,
+        analytics: Arc<Analytics>,
+        clock: Rc<dyn Clock>,
+        services: Rc<dyn Runtime>,
+        layers: Layers,
+        seed: u64,
+    ) -> Result<Rc<Self>, SqlError> {
+        let settings = initial_settings(&config)?;
+        let core = Self::assemble(
+            config,
+            settings,
+            LoadedMetadata::default(),
+            shard,
+            analytics,
+            clock,
+            services,
+            layers,
+            seed,
+        );
+        core.load_catalogs(&catalog_snapshot.lock_catalogs().clone());
+        Ok(Rc::new(Self { is_read_only: true, reader: Some(FastPathState::new(catalog_snapshot.clone())), ..core }))
+    }
+
+    /// Returns whether this is a reader core.
+    pub fn is_reader(&self) -> bool {
+        self.reader.is_some()
+    }
+
+    /// Sets the snapshot for the reader core's next statement. `reshaped` means that the schema has changed since the
+    /// last one.
+    pub fn set_read_snapshot(&self, look: Look, reshaped: bool, catalog_snapshot: &CatalogSnapshot) {
+        if reshaped {
+            self.load_catalogs(&catalog_snapshot.lock_catalogs().clone());
+        }
+        self.reader.iter().for_each(|post| post.snapshot_guard.set(Some(look)));
+        self.with_shard(|shard| shard.stand_at(look.at));
+    }
+
+    /// Copies the published catalogs, so that cores do not contend on the same reference counts.
+    fn load_catalogs(&self, newest: &Catalogs) {
+        let mut databases = self.databases.borrow_mut();
+        let mut before: FxHashMap<Oid, Rc<Database>> = std::mem::take(&mut databases);
+        for catalog in &newest.catalogs {
+            let oid = catalog.home.database;
+            let database = match before.remove(&oid) {
+                Some(database) if database.version() == catalog.version => database,
+                Some(database) => {
+                    database.publish(Catalog::clone(catalog));
+                    database
+                }
+                None => Database::new(Catalog::clone(catalog)),
+            };
+            databases.insert(oid, database);
+        }
+        *self.shared.borrow_mut() = Arc::new(Shared::clone(&newest.shared));
+    }
+
+    /// Returns whether the engine applies commits as soon as they are durable.
+    fn applies_promptly(&self, code: EngineCode) -> bool {
+        self.engines.get(code).is_some_and(|engine| !engine.capabilities().slow_apply)
+    }
+}
+
+/// Checks that a reader core can run the plain read `prepared`, which must depend only on rows in the engines.
+pub fn check_runs_on_reader(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
+    let here = prepared.runs_on_reader.get_or_init(|| can_run_on_reader(backend, prepared));
+    if *here && !prepared.escalation_backoff.is_active() { Ok(()) } else { Err(retry_on_primary_error()) }
+}
+
+fn can_run_on_reader(backend: &Backend, prepared: &Prepared) -> bool {
+    let fits = |flags: cairn_sql_binder::Flags| {
+        !(flags.stable || flags.system || flags.sessions || flags.sequences || flags.on_core || flags.staged)
+    };
+    let catalog = backend.catalog();
+    let is_near = |used: &cairn_sql_binder::TableUse| {
+        catalog
+            .table(used.table)
+            .is_some_and(|table| backend.core.applies_promptly(table.space.engine()) && table.clusters.is_empty())
+    };
+    prepared.bound.as_ref().is_some_and(|bound| fits(bound.flags)) && prepared.tables().iter().all(is_near)
+}
+
+/// Returns the error that makes the primary core retry the statement. Clients never see it.
+pub fn retry_on_primary_error() -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "statement cannot run on a reader core")
+}
+
+/// The fast-path state of a reader core.
+pub struct FastPathState {
+    pub catalog_snapshot: Arc<CatalogSnapshot>,
+    /// The reader core's current snapshot guard.
+    pub snapshot_guard: Cell<Option<Look>>,
+    /// A fast-path statement has started since this flag was last read.
+    pub started: Cell<bool>,
+}
+
+impl FastPathState {
+    pub(crate) fn new(catalog_snapshot: Arc<CatalogSnapshot>) -> Self {
+        Self { catalog_snapshot, snapshot_guard: Cell::new(None), started: Cell::new(false) }
+    }
+}
+
+impl Core {
+    /// Returns whether an offloaded session on this reader core has started a fast-path statement since the last call.
+    /// Such a statement does not need the core's snapshot. The caller must await it, and can then read its [`FastPathOutcome`]
+    /// from the session.
+    pub fn take_fast_path_started(&self) -> bool {
+        self.reader.as_ref().is_some_and(|post| post.started.take())
+    }
+}

@@ -1,0 +1,138 @@
+//! Read-only sessions on a follower.
+//!
+//! The catalog is reloaded when a replicated record changes its rows. Each query reads one snapshot of the latest
+//! replicated state.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_sql_analytics::Analytics;
+use cairn_sql_catalog::sequence::Sequences;
+use cairn_sql_catalog::shared::{Home, Shared};
+use cairn_sql_catalog::{Oid, load};
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::{Access, Isolation, Shard, Txn};
+use rustc_hash::FxHashMap;
+
+use crate::core::database::Database;
+use crate::core::replica_sets::Topology;
+use crate::core::{Core, CoreConfig, Runtime, check_table_storage, initial_settings};
+use crate::failure::{catalog_error, txn_error};
+use crate::layers::Layers;
+
+/// The metadata that a core loads from its shard.
+#[derive(Default)]
+pub(crate) struct LoadedMetadata {
+    pub(crate) shared: Shared,
+    pub(crate) databases: FxHashMap<Oid, Rc<Database>>,
+    pub(crate) sequences: Sequences,
+    pub(crate) replica_sets: Topology,
+}
+
+impl LoadedMetadata {
+    /// Loads the metadata at the transaction's snapshot.
+    pub(crate) fn read(config: &CoreConfig, shard: &Shard, txn: &Txn) -> Result<Self, SqlError> {
+        let shared = Shared::load(shard, txn).map_err(catalog_error)?;
+        let homes = std::iter::once(Home::default()).chain(shared.databases.iter().map(|made| made.home()));
+        let catalogs = homes.map(|home| load::load_from(shard, txn, home).map_err(catalog_error));
+        let catalogs = catalogs.collect::<Result<Vec<_>, SqlError>>()?;
+        let has_rows = |cluster: &str| catalogs.iter().any(|catalog| catalog.has_rows_on(cluster));
+        let sets = Topology::read(config, shard, txn, has_rows).map_err(catalog_error)?;
+        catalogs.iter().try_for_each(|catalog| check_table_storage(catalog, config, &sets))?;
+        let databases = catalogs.into_iter().map(|catalog| (catalog.home.database, Database::new(catalog))).collect();
+        let sequences = Sequences::load(shard, txn).map_err(catalog_error)?;
+        Ok(Self { shared, databases, sequences, replica_sets: sets })
+    }
+
+    fn read_latest(config: &CoreConfig, shard: &mut Shard) -> Result<Self, SqlError> {
+        let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadOnly).map_err(txn_error)?;
+        let loaded = shard.begin_statement(&mut txn).map_err(txn_error).and_then(|()| Self::read(config, shard, &txn));
+        shard.abort(txn);
+        loaded
+    }
+}
+
+/// The error of opening a follower for reads. It returns the shard to the caller.
+#[derive(Debug)]
+pub struct OpenFollowerError {
+    /// The unchanged shard.
+    pub shard: Shard,
+    /// The cause of the failure.
+    pub reason: SqlError,
+}
+
+impl Core {
+    /// Opens a read-only core on a follower's shard.
+    pub fn open_follower(
+        mut config: CoreConfig,
+        mut shard: Shard,
+        analytics: Arc<Analytics>,
+        clock: Rc<dyn cairn_base::seam::Clock>,
+        services: Rc<dyn Runtime>,
+        layers: Layers,
+        seed: u64,
+    ) -> Result<Rc<Self>, Box<OpenFollowerError>> {
+        shard.take_followed();
+        config.settings.push(("default_transaction_read_only".to_owned(), "on".to_owned()));
+        let loaded = LoadedMetadata::read_latest(&config, &mut shard);
+        let ready = loaded.and_then(|loaded| Ok((loaded, initial_settings(&config)?)));
+        let (loaded, mut settings) = match ready {
+            Ok(ready) => ready,
+            Err(reason) => return Err(Box::new(OpenFollowerError { shard, reason })),
+        };
+        settings.set_internal("in_hot_standby", "on");
+        let core = Self::assemble(config, settings, loaded, shard, analytics, clock, services, layers, seed);
+        Ok(Rc::new(Self { is_read_only: true, ..core }))
+    }
+
+    /// Reloads the catalogs if replicated records have changed them.
+    pub fn refresh(&self) -> Result<(), SqlError> {
+        let changed = self.with_shard(|shard| shard.take_followed());
+        let databases = self.databases.borrow().clone();
+        if !databases.values().any(|database| changed.contains(&database.catalog_spaces.objects)) {
+            return Ok(());
+        }
+        let LoadedMetadata { shared, databases: newer, sequences, replica_sets: sets } =
+            self.with_shard(|shard| LoadedMetadata::read_latest(&self.config, shard))?;
+        for (oid, database) in &newer {
+            if let Some(known) = databases.get(oid) {
+                let mut catalog = Arc::unwrap_or_clone(database.catalog());
+                catalog.renew_version();
+                known.publish(catalog);
+            }
+        }
+        let mut databases = self.databases.borrow_mut();
+        databases.retain(|oid, database| {
+            let stays = newer.contains_key(oid);
+            if !stays {
+                self.end_sessions_in(database);
+            }
+            stays
+        });
+        for (oid, database) in newer {
+            databases.entry(oid).or_insert(database);
+        }
+        *self.shared.borrow_mut() = Arc::new(shared);
+        *self.sequences.borrow_mut() = sequences;
+        self.install_topology(sets);
+        Ok(())
+    }
+
+    /// Takes the shard from the read-only sessions, and replaces it with `instead`, which is poisoned.
+    pub fn take_shard(&self, mut instead: Shard) -> Shard {
+        instead.poison("this instance has become the leader of its replica set");
+        let shard = self.shard.replace(instead);
+        // Deliver the poison event to waiting sessions.
+        self.with_shard(|_| ());
+        shard
+    }
+
+    /// Fails with 0A000 if a READ WRITE transaction is requested on a read-only core.
+    pub(crate) fn check_access(&self, asked: Option<bool>) -> Result<(), SqlError> {
+        if self.is_read_only && asked == Some(false) {
+            let message = "cannot set transaction read-write mode during recovery";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(())
+    }
+}

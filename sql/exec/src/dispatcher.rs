@@ -1,0 +1,106 @@
+//! The interface through which the executor, the commands and PL/pgSQL call the layers above them.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use cairn_sql_binder::procedure::Block;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_types::Datum;
+
+use crate::backend::Backend;
+use crate::client_ref::ClientRef;
+use crate::core::activity::ActivitySnapshot;
+use crate::execute::statements::{Completed, ResultOptions};
+use crate::failure::Failure;
+use crate::layers::{BoxFuture, RoutineSlot, SessionSlot, Slot};
+use crate::plan::prepared::Prepared;
+
+/// Runs nested statements and routines, like PostgreSQL's SPI, and closes portals and cursors with their transaction.
+///
+/// The implementation has no state of its own. It keeps its state in the slots of the backend that it is given.
+pub trait Dispatcher {
+    /// Creates the empty prepared statements, portals and cursors of a new backend.
+    fn new_session_state(&self) -> Slot<SessionSlot>;
+
+    /// Creates the empty function cache of a new backend.
+    fn new_routine_cache(&self) -> Slot<RoutineSlot>;
+
+    /// Assigns the cursors declared since the savepoint at this position to the enclosing subtransaction.
+    fn release_cursors(&self, backend: &mut Backend, position: usize);
+
+    /// Closes the cursors declared since the savepoint at this position.
+    fn roll_back_cursors(&self, backend: &mut Backend, position: usize);
+
+    /// Returns whether the running transaction has declared a cursor WITH HOLD.
+    fn has_new_holdable_cursor(&self, backend: &Backend) -> bool;
+
+    /// Adds the rows of `pg_cursors` and `pg_prepared_statements`, and the cursor positions for WHERE CURRENT OF.
+    fn add_session_rows(&self, backend: &Backend, snapshot: &mut ActivitySnapshot);
+
+    /// Executes a large-object function as part of the calling statement.
+    fn call_large_object_function<'a>(
+        &self,
+        backend: &'a mut Backend,
+        name: &'a str,
+        args: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Datum, Failure>>;
+
+    /// Runs the ON COMMIT actions, just before the commit.
+    fn run_on_commit_actions<'a>(
+        &self,
+        backend: &'a mut Backend,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<(), Failure>>;
+
+    /// Calls the function whose OID is the first argument.
+    fn call_procedure<'a>(
+        &self,
+        backend: &'a mut Backend,
+        args: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Datum, Failure>>;
+
+    /// Executes DO.
+    fn run_do_block<'a>(
+        &self,
+        backend: &'a mut Backend,
+        block: &'a Block,
+        client: ClientRef<'a>,
+    ) -> BoxFuture<'a, Result<Completed, Failure>>;
+
+    /// Runs a write that fires triggers as a stage of a larger statement. Returns the RETURNING rows.
+    fn stage_with_triggers<'a>(
+        &self,
+        backend: &'a mut Backend,
+        prepared: &'a Prepared,
+        params: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Vec<Vec<Datum>>, Failure>>;
+
+    /// Inserts COPY rows into `columns`. Returns the number of rows that the triggers did not skip.
+    fn insert_with_triggers<'a>(
+        &self,
+        backend: &'a mut Backend,
+        table: &'a Table,
+        columns: &'a [usize],
+        rows: &'a [Vec<Datum>],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<usize, Failure>>;
+
+    /// Closes the cursors that end with the transaction. Those WITH HOLD survive unless their own transaction aborted.
+    fn close_transaction_cursors(&self, backend: &mut Backend, committed: bool);
+
+    /// Runs a statement. The caller reports the result to the client, and calls `statement_failed` on an error.
+    fn run_statement<'a>(
+        &self,
+        backend: &'a mut Backend,
+        prepared: Rc<Prepared>,
+        params: &'a [Datum],
+        options: ResultOptions<'a>,
+        client: ClientRef<'a>,
+    ) -> BoxFuture<'a, Result<Completed, Failure>>;
+
+    /// Closes the portals that end with the transaction.
+    fn close_transaction_portals(&self, backend: &mut Backend);
+}

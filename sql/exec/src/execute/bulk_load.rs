@@ -1,0 +1,47 @@
+//! Bulk load. Writes to tables and indexes that the transaction itself created go to their engines before the commit,
+//! so they need not fit in memory.
+
+use std::time::Instant;
+
+use cairn_sql_catalog::temporary;
+use cairn_sql_types::SqlError;
+
+use crate::backend::Backend;
+use crate::execute::interrupts;
+use crate::failure::{catalog_error, txn_error};
+
+/// Rows are flushed when they reach `1 / PART` of the transaction size limit. Other sessions can use the log and the
+/// core between flushes.
+const FLUSH_DIVISOR: usize = 128;
+
+/// Returns whether bulk load is allowed. Distributed transactions and row-change capture need the whole write set.
+pub fn allows_bulk_load(backend: &Backend) -> bool {
+    !backend.core.has_remote_tiers() && backend.settings.decoded().captured_tables.is_none()
+}
+
+/// Flushes bulk-load rows if that is allowed. Call it only where the statement's work so far will not be retried.
+pub async fn maybe_flush_bulk_load(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+    if allows_bulk_load(backend) { flush_bulk_load(backend, deadline).await } else { Ok(()) }
+}
+
+/// Flushes bulk-load rows. No other replica set may need this transaction's write set.
+pub async fn flush_bulk_load(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+    let core = backend.core.clone();
+    let active = backend.state.active().expect("a transaction is running");
+    let draft = core.with_shard(|shard| {
+        let bytes_min = shard.batch_bytes_max() / FLUSH_DIVISOR;
+        temporary::draft_ahead(shard, &mut active.txn, bytes_min)
+    });
+    let Some(draft) = draft.map_err(catalog_error)? else { return Ok(()) };
+    let encoded = tokio::task::spawn_blocking(move || draft.encode()).await;
+    let (encoded, going) = encoded.map_err(|error| SqlError::internal(format!("encoding rows failed: {error}")))?;
+    let encoded = core.services.lay_by(encoded).await.map_err(SqlError::internal)?;
+    // The engines apply one batch while the next one is being built.
+    let (before, spaces) = (active.txn.ahead_index(), active.txn.ahead().to_vec());
+    if !core.with_shard(|shard| shard.is_applied(before)) {
+        interrupts::wait_applied(backend, before, &spaces, deadline).await?;
+    }
+    let active = backend.state.active().expect("a transaction is running");
+    core.with_shard(|shard| shard.go_ahead(&mut active.txn, encoded, going)).map_err(txn_error)?;
+    Ok(())
+}

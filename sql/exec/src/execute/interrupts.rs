@@ -1,0 +1,126 @@
+//! Interruptible waits. Every wait of a statement ends on a cancel request or at `statement_timeout`.
+
+use std::time::{Duration, Instant};
+
+use cairn_sql_short::Stop;
+use cairn_sql_types::{SqlError, SqlState, large};
+use cairn_txn::{LogIndex, SpaceId};
+
+use crate::backend::Backend;
+use crate::client::Client;
+use crate::execute::{nested_calls, offload};
+use crate::failure::{Failure, txn_error};
+use crate::transaction::locks;
+
+/// The interval at which a wait for an engine checks whether its disk has failed.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Backend {
+    /// Returns the deadline that `statement_timeout` gives a statement that starts now.
+    pub fn statement_deadline(&self) -> Option<Instant> {
+        let timeout = self.settings.decoded().statement_timeout_ms;
+        (timeout > 0).then(|| self.core.instant() + Duration::from_millis(timeout))
+    }
+
+    /// Awaits `work`, unless a cancel request or the deadline comes first.
+    pub async fn interruptible<T>(
+        &self,
+        deadline: Option<Instant>,
+        work: impl Future<Output = T>,
+    ) -> Result<T, SqlError> {
+        let timeout = async {
+            match deadline {
+                Some(deadline) => self.core.sleep(deadline.saturating_duration_since(self.core.instant())).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            () = self.cancel.raised() => Err(self.cancel.error()),
+            () = timeout => Err(timed_out()),
+        }
+    }
+
+    /// Resolves the condition that stopped a statement, then rolls the statement back for a retry.
+    pub async fn wait_and_restart(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
+        self.resolve_stop(stop, deadline).await?;
+        self.restart_statement()?;
+        Ok(())
+    }
+
+    /// Flushes the client's output buffer if it is large. The deadline still applies if the client does not read.
+    pub async fn flush_if_full(&self, deadline: Option<Instant>, client: &mut impl Client) -> Result<(), Failure> {
+        match client.is_laden() {
+            true => Ok(self.interruptible(deadline, client.relieve()).await??),
+            false => Ok(()),
+        }
+    }
+
+    /// Yields the core to other sessions, then checks for memory shortage, cancellation and the deadline.
+    pub async fn yield_and_check(&self, deadline: Option<Instant>) -> Result<(), SqlError> {
+        tokio::task::yield_now().await;
+        large::check_shortage()?;
+        if self.cancel.is_raised() {
+            return Err(self.cancel.error());
+        }
+        match deadline {
+            Some(deadline) if self.core.instant() >= deadline => Err(timed_out()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Waits until the engines of these spaces have applied the log up to `upto`.
+pub(crate) async fn wait_applied(
+    backend: &Backend,
+    upto: LogIndex,
+    spaces: &[SpaceId],
+    deadline: Option<Instant>,
+) -> Result<(), SqlError> {
+    let core = &backend.core;
+    core.services.kick();
+    let caught_up = async {
+        while core.timeout(DISK_CHECK_INTERVAL, core.waits.applied(upto)).await.is_err() {
+            core.with_shard(|shard| shard.check_disk(spaces))?;
+        }
+        Ok(())
+    };
+    backend.interruptible(deadline, caught_up).await?.map_err(txn_error)
+}
+
+impl Backend {
+    /// Resolves the condition that stopped a statement. The caller must roll back its partial work.
+    pub async fn resolve_stop(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
+        match stop {
+            Stop::Wait(ticket) => locks::wait_for_lock(self, ticket, deadline).await?,
+            Stop::Fetch(task) => {
+                let fetch = self.core.services.fetch(*task);
+                self.interruptible(deadline, fetch).await?.map_err(|error| txn_error(error.into()))?;
+            }
+            Stop::Busy(_) => {
+                let core = self.core.clone();
+                core.services.kick();
+                self.interruptible(deadline, core.waits.progress()).await?;
+            }
+            Stop::Restart | Stop::Pause => {}
+            Stop::Aside => {
+                if !Box::pin(nested_calls::run_pending_nested_call(self, deadline)).await? {
+                    offload::run_offloaded_call(self, deadline).await?;
+                }
+            }
+            Stop::Escalate | Stop::Slow => {
+                return Err(SqlError::internal("unexpected escalation of a statement").into());
+            }
+            Stop::Error(error) => return Err(error.into()),
+        }
+        if self.cancel.is_raised() {
+            return Err(self.cancel.error().into());
+        }
+        Ok(())
+    }
+}
+
+fn timed_out() -> SqlError {
+    SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
+}

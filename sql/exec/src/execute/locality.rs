@@ -1,0 +1,75 @@
+//! Tests whether a statement's tables are stored on this replica set or on others.
+
+use std::rc::Rc;
+
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_router::placement::{Placement, StatementLocation, TableLocation, locate_tables};
+use cairn_sql_types::{Datum, SqlError};
+
+use crate::backend::Backend;
+use crate::execute::modify;
+use crate::failure::serialization_failure;
+use crate::plan::prepared::Prepared;
+
+impl Backend {
+    /// Returns whether a statement accesses any remote table.
+    pub fn accesses_remote_tables(&self, prepared: &Prepared) -> bool {
+        self.core.has_remote_tiers() && has_remote_tables(self, prepared)
+    }
+}
+
+/// Returns whether a statement accesses any remote table, judging only by the catalog. Reader cores use this,
+/// because they have no list of tiers.
+pub fn has_remote_tables(backend: &Backend, prepared: &Prepared) -> bool {
+    !matches!(locate_statement(backend, prepared), StatementLocation::Local)
+}
+
+/// Returns whether the target of a statement, ignoring its data-modifying CTEs, is a remote table.
+pub fn writes_remote_table(prepared: &Prepared) -> bool {
+    prepared.statement().and_then(Statement::target).is_some_and(|table| !table.clusters.is_empty())
+}
+
+/// Fails with 0A000 if a statement without a distributed implementation accesses a remote table.
+pub(crate) fn reject_remote_tables(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
+    if !backend.accesses_remote_tables(prepared) || backend.remote.is_applied_remotely(backend) {
+        return Ok(());
+    }
+    let catalog = backend.catalog();
+    let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
+    match tables.find_map(|table| Some((TableLocation::of_table(table)?.tier, table.name.clone()))) {
+        None => Ok(()),
+        Some((tier, table)) => {
+            Err(SqlError::unsupported(format!("this command on remote table \"{table}\" in tier \"{tier}\"")))
+        }
+    }
+}
+
+impl Backend {
+    /// Returns the older row placement that the running transaction reads with, if there is one.
+    #[inline]
+    pub(crate) fn snapshot_placement(&self) -> Option<Rc<Placement>> {
+        if self.core.has_remote_tiers() { self.remote.placement_at_snapshot(self) } else { None }
+    }
+}
+
+/// Returns where a statement's tables are stored.
+pub fn locate_statement(backend: &Backend, prepared: &Prepared) -> StatementLocation {
+    locate_tables(&backend.catalog(), prepared.tables())
+}
+
+/// Returns the 40001 error for a statement whose snapshot does not match the current placement of its rows.
+pub fn rows_moved_error(prepared: &Prepared) -> SqlError {
+    let message = format!("rows moved to another replica set while the transaction ran: {}", prepared.text);
+    serialization_failure(message)
+}
+
+/// Returns whether `run_remote_write` runs this write. It does for remote tables, and for key changes that cascade
+/// to other replica sets.
+pub fn writes_by_key(backend: &Backend, prepared: &Prepared, params: &[Datum]) -> bool {
+    writes_remote_table(prepared)
+        || backend.core.has_remote_tiers()
+            && prepared
+                .statement()
+                .is_some_and(|statement| backend.remote.updates_referenced_keys(backend, statement, params))
+            && !modify::fires_triggers(backend, prepared)
+}

@@ -1,0 +1,14 @@
+//! Execution of one statement: queries, writes, their restarts and their waits.
+
+pub mod bulk_load;
+pub mod interrupts;
+pub mod locality;
+pub mod modify;
+pub mod nested_calls;
+pub mod offload;
+pub mod row_calls;
+pub mod select;
+pub mod sinks;
+pub mod stages;
+pub mod statements;
+pub mod suspended;

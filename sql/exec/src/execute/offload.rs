@@ -1,0 +1,112 @@
+//! Offload to the worker pool. Expensive function calls that need no core state run on pool threads while the core
+//! serves other sessions.
+//!
+//! ```text
+//!   core    statement --> call on a large value: Stop::Aside     statement is retried with the cached result --> ...
+//!   pool                          '---- Call::run ----------------------^
+//! ```
+
+use std::cell::RefCell;
+use std::time::Instant;
+
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::large::{Call, elsewhere};
+use cairn_sql_types::{Datum, SqlError};
+
+use crate::backend::Backend;
+use crate::execute::nested_calls::NestedCallLog;
+use crate::functions::host::PoolHost;
+use crate::transaction::notify;
+
+/// The maximum number of cached results per statement step. A statement that exceeds it passes different arguments on
+/// each retry, so further calls run inline.
+const RESULTS_MAX: usize = 64;
+
+/// The offloaded calls of the running statement, and their results.
+#[derive(Debug, Default)]
+pub struct OffloadedCalls {
+    pending: RefCell<Option<Call>>,
+    results: RefCell<Vec<(Call, Result<Datum, SqlError>)>>,
+    pub calls: NestedCallLog,
+}
+
+impl OffloadedCalls {
+    /// Returns the cached result of a call. Otherwise records the call and returns the error that suspends the
+    /// statement.
+    pub fn compute(&self, context: &EvalContext<'_>, call: Call) -> Result<Datum, SqlError> {
+        let done = self.results.borrow();
+        if let Some((_, result)) = done.iter().find(|(known, _)| known.is_same_as(&call)) {
+            return result.clone();
+        }
+        if done.len() >= RESULTS_MAX {
+            return call.run(context);
+        }
+        *self.pending.borrow_mut() = Some(call);
+        Err(elsewhere())
+    }
+
+    /// Discards the results of a finished time slice, which will not be retried.
+    pub fn end_slice(&self) {
+        self.results.borrow_mut().clear();
+        self.calls.discard_consumed();
+    }
+
+    /// Discards all cached results.
+    pub fn clear(&self) {
+        let mut done = self.results.borrow_mut();
+        if !done.is_empty() {
+            done.clear();
+        }
+        self.calls.clear();
+    }
+}
+
+/// How the current thread handles expensive calls.
+#[derive(Clone, Copy, Debug)]
+pub enum OffloadPolicy<'a> {
+    /// Runs them inline.
+    Inline,
+    /// Rejects them, because the caller can do without the result.
+    Reject,
+    /// Offloads them to the worker pool.
+    Offload(&'a OffloadedCalls),
+}
+
+/// Runs the call that suspended the statement on the worker pool, and caches its result.
+pub(crate) async fn run_offloaded_call(backend: &Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+    let call = backend
+        .offloaded
+        .pending
+        .take()
+        .ok_or_else(|| SqlError::internal("statement was suspended without an offloaded call"))?;
+    let away = call.clone();
+    let result = run_on_pool(backend, deadline, move |context| away.run(context)).await?;
+    backend.offloaded.results.borrow_mut().push((call, result));
+    Ok(())
+}
+
+/// Runs `work` on a pool thread, with read-only copies of the current catalog and settings. A cancel request or the
+/// deadline ends the wait, but `work` still runs to completion.
+pub async fn run_on_pool<T: Send + 'static>(
+    backend: &Backend,
+    deadline: Option<Instant>,
+    work: impl FnOnce(&EvalContext<'_>) -> T + Send + 'static,
+) -> Result<T, SqlError> {
+    let catalog = backend.catalog();
+    let facts = backend.session_facts(&catalog).get().clone();
+    let host = PoolHost {
+        catalog,
+        facts,
+        positions: rustc_hash::FxHashMap::default(),
+        side_effects: backend.side_effects.clone(),
+        channels: notify::listening_channels(backend),
+        prepared: backend.core.prepared.clone(),
+        clock: backend.core.now(),
+        seed: backend.core.next_random().into(),
+        set_config: std::sync::Arc::default(),
+        domains: backend.core.domains.clone(),
+    };
+    let settings = backend.settings.decoded().eval.clone();
+    let work = move || work(&EvalContext { settings: &settings, host: &host });
+    backend.interruptible(deadline, backend.core.analytics.compute(work)).await?
+}

@@ -1,0 +1,202 @@
+//! Execution of one statement: starts its transaction, locks its tables, dispatches it, and restarts it after waits.
+
+use std::time::Instant;
+
+use cairn_sql_types::SqlError;
+
+use crate::backend::Backend;
+use crate::client::{Client, Formats};
+use crate::client_ref::ClientRef;
+use crate::execute::suspended::PendingRows;
+use crate::failure::{Failure, txn_error};
+use crate::functions::side_effects;
+use crate::plan::prepared::Prepared;
+use crate::tag::Tag;
+use crate::transaction::control;
+use crate::transaction::state::TransactionState;
+
+/// Options for returning a statement's result.
+#[derive(Clone, Copy, Debug)]
+pub struct ResultOptions<'a> {
+    /// Formats of the result columns.
+    pub formats: &'a Formats,
+    /// The row limit of this execution. Further rows are retained in the portal.
+    pub rows_max: Option<u64>,
+    /// Whether to send RowDescription first, as in the simple protocol.
+    pub describe: bool,
+    /// Whether no other statement will run in this implicit transaction.
+    pub alone: bool,
+}
+
+impl ResultOptions<'_> {
+    /// Returns whether the statement is one of several in a Query message.
+    pub fn is_one_of_several(&self) -> bool {
+        self.describe && !self.alone
+    }
+
+    /// Sends RowDescription if it was requested and the statement returns rows.
+    pub fn describe_to(&self, prepared: &Prepared, client: &mut impl Client) {
+        if let Some(columns) = prepared.columns().filter(|_| self.describe) {
+            client.row_description(columns, self.formats);
+        }
+    }
+}
+
+/// The result of a successful statement.
+#[derive(Debug)]
+pub enum Completed {
+    /// It completed with this command tag.
+    Tag(Tag),
+    /// It reached the row limit.
+    Suspended(PendingRows),
+    /// The statement was empty.
+    Empty,
+}
+
+impl Completed {
+    pub fn tag(words: &'static str) -> Self {
+        Completed::Tag(Tag::words(words))
+    }
+
+    pub fn rows(words: &'static str, rows: u64) -> Self {
+        Completed::Tag(Tag::rows(words, rows))
+    }
+}
+
+/// Sends the notices that functions raised during the statement.
+pub fn send_deferred_notices(backend: &mut Backend, client: &mut impl Client) {
+    for (severity, notice) in backend.deferred_notices.drain(..) {
+        client.notice(severity, &notice);
+    }
+}
+
+impl Backend {
+    /// Records the arrival of a message as the statement timestamp, and as the timestamp of a transaction that starts
+    /// with it. Literals such as `'now'` need it before the transaction has begun.
+    pub fn record_statement_time(&mut self) {
+        self.time_recorded.set(true);
+        let now = self.core.now();
+        let began = *self.pipeline_start.get_or_insert(now);
+        let idle = matches!(self.state, TransactionState::Idle);
+        let eval = self.settings.eval_mut();
+        eval.statement_start = now;
+        if idle {
+            eval.transaction_start = began;
+        }
+    }
+
+    /// Records the statement timestamp for Execute, unless an unused one from the preceding Parse or Bind is available.
+    pub fn record_execute_time(&mut self) {
+        if !self.time_recorded.take() {
+            self.record_statement_time();
+            self.time_recorded.set(false);
+        }
+    }
+
+    /// Starts a statement in the running transaction.
+    pub fn begin_statement(&mut self) -> Result<(), SqlError> {
+        self.scratch.begin_again();
+        self.before_stages = None;
+        self.offloaded.clear();
+        self.proof.fresh = false;
+        self.remote.on_begin_statement(self);
+        self.offloaded.calls.begin();
+        let core = self.core.clone();
+        let active = self.state.active().expect("a transaction was begun");
+        active.has_run_statement = true;
+        // A failed statement does not return its sequence values, as in PostgreSQL.
+        self.sequences.borrow_mut().keep_allocations();
+        // Functions use the snapshot of the calling statement.
+        let holds = self.settings.decoded().holds_snapshot || self.call_depth > 0;
+        let begun = core.with_shard(|shard| match holds {
+            true => shard.begin_part(&mut active.txn),
+            false => shard.begin_statement(&mut active.txn),
+        });
+        begun.map_err(txn_error)?;
+        if self.settings.decoded().captured_tables.is_some() || self.core.has_remote_tiers() {
+            self.remote.begin_change_capture(self);
+        }
+        Ok(())
+    }
+}
+
+/// Lets the next statement take a new snapshot, because this one has only taken locks.
+pub fn leave_snapshot_open(backend: &mut Backend) {
+    if let Some(active) = backend.state.active() {
+        backend.core.with_shard(|shard| shard.leave_snapshot_open(&mut active.txn));
+    }
+}
+
+impl Backend {
+    /// Rolls back the statement so that it can run again.
+    pub fn restart_statement(&mut self) -> Result<(), SqlError> {
+        self.undo_side_effects();
+        self.offloaded.calls.rewind();
+        let core = self.core.clone();
+        let active = self.state.active().expect("a transaction is running");
+        core.with_shard(|shard| shard.restart_statement(&mut active.txn)).map_err(txn_error)
+    }
+
+    /// Makes the sequence allocations and side effects so far survive a restart, because those calls will not be
+    /// repeated.
+    pub fn retain_side_effects(&self) {
+        self.sequences.borrow_mut().keep_allocations();
+        self.set_config.borrow_mut().retain();
+        self.side_effects.retain();
+    }
+
+    /// Undoes the sequence allocations and side effects since `retain_side_effects`.
+    pub fn undo_side_effects(&self) {
+        self.set_config.borrow_mut().undo();
+        self.side_effects.undo();
+        self.sequences.borrow_mut().undo_allocations(&mut self.core.sequences.borrow_mut());
+    }
+}
+
+/// Returns whether `end_statement` has work to do. Most statements can skip it.
+pub fn needs_end_statement(backend: &Backend) -> bool {
+    backend.sequences.borrow().has_allocations()
+        || backend.core.sequences.borrow().has_unsaved()
+        || backend.settings.decoded().captured_tables.is_some()
+        || backend.core.has_remote_tiers() && backend.remote.has_unchecked_changes(backend)
+        || !backend.set_config.borrow().is_empty()
+        || !backend.side_effects.is_empty()
+}
+
+impl Backend {
+    /// Ends a statement: stores sequence positions, reports captured row changes, and applies settings and other
+    /// deferred side effects.
+    pub async fn end_statement(&mut self, deadline: Option<Instant>, client: &mut impl Client) -> Result<(), Failure> {
+        self.sequences.borrow_mut().keep_allocations();
+        control::flush_sequences(self)?;
+        if self.settings.decoded().captured_tables.is_some() {
+            self.remote.report_captured_changes(self, deadline, ClientRef::new(client)).await?;
+        }
+        if self.remote.has_unchecked_changes(self) {
+            self.remote.enforce_cross_shard_constraints(self, deadline).await?;
+        }
+        side_effects::apply_side_effects(self, deadline, client).await?;
+        Ok(())
+    }
+
+    /// Marks the statement's progress, so that a later wait does not repeat the work so far.
+    pub fn mark_progress(&mut self) {
+        let core = self.core.clone();
+        let active = self.state.active().expect("a transaction is running");
+        core.with_shard(|shard| shard.keep_progress(&mut active.txn));
+    }
+
+    /// Rolls back to the last progress mark. Returns `false` if the whole statement must restart.
+    pub fn resume_statement(&mut self) -> Result<bool, SqlError> {
+        self.offloaded.calls.rewind();
+        let core = self.core.clone();
+        let active = self.state.active().expect("a transaction is running");
+        core.with_shard(|shard| shard.resume_statement(&mut active.txn)).map_err(txn_error)
+    }
+}
+
+/// Returns whether the statement is a SELECT without row locks or volatile functions.
+pub fn is_plain_read(prepared: &Prepared) -> bool {
+    prepared.query().is_some()
+        && prepared.bound.as_ref().is_some_and(|bound| !bound.flags.volatile && !bound.flags.locking)
+}

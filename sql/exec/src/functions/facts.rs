@@ -1,0 +1,150 @@
+//! Session information for catalog functions. Few statements need it, so it is built on first use.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use cairn_sql_catalog::functions::{Facts, OWNER};
+use cairn_sql_catalog::role::Identity;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_txn::Access;
+
+use crate::auth::current_role::{
+    IS_SUPERUSER, SessionIdentity, UncommittedShared, compute_identity, current_user, is_bootstrap_superuser,
+};
+use crate::core::Core;
+use crate::core::activity::SessionActivity;
+use crate::settings::Settings;
+use crate::settings::table::definition;
+use crate::transaction::state::{self, Modes};
+
+/// Lazily built [`Facts`] for one execution step and one catalog.
+pub struct LazyFacts<'a> {
+    core: &'a Core,
+    catalog: &'a Catalog,
+    settings: &'a Settings,
+    activity: &'a SessionActivity,
+    modes: Modes,
+    uncommitted_shared: UncommittedShared,
+    facts: OnceCell<Arc<Facts>>,
+}
+
+impl<'a> LazyFacts<'a> {
+    /// The session's settings.
+    pub(crate) fn settings(&self) -> &Settings {
+        self.settings
+    }
+
+    pub fn new(
+        core: &'a Core,
+        catalog: &'a Catalog,
+        settings: &'a Settings,
+        activity: &'a SessionActivity,
+        modes: Modes,
+        own: UncommittedShared,
+    ) -> Self {
+        Self { core, catalog, settings, activity, modes, uncommitted_shared: own, facts: OnceCell::new() }
+    }
+
+    pub fn get(&self) -> &Arc<Facts> {
+        self.facts.get_or_init(|| Arc::new(self.make()))
+    }
+
+    /// Returns the current user for privilege checks, or `None` for a superuser.
+    pub(crate) fn non_superuser(&self) -> Option<&Identity> {
+        if is_bootstrap_superuser(self.settings, self.activity) {
+            None
+        } else {
+            Some(&self.get().identity).filter(|identity| !identity.superuser)
+        }
+    }
+
+    /// Whether the session is a participant in a coordinator's transactions.
+    pub(crate) fn is_participant(&self) -> bool {
+        self.activity.participant.get()
+    }
+
+    /// Returns whether the transaction is READ ONLY.
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.modes.access == Access::ReadOnly
+    }
+
+    /// Resets the database's counters, for `pg_stat_reset`.
+    pub(crate) fn reset_counters(&self) {
+        let database = &self.activity.database;
+        database.total_sessions.set(0);
+        database.commits.set(0);
+        database.rollbacks.set(0);
+    }
+
+    /// Returns the identifier with which other sessions can import the transaction's snapshot.
+    pub fn snapshot(&self) -> Option<String> {
+        // Append the process ID if the snapshot spans other replica sets.
+        let process = self.activity.process;
+        let is_shared = self.core.layers.remote.has_exported_snapshot(&self.core, process);
+        self.modes.snapshot.map(|own| if is_shared { format!("{own}-{process}") } else { own.to_string() })
+    }
+
+    fn make(&self) -> Facts {
+        let SessionActivity { user, process, origin, .. } = self.activity;
+        let shared = self.uncommitted_shared.clone().unwrap_or_else(|| self.core.shared.borrow().clone());
+        let owner = &self.core.config.owner;
+        let who = compute_identity(self.settings, self.activity, &shared, owner);
+        let mut settings = self.current_settings();
+        settings.insert(IS_SUPERUSER.to_owned(), who.is_superuser_setting().to_owned());
+        let SessionIdentity { login_name, identity, name, .. } = who;
+        let owner = if self.activity.role.get() == OWNER { user } else { owner };
+        Facts {
+            user: name,
+            login: login_name,
+            owner: owner.clone(),
+            identity,
+            database: self.settings.database.clone(),
+            process: *process,
+            started_at: self.core.config.started_at,
+            search_path: search_path(self.settings, self.activity, self.catalog),
+            settings,
+            engines: self.core.engines.clone(),
+            sizes_there: self.activity.database.remote_sizes.borrow().clone(),
+            positions: rustc_hash::FxHashMap::default(),
+            shared,
+            databases: self.core.database_stats(),
+            addresses: [origin.client, origin.server],
+            log: self.core.waits.durable_index().0,
+            query: self.activity.whole_query(),
+            trigger_depth: self.activity.trigger_depth.get(),
+            built_in: Some(|name| definition(name).map(|definition| definition.default)),
+        }
+    }
+
+    fn current_settings(&self) -> rustc_hash::FxHashMap<String, String> {
+        let mut settings = self.settings.all_values();
+        let on = |yes| if yes { "on" } else { "off" }.to_owned();
+        let Modes { isolation, access, deferrable, .. } = self.modes;
+        let level = state::isolation_name(isolation);
+        settings.insert("transaction_isolation".to_owned(), level.to_owned());
+        settings.insert("transaction_read_only".to_owned(), on(access == Access::ReadOnly));
+        settings.insert("transaction_deferrable".to_owned(), on(deferrable));
+        settings
+    }
+}
+
+/// Returns the existing schemas of `search_path`. The temporary schema and then `pg_catalog` come first unless the path
+/// lists them.
+pub(crate) fn search_path(settings: &Settings, activity: &SessionActivity, catalog: &Catalog) -> Vec<Oid> {
+    let (user, temporary) = (current_user(settings, activity), Oid::temporary_schema(activity.process));
+    let switched = activity.switched.borrow();
+    let user = switched.as_ref().map_or(user, |switched| &switched.name);
+    let mut path: Vec<Oid> = Vec::new();
+    for name in &settings.decoded().search_path {
+        let name = if name == "$user" { user } else { name };
+        let schema = if name == "pg_temp" { catalog.schema_by_oid(temporary) } else { catalog.schema(name) };
+        path.extend(schema.map(|schema| schema.oid).filter(|oid| !path.contains(oid)));
+    }
+    if !path.contains(&Oid::PG_CATALOG) {
+        path.insert(0, Oid::PG_CATALOG);
+    }
+    if catalog.schema_by_oid(temporary).is_some() && !path.contains(&temporary) {
+        path.insert(0, temporary);
+    }
+    path
+}

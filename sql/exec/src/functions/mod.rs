@@ -1,0 +1,7 @@
+//! Built-in functions that need the session: sequences, settings, advisory locks and catalog functions.
+
+pub(crate) mod domains;
+pub mod facts;
+pub mod host;
+pub mod set_config;
+pub mod side_effects;

@@ -1,0 +1,44 @@
+//! # cairn-sql-exec: transactions and statement execution
+//!
+//! A [`Backend`](backend::Backend) is the execution state of one connection: its transaction, settings and locks. A
+//! [`Core`](core::Core) is the state that the backends of one thread share: the shard, the catalogs and the plan cache.
+//! This crate prepares statements, locks their tables, runs them on the short executor or on analytics, restarts them
+//! after a wait, and commits. The higher crates are functions over a backend.
+//!
+//! ```text
+//!   session          portals, cursors, dispatch      implements Dispatcher
+//!   distributed      coordinator, rebalancer         implements Remote
+//!   commands         DDL, roles, COPY
+//!   plpgsql          interpreter, trigger driver
+//!   exec             this crate; calls upward only through Dispatcher and Remote
+//! ```
+//!
+//! **Invariants**
+//! - Nothing blocks the thread. A backend awaits locks, the log, the reader pool and analytics. Between two awaits it
+//!   has the core to itself, which makes the work of the short executor atomic.
+//! - A statement that must wait is undone and restarted, and none of its output has left the server. The
+//!   [`Client`](client::Client) buffers output so that it can be rewound.
+//! - A commit is acknowledged only after the log has reported it durable.
+//! - A statement that uses no remote table makes no asynchronous call to [`Remote`](remote::Remote).
+//!
+//! **Reading order:** `backend`, `core`, `plan::prepare`, `transaction::locks`, `execute::select`, `execute::modify`,
+//! `transaction::control`. Then `layers`, `dispatcher` and `remote` for the calls to the higher crates.
+
+pub mod auth;
+pub mod backend;
+pub mod cancel;
+pub mod client;
+pub mod client_ref;
+pub mod command_name;
+pub mod core;
+pub mod dispatcher;
+pub mod execute;
+pub mod failure;
+pub mod functions;
+pub mod layers;
+pub mod names;
+pub mod plan;
+pub mod remote;
+pub mod settings;
+pub mod tag;
+pub mod transaction;

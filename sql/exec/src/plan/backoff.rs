@@ -1,0 +1,45 @@
+//! Fast-path backoff for prepared statements.
+
+use std::cell::Cell;
+
+/// The number of executions that skip the fast path after it has failed.
+const BACKOFF_EXECUTIONS: u8 = 100;
+
+/// A countdown that starts when a fast path fails. The cost of a statement depends on its parameters, so the fast path
+/// is tried again when the countdown ends.
+#[derive(Debug, Default)]
+pub struct Backoff(Cell<u8>);
+
+impl Backoff {
+    pub fn start(&self) {
+        self.0.set(BACKOFF_EXECUTIONS);
+    }
+
+    pub fn is_active(&self) -> bool {
+        self.0.get() > 0
+    }
+
+    /// Returns whether the backoff is active, and counts one execution against it.
+    pub fn consume(&self) -> bool {
+        let left = self.0.get();
+        self.0.set(left.saturating_sub(1));
+        left > 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backoff_expires_after_its_executions() {
+        let backoff = Backoff::default();
+        assert!(!backoff.consume());
+        backoff.start();
+        assert_eq!(
+            (0..1000).filter(|_| backoff.is_active() && backoff.consume()).count(),
+            usize::from(BACKOFF_EXECUTIONS)
+        );
+        assert!(!backoff.is_active());
+    }
+}

@@ -1,0 +1,8 @@
+//! From SQL text to a prepared statement: binding, the plan cache and revalidation after DDL.
+
+pub mod backoff;
+pub mod cache;
+pub mod pool_bind;
+pub mod prepare;
+pub mod prepared;
+pub mod revalidate;

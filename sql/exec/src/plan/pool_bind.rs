@@ -1,0 +1,80 @@
+//! Parsing and binding on the worker pool, for long statements and for statements that read files.
+//!
+//! The plan cache stores none of these statements.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::files::Files;
+use cairn_sql_binder::{BindSettings, Binder, Parameter, ParsedStatement, parse};
+use cairn_sql_files::{NoFiles, ServerFiles};
+use cairn_sql_short::PlanOptions;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::large::is_elsewhere;
+use cairn_sql_types::{SqlError, TypeId};
+
+use crate::auth::parameters;
+use crate::backend::Backend;
+use crate::execute::offload;
+use crate::plan::prepare;
+use crate::plan::prepared::Prepared;
+use crate::transaction::in_doubt;
+
+/// Binds a statement of a simple query, on the worker pool if it reads files.
+pub async fn bind_simple_async(backend: &mut Backend, statement: &ParsedStatement) -> Result<Rc<Prepared>, SqlError> {
+    match prepare::bind_simple(backend, statement) {
+        Err(error) if is_elsewhere(&error) => bind_on_pool(backend, statement, Vec::new(), true).await,
+        bound => bound,
+    }
+}
+
+/// Prepares a single statement, on the worker pool if it reads files.
+pub async fn prepare_async(backend: &mut Backend, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
+    match prepare::prepare_one(backend, text, types) {
+        Err(error) if is_elsewhere(&error) => prepare_on_pool(backend, text, types).await,
+        prepared => prepared,
+    }
+}
+
+/// Parses and binds a single statement on the worker pool.
+pub async fn prepare_on_pool(backend: &Backend, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
+    let statements = parse_on_pool(backend, text).await?;
+    let statement = statements.first().ok_or_else(|| SqlError::internal("text contains no statement"))?;
+    bind_on_pool(backend, statement, prepare::parameters(types), false).await
+}
+
+pub async fn parse_on_pool(backend: &Backend, text: &str) -> Result<Vec<ParsedStatement>, SqlError> {
+    // Yield first, because reading the message and copying a very long text each take time.
+    tokio::task::yield_now().await;
+    let text: Arc<str> = text.into();
+    offload::run_on_pool(backend, backend.statement_deadline(), move |_| parse(&text)).await?
+}
+
+/// Binds and plans on the worker pool. `closed` means that the statement has no parameters.
+pub async fn bind_on_pool(
+    backend: &Backend,
+    statement: &ParsedStatement,
+    params: Vec<Parameter>,
+    closed: bool,
+) -> Result<Rc<Prepared>, SqlError> {
+    in_doubt::wait_for_in_doubt_ddl(backend, backend.statement_deadline()).await?;
+    let catalog = backend.catalog();
+    let files: Arc<dyn Files> = match parameters::check_file_access(backend) {
+        Ok(()) => Arc::new(ServerFiles),
+        Err(error) => Arc::new(NoFiles(error)),
+    };
+    let settings = BindSettings { files: Some(files), ..backend.bind_settings() };
+    let version = prepare::binding_version(backend, &catalog);
+    let parsed = statement.clone();
+    let work = move |context: &EvalContext<'_>| {
+        let binder = Binder::new(&catalog, &settings, context, params);
+        let mut binder = if closed { binder.closed() } else { binder };
+        let bound = binder.bind(&parsed)?;
+        let plan = cairn_sql_short::plan(&bound.statement, &catalog, PlanOptions::default());
+        Ok::<_, SqlError>((bound, plan))
+    };
+    let deadline: Option<Instant> = backend.statement_deadline();
+    let (bound, plan) = offload::run_on_pool(backend, deadline, work).await??;
+    Ok(Rc::new(Prepared::planned(statement.text().into(), bound, plan, version).bound_under(&backend.settings)))
+}

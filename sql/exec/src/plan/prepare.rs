@@ -1,0 +1,317 @@
+//! Statement preparation: looks a text up in the plan cache, or parses and binds it.
+
+use std::borrow::Cow;
+use std::hash::{Hash, Hasher};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_base::SpaceId;
+use cairn_sql_binder::tree::{Expr, Statement};
+use cairn_sql_binder::utility::Utility;
+use cairn_sql_binder::{BindSettings, Binder, Lifted, Parameter, ParsedStatement, lift, parse, with_escapes};
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::role::Identity;
+use cairn_sql_catalog::schema::{Table, View, ViewSource};
+use cairn_sql_short::{NotShort, PlanOptions, ShortPlan};
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+
+use crate::auth::current_role::{self, SessionIdentity, current_user};
+use crate::backend::Backend;
+use crate::plan::cache::{PlanKey, roles_stamp};
+use crate::plan::prepared::Prepared;
+use crate::plan::revalidate::params_of;
+use crate::transaction::{in_doubt, temp_objects};
+
+/// A statement of a simple query, with the values of its parameterized literals.
+pub struct ParameterizedStatement {
+    pub prepared: Rc<Prepared>,
+    pub params: Vec<Datum>,
+}
+
+/// Rewrites string literals if `standard_conforming_strings` is off, so that the text no longer depends on that
+/// setting.
+pub fn normalize_escapes<'t>(backend: &Backend, text: &'t str) -> Result<Cow<'t, str>, SqlError> {
+    match backend.settings.decoded().plain_escapes {
+        false => Ok(text.into()),
+        true => with_escapes(text),
+    }
+}
+
+/// Prepares the single statement of a Parse message or of PREPARE.
+pub fn prepare_one(backend: &mut Backend, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
+    let key = plan_cache_key(backend, text, types, "");
+    if let Some(prepared) = cached_plan(backend, &key) {
+        return Ok(prepared);
+    }
+    let mut statements = parse(text)?;
+    if statements.len() > 1 {
+        let message = "cannot insert multiple commands into a prepared statement";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    let prepared = match statements.pop() {
+        None => Rc::new(Prepared::new(text.into(), None, binding_version(backend, &backend.catalog()))),
+        Some(statement) => bind_statement(backend, &statement, text, types)?,
+    };
+    cache_plan(backend, key, &prepared);
+    Ok(prepared)
+}
+
+/// Prepares the same text against the current catalog.
+pub fn prepare_again(backend: &mut Backend, prepared: &Prepared) -> Result<Rc<Prepared>, SqlError> {
+    let text = prepared.text.clone();
+    match prepared.parameterized.clone() {
+        Some(lifted) => prepare_parameterized(backend, &lifted),
+        None => prepare_one(backend, &text, &params_of(prepared)),
+    }
+}
+
+/// Finds the plan of a simple query by its parameterized text, or else by its exact text.
+pub fn lookup_simple_query(backend: &mut Backend, text: &str) -> Option<ParameterizedStatement> {
+    if backend.is_failed() {
+        return None;
+    }
+    match lift(text) {
+        Some(lifted) => match prepare_with_literals(backend, &lifted) {
+            Some(ready) if ready.prepared.needs_literals => lookup_exact_text(backend, text),
+            ready => ready,
+        },
+        None => lookup_exact_text(backend, text),
+    }
+}
+
+fn lookup_exact_text(backend: &Backend, text: &str) -> Option<ParameterizedStatement> {
+    let prepared = cached_plan(backend, &plan_cache_key(backend, text, &[], "simple"))?;
+    Some(ParameterizedStatement { prepared, params: Vec::new() })
+}
+
+/// Returns whether the literals should stay in the text, because expression and partial indexes are matched by
+/// their constants.
+fn needs_literals(backend: &Backend, prepared: &Prepared) -> bool {
+    let catalog = backend.catalog();
+    let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
+    tables.any(|table| table.indexes.iter().any(|index| index.has_constants()))
+        && !short_plan(backend, prepared, false).is_ok_and(|plan| plan.finds_by_key())
+}
+
+/// Prepares a parameterized text. Returns `None` on any error, so that the caller binds the original text and
+/// reports the error against that.
+fn prepare_with_literals(backend: &mut Backend, lifted: &Lifted) -> Option<ParameterizedStatement> {
+    let prepared = prepare_parameterized(backend, lifted).ok()?;
+    let literals = lifted.literals.iter().zip(prepared.params());
+    let params =
+        backend.with_eval_context(|context| literals.map(|(literal, ty)| literal.to_datum(context, *ty)).collect());
+    Some(ParameterizedStatement { prepared: prepared.clone(), params: params.ok()? })
+}
+
+fn prepare_parameterized(backend: &mut Backend, lifted: &Lifted) -> Result<Rc<Prepared>, SqlError> {
+    let key = plan_cache_key(backend, &lifted.text, &[], &lifted.kinds());
+    if let Some(prepared) = cached_plan(backend, &key) {
+        return Ok(prepared);
+    }
+    let statements = parse(&lifted.text)?;
+    let [statement] = statements.as_slice() else {
+        return Err(SqlError::internal("parameterized text is not a single statement"));
+    };
+    let mut prepared = bind_with_params(backend, statement, &lifted.text, lifted.parameters())?;
+    prepared.parameterized = Some(Rc::new(lifted.clone()));
+    prepared.needs_literals = needs_literals(backend, &prepared);
+    let prepared = Rc::new(prepared);
+    cache_plan(backend, key, &prepared);
+    Ok(prepared)
+}
+
+/// Caches a simple query that consists of one statement.
+pub fn cache_simple_query(backend: &Backend, text: &str, prepared: &Rc<Prepared>) {
+    cache_plan(backend, plan_cache_key(backend, text, &[], "simple"), prepared);
+}
+
+/// Binds one parsed statement.
+fn bind_statement(
+    backend: &mut Backend,
+    statement: &ParsedStatement,
+    text: &str,
+    types: &[TypeId],
+) -> Result<Rc<Prepared>, SqlError> {
+    bind_with_params(backend, statement, text, parameters(types)).map(Rc::new)
+}
+
+fn bind_with_params(
+    backend: &mut Backend,
+    statement: &ParsedStatement,
+    text: &str,
+    params: Vec<Parameter>,
+) -> Result<Prepared, SqlError> {
+    let catalog = backend.catalog();
+    let settings = backend.bind_settings();
+    let bound = backend.with_fold_context(|context| Binder::new(&catalog, &settings, context, params).bind(statement));
+    let bound = bound.map_err(|error| in_doubt::retry_if_ddl_in_doubt(backend, error))?;
+    Ok(Prepared::new(text.into(), Some(bound), binding_version(backend, &catalog)).bound_under(&backend.settings))
+}
+
+/// Binds one statement of a simple query, which has no parameters.
+pub(crate) fn bind_simple(backend: &mut Backend, statement: &ParsedStatement) -> Result<Rc<Prepared>, SqlError> {
+    let catalog = backend.catalog();
+    let settings = backend.bind_settings();
+    let bound = backend
+        .with_fold_context(|context| Binder::new(&catalog, &settings, context, Vec::new()).closed().bind(statement));
+    let bound = bound.map_err(|error| in_doubt::retry_if_ddl_in_doubt(backend, error))?;
+    Ok(Rc::new(Prepared::new(statement.text().into(), Some(bound), binding_version(backend, &catalog))))
+}
+
+impl Backend {
+    pub fn bind_settings(&self) -> BindSettings {
+        let decoded = self.settings.decoded();
+        let SessionIdentity { login, mut identity, name, .. } = self.session_identity();
+        if self.binds_as_owner {
+            identity = Identity::default();
+        }
+        BindSettings {
+            search_path: decoded.search_path.clone(),
+            user: name,
+            login,
+            identity,
+            shared: self.shared_catalog(),
+            database: self.settings.database.clone(),
+            default_engine: decoded.engine.clone(),
+            engines: self.core.config.engines.iter().map(|engine| engine.name.to_string()).collect(),
+            tier: self.core.config.tier.clone(),
+            far_tiers: self.core.remote_tiers(),
+            temporary: self.temporary_schema(),
+            owner: self.core.config.owner.clone(),
+            heap_engine: self.core.settings.decoded().engine.clone(),
+            check_bodies: self.settings.get("check_function_bodies").is_ok_and(|checks| checks == "on"),
+            files: None,
+        }
+    }
+}
+
+/// Returns the statement's plan for the short executor.
+pub fn short_plan(backend: &Backend, prepared: &Prepared, forced: bool) -> Result<Rc<ShortPlan>, NotShort> {
+    let plan = prepared
+        .short(|bound| {
+            let force = forced || bound.flags.on_core;
+            cairn_sql_short::plan(&bound.statement, &backend.catalog(), PlanOptions { force, ..PlanOptions::default() })
+        })?
+        .clone();
+    let versions = |space: SpaceId| {
+        let engine = backend.core.engines.get(space.engine());
+        engine.map_or(0, |engine| engine.stats(Some(space)).versions)
+    };
+    match forced || plan.is_small(versions) {
+        true => Ok(plan),
+        false => Err(NotShort("no index bounds what is read")),
+    }
+}
+
+/// Returns the plan of a write. If `away` is set, the analytics executor finds its rows.
+pub(crate) fn write_plan(backend: &Backend, prepared: &Prepared, away: bool) -> Result<Rc<ShortPlan>, SqlError> {
+    let plan = match away {
+        false => short_plan(backend, prepared, false),
+        true => {
+            let (catalog, options) = (backend.catalog(), PlanOptions { away, ..PlanOptions::default() });
+            prepared.split_write_plan(|bound| cairn_sql_short::plan(&bound.statement, &catalog, options)).cloned()
+        }
+    };
+    plan.map_err(|reason| SqlError::unsupported(reason.0))
+}
+
+/// Combines the catalog version with `binding_stamp`.
+pub fn binding_version(backend: &Backend, catalog: &Catalog) -> u64 {
+    catalog.version ^ binding_stamp(backend)
+}
+
+/// Hashes the session state that binding depends on. The plan cache's documentation lists it.
+pub(crate) fn binding_stamp(backend: &Backend) -> u64 {
+    let roles = match backend.uncommitted_shared() {
+        Some(uncommitted) => roles_stamp(&uncommitted),
+        None => backend.core.plans.borrow_mut().roles_stamp(&backend.core.shared.borrow()),
+    };
+    backend.settings.decoded().stamps.binding() ^ current_role::privileges_stamp(backend) ^ roles
+}
+
+fn plan_cache_key(backend: &Backend, text: &str, types: &[TypeId], literals: &str) -> PlanKey {
+    PlanKey {
+        text: text.into(),
+        types: types.to_vec(),
+        literals: literals.into(),
+        settings: settings_fingerprint(backend),
+    }
+}
+
+/// Hashes the session state that is part of a plan cache key.
+fn settings_fingerprint(backend: &Backend) -> u64 {
+    let decoded = backend.settings.decoded();
+    let mut hasher = rustc_hash::FxHasher::default();
+    (backend.database.oid, decoded.stamps.binding(), decoded.stamps.formats(), decoded.executor as u8)
+        .hash(&mut hasher);
+    if decoded.search_path.iter().any(|name| name == "$user") {
+        current_user(&backend.settings, &backend.activity).hash(&mut hasher);
+    }
+    current_role::privileges_stamp(backend).hash(&mut hasher);
+    if let Some(own) = &backend.temporary.committed {
+        own.stamp.hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+fn cached_plan(backend: &Backend, key: &PlanKey) -> Option<Rc<Prepared>> {
+    if backend.has_private_catalog() {
+        return None;
+    }
+    let version = temp_objects::shared_version(backend);
+    backend.core.plans.borrow_mut().get(key, version)
+}
+
+fn cache_plan(backend: &Backend, key: PlanKey, prepared: &Rc<Prepared>) {
+    // Constants that depend on this session's settings or on the current time must not be shared.
+    let shareable = prepared.bound.as_ref().is_none_or(|bound| !bound.flags.session && !is_ddl(&bound.statement));
+    if shareable && !backend.has_private_catalog() {
+        backend.core.plans.borrow_mut().insert(key, prepared.clone());
+    }
+}
+
+/// Bound DDL belongs to one session: it can contain the session's temporary schema, its user and its database name.
+fn is_ddl(statement: &Statement) -> bool {
+    match statement {
+        Statement::Ddl(_) => true,
+        Statement::Utility(utility) => matches!(&**utility, Utility::Explain { statement, .. } if is_ddl(statement)),
+        _ => false,
+    }
+}
+
+/// Converts declared parameter types. OID 0 means that the type is inferred.
+pub fn parameters(types: &[TypeId]) -> Vec<Parameter> {
+    let parameter = |id: &TypeId| match id.0 {
+        0 => Parameter::Infer,
+        _ => Parameter::Declared(Type::plain(*id)),
+    };
+    types.iter().map(parameter).collect()
+}
+
+/// Binds a column's default expression, which must exist.
+pub fn bind_column_default(
+    catalog: &Catalog,
+    settings: &BindSettings,
+    eval: &EvalContext<'_>,
+    table: &Table,
+    column: usize,
+) -> Result<Expr, SqlError> {
+    let default = Binder::new(catalog, settings, eval, Vec::new()).table_default(table, column)?;
+    default.ok_or_else(|| SqlError::internal("column with a sequence has no default"))
+}
+
+/// Returns whether a view's query still binds.
+pub fn view_binds(catalog: &Catalog, settings: &BindSettings, eval: &EvalContext<'_>, view: &View) -> bool {
+    Binder::new(catalog, settings, eval, Vec::new()).check_view(view).is_ok()
+}
+
+/// Resolves the names in the text of a view that was stored without its resolved form.
+pub fn view_source(
+    catalog: &Catalog,
+    settings: &BindSettings,
+    eval: &EvalContext<'_>,
+    text: &Arc<str>,
+) -> Result<ViewSource, SqlError> {
+    Binder::new(catalog, settings, eval, Vec::new()).view_source(text)
+}

@@ -1,0 +1,267 @@
+//! Prepared statements: a bound statement with its lazily built plans.
+
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_sql_analytics::{Measured, PreparedQuery};
+use cairn_sql_binder::tree::{ConflictAction, OutputColumn, Query, Statement};
+use cairn_sql_binder::utility::{CopySource, DatabaseCommand, Discard, Utility};
+use cairn_sql_binder::{Bound, Lifted, Notice, TableUse};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::trigger::Event;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_router::route::FastPathStatement;
+use cairn_sql_short::{NotShort, ShortPlan};
+use cairn_sql_types::Type;
+
+use crate::plan::backoff::Backoff;
+use crate::settings::Settings;
+
+/// The result columns of a statement, or `None` if it returns no rows.
+pub type Columns = Option<Arc<[OutputColumn]>>;
+
+/// A bound statement and the plans built for it so far. All sessions of a core that prepare the same text share it.
+#[derive(Debug)]
+pub struct Prepared {
+    /// The source text, for rebinding after a catalog change.
+    pub text: Rc<str>,
+    /// The bound statement, or `None` for an empty one.
+    pub bound: Option<Bound>,
+    /// The version of the catalog and session state that it was bound to. Statements bound to a private catalog never
+    /// enter the shared cache.
+    pub catalog_version: u64,
+    /// The formats under which its literals were read, if their values depend on them.
+    literal_formats: Option<u64>,
+    /// The literals that were replaced by parameters.
+    pub(crate) parameterized: Option<Rc<Lifted>>,
+    /// Whether its literals must stay in the text: see `needs_literals`.
+    pub(crate) needs_literals: bool,
+    /// Whether it is a fragment of a running statement, which cannot be rebound: see `part`.
+    pub is_fragment: bool,
+    /// The short plan, or why there is none.
+    short: OnceCell<Result<Rc<ShortPlan>, NotShort>>,
+    /// The short plan of a write whose rows the analytics executor finds.
+    split_write: OnceCell<Result<Rc<ShortPlan>, NotShort>>,
+    /// The analytics plan of the whole statement, or of the query inside it.
+    pub analytics: RefCell<Option<Arc<PreparedQuery>>>,
+    /// Collects operator statistics for EXPLAIN ANALYZE.
+    pub measured: Option<Arc<Measured>>,
+    /// Active if the statement was recently too expensive for the core, so it goes directly to the analytics executor.
+    pub escalation_backoff: Backoff,
+    /// Active if the point-read fast path recently failed.
+    pub point_read_backoff: Backoff,
+    /// Whether the analytics executor can find the rows of this write.
+    pub(crate) can_split_write: OnceCell<bool>,
+    /// Whether this write fires triggers.
+    pub(crate) calls_triggers: OnceCell<bool>,
+    /// See [`Self::followers`].
+    foreign_key_tables: OnceCell<Vec<Oid>>,
+    /// Whether it has constant expressions to fold.
+    pub has_constants: OnceCell<bool>,
+    /// Whether a reader core can run it.
+    pub(crate) runs_on_reader: OnceCell<bool>,
+    /// Its plan for the single-shard fast path, if it qualifies.
+    pub fast_path: OnceCell<Option<FastPathStatement>>,
+    /// Whether its text has the same meaning on other replica sets that store its tables.
+    pub is_shippable: OnceCell<bool>,
+    /// Whether that holds for its ON CONFLICT and RETURNING clauses.
+    pub has_shippable_clauses: OnceCell<bool>,
+}
+
+impl Prepared {
+    pub fn new(text: Rc<str>, bound: Option<Bound>, catalog_version: u64) -> Self {
+        Self {
+            text,
+            bound,
+            catalog_version,
+            literal_formats: None,
+            parameterized: None,
+            needs_literals: false,
+            is_fragment: false,
+            short: OnceCell::new(),
+            split_write: OnceCell::new(),
+            analytics: RefCell::default(),
+            measured: None,
+            escalation_backoff: Backoff::default(),
+            point_read_backoff: Backoff::default(),
+            can_split_write: OnceCell::new(),
+            calls_triggers: OnceCell::new(),
+            foreign_key_tables: OnceCell::new(),
+            has_constants: OnceCell::new(),
+            runs_on_reader: OnceCell::new(),
+            fast_path: OnceCell::new(),
+            is_shippable: OnceCell::new(),
+            has_shippable_clauses: OnceCell::new(),
+        }
+    }
+
+    /// Creates a statement that was bound and planned on the worker pool.
+    pub(crate) fn planned(
+        text: Rc<str>,
+        bound: Bound,
+        short: Result<ShortPlan, NotShort>,
+        catalog_version: u64,
+    ) -> Self {
+        Self { short: OnceCell::from(short.map(Rc::new)), ..Self::new(text, Some(bound), catalog_version) }
+    }
+
+    /// Records the settings under which the statement's literals were read.
+    pub(crate) fn bound_under(self, settings: &Settings) -> Self {
+        Self { literal_formats: self.depends_on_session().then(|| settings.decoded().stamps.formats()), ..self }
+    }
+
+    /// Returns whether rebinding could give its literals other values. See `Flags::session`.
+    pub fn depends_on_session(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.session)
+    }
+
+    /// Returns whether its literals were read under another `TimeZone` or `DateStyle` than the current one. If so, its
+    /// text must not be sent to a shard, which would read them under the current settings.
+    pub fn has_stale_literals(&self, settings: &Settings) -> bool {
+        self.literal_formats.is_some_and(|formats| formats != settings.decoded().stamps.formats())
+    }
+
+    /// Returns the command name if the statement must be alone in its transaction, like VACUUM and CREATE INDEX
+    /// CONCURRENTLY.
+    pub fn non_transactional_command(&self) -> Option<&'static str> {
+        match self.statement()? {
+            Statement::Ddl(ddl) => ddl.runs_alone(),
+            Statement::Utility(utility) => match &**utility {
+                Utility::CommitPrepared(_) => Some("COMMIT PREPARED"),
+                Utility::RollbackPrepared(_) => Some("ROLLBACK PREPARED"),
+                Utility::Database(DatabaseCommand::Create { .. }) => Some("CREATE DATABASE"),
+                Utility::Database(DatabaseCommand::Drop { .. }) => Some("DROP DATABASE"),
+                Utility::Discard(Discard::All) => Some("DISCARD ALL"),
+                Utility::Vacuum { vacuum: true, .. } => Some("VACUUM"),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// Extracts the parts that are slow to drop, so that another thread can drop them.
+    pub fn into_large_parts(self) -> (Option<Bound>, Option<ShortPlan>) {
+        let short = self.short.into_inner().and_then(Result::ok);
+        (self.bound, short.and_then(|plan| Rc::try_unwrap(plan).ok()))
+    }
+
+    /// Returns the bound statement.
+    pub fn statement(&self) -> Option<&Statement> {
+        self.bound.as_ref().map(|bound| &bound.statement)
+    }
+
+    /// Returns the text that was bound, with parameters in place of any parameterized literals.
+    pub fn text_as_bound(&self) -> &str {
+        self.parameterized.as_ref().map_or(&self.text, |lifted| &lifted.text)
+    }
+
+    /// Returns the parameter types.
+    pub fn params(&self) -> &[Type] {
+        self.bound.as_ref().map_or(&[], |bound| &bound.params)
+    }
+
+    /// Returns the result columns, or `None` if it returns no rows.
+    pub fn columns(&self) -> Option<&[OutputColumn]> {
+        self.bound.as_ref()?.columns.as_deref()
+    }
+
+    /// Returns the tables that it uses.
+    pub fn tables(&self) -> &[TableUse] {
+        self.bound.as_ref().map_or(&[], |bound| &bound.tables)
+    }
+
+    /// Returns the additional tables that its foreign key checks and actions may read or write.
+    pub(crate) fn foreign_key_tables(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> &[Oid] {
+        self.foreign_key_tables.get_or_init(|| {
+            let Some(bound) = &self.bound else { return Vec::new() };
+            let catalog = catalog();
+            let written = bound.tables.iter().filter(|used| used.write).filter_map(|used| catalog.table(used.table));
+            let changes = |table: &Table, column| bound.flags.staged || may_change(&bound.statement, table, column);
+            written.flat_map(|table| catalog.followers(table, |column| changes(table, column))).collect()
+        })
+    }
+
+    /// Returns the notices that the binder issued.
+    pub fn notices(&self) -> &[Notice] {
+        self.bound.as_ref().map_or(&[], |bound| &bound.notices)
+    }
+
+    /// Returns the short plan, building it on first use.
+    pub(crate) fn short(
+        &self,
+        plan: impl FnOnce(&Bound) -> Result<ShortPlan, NotShort>,
+    ) -> Result<&Rc<ShortPlan>, NotShort> {
+        let bound = self.bound.as_ref().ok_or(NotShort("empty statement"))?;
+        self.short.get_or_init(|| plan(bound).map(Rc::new)).as_ref().map_err(|reason| *reason)
+    }
+
+    /// Returns whether it has a locking clause or a write inside a query.
+    pub fn locks(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.locking)
+    }
+
+    /// Returns whether it may need staged execution.
+    pub fn may_have_stages(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.locking || bound.flags.staged)
+    }
+
+    /// Returns whether it calls functions that only the core can evaluate.
+    pub fn calls_on_core(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.on_core)
+    }
+
+    /// Returns whether it calls functions that run nested statements.
+    pub fn calls_procedures(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.procedures)
+    }
+
+    /// Returns whether it can be suspended for a PL/pgSQL or large-object call. See `NestedCallLog`.
+    pub(crate) fn has_nested_calls(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.procedures || bound.flags.large_objects)
+    }
+
+    /// Returns whether it needs staged execution.
+    pub fn is_staged(&self) -> bool {
+        self.bound.as_ref().is_some_and(|bound| bound.flags.staged)
+    }
+
+    /// Returns the plan of a write whose rows the analytics executor finds, building it on first use.
+    pub(crate) fn split_write_plan(
+        &self,
+        plan: impl FnOnce(&Bound) -> Result<ShortPlan, NotShort>,
+    ) -> Result<&Rc<ShortPlan>, NotShort> {
+        let bound = self.bound.as_ref().ok_or(NotShort("empty statement"))?;
+        self.split_write.get_or_init(|| plan(bound).map(Rc::new)).as_ref().map_err(|reason| *reason)
+    }
+
+    /// Returns the query of a SELECT.
+    pub fn query(&self) -> Option<&Query> {
+        match self.statement()? {
+            Statement::Query(query) => Some(query),
+            _ => None,
+        }
+    }
+}
+
+/// Returns whether the statement may update or delete existing values in this column of a table that it writes.
+fn may_change(statement: &Statement, table: &Table, column: usize) -> bool {
+    let (target, assignments) = match statement {
+        Statement::Update(update) => (&update.table, &update.assignments),
+        Statement::Insert(insert) => match insert.on_conflict.as_ref().map(|conflict| &conflict.action) {
+            Some(ConflictAction::Update { assignments, .. }) => (&insert.table, assignments),
+            Some(ConflictAction::Nothing) | None => return false,
+        },
+        Statement::Delete(_) | Statement::Merge(_) | Statement::Query(_) => return true,
+        Statement::Ddl(_) => return false,
+        Statement::Utility(utility) => {
+            return match &**utility {
+                Utility::Copy(copy) => matches!(copy.source, CopySource::Query(..)),
+                Utility::Explain { statement, .. } => may_change(statement, table, column),
+                _ => false,
+            };
+        }
+    };
+    let is_computed = table.columns[column].generated || table.calls_triggers(Event::Update);
+    target.oid != table.oid || is_computed || assignments.iter().any(|(assigned, _)| *assigned == column)
+}

@@ -1,0 +1,459 @@
+//! Settings (PostgreSQL's run-time parameters) and their scopes: server default, SET for the session, and SET LOCAL for
+//! the transaction.
+
+pub mod assign;
+pub mod number;
+pub(crate) mod others;
+pub(crate) mod stamps;
+pub mod table;
+#[cfg(test)]
+mod tests;
+pub mod value;
+
+pub use self::table::Definition;
+pub use self::table::Kind;
+pub use self::table::definition;
+pub use self::table::definitions;
+pub use self::value::parse_duration_ms;
+
+use std::sync::Arc;
+
+use cairn_sql_analytics::Parallel;
+use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_catalog::name_list::names;
+use cairn_sql_types::encoding::Encoding;
+use cairn_sql_types::kernel::EvalSettings;
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::Access;
+use rustc_hash::FxHashMap;
+
+use crate::client::Severity;
+use crate::settings::stamps::Stamps;
+use crate::settings::value::parse_isolation;
+
+/// The value of the debug setting `cairn.executor`, which chooses the executor of queries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Executor {
+    /// The short executor where it can, analytics otherwise.
+    #[default]
+    Auto,
+    /// The short executor or an error.
+    Short,
+    /// Analytics or an error.
+    Analytics,
+}
+
+/// The settings that statements use, in decoded form. [`Settings::set`] keeps them consistent with the text values.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decoded {
+    /// The settings for expression evaluation.
+    pub eval: EvalSettings,
+    /// `client_encoding`.
+    pub encoding: Encoding,
+    /// Whether `standard_conforming_strings` is off, so that backslashes are escapes in ordinary literals.
+    pub plain_escapes: bool,
+    /// `search_path`.
+    pub search_path: Vec<String>,
+    /// `default_transaction_isolation`.
+    pub isolation: IsolationLevel,
+    /// `default_transaction_read_only`.
+    pub read_only: bool,
+    /// `lock_timeout` in milliseconds, 0: none.
+    pub lock_timeout_ms: u64,
+    /// Whether `session_replication_role` is `replica`, which disables foreign key checks and ordinary triggers.
+    pub replica: bool,
+    /// `statement_timeout` in milliseconds, 0: none.
+    pub statement_timeout_ms: u64,
+    /// `idle_in_transaction_session_timeout` in milliseconds, 0: none.
+    pub idle_in_transaction_timeout_ms: u64,
+    /// `idle_session_timeout` in milliseconds, 0: none.
+    pub idle_session_timeout_ms: u64,
+    /// `tcp_keepalives_idle`, `_interval` and `_count`.
+    pub keepalive: [u32; 3],
+    /// `default_table_access_method`.
+    pub engine: String,
+    /// `client_min_messages`.
+    pub min_messages: Severity,
+    /// `cairn.executor`.
+    pub executor: Executor,
+    /// `cairn.moment`: whether statements reuse the previous statement's snapshot.
+    pub(crate) holds_snapshot: bool,
+    /// `cairn.witness`: the tables whose row changes are reported to the coordinator.
+    pub captured_tables: Option<Arc<str>>,
+    /// `role`, or `None` for `none`.
+    pub role: Option<String>,
+    /// `session_authorization`, if it has been set.
+    pub login: Option<String>,
+    /// `max_parallel_workers_per_gather`. With 0, a query runs on one thread.
+    pub helpers: u32,
+    /// `force_parallel_mode`: whether queries on small tables also use several threads.
+    pub force_threads: bool,
+    /// Hashes of the settings that plans depend on.
+    pub(crate) stamps: Stamps,
+}
+
+/// One session's settings.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Defaults from the server and the client, which override the built-in ones.
+    defaults: FxHashMap<&'static str, String>,
+    session: FxHashMap<String, String>,
+    /// The database name that the client used.
+    pub database: String,
+    decoded: Decoded,
+    /// The undo log. SET LOCAL is undone when the transaction ends, and SET when it aborts.
+    undo: Vec<Undo>,
+}
+
+#[derive(Clone, Debug)]
+struct Undo {
+    name: String,
+    before: Option<String>,
+    local: bool,
+}
+
+/// A position in the undo log of settings.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SettingsMark(usize);
+
+impl Settings {
+    /// Creates settings from the built-in defaults, overridden by the server's configuration.
+    pub fn new(server: &[(String, String)]) -> Result<Self, SqlError> {
+        let mut settings = Self {
+            defaults: FxHashMap::default(),
+            session: FxHashMap::default(),
+            database: String::new(),
+            decoded: Decoded::initial(),
+            undo: Vec::new(),
+        };
+        for (name, value) in server {
+            match definition(name).filter(|definition| definition.context == "postmaster") {
+                Some(definition) => {
+                    let value = settings.check(definition, value)?;
+                    settings.defaults.insert(definition.name, value);
+                }
+                None => settings.set_default(name, value)?,
+            }
+        }
+        Ok(settings)
+    }
+
+    /// Changes a default: from the server's configuration or the client's start-up packet. RESET returns to it.
+    pub fn set_default(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+        match definition(name) {
+            Some(definition) => {
+                let value = self.check(definition.writable()?, value)?;
+                self.decoded.apply(definition.name, &value)?;
+                self.defaults.insert(definition.name, value);
+            }
+            None => {
+                check_custom_name(name)?;
+                self.session.insert(name.to_lowercase(), value.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets a default without validation, for settings that only the server may set.
+    pub(crate) fn set_internal(&mut self, name: &'static str, value: &str) {
+        self.defaults.insert(name, value.to_owned());
+    }
+
+    /// Applies the `LC_CTYPE` of the session's database.
+    pub(crate) fn use_ctype(&mut self, ascii: bool) {
+        self.decoded.eval.ascii_ctype = ascii;
+        self.set_internal("lc_ctype", cairn_sql_catalog::shared::ctype_name(ascii));
+    }
+
+    /// Returns the values that override built-in defaults, including custom parameters.
+    pub(crate) fn all_values(&self) -> FxHashMap<String, String> {
+        let mut values: FxHashMap<String, String> =
+            self.defaults.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+        values.extend(self.session.iter().map(|(name, value)| (name.clone(), value.clone())));
+        values
+    }
+
+    /// Returns the decoded settings.
+    pub fn decoded(&self) -> &Decoded {
+        &self.decoded
+    }
+
+    /// Returns the evaluation settings, so that the caller can set the statement and transaction timestamps.
+    pub fn eval_mut(&mut self) -> &mut EvalSettings {
+        &mut self.decoded.eval
+    }
+
+    /// Returns the value for `SHOW name`.
+    pub fn get(&self, name: &str) -> Result<String, SqlError> {
+        let lower = name.to_lowercase();
+        match definition(name) {
+            Some(definition) => Ok(self.value_of(definition).to_owned()),
+            None => self.session.get(&lower).cloned().ok_or_else(|| unknown(name)),
+        }
+    }
+
+    /// Returns the custom parameters, such as `app.tenant`, sorted by name.
+    pub fn custom(&self) -> Vec<(&str, &str)> {
+        let own = self.session.iter().filter(|(name, _)| name.contains('.') && definition(name).is_none());
+        let mut own: Vec<(&str, &str)> = own.map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        own.sort_unstable();
+        own
+    }
+
+    fn value_of(&self, definition: &Definition) -> &str {
+        self.session.get(definition.name).map_or_else(|| self.default_of(definition), String::as_str)
+    }
+
+    /// Returns the value that RESET restores.
+    fn default_of(&self, definition: &Definition) -> &str {
+        self.defaults.get(definition.name).map_or(definition.default, String::as_str)
+    }
+
+    /// Returns all visible settings with their values, sorted by name.
+    pub fn all(&self) -> Vec<(&'static Definition, String)> {
+        let mut all = self.filtered(|definition| !definition.hidden);
+        all.sort_by_cached_key(|(definition, _)| definition.name.to_lowercase());
+        all
+    }
+
+    /// Returns the settings that are reported by ParameterStatus, with their values.
+    pub(crate) fn reported(&self) -> Vec<(&'static Definition, String)> {
+        self.filtered(|definition| definition.reported && !definition.hidden)
+    }
+
+    fn filtered(&self, wanted: impl Fn(&Definition) -> bool) -> Vec<(&'static Definition, String)> {
+        let wanted = definitions().filter(|definition| wanted(definition));
+        wanted.map(|definition| (definition, self.value_of(definition).to_owned())).collect()
+    }
+
+    /// Executes `SET [LOCAL] name TO value`, where `None` means DEFAULT. Returns the name and value for ParameterStatus
+    /// if a reported setting has changed.
+    pub fn set(
+        &mut self,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> Result<Option<(&'static str, String)>, SqlError> {
+        let definition = definition(name);
+        let key = match definition {
+            Some(definition) => definition.writable()?.name.to_owned(),
+            None => check_custom_name(name).and_then(check_simple_identifiers)?,
+        };
+        let value = match (definition, value) {
+            (Some(definition), Some(value)) => Some(self.check(definition, value)?),
+            (_, value) => value.map(str::to_owned),
+        };
+        let before = self.session.get(&key).cloned();
+        self.store(&key, value)?;
+        self.undo.push(Undo { name: key.clone(), before: before.clone(), local });
+        let Some(definition) = definition.filter(|definition| definition.reported) else { return Ok(None) };
+        let now = self.get(&key)?;
+        let was = before.unwrap_or_else(|| self.default_of(definition).to_owned());
+        Ok((now != was).then_some((definition.name, now)))
+    }
+
+    /// Returns the notice for a parameter that was just set, if it now asks for behaviour that Cairn does not have.
+    pub(crate) fn no_effect_notice(&self, name: &str) -> Option<SqlError> {
+        let definition = others::with_notice(&name.to_ascii_lowercase())?;
+        let message = || format!("parameter \"{}\" has no effect in Cairn", definition.name);
+        let is_changed = self.value_of(definition) != self.default_of(definition);
+        is_changed.then(|| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message()))
+    }
+
+    /// Returns the canonical form of a value, or the default if `value` is `None`.
+    pub fn canonical_value(&self, name: &str, value: Option<&str>) -> Result<String, SqlError> {
+        match (definition(name), value) {
+            (Some(definition), Some(value)) => self.check(definition, value),
+            (Some(definition), None) => Ok(self.default_of(definition).to_owned()),
+            (None, value) => Ok(value.unwrap_or_default().to_owned()),
+        }
+    }
+
+    /// Validates a value and returns its canonical form. A partial `DateStyle` is merged with the current one.
+    fn check(&self, definition: &Definition, value: &str) -> Result<String, SqlError> {
+        match definition.name {
+            "DateStyle" => value::merge_date_style(value, self.decoded.eval.date_style),
+            _ => definition.check(value),
+        }
+    }
+
+    /// `RESET ALL`.
+    pub fn reset_all(&mut self) -> Result<Vec<(&'static str, String)>, SqlError> {
+        let names: Vec<String> = self.session.keys().cloned().collect();
+        let mut reports = Vec::new();
+        for name in names {
+            // RESET ALL does not change the session's identity.
+            let is_identity = matches!(name.as_str(), "role" | "session_authorization");
+            if !is_identity && definition(&name).is_none_or(|definition| definition.writable().is_ok()) {
+                reports.extend(self.set(&name, None, false)?);
+            }
+        }
+        Ok(reports)
+    }
+
+    /// Returns the undo position, for a savepoint.
+    pub fn mark(&self) -> SettingsMark {
+        SettingsMark(self.undo.len())
+    }
+
+    /// Undoes SET LOCAL, and also SET unless the transaction committed. Returns the settings to report.
+    pub fn end_transaction(&mut self, committed: bool) -> Vec<(&'static str, String)> {
+        self.unwind(SettingsMark(0), |undo| undo.local || !committed)
+    }
+
+    /// Undoes all changes since `mark`. Returns the settings to report.
+    pub fn rollback_to(&mut self, mark: SettingsMark) -> Vec<(&'static str, String)> {
+        self.unwind(mark, |_| true)
+    }
+
+    fn unwind(&mut self, mark: SettingsMark, take_back: impl Fn(&Undo) -> bool) -> Vec<(&'static str, String)> {
+        let mut reports = Vec::new();
+        // Names with a SET that persists, which overrides any earlier SET LOCAL.
+        let mut settled: Vec<String> = Vec::new();
+        for undo in self.undo.split_off(mark.0.min(self.undo.len())).into_iter().rev() {
+            if settled.contains(&undo.name) {
+                continue;
+            }
+            if !take_back(&undo) {
+                settled.push(undo.name);
+                continue;
+            }
+            self.store(&undo.name, undo.before).expect("a value that was in force is valid");
+            if let Some(definition) = definition(&undo.name).filter(|definition| definition.reported) {
+                reports.push((definition.name, self.get(definition.name).unwrap_or_default()));
+            }
+        }
+        reports
+    }
+
+    fn store(&mut self, key: &str, value: Option<String>) -> Result<(), SqlError> {
+        let effective =
+            value.clone().or_else(|| definition(key).map(|definition| self.default_of(definition).to_owned()));
+        if let Some(effective) = effective {
+            self.decoded.apply(key, &effective)?;
+        }
+        match value {
+            Some(value) => self.session.insert(key.to_owned(), value),
+            None if definition(key).is_some() => self.session.remove(key),
+            // A custom parameter remains defined, as in PostgreSQL.
+            None => self.session.insert(key.to_owned(), String::new()),
+        };
+        Ok(())
+    }
+}
+
+/// Accepts an unknown name as a custom parameter if it contains a dot, as in PostgreSQL. The prefix `cairn` is
+/// reserved.
+fn check_custom_name(name: &str) -> Result<String, SqlError> {
+    match name.split_once('.') {
+        Some(("cairn", _)) => Err(unknown(name)),
+        Some((class, rest)) if !class.is_empty() && !rest.is_empty() => Ok(name.to_lowercase()),
+        _ => Err(unknown(name)),
+    }
+}
+
+/// Fails with 42602 unless every part of a custom parameter's name is a simple identifier.
+fn check_simple_identifiers(name: String) -> Result<String, SqlError> {
+    let simple = |part: &str| {
+        let letter = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
+        part.starts_with(letter) && part.chars().all(|c| letter(c) || c.is_ascii_digit() || c == '$')
+    };
+    if name.split('.').all(simple) {
+        return Ok(name);
+    }
+    Err(SqlError::new(SqlState::of(b"42602"), format!("invalid configuration parameter name \"{name}\""))
+        .detail("Custom parameter names must be two or more simple identifiers separated by dots."))
+}
+
+/// Returns error 42704.
+fn unknown(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
+}
+
+impl Decoded {
+    /// Returns the default access mode of transactions.
+    pub fn access(&self) -> Access {
+        if self.read_only { Access::ReadOnly } else { Access::ReadWrite }
+    }
+
+    fn initial() -> Self {
+        Self {
+            eval: EvalSettings::default(),
+            encoding: Encoding::UTF8,
+            plain_escapes: false,
+            search_path: vec!["$user".to_owned(), "public".to_owned()],
+            isolation: IsolationLevel::Serializable,
+            read_only: false,
+            lock_timeout_ms: 0,
+            replica: false,
+            statement_timeout_ms: 0,
+            idle_in_transaction_timeout_ms: 0,
+            idle_session_timeout_ms: 0,
+            keepalive: [0; 3],
+            engine: "memtx".to_owned(),
+            min_messages: Severity::Notice,
+            executor: Executor::Auto,
+            holds_snapshot: false,
+            captured_tables: None,
+            role: None,
+            login: None,
+            helpers: 2,
+            force_threads: false,
+            stamps: Stamps::default(),
+        }
+    }
+
+    /// Returns the parallelism of analytical queries.
+    pub(crate) fn parallel(&self) -> Parallel {
+        match self.helpers {
+            0 => Parallel::Off,
+            _ if self.force_threads => Parallel::Forced,
+            _ => Parallel::Large,
+        }
+    }
+
+    /// Decodes a checked value.
+    fn apply(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
+        match name {
+            "TimeZone" => self.eval.time_zone = value::zone(value)?,
+            "DateStyle" => self.eval.date_style = value::date_style(value)?,
+            "IntervalStyle" => self.eval.interval_style = value::interval_style(value)?,
+            "extra_float_digits" => self.eval.extra_float_digits = value.parse().unwrap_or(1),
+            "bytea_output" => self.eval.bytea_hex = value == "hex",
+            "client_encoding" => self.encoding = Encoding::named(value).unwrap_or(Encoding::UTF8),
+            "standard_conforming_strings" => self.plain_escapes = value == "off",
+            "search_path" => self.search_path = names(value).unwrap_or_default(),
+            "default_transaction_isolation" => self.isolation = parse_isolation(value)?,
+            "default_transaction_read_only" => self.read_only = value == "on",
+            "session_replication_role" => self.replica = value == "replica",
+            "lock_timeout" => self.lock_timeout_ms = parse_duration_ms(value)?,
+            "statement_timeout" => self.statement_timeout_ms = parse_duration_ms(value)?,
+            "idle_in_transaction_session_timeout" => self.idle_in_transaction_timeout_ms = parse_duration_ms(value)?,
+            "idle_session_timeout" => self.idle_session_timeout_ms = parse_duration_ms(value)?,
+            "tcp_keepalives_idle" => self.keepalive[0] = seconds(value),
+            "tcp_keepalives_interval" => self.keepalive[1] = seconds(value),
+            "tcp_keepalives_count" => self.keepalive[2] = seconds(value),
+            "default_table_access_method" => self.engine = value.to_owned(),
+            "client_min_messages" => self.min_messages = value::severity(value),
+            "role" => self.role = Some(value.to_owned()).filter(|role| role != "none"),
+            "session_authorization" => self.login = Some(value.to_owned()),
+            "cairn.executor" => self.executor = value::executor(value),
+            "max_parallel_workers_per_gather" => self.helpers = value.parse().unwrap_or(2),
+            "force_parallel_mode" => self.force_threads = value != "off",
+            "cairn.moment" => self.holds_snapshot = !value.is_empty(),
+            "cairn.witness" => self.captured_tables = Some(value).filter(|value| !value.is_empty()).map(Arc::from),
+            "cairn.transaction_start" => {
+                self.eval.transaction_start = value.parse().unwrap_or(self.eval.transaction_start);
+            }
+            _ => {}
+        }
+        self.stamps.update(name, value);
+        Ok(())
+    }
+}
+
+/// Parses a duration in SHOW format as seconds, or a plain count.
+fn seconds(value: &str) -> u32 {
+    let plain = value.parse().ok();
+    plain.or_else(|| u32::try_from(parse_duration_ms(value).ok()? / 1000).ok()).unwrap_or(0)
+}

@@ -1,0 +1,102 @@
+//! Changes of settings and of the current role, and the ParameterStatus messages that report them.
+
+use std::time::Duration;
+
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{SqlError, SqlState};
+
+use crate::auth::current_role::{find_role, is_bootstrap_superuser, role_switch_error};
+use crate::auth::parameters::{check_parameter, denied};
+use crate::backend::Backend;
+use crate::client::{Client, Severity};
+
+/// SET ROLE and SET SESSION AUTHORIZATION.
+pub fn set_role(
+    backend: &mut Backend,
+    name: &str,
+    wanted: Option<&str>,
+    local: bool,
+    client: &mut impl Client,
+) -> Result<(), SqlError> {
+    if let Some(switched) = &*backend.activity.switched.borrow() {
+        return Err(role_switch_error(name, switched.restricted));
+    }
+    let (shared, who) = (backend.shared_catalog(), backend.session_identity());
+    let database = backend.database.oid;
+    if let Some(wanted) = wanted.filter(|wanted| name != "role" || *wanted != "none") {
+        let found = find_role(&shared, &backend.activity, &backend.core.config.owner, wanted).ok_or_else(|| {
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("role \"{wanted}\" does not exist"))
+        })?;
+        let allowed = match name {
+            "role" => {
+                shared.identity(who.login, database).superuser || shared.roles_of(who.login, false).contains(&found)
+            }
+            _ => {
+                shared.identity(backend.activity.role.get(), database).superuser || found == backend.activity.role.get()
+            }
+        };
+        if !allowed {
+            let message = match name {
+                "role" => format!("permission denied to set role \"{wanted}\""),
+                _ => format!("permission denied to set session authorization \"{wanted}\""),
+            };
+            return Err(denied(message));
+        }
+    }
+    set_parameter(backend, name, wanted, local, client)?;
+    backend.role_changed = true;
+    if name != "role" {
+        set_parameter(backend, "role", None, local, client)?;
+    }
+    Ok(())
+}
+
+/// Changes a setting, and sends ParameterStatus if it is a reported one.
+pub fn set_parameter(
+    backend: &mut Backend,
+    name: &str,
+    value: Option<&str>,
+    local: bool,
+    client: &mut impl Client,
+) -> Result<(), SqlError> {
+    let is_superuser = || {
+        is_bootstrap_superuser(&backend.settings, &backend.activity) || backend.session_identity().identity.superuser
+    };
+    check_parameter(name, backend.activity.participant.get(), is_superuser)?;
+    let change = backend.settings.set(name, value, local)?;
+    if let Some(notice) = backend.settings.no_effect_notice(name) {
+        client.notice(Severity::Notice, &notice);
+    }
+    // The running transaction has its own copy of the lock timeout.
+    let timeout = backend.settings.decoded().lock_timeout_ms;
+    if let Some(active) = backend.state.active() {
+        active.txn.set_lock_timeout((timeout > 0).then(|| Duration::from_millis(timeout)));
+    }
+    if let Some((name, value)) = change {
+        report_parameter(backend, name, &value, client);
+    }
+    Ok(())
+}
+
+/// Sends ParameterStatus, and updates `application_name` in the session's activity record.
+pub fn report_parameter(backend: &Backend, name: &str, value: &str, client: &mut impl Client) {
+    if name == "application_name" {
+        value.clone_into(&mut backend.activity.application.borrow_mut());
+    }
+    client.parameter_status(name, value);
+}
+
+/// Joins the values of SET into one string.
+pub fn join_set_values(name: &str, words: &[String]) -> Result<String, SqlError> {
+    const LISTS: &[&str] = &["search_path", "datestyle", "temp_tablespaces", "wal_consistency_checking"];
+    let is_list = || LISTS.contains(&name.to_lowercase().as_str()) || name.ends_with("preload_libraries");
+    if words.len() > 1 && !is_list() {
+        let message = format!("SET {name} takes only one argument");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(match name {
+        // Quote the schema names, so that the list can be parsed again.
+        "search_path" => words.iter().map(|word| quote_ident(word)).collect::<Vec<_>>().join(", "),
+        _ => words.join(", "),
+    })
+}

@@ -1,0 +1,599 @@
+//! Transaction control: BEGIN, COMMIT, ROLLBACK, savepoints and transaction modes.
+
+use std::time::Duration;
+
+use cairn_base::{Fate, LogIndex};
+use cairn_sql_binder::TableUse;
+use cairn_sql_binder::utility::{IsolationLevel, TransactionModes};
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_short::Deferrals;
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::{Access, Commit, Draft, Isolation, Shard, Txn};
+
+use crate::auth::redact::redact;
+use crate::backend::{Backend, LeadershipProof};
+use crate::client::{Client, Severity};
+use crate::client_ref::ClientRef;
+use crate::core::Core;
+use crate::execute::statements::ResultOptions;
+use crate::failure::{Failure, catalog_error, serialization_failure, txn_error};
+use crate::functions::side_effects;
+use crate::settings::assign;
+use crate::transaction::notify::{self, PendingNotifications};
+use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState, isolation_of};
+use crate::transaction::{deferred, two_phase};
+
+impl Backend {
+    /// Begins an implicit transaction with the session's modes, unless one is running.
+    pub fn ensure_transaction(&mut self, access: Option<Access>) -> Result<(), SqlError> {
+        if matches!(self.state, TransactionState::Idle) {
+            let decoded = self.settings.decoded();
+            let active = match access {
+                Some(access) => begin_transaction(self, decoded.isolation, access, access)?,
+                None => begin_transaction(
+                    self,
+                    decoded.isolation,
+                    decoded.access(),
+                    storage_access(self, decoded.access()),
+                )?,
+            };
+            self.state = TransactionState::Implicit(active);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the newest commit that a client may know of. Even a read-only transaction must see it, though it may not
+/// be durable yet. With other replica sets this is the newest commit of all, because the durable state need not be
+/// consistent with theirs.
+pub fn newest_acknowledged(backend: &Backend) -> LogIndex {
+    match backend.core.has_remote_tiers() {
+        true => LogIndex::MAX,
+        false => backend.last_commit.max(backend.core.last_decision.get()),
+    }
+}
+
+/// Returns the access mode for the transaction layer. READ ONLY allows writes to temporary tables, so if the
+/// session has any, each statement is checked instead.
+fn storage_access(backend: &Backend, access: Access) -> Access {
+    if backend.temporary_objects().is_some() { Access::ReadWrite } else { access }
+}
+
+/// Returns the local isolation level that implements the SQL level.
+fn local_isolation(backend: &mut Backend, isolation: IsolationLevel, access: Access) -> Isolation {
+    match isolation == IsolationLevel::RepeatableRead && backend.remote.has_cross_shard_constraints(backend) {
+        true => isolation_for_cross_shard(isolation, access),
+        false => isolation_of(isolation),
+    }
+}
+
+fn begin_transaction(
+    backend: &mut Backend,
+    isolation: IsolationLevel,
+    access: Access,
+    lasting: Access,
+) -> Result<ActiveTransaction, SqlError> {
+    let after = newest_acknowledged(backend);
+    let level = local_isolation(backend, isolation, access);
+    backend.remote.on_begin(backend);
+    let (access, lasting) =
+        if backend.core.is_read_only { (Access::ReadOnly, Access::ReadOnly) } else { (access, lasting) };
+    let mut txn = backend.core.with_shard(|shard| shard.begin_after(level, lasting, after)).map_err(txn_error)?;
+    let timeout = backend.settings.decoded().lock_timeout_ms;
+    if timeout > 0 {
+        txn.set_lock_timeout(Some(Duration::from_millis(timeout)));
+    }
+    let began = backend.pipeline_start;
+    let eval = backend.settings.eval_mut();
+    eval.transaction_start = began.unwrap_or(eval.statement_start);
+    backend.activity.transaction_began.set(eval.transaction_start);
+    backend.activity.txn.set(txn.id());
+    Ok(ActiveTransaction {
+        txn,
+        isolation,
+        access,
+        deferrable: false,
+        chained: false,
+        is_plain_read: false,
+        has_run_statement: false,
+        catalog: None,
+        shared: None,
+        temporary: None,
+        sequences: Vec::new(),
+        savepoints: Vec::new(),
+        suspended_reads: Vec::new(),
+        deferrals: Deferrals::default(),
+        durable_index: LogIndex::ZERO,
+    })
+}
+
+/// BEGIN
+pub fn begin_block(backend: &mut Backend, modes: &TransactionModes, client: &mut impl Client) -> Result<(), SqlError> {
+    backend.core.check_access(modes.read_only)?;
+    match std::mem::take(&mut backend.state) {
+        TransactionState::Idle => {
+            let decoded = backend.settings.decoded();
+            let isolation = modes.isolation.unwrap_or(decoded.isolation);
+            let access = match modes.read_only {
+                Some(true) => Access::ReadOnly,
+                Some(false) => Access::ReadWrite,
+                None => decoded.access(),
+            };
+            let mut active = begin_transaction(backend, isolation, access, storage_access(backend, access))?;
+            active.deferrable = modes.deferrable.unwrap_or(false);
+            backend.state = TransactionState::Block(active);
+        }
+        TransactionState::Implicit(active) => {
+            backend.state = TransactionState::Block(active);
+            if *modes != TransactionModes::default() {
+                set_transaction_modes(backend, modes)?;
+            }
+        }
+        state @ (TransactionState::Block(_) | TransactionState::Failed(_)) => {
+            backend.state = state;
+            let warning = "there is already a transaction in progress";
+            client.notice(Severity::Warning, &SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, warning));
+            set_transaction_modes(backend, modes)?;
+        }
+    }
+    Ok(())
+}
+
+/// SET TRANSACTION
+pub fn set_transaction_modes(backend: &mut Backend, modes: &TransactionModes) -> Result<(), SqlError> {
+    backend.core.check_access(modes.read_only)?;
+    let core = backend.core.clone();
+    let has_own = backend.temporary_objects().is_some();
+    let has_concerns = backend.remote.has_cross_shard_constraints(backend);
+    let Some(active) = backend.state.active() else { return Ok(()) };
+    let isolation = modes.isolation.unwrap_or(active.isolation);
+    let access = match modes.read_only {
+        Some(true) => Access::ReadOnly,
+        Some(false) => Access::ReadWrite,
+        None => active.access,
+    };
+    if active.has_run_statement {
+        return change_modes_late(active, isolation, access, has_own);
+    }
+    // A rollback to a savepoint may undo READ ONLY.
+    let lasting = if active.savepoints.is_empty() && !has_own { access } else { Access::ReadWrite };
+    let level = if has_concerns { isolation_for_cross_shard(isolation, access) } else { isolation_of(isolation) };
+    core.with_shard(|shard| shard.set_mode(&mut active.txn, level, lasting)).map_err(txn_error)?;
+    (active.isolation, active.access) = (isolation, access);
+    active.deferrable = modes.deferrable.unwrap_or(active.deferrable);
+    Ok(())
+}
+
+/// Changes modes after the first statement, when only a switch to READ ONLY is allowed.
+fn change_modes_late(
+    active: &mut ActiveTransaction,
+    isolation: IsolationLevel,
+    access: Access,
+    has_own: bool,
+) -> Result<(), SqlError> {
+    let refused = |message: &str| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+    if isolation != active.isolation {
+        return refused("SET TRANSACTION ISOLATION LEVEL must be called before any query");
+    }
+    match (active.access, access) {
+        (Access::ReadOnly, Access::ReadWrite) => {
+            refused("cannot set transaction read-write mode inside a read-only transaction")
+        }
+        (Access::ReadWrite, Access::ReadOnly) => {
+            if active.savepoints.is_empty() && !has_own {
+                active.txn.forbid_writes();
+            }
+            active.access = access;
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Executes COMMIT and returns the command tag, which is ROLLBACK for a failed block.
+pub async fn commit_block(
+    backend: &mut Backend,
+    chain: bool,
+    client: &mut impl Client,
+) -> Result<&'static str, SqlError> {
+    match &backend.state {
+        TransactionState::Block(active) => {
+            let next = chain.then(|| active.characteristics());
+            commit_transaction(backend, client).await?;
+            begin_chained(backend, next)?;
+            Ok("COMMIT")
+        }
+        TransactionState::Failed(_) => rollback_block(backend, chain, client),
+        TransactionState::Idle | TransactionState::Implicit(_) => {
+            if chain {
+                return Err(chain_outside_block_error("COMMIT"));
+            }
+            warn_no_transaction(client);
+            commit_transaction(backend, client).await?;
+            Ok("COMMIT")
+        }
+    }
+}
+
+/// ROLLBACK
+pub fn rollback_block(backend: &mut Backend, chain: bool, client: &mut impl Client) -> Result<&'static str, SqlError> {
+    let next = match &backend.state {
+        TransactionState::Block(active) | TransactionState::Failed(Some(active)) => Some(active.characteristics()),
+        TransactionState::Failed(None) => {
+            let (isolation, access) = (backend.settings.decoded().isolation, Access::ReadWrite);
+            backend.failed_block.or(Some(Characteristics { isolation, access, deferrable: false }))
+        }
+        TransactionState::Idle | TransactionState::Implicit(_) => {
+            if chain {
+                return Err(chain_outside_block_error("ROLLBACK"));
+            }
+            warn_no_transaction(client);
+            None
+        }
+    };
+    abort_transaction(backend, client);
+    begin_chained(backend, next.filter(|_| chain))?;
+    Ok("ROLLBACK")
+}
+
+fn begin_chained(backend: &mut Backend, next: Option<Characteristics>) -> Result<(), SqlError> {
+    if let Some(next) = next {
+        let mut active = begin_transaction(backend, next.isolation, next.access, storage_access(backend, next.access))?;
+        (active.deferrable, active.chained) = (next.deferrable, true);
+        backend.state = TransactionState::Block(active);
+    }
+    Ok(())
+}
+
+fn warn_no_transaction(client: &mut impl Client) {
+    let warning = SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress");
+    client.notice(Severity::Warning, &warning);
+}
+
+/// Runs the pre-commit work: deferred constraint checks and ON COMMIT actions.
+async fn run_pre_commit(backend: &mut Backend) -> Result<(), Failure> {
+    if backend.state.active_ref().is_some_and(|active| active.deferrals.next_due(true).is_some()) {
+        deferred::check_pending_constraints(backend, true, backend.statement_deadline()).await?;
+    }
+    match backend.temporary_objects() {
+        Some(_) => backend.dispatcher.run_on_commit_actions(backend, backend.statement_deadline()).await,
+        None => Ok(()),
+    }
+}
+
+impl Backend {
+    /// Runs `work` with the shard and the running transaction.
+    pub fn with_txn<T>(&mut self, work: impl FnOnce(&mut Shard, &mut Txn) -> T) -> T {
+        let active = self.state.active().expect("a transaction is running");
+        self.core.with_shard(|shard| work(shard, &mut active.txn))
+    }
+}
+
+/// Commits the running transaction, if any, and waits until it is durable.
+pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
+    match backend.core.has_remote_tiers() {
+        true => backend.remote.commit_with_participants(backend, ClientRef::new(client)).await,
+        false => commit_local(backend, client).await,
+    }
+}
+
+/// Commits the local transaction.
+pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
+    if let Err(failure) = run_pre_commit(backend).await {
+        let failure = redact(backend, None, failure);
+        abort_transaction(backend, client);
+        return Err(failure.into());
+    }
+    if !backend.pending_notifications.is_empty() {
+        let room = backend.core.notifications.borrow().check_capacity(&backend.pending_notifications);
+        if let Err(error) = room {
+            abort_transaction(backend, client);
+            return Err(error);
+        }
+    }
+    backend.consecutive_reads = 0;
+    let Some(active) = backend.state.take() else { return Ok(()) };
+    backend.dispatcher.close_transaction_portals(backend);
+    let ActiveTransaction {
+        mut txn,
+        catalog,
+        shared,
+        temporary,
+        sequences,
+        durable_index: wait,
+        suspended_reads: read_later,
+        ..
+    } = active;
+    for reads in &read_later {
+        backend.core.with_shard(|shard| shard.absorb(&mut txn, reads));
+    }
+    let reshapes = catalog.is_some() || shared.is_some();
+    let reshaping = if reshapes { backend.core.begin_schema_change() } else { None };
+    let id = txn.id();
+    let result = match backend.core.with_shard(|shard| shard.take_writes(&mut txn)) {
+        None => match backend.core.with_shard(|shard| shard.commit(txn)) {
+            Ok(commit) => Ok(commit),
+            Err(error) => two_phase::retry_blocked_commit(backend, error, backend.statement_deadline()).await,
+        },
+        Some(draft) => commit_large(backend, txn, draft).await,
+    };
+    backend.database.count_transaction(result.is_ok());
+    if let Ok(commit) = &result {
+        if let Some(shared) = shared {
+            backend.core.publish_shared(shared);
+        }
+        if let Some(catalog) = catalog {
+            publish_catalog(backend, catalog, commit);
+        }
+        if let Some(own) = temporary {
+            backend.temporary.committed = own;
+        }
+        backend.core.apply_sequence_changes(&backend.catalog(), &sequences);
+    }
+    let pending =
+        (!backend.pending_notifications.is_empty()).then(|| std::mem::take(&mut backend.pending_notifications));
+    clean_up_transaction(backend, result.is_ok(), client);
+    backend.core.release_locks(id).await;
+    let commit = match result {
+        Ok(commit) => commit,
+        Err(error) => {
+            backend.core.end_schema_change(reshaping);
+            return Err(error);
+        }
+    };
+    let wait = commit.wait.unwrap_or(LogIndex::ZERO).max(wait);
+    match pending {
+        None => wait_durable(backend, wait).await?,
+        Some(pending) => {
+            notify::commit_notifications(backend, pending, wait);
+            wait_durable(backend, wait).await?;
+            backend.core.notifications.borrow_mut().release(wait);
+        }
+    }
+    backend.core.end_schema_change(reshaping);
+    if commit.wrote {
+        backend.proof = LeadershipProof { commits: backend.proof.commits + 1, fresh: true };
+    }
+    Ok(())
+}
+
+/// Commits the transaction of a plain read, which has nothing to publish, report or release.
+pub async fn commit_plain_read(backend: &mut Backend) -> Result<(), SqlError> {
+    let Some(active) = backend.state.take() else { return Ok(()) };
+    backend.dispatcher.close_transaction_portals(backend);
+    let result = match backend.core.with_shard(|shard| shard.commit(active.txn)) {
+        Ok(commit) => Ok(commit),
+        Err(error) => two_phase::retry_blocked_commit(backend, error, backend.statement_deadline()).await,
+    };
+    backend.database.count_transaction(result.is_ok());
+    backend.consecutive_reads += 1;
+    match result?.wait {
+        None => Ok(()),
+        Some(wait) => wait_durable(backend, wait).await,
+    }
+}
+
+/// Commits a large transaction. Other sessions can use the core and the log while its record is encoded and written
+/// and its locks are released. If it changed the catalog it holds the catalog lock, so catalogs are still published
+/// in order.
+async fn commit_large(backend: &mut Backend, txn: Txn, draft: Draft) -> Result<Commit, SqlError> {
+    let encoded = tokio::task::spawn_blocking(move || draft.encode()).await;
+    let encoded = encoded.map_err(|error| SqlError::internal(format!("encoding a commit failed: {error}")))?;
+    let encoded = backend.core.services.lay_by(encoded).await.map_err(SqlError::internal)?;
+    match backend.core.with_shard(|shard| shard.commit_encoded(txn, encoded)) {
+        Ok(commit) => Ok(commit),
+        Err(error) => two_phase::retry_blocked_commit(backend, error, backend.statement_deadline()).await,
+    }
+}
+
+/// Cleans up after a transaction: closes cursors, releases advisory locks, and restores and reports settings.
+pub fn clean_up_transaction(backend: &mut Backend, committed: bool, client: &mut impl Client) {
+    backend.dispatcher.close_transaction_cursors(backend, committed);
+    release_transaction_resources(backend);
+    for (name, value) in backend.settings.end_transaction(committed) {
+        assign::report_parameter(backend, name, &value, client);
+    }
+}
+
+/// Discards pending notifications and releases transaction-level advisory locks.
+fn release_transaction_resources(backend: &mut Backend) {
+    if !backend.pending_notifications.is_empty() {
+        backend.pending_notifications = PendingNotifications::default();
+    }
+    if !backend.transaction_locks.is_empty() {
+        side_effects::release_transaction_locks(backend, 0);
+    }
+}
+
+/// Publishes the catalog of a committed transaction to all sessions.
+fn publish_catalog(backend: &mut Backend, catalog: std::sync::Arc<cairn_sql_catalog::Catalog>, commit: &Commit) {
+    let mut catalog = std::sync::Arc::unwrap_or_clone(catalog);
+    catalog.stamp_rewrites(commit.at);
+    catalog.commit_labels();
+    backend.database.publish(catalog);
+    backend.core.record_catalog_commit(commit);
+}
+
+/// Waits until `index` is durable, after which the commit can be acknowledged.
+pub async fn wait_durable(backend: &mut Backend, index: LogIndex) -> Result<(), SqlError> {
+    if index == LogIndex::ZERO {
+        return Ok(());
+    }
+    backend.last_commit = backend.last_commit.max(index);
+    match backend.core.waits.durable(index).await {
+        Fate::Happened => Ok(()),
+        Fate::DidNotHappen => {
+            let message = "could not commit because the leader changed before the transaction was replicated";
+            Err(serialization_failure(message))
+        }
+        Fate::Unknown => {
+            let mut error = SqlError::new(
+                SqlState::STATEMENT_COMPLETION_UNKNOWN,
+                "transaction outcome is unknown because the log failed during commit",
+            );
+            error.fields_mut().fatal = true;
+            Err(error)
+        }
+    }
+}
+
+/// Aborts the running transaction.
+pub fn abort_transaction(backend: &mut Backend, client: &mut impl Client) {
+    backend.remote.on_abort(backend);
+    if let Some(active) = backend.state.take() {
+        backend.core.with_shard(|shard| shard.abort(active.txn));
+        backend.database.count_transaction(false);
+    }
+    backend.dispatcher.close_transaction_portals(backend);
+    clean_up_transaction(backend, false, client);
+}
+
+impl Backend {
+    /// Fails the transaction after a statement's error. Must be called for every error that is sent to the client.
+    pub fn statement_failed(&mut self) {
+        self.set_config.take();
+        self.side_effects.discard();
+        let goes_back = match &self.state {
+            TransactionState::Block(active) | TransactionState::Failed(Some(active)) => !active.savepoints.is_empty(),
+            TransactionState::Failed(None) | TransactionState::Implicit(_) | TransactionState::Idle => false,
+        };
+        if !goes_back {
+            self.remote.on_abort(self);
+        }
+        match std::mem::take(&mut self.state) {
+            TransactionState::Block(active) if active.savepoints.is_empty() => {
+                // No savepoint can recover the transaction, so release its locks now.
+                self.failed_block = active.chained.then(|| active.characteristics());
+                self.core.with_shard(|shard| shard.abort(active.txn));
+                side_effects::release_transaction_locks(self, 0);
+                self.state = TransactionState::Failed(None);
+            }
+            TransactionState::Block(active) => self.state = TransactionState::Failed(Some(active)),
+            TransactionState::Implicit(active) => {
+                self.core.with_shard(|shard| shard.abort(active.txn));
+                self.database.count_transaction(false);
+                let taken_back = self.settings.end_transaction(false);
+                self.unreported_settings.extend(taken_back.into_iter().map(|(name, _)| name));
+                release_transaction_resources(self);
+                self.dispatcher.close_transaction_portals(self);
+            }
+            state @ (TransactionState::Idle | TransactionState::Failed(_)) => self.state = state,
+        }
+    }
+}
+
+/// Stores the sequence positions that this statement advanced. They must be durable before the commit is
+/// acknowledged.
+pub fn flush_sequences(backend: &mut Backend) -> Result<(), SqlError> {
+    let core = backend.core.clone();
+    let flushed = core.with_shard(|shard| core.sequences.borrow_mut().flush(shard)).map_err(catalog_error)?;
+    let Some(commit) = flushed else { return Ok(()) };
+    core.record_catalog_commit(&commit);
+    if let (Some(index), Some(active)) = (commit.wait, backend.state.active()) {
+        active.durable_index = active.durable_index.max(index);
+    }
+    Ok(())
+}
+
+impl Core {
+    /// Records the log index of a commit that changed the catalog or reserved sequence values.
+    fn record_catalog_commit(&self, commit: &Commit) {
+        let defined = &self.last_definition;
+        defined.set(defined.get().max(commit.wait.unwrap_or(LogIndex::ZERO)));
+    }
+
+    /// Applies committed sequence changes. Altered sequences reserve values under their new definitions, and obsolete
+    /// counters are removed.
+    pub(crate) fn apply_sequence_changes(&self, catalog: &Catalog, changed: &[(Oid, Oid)]) {
+        if changed.is_empty() {
+            return;
+        }
+        let mut sequences = self.sequences.borrow_mut();
+        for (sequence, place) in changed {
+            match catalog.sequence(*sequence).is_some_and(|now| now.place == *place) {
+                true => sequences.reserve_anew(*place),
+                false => sequences.forget(*place),
+            }
+        }
+    }
+}
+
+/// Upgrades a read-write REPEATABLE READ transaction to SERIALIZABLE, because cross-shard constraint checks must not
+/// miss newer rows.
+fn isolation_for_cross_shard(isolation: IsolationLevel, access: Access) -> Isolation {
+    match (isolation, access) {
+        (IsolationLevel::RepeatableRead, Access::ReadWrite) => Isolation::Serializable,
+        _ => isolation_of(isolation),
+    }
+}
+
+pub(crate) fn outside_block_error(what: &str) -> SqlError {
+    SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, format!("{what} can only be used in transaction blocks"))
+}
+
+fn chain_outside_block_error(what: &str) -> SqlError {
+    outside_block_error(&format!("{what} AND CHAIN"))
+}
+
+/// Fails with 25001 unless the statement is the only one in its transaction.
+pub fn check_outside_block(backend: &Backend, command: &str, options: ResultOptions<'_>) -> Result<(), SqlError> {
+    let refused = |how: &str| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{command} {how}")));
+    match () {
+        () if backend.in_block() || options.is_one_of_several() => refused("cannot run inside a transaction block"),
+        () if backend.state.active_ref().is_some() => refused("cannot be executed within a pipeline"),
+        () => Ok(()),
+    }
+}
+
+/// Temporarily turns an implicit transaction into a block, because savepoints require one. Returns whether the
+/// transaction was implicit.
+pub fn enter_implicit_block(backend: &mut Backend) -> bool {
+    match std::mem::take(&mut backend.state) {
+        TransactionState::Implicit(active) => {
+            backend.state = TransactionState::Block(active);
+            true
+        }
+        state => {
+            backend.state = state;
+            false
+        }
+    }
+}
+
+/// Undoes `enter_implicit_block`, given its result.
+pub fn leave_implicit_block(backend: &mut Backend, implicit: bool) {
+    if implicit {
+        backend.state = match std::mem::take(&mut backend.state) {
+            TransactionState::Block(active) | TransactionState::Failed(Some(active)) => {
+                TransactionState::Implicit(active)
+            }
+            state => state,
+        };
+    }
+}
+
+impl Backend {
+    /// Fails with 25006 in a READ ONLY transaction.
+    pub fn check_writable(&self, command: &str) -> Result<(), SqlError> {
+        match self.state.active_ref() {
+            Some(active) if active.access == Access::ReadOnly => Err(SqlError::new(
+                SqlState::READ_ONLY_SQL_TRANSACTION,
+                format!("cannot execute {command} in a read-only transaction"),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails with 25006 in a READ ONLY transaction, unless the statement writes or locks only temporary tables.
+    pub fn check_tables_writable(&self, command: &str, tables: &[TableUse]) -> Result<(), SqlError> {
+        self.check_writable(command).or_else(|refused| {
+            let catalog = self.catalog();
+            let own = |oid: Oid| catalog.table(oid).is_some_and(|table| table.is_temporary());
+            let mut changed = tables.iter().filter(|used| used.write || used.locked).peekable();
+            match changed.peek().is_some() && changed.all(|used| own(used.table)) {
+                true => Ok(()),
+                false => Err(refused),
+            }
+        })
+    }
+}

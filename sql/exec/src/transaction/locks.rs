@@ -1,0 +1,216 @@
+//! Table and catalog locks, and waiting for a lock.
+//!
+//! A statement holds a shared lock on each of its tables until the transaction ends. After any wait it is bound again if
+//! the catalog has changed.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::spaces::table_lock_key;
+use cairn_sql_catalog::{Oid, edit};
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::{Lock, LockMode, Ticket, TxnError, Wait};
+
+use crate::backend::Backend;
+use crate::core::gate;
+use crate::core::waits::LockOutcome;
+use crate::execute::locality::{self, rows_moved_error};
+use crate::failure::{Failure, catalog_error, txn_error};
+use crate::plan::prepared::Prepared;
+use crate::plan::revalidate;
+use crate::transaction::in_doubt;
+
+/// The order in which moves lock tables. An order opposite to the application's would deadlock on every attempt, so a
+/// table whose lock failed is locked first from then on.
+#[derive(Default)]
+pub struct LockOrder(RefCell<VecDeque<Oid>>);
+
+impl LockOrder {
+    /// The maximum number of remembered tables.
+    const TABLES_MAX: usize = 256;
+
+    pub fn of(&self, tables: &[Arc<Table>]) -> Vec<Oid> {
+        let (known, mut all) = (self.0.borrow(), Vec::from_iter(tables.iter().map(|table| table.oid)));
+        all.sort_by_cached_key(|table| known.iter().position(|one| one == table).unwrap_or(usize::MAX));
+        all
+    }
+
+    pub fn put_first(&self, table: Oid) {
+        let mut known = self.0.borrow_mut();
+        known.retain(|other| *other != table);
+        known.push_front(table);
+        known.truncate(Self::TABLES_MAX);
+    }
+}
+
+/// Takes a shared lock on every table that the statement or its foreign keys use, which blocks DDL until the
+/// transaction ends. Rebinds the statement if the catalog has changed. Fails if a table is remote.
+pub async fn lock_local_tables(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    deadline: Option<Instant>,
+) -> Result<Rc<Prepared>, Failure> {
+    let was_near = !backend.accesses_remote_tables(&prepared);
+    let prepared = lock_statement_tables(backend, prepared, deadline).await?;
+    match locality::reject_remote_tables(backend, &prepared) {
+        Err(_) if was_near => Err(rows_moved_error(&prepared).into()),
+        near => Ok(near.map(|()| prepared)?),
+    }
+}
+
+/// Locks and rebinds like `claim`, but allows tables in other tiers.
+pub async fn lock_statement_tables(
+    backend: &mut Backend,
+    mut prepared: Rc<Prepared>,
+    deadline: Option<Instant>,
+) -> Result<Rc<Prepared>, Failure> {
+    if in_doubt::has_in_doubt_transactions(backend)
+        && in_doubt::wait_for_in_doubt_writes(backend, &prepared, deadline).await?
+    {
+        backend.restart_statement()?;
+    }
+    in_doubt::check_snapshot_covers_resolved_commits(backend, &prepared)?;
+    loop {
+        if !revalidate::is_plan_current(backend, &prepared) {
+            prepared = revalidate::rebind_if_stale(backend, prepared).await?;
+        }
+        if prepared.has_nested_calls() {
+            backend.offloaded.calls.enable();
+        }
+        match try_lock_statement_tables(backend, &prepared)? {
+            None => return Ok(prepared),
+            Some(ticket) => {
+                wait_for_lock(backend, ticket, deadline).await?;
+                backend.restart_statement()?;
+            }
+        }
+    }
+}
+
+pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> Result<Option<Ticket>, SqlError> {
+    let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);
+    let followers = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();
+    let placement = backend.snapshot_placement();
+    let active = backend.state.active().expect("a transaction was begun");
+    core.with_shard(|shard| {
+        for table in prepared.tables().iter().map(|used| used.table).chain(followers) {
+            let key = table_lock_key(table);
+            let lock = match placement.as_ref().is_some_and(|placement| placement.covers(table)) {
+                true => shard.lock_constraint(&mut active.txn, objects, &key, LockMode::KeyShare, Wait::Wait),
+                false => shard.lock(&mut active.txn, objects, &key, LockMode::KeyShare, Wait::Wait),
+            };
+            match lock.map_err(txn_error)? {
+                Lock::Granted | Lock::Skipped => {}
+                Lock::Queued(ticket) => return Ok(Some(ticket)),
+            }
+        }
+        Ok(None)
+    })
+}
+
+/// Waits for a row or table lock.
+pub async fn wait_for_lock(backend: &mut Backend, ticket: Ticket, deadline: Option<Instant>) -> Result<(), SqlError> {
+    let granted = backend.core.waits.lock(ticket);
+    backend.core.services.kick();
+    // The lock table detects deadlocks among row locks, but a cycle may also include an advisory lock.
+    if backend.core.advisory.has_waiters()
+        && let Some(deadlock) = backend.core.detect_deadlock(backend.process)
+    {
+        backend.core.with_shard(|shard| shard.cancel_wait(ticket));
+        return Err(deadlock);
+    }
+    backend.activity.wait_event.set(Some(("Lock", "transactionid", backend.core.now())));
+    let outcome = backend.interruptible(deadline, granted).await;
+    backend.activity.wait_event.set(None);
+    match outcome {
+        Ok(LockOutcome::Granted) => Ok(()),
+        Ok(LockOutcome::TimedOut) => {
+            Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout"))
+        }
+        Ok(LockOutcome::Poisoned) => {
+            let reason = backend.core.with_shard(|shard| shard.poisoned().map(str::to_owned)).unwrap_or_default();
+            let mut error = SqlError::new(SqlState::ADMIN_SHUTDOWN, format!("terminating connection: {reason}"));
+            error.fields_mut().fatal = true;
+            Err(error)
+        }
+        Err(error) => {
+            backend.core.with_shard(|shard| shard.cancel_wait(ticket));
+            Err(error)
+        }
+    }
+}
+
+/// Takes a table's exclusive lock.
+pub async fn lock_table_exclusive(
+    backend: &mut Backend,
+    table: &Table,
+    wait: Wait,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    lock_table_in_mode(backend, table.oid, LockMode::Update, wait, deadline, Backend::restart_statement).await
+}
+
+/// Locks a table in `mode`. After a wait, `begin_again` lets the statement see the commits made in the meantime.
+pub async fn lock_table_in_mode(
+    backend: &mut Backend,
+    table: Oid,
+    mode: LockMode,
+    wait: Wait,
+    deadline: Option<Instant>,
+    begin_again: impl Fn(&mut Backend) -> Result<(), SqlError>,
+) -> Result<(), Failure> {
+    loop {
+        match request_table_lock(backend, table, mode, wait).map_err(txn_error)? {
+            Lock::Granted if mode == LockMode::Update => {
+                return Ok(gate::drain_fast_path(backend, table, deadline).await?);
+            }
+            Lock::Granted | Lock::Skipped => return Ok(()),
+            Lock::Queued(ticket) => {
+                wait_for_lock(backend, ticket, deadline).await?;
+                begin_again(backend)?;
+            }
+        }
+    }
+}
+
+/// Takes the catalog lock, which admits one transaction at a time.
+pub async fn lock_catalog(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), Failure> {
+    loop {
+        let core = backend.core.clone();
+        let active = backend.state.active().expect("a transaction is running");
+        match core.with_shard(|shard| edit::lock(shard, &mut active.txn)).map_err(catalog_error)? {
+            Lock::Granted | Lock::Skipped => return Ok(()),
+            Lock::Queued(ticket) => {
+                wait_for_lock(backend, ticket, deadline).await?;
+                backend.restart_statement()?;
+            }
+        }
+    }
+}
+
+/// Requests a table lock. `LOCK TABLE ... IN ACCESS SHARE MODE NOWAIT`, which the workers of a parallel `pg_dump`
+/// send, does wait if the rebalancer is the only blocker, because its locks are short.
+fn request_table_lock(backend: &mut Backend, table: Oid, mode: LockMode, wait: Wait) -> Result<Lock, TxnError> {
+    let (key, objects) = (table_lock_key(table), backend.database.catalog_spaces.objects);
+    let is_rebalanced = backend.snapshot_placement().is_some_and(|placement| placement.covers(table));
+    let rebalancer = backend.core.layers.remote.rebalancer_transaction(&backend.core);
+    let rebalancer = rebalancer.filter(|_| wait == Wait::NoWait && mode == LockMode::KeyShare);
+    let wait = if rebalancer.is_some() { Wait::Wait } else { wait };
+    backend.with_txn(|shard, txn| {
+        let lock = match is_rebalanced {
+            true => shard.lock_constraint(txn, objects, &key, mode, wait)?,
+            false => shard.lock(txn, objects, &key, mode, wait)?,
+        };
+        if let (Lock::Queued(ticket), Some(rebalancer)) = (&lock, rebalancer)
+            && shard.blockers(txn.id()).iter().any(|blocker| *blocker != rebalancer)
+        {
+            shard.cancel_wait(*ticket);
+            return Err(TxnError::LockNotAvailable);
+        }
+        Ok(lock)
+    })
+}

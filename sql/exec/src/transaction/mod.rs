@@ -1,0 +1,14 @@
+//! Transaction state and control: blocks, savepoints, locks, commit and two-phase commit.
+
+pub mod advisory;
+pub mod control;
+pub mod deferred;
+pub mod descriptors;
+pub mod in_doubt;
+pub mod locks;
+pub mod notify;
+pub mod savepoint;
+pub mod snapshot;
+pub mod state;
+pub mod temp_objects;
+pub mod two_phase;

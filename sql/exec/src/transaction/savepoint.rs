@@ -1,0 +1,103 @@
+//! SAVEPOINT, RELEASE and ROLLBACK TO.
+//!
+//! A savepoint records every part of the transaction state that a rollback must restore.
+
+use cairn_sql_types::{SqlError, SqlState};
+
+use crate::backend::Backend;
+use crate::client::Client;
+use crate::failure::txn_error;
+use crate::functions::side_effects;
+use crate::settings::assign;
+use crate::transaction::control::outside_block_error;
+use crate::transaction::state::{self, ActiveTransaction, Savepoint, TransactionState};
+
+/// SAVEPOINT
+pub fn define_savepoint(backend: &mut Backend, name: String) -> Result<(), SqlError> {
+    let (settings, pending, locks) =
+        (backend.settings.mark(), backend.pending_notifications.mark(), backend.transaction_locks.len());
+    let (core, (due, constraints)) = (backend.core.clone(), backend.remote.savepoint_mark(backend));
+    let active = require_block(backend, "SAVEPOINT")?;
+    let id = core.with_shard(|shard| shard.savepoint(&mut active.txn));
+    active.savepoints.push(Savepoint {
+        remote_checks: due,
+        constraints,
+        name,
+        id,
+        settings,
+        catalog: active.catalog.clone(),
+        shared: active.shared.clone(),
+        access: active.access,
+        temporary: active.temporary.clone(),
+        deferrals: active.deferrals.clone(),
+        notifications: pending,
+        locks,
+    });
+    Ok(())
+}
+
+/// RELEASE
+pub fn release_savepoint(backend: &mut Backend, name: &str) -> Result<(), SqlError> {
+    let core = backend.core.clone();
+    let active = require_block(backend, "RELEASE SAVEPOINT")?;
+    let at = active.savepoint(name)?;
+    let id = active.savepoints[at].id;
+    // READ ONLY ends with the subtransaction that set it.
+    active.access = active.savepoints[at].access;
+    active.savepoints.truncate(at);
+    let released = core.with_shard(|shard| shard.release(&mut active.txn, id)).map_err(txn_error);
+    backend.dispatcher.release_cursors(backend, at);
+    backend.large_objects.release(at);
+    released
+}
+
+/// Executes ROLLBACK TO, which also recovers a failed block. The caller then awaits `roll_back_participants`.
+pub fn rollback_to_savepoint(backend: &mut Backend, name: &str, client: &mut impl Client) -> Result<(), SqlError> {
+    let mut active = match std::mem::take(&mut backend.state) {
+        TransactionState::Block(active) | TransactionState::Failed(Some(active)) => active,
+        other => {
+            let failed = matches!(other, TransactionState::Failed(_));
+            backend.state = other;
+            return Err(if failed {
+                SqlError::new(SqlState::INVALID_SAVEPOINT, format!("savepoint \"{name}\" does not exist"))
+            } else {
+                outside_block_error("ROLLBACK TO SAVEPOINT")
+            });
+        }
+    };
+    let at = match active.savepoint(name) {
+        Ok(at) => at,
+        Err(error) => {
+            backend.state = TransactionState::Failed(Some(active));
+            return Err(error);
+        }
+    };
+    active.savepoints.truncate(at + 1);
+    let savepoint = &active.savepoints[at];
+    let (id, settings, catalog) = (savepoint.id, savepoint.settings, savepoint.catalog.clone());
+    let temporary = savepoint.temporary.clone();
+    (active.shared, active.access) = (savepoint.shared.clone(), savepoint.access);
+    let (pending, locks) = (savepoint.notifications, savepoint.locks);
+    backend.remote.on_rollback_to(backend, at, savepoint);
+    let result = backend.core.with_shard(|shard| shard.rollback_to(&mut active.txn, id)).map_err(txn_error);
+    (active.catalog, active.temporary) = (catalog, temporary);
+    active.deferrals = active.savepoints[at].deferrals.clone();
+    backend.state = TransactionState::Block(active);
+    backend.large_objects.roll_back(at);
+    backend.dispatcher.roll_back_cursors(backend, at);
+    backend.pending_notifications.rollback_to(pending);
+    side_effects::release_transaction_locks(backend, locks);
+    for (name, value) in backend.settings.rollback_to(settings) {
+        assign::report_parameter(backend, name, &value, client);
+    }
+    result
+}
+
+/// Returns the transaction of an open block that has not failed.
+fn require_block<'a>(backend: &'a mut Backend, what: &str) -> Result<&'a mut ActiveTransaction, SqlError> {
+    match &mut backend.state {
+        TransactionState::Block(active) => Ok(active),
+        TransactionState::Failed(_) => Err(state::in_failed_transaction_error()),
+        TransactionState::Idle | TransactionState::Implicit(_) => Err(outside_block_error(what)),
+    }
+}

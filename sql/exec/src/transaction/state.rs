@@ -1,0 +1,192 @@
+//! Transaction state of a session: the implicit transaction or transaction block, and its savepoints.
+//!
+//! ```text
+//!           statement            BEGIN                    error
+//!   Idle --------------> Implicit ----> Block --------------> Failed
+//!    ^   end of message     |             | COMMIT, ROLLBACK     | ROLLBACK (COMMIT rolls back, too)
+//!    +----------------------+<------------+<---------------------+    ROLLBACK TO savepoint leads back to Block
+//! ```
+//! An implicit transaction spans one Query message or the messages up to a Sync, as in PostgreSQL.
+
+use std::sync::Arc;
+
+use cairn_base::LogIndex;
+use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_short::Deferrals;
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::{Access, ExportedSnapshot, Isolation, ReadLog, SavepointId, Txn};
+
+use crate::core::database::SharedChange;
+use crate::settings::{Decoded, SettingsMark};
+use crate::transaction::notify::NotificationMark;
+use crate::transaction::temp_objects::TemporarySet;
+
+/// The transaction state of a session.
+#[derive(Debug, Default)]
+pub enum TransactionState {
+    /// Outside any transaction.
+    #[default]
+    Idle,
+    /// In an implicit transaction, which ends with the Query message or at Sync.
+    Implicit(ActiveTransaction),
+    /// In a transaction block.
+    Block(ActiveTransaction),
+    /// In a failed transaction block. The transaction is retained if ROLLBACK TO can recover it.
+    Failed(Option<ActiveTransaction>),
+}
+
+/// A running transaction.
+#[derive(Debug)]
+pub struct ActiveTransaction {
+    pub txn: Txn,
+    pub isolation: IsolationLevel,
+    pub access: Access,
+    pub deferrable: bool,
+    /// Whether AND CHAIN started the transaction. If so, the next one inherits its characteristics even after a
+    /// failure. Modes given to BEGIN are lost on an error, as in PostgreSQL.
+    pub(crate) chained: bool,
+    /// Whether the transaction is a single plain read, whose commit has no side effects.
+    pub is_plain_read: bool,
+    /// Whether a statement has run, which fixes the transaction's modes.
+    pub has_run_statement: bool,
+    /// The private catalog of a transaction with DDL.
+    pub catalog: Option<Arc<Catalog>>,
+    /// The transaction's uncommitted changes to the shared catalog.
+    pub shared: Option<SharedChange>,
+    /// The session's temporary objects, if this transaction has changed them.
+    pub temporary: Option<TemporarySet>,
+    /// The sequences that it has altered, restarted or dropped, each with the OID of its previous counter.
+    pub sequences: Vec<(Oid, Oid)>,
+    pub savepoints: Vec<Savepoint>,
+    /// The read logs of suspended queries. They are added to the read set at commit.
+    pub suspended_reads: Vec<Arc<ReadLog>>,
+    pub deferrals: Deferrals,
+    /// The log index of sequence updates that must be durable before the commit is acknowledged.
+    pub durable_index: LogIndex,
+}
+
+/// The characteristics that AND CHAIN passes to the next transaction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Characteristics {
+    pub(crate) isolation: IsolationLevel,
+    pub(crate) access: Access,
+    pub(crate) deferrable: bool,
+}
+
+/// The modes of a transaction.
+#[derive(Clone, Copy, Debug)]
+pub struct Modes {
+    pub isolation: IsolationLevel,
+    pub access: Access,
+    pub deferrable: bool,
+    /// The snapshot that `pg_export_snapshot()` returns.
+    pub snapshot: Option<ExportedSnapshot>,
+}
+
+/// A named savepoint.
+#[derive(Debug)]
+pub struct Savepoint {
+    pub name: String,
+    pub id: SavepointId,
+    pub settings: SettingsMark,
+    pub catalog: Option<Arc<Catalog>>,
+    pub shared: Option<SharedChange>,
+    /// The access mode at the savepoint, which ROLLBACK TO and RELEASE restore.
+    pub access: Access,
+    pub temporary: Option<TemporarySet>,
+    pub deferrals: Deferrals,
+    pub(crate) notifications: NotificationMark,
+    /// The number of advisory locks that the transaction held.
+    pub locks: usize,
+    /// The number of deferred cross-shard foreign key checks that preceded it.
+    pub remote_checks: usize,
+    /// How many SET CONSTRAINTS commands for participants preceded it.
+    pub constraints: usize,
+}
+
+impl TransactionState {
+    /// Returns the running transaction, unless it has failed.
+    pub fn active(&mut self) -> Option<&mut ActiveTransaction> {
+        match self {
+            TransactionState::Implicit(active) | TransactionState::Block(active) => Some(active),
+            TransactionState::Idle | TransactionState::Failed(_) => None,
+        }
+    }
+
+    /// Returns a shared reference to the running transaction, unless it has failed.
+    pub fn active_ref(&self) -> Option<&ActiveTransaction> {
+        match self {
+            TransactionState::Implicit(active) | TransactionState::Block(active) => Some(active),
+            TransactionState::Idle | TransactionState::Failed(_) => None,
+        }
+    }
+
+    /// Returns the modes of the running transaction, or those that a new one would have.
+    pub(crate) fn modes(&self, decoded: &Decoded) -> Modes {
+        match self.active_ref() {
+            Some(active) => Modes {
+                isolation: active.isolation,
+                access: active.access,
+                deferrable: active.deferrable,
+                snapshot: active.txn.exported(),
+            },
+            None => Modes { isolation: decoded.isolation, access: decoded.access(), deferrable: false, snapshot: None },
+        }
+    }
+
+    /// Returns whether a transaction block is open, failed or not.
+    pub fn in_block(&self) -> bool {
+        matches!(self, TransactionState::Block(_) | TransactionState::Failed(_))
+    }
+
+    /// Takes the transaction out, leaving Idle.
+    pub fn take(&mut self) -> Option<ActiveTransaction> {
+        match std::mem::take(self) {
+            TransactionState::Implicit(active) | TransactionState::Block(active) => Some(active),
+            TransactionState::Failed(active) => active,
+            TransactionState::Idle => None,
+        }
+    }
+}
+
+impl ActiveTransaction {
+    pub(crate) fn characteristics(&self) -> Characteristics {
+        Characteristics { isolation: self.isolation, access: self.access, deferrable: self.deferrable }
+    }
+
+    /// Returns the position of the newest savepoint with this name.
+    pub(crate) fn savepoint(&self, name: &str) -> Result<usize, SqlError> {
+        self.savepoints
+            .iter()
+            .rposition(|savepoint| savepoint.name == name)
+            .ok_or_else(|| SqlError::new(SqlState::INVALID_SAVEPOINT, format!("savepoint \"{name}\" does not exist")))
+    }
+}
+
+/// Returns error 25P02, for a statement in a failed transaction block.
+pub fn in_failed_transaction_error() -> SqlError {
+    SqlError::new(
+        SqlState::IN_FAILED_SQL_TRANSACTION,
+        "current transaction is aborted, commands ignored until end of transaction block",
+    )
+}
+
+/// Returns the SQL name of an isolation level.
+pub fn isolation_name(isolation: IsolationLevel) -> &'static str {
+    match isolation {
+        IsolationLevel::Serializable => "serializable",
+        IsolationLevel::RepeatableRead => "repeatable read",
+        IsolationLevel::ReadCommitted => "read committed",
+        IsolationLevel::ReadUncommitted => "read uncommitted",
+    }
+}
+
+/// Maps an SQL isolation level to the level that implements it.
+pub fn isolation_of(level: IsolationLevel) -> Isolation {
+    match level {
+        IsolationLevel::ReadUncommitted | IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
+        IsolationLevel::RepeatableRead => Isolation::RepeatableRead,
+        IsolationLevel::Serializable => Isolation::Serializable,
+    }
+}

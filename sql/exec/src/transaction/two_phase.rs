@@ -1,0 +1,484 @@
+//! Two-phase commit: PREPARE TRANSACTION, COMMIT PREPARED and ROLLBACK PREPARED.
+//!
+//! ```text
+//!   session                          core                               any session, at any later time
+//!   BEGIN ... PREPARE TRANSACTION -> retains its locks and read set -> COMMIT PREPARED, ROLLBACK PREPARED
+//! ```
+//! The shard and the catalog (`cairn_sql_catalog::prepared`) store prepared transactions. This module maps their
+//! identifiers to them.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use cairn_base::{LogIndex, SpaceId};
+use cairn_sql_catalog::functions::Facts;
+use cairn_sql_catalog::prepared::{self, AdvisoryLock, PreparedTransaction};
+use cairn_sql_catalog::spaces::table_lock_key;
+use cairn_sql_catalog::system::database_names;
+use cairn_sql_catalog::{Catalog, Oid, load};
+use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::{Access, Commit, Decision, Isolation, Shard, Ticket, TxnError};
+
+use crate::auth::redact::redact;
+use crate::backend::Backend;
+use crate::client::Client;
+use crate::core::Core;
+use crate::failure::{catalog_error, txn_error};
+use crate::transaction::advisory::{AdvisoryKey, AdvisoryMode};
+use crate::transaction::in_doubt::is_distributed_gid;
+use crate::transaction::state::{ActiveTransaction, TransactionState};
+use crate::transaction::{control, deferred, locks};
+
+/// The maximum length of a transaction identifier in bytes, as in PostgreSQL.
+const GID_BYTES_MAX: usize = 199;
+
+/// How long a distributed transaction waits for another one's outcome before it assumes a deadlock.
+const DISTRIBUTED_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a distributed commit decision waits for other records before the log is flushed for it.
+const DECISION_FLUSH_DELAY: Duration = Duration::from_millis(1);
+
+/// The setting that limits the number of prepared transactions.
+const LIMIT_SETTING: &str = "max_prepared_transactions";
+
+/// The prepared transactions of a server, by number. Analytical queries read them from other threads.
+#[derive(Clone, Debug, Default)]
+pub struct PreparedTransactions(Arc<Mutex<BTreeMap<u32, PreparedTransaction>>>);
+
+impl PreparedTransactions {
+    pub(crate) fn new(restored: BTreeMap<u32, PreparedTransaction>) -> Self {
+        Self(Arc::new(Mutex::new(restored)))
+    }
+
+    pub fn table(&self) -> MutexGuard<'_, BTreeMap<u32, PreparedTransaction>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the rows of `pg_prepared_xacts`.
+    pub(crate) fn rows(&self, catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
+        let row = |(number, transaction): (&u32, &PreparedTransaction)| {
+            let database = database_names(catalog, facts).find(|(oid, _)| oid.0 == transaction.database);
+            vec![
+                Datum::Oid(*number),
+                Datum::text(transaction.gid.as_str()),
+                Datum::Timestamptz(transaction.at),
+                Datum::text(transaction.owner.as_str()),
+                database.map_or(Datum::Null, |(_, name)| Datum::text(name)),
+            ]
+        };
+        self.table().iter().filter(|(_, transaction)| transaction.promised).map(row).collect()
+    }
+}
+
+/// A transaction that has been prepared but not yet resolved.
+pub struct PreparedHandle {
+    pub number: u32,
+    /// The log index that must be durable for the prepare to survive a crash.
+    pub wait: LogIndex,
+}
+
+/// Reserves an identifier while its transaction is being prepared.
+struct GidReservation {
+    core: Rc<Core>,
+    number: u32,
+    kept: bool,
+}
+
+impl Drop for GidReservation {
+    fn drop(&mut self) {
+        if !self.kept {
+            self.core.prepared.table().remove(&self.number);
+        }
+    }
+}
+
+/// Returns the negative pseudo process ID that owns a prepared transaction's advisory locks.
+fn lock_owner_pid(number: u32) -> i32 {
+    -1 - number as i32
+}
+
+fn advisory_keys(transaction: &PreparedTransaction) -> impl Iterator<Item = (AdvisoryKey, AdvisoryMode)> {
+    let database = Oid(transaction.database);
+    transaction.advisory.iter().map(move |lock| {
+        let AdvisoryLock { class, object, kind, shared } = *lock;
+        (AdvisoryKey { database, class, object, kind }, AdvisoryMode { shared, transaction: true })
+    })
+}
+
+impl Core {
+    /// Restores the advisory locks and in-doubt state of recovered prepared transactions.
+    pub(crate) fn restore_prepared(&self) {
+        for (number, transaction) in self.prepared.table().iter() {
+            for (key, mode) in advisory_keys(transaction) {
+                self.advisory.try_lock(lock_owner_pid(*number), key, mode);
+            }
+            if is_distributed_gid(&transaction.gid) {
+                self.in_doubt.add(*number);
+            }
+        }
+    }
+
+    /// Commits or aborts a prepared transaction. The decision is visible at once, and durable at the returned log
+    /// index.
+    pub fn resolve_prepared(self: &Rc<Self>, number: u32, decision: Decision) -> Result<LogIndex, TxnError> {
+        let reshapes = self.prepared.table().get(&number).is_some_and(|one| one.reshapes);
+        let reshaping = if reshapes && decision == Decision::Commit { self.begin_schema_change() } else { None };
+        let doubtful = self.in_doubt.contains(number) && decision == Decision::Commit;
+        let changed = if doubtful { self.spaces_changed_by(number) } else { Vec::new() };
+        let commit = match self.with_shard(|shard| shard.decide(&prepared::place(number), decision)) {
+            Ok(commit) => {
+                self.in_doubt.record_resolved_commit(changed, commit.at);
+                commit
+            }
+            Err(error) => {
+                self.end_schema_change(reshaping);
+                return Err(error);
+            }
+        };
+        let transaction = self.prepared.table().remove(&number);
+        let shape = self.prepared_ddl.borrow_mut().remove(&number);
+        if reshapes
+            && decision == Decision::Commit
+            && let Some(transaction) = &transaction
+        {
+            self.publish_prepared_schema(Oid(transaction.database), shape, &commit);
+            let (core, index) = (self.clone(), commit.wait.unwrap_or(LogIndex::ZERO));
+            tokio::task::spawn_local(async move {
+                core.waits.durable(index).await;
+                core.end_schema_change(reshaping);
+            });
+        }
+        for (key, mode) in transaction.iter().flat_map(advisory_keys) {
+            self.advisory.unlock(lock_owner_pid(number), key, mode);
+        }
+        self.in_doubt.remove(number);
+        let index = commit.wait.unwrap_or(LogIndex::ZERO);
+        if decision == Decision::Commit {
+            // The client may be acknowledged before the decision is durable.
+            self.last_decision.set(self.last_decision.get().max(index));
+            self.suspend_readers_until(index);
+        }
+        Ok(index)
+    }
+}
+
+/// The catalog changes of a prepared transaction, which are published when it commits.
+pub(crate) struct PreparedSchema {
+    catalog: Arc<Catalog>,
+    /// The sequences that it has changed: see `settle_sequences`.
+    sequences: Vec<(Oid, Oid)>,
+}
+
+impl Core {
+    /// Returns the spaces of the tables that a prepared transaction changes if it commits.
+    fn spaces_changed_by(&self, number: u32) -> Vec<SpaceId> {
+        let place = prepared::place(number);
+        let catalogs: Vec<_> = self.databases.borrow().values().map(|database| database.catalog()).collect();
+        let spaces = catalogs.iter().flat_map(|catalog| catalog.tables()).map(|table| table.space);
+        self.with_shard(|shard| spaces.filter(|space| shard.may_write(&place, *space)).collect())
+    }
+
+    /// Publishes the catalog of a committed prepared transaction. Without `shape`, it was prepared before startup,
+    /// and the catalog is reloaded from storage.
+    fn publish_prepared_schema(&self, database: Oid, shape: Option<PreparedSchema>, commit: &Commit) {
+        let Some(database) = self.databases.borrow().get(&database).cloned() else { return };
+        let Some(PreparedSchema { catalog, sequences }) = shape else {
+            let read = self.with_shard(|shard| {
+                let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadWrite)?;
+                shard.begin_statement(&mut txn)?;
+                let catalog = load::load_from(shard, &txn, database.catalog_spaces);
+                shard.abort(txn);
+                catalog
+            });
+            match read {
+                Ok(mut catalog) => {
+                    catalog.renew_version();
+                    database.publish(catalog);
+                }
+                // The next startup loads it.
+                Err(error) => self.with_shard(|shard| shard.poison(format!("could not load the catalog: {error}"))),
+            }
+            return;
+        };
+        let mut catalog = Arc::unwrap_or_clone(catalog);
+        catalog.stamp_rewrites(commit.at);
+        catalog.commit_labels();
+        database.publish(catalog);
+        self.apply_sequence_changes(&database.catalog(), &sequences);
+    }
+}
+
+/// Executes PREPARE TRANSACTION and returns the command tag, which is ROLLBACK for a failed block.
+pub async fn prepare_transaction(
+    backend: &mut Backend,
+    gid: &str,
+    client: &mut impl Client,
+) -> Result<&'static str, SqlError> {
+    match &backend.state {
+        TransactionState::Block(_) => {}
+        TransactionState::Failed(_) => return control::rollback_block(backend, false, client),
+        TransactionState::Idle | TransactionState::Implicit(_) => {
+            control::commit_block(backend, false, client).await?;
+            return Ok("ROLLBACK");
+        }
+    }
+    let done = try_prepare_transaction(backend, gid, client).await;
+    if done.is_err() {
+        // A failed PREPARE TRANSACTION ends the block.
+        control::abort_transaction(backend, client);
+    }
+    done.map(|()| "PREPARE TRANSACTION")
+}
+
+async fn try_prepare_transaction(backend: &mut Backend, gid: &str, client: &mut impl Client) -> Result<(), SqlError> {
+    check_deferred_constraints(backend).await?;
+    check_preparable(backend, is_distributed_gid(gid))?;
+    let prepared_part = prepare_local(backend, gid, Vec::new()).await?;
+    control::clean_up_transaction(backend, true, client);
+    control::wait_durable(backend, prepared_part.wait).await
+}
+
+/// Checks the deferred constraints.
+pub async fn check_deferred_constraints(backend: &mut Backend) -> Result<(), SqlError> {
+    if backend.state.active_ref().is_some_and(|active| active.deferrals.next_due(true).is_some()) {
+        let settled = deferred::check_pending_constraints(backend, true, backend.statement_deadline()).await;
+        settled.map_err(|failure| redact(backend, None, failure))?;
+    }
+    Ok(())
+}
+
+/// Prepares the running transaction, whose participants are on the replica sets `clusters`. The caller must wait
+/// for durability.
+pub async fn prepare_local(
+    backend: &mut Backend,
+    gid: &str,
+    clusters: Vec<String>,
+) -> Result<PreparedHandle, SqlError> {
+    let is_participant = is_distributed_gid(gid) && clusters.is_empty();
+    let mut reserved = reserve_gid(backend, gid, clusters)?;
+    let note = backend.core.prepared.table()[&reserved.number].to_bytes().map_err(catalog_error)?;
+    let Some(ActiveTransaction {
+        mut txn, suspended_reads: read_later, durable_index: wait, catalog, sequences, ..
+    }) = backend.state.take()
+    else {
+        return Err(SqlError::internal("no transaction to prepare"));
+    };
+    backend.dispatcher.close_transaction_portals(backend);
+    let core = backend.core.clone();
+    for reads in &read_later {
+        core.with_shard(|shard| shard.absorb(&mut txn, reads));
+    }
+    let draft = core.with_shard(|shard| shard.draft_prepare(&mut txn, prepared::place(reserved.number), note));
+    let draft = if is_participant { draft.into_part() } else { draft };
+    let proposal = match draft.is_large() {
+        false => draft.encode(),
+        true => tokio::task::spawn_blocking(move || draft.encode())
+            .await
+            .map_err(|error| SqlError::internal(format!("encoding a transaction failed: {error}")))?,
+    };
+    let commit = match core.with_shard(|shard| shard.prepare(txn, proposal)) {
+        Ok(commit) => commit,
+        // Use a timeout, because two transactions could wait for each other on two replica sets.
+        Err(error) if is_distributed_gid(gid) => {
+            let limit = core.instant() + DISTRIBUTED_DEADLOCK_TIMEOUT;
+            let ended = retry_blocked_commit(
+                backend,
+                error,
+                Some(backend.statement_deadline().map_or(limit, |own| own.min(limit))),
+            )
+            .await;
+            ended.map_err(|error| match error.fields().state {
+                SqlState::QUERY_CANCELED if core.instant() >= limit => {
+                    SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected between distributed transactions")
+                }
+                _ => error,
+            })?
+        }
+        Err(error) => retry_blocked_commit(backend, error, backend.statement_deadline()).await?,
+    };
+    reserved.kept = true;
+    let number = reserved.number;
+    if let Some(catalog) = catalog {
+        core.prepared_ddl.borrow_mut().insert(number, PreparedSchema { catalog, sequences });
+    }
+    if let Some(transaction) = core.prepared.table().get_mut(&number) {
+        transaction.promised = true;
+    }
+    transfer_advisory_locks(backend, number);
+    Ok(PreparedHandle { number, wait: commit.wait.unwrap_or(LogIndex::ZERO).max(wait) })
+}
+
+/// Fails with 0A000 if the transaction has state that cannot be prepared. `ends_itself` marks a distributed
+/// transaction, which Cairn resolves promptly.
+pub fn check_preparable(backend: &mut Backend, ends_itself: bool) -> Result<(), SqlError> {
+    if !backend.pending_notifications.is_empty() {
+        return Err(cannot_prepare_error("has executed LISTEN, UNLISTEN, or NOTIFY"));
+    }
+    if backend.dispatcher.has_new_holdable_cursor(backend) {
+        return Err(cannot_prepare_error("has created a cursor WITH HOLD"));
+    }
+    if backend.remote.has_participants(backend) {
+        return Err(SqlError::unsupported("PREPARE TRANSACTION for a distributed transaction"));
+    }
+    let core = backend.core.clone();
+    let (own, objects) = (backend.temporary_objects().cloned(), backend.database.catalog_spaces.objects);
+    let Some(active) = backend.state.active_ref() else { return Ok(()) };
+    let uses = |oid| core.with_shard(|shard| shard.lock_held(&active.txn, objects, &table_lock_key(oid)).is_some());
+    if active.temporary.is_some() || own.is_some_and(|own| own.tables().any(|table| uses(table.oid))) {
+        return Err(cannot_prepare_error("has operated on temporary objects"));
+    }
+    if (active.catalog.is_some() && !ends_itself) || active.shared.is_some() {
+        return Err(SqlError::unsupported("PREPARE TRANSACTION after a schema change"));
+    }
+    advisory_locks_to_prepare(backend).map(drop)
+}
+
+/// Reserves a transaction identifier.
+fn reserve_gid(backend: &Backend, gid: &str, clusters: Vec<String>) -> Result<GidReservation, SqlError> {
+    if gid.len() > GID_BYTES_MAX {
+        let message = format!("transaction identifier \"{gid}\" is too long");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    let most: usize = backend.settings.get(LIMIT_SETTING)?.parse().unwrap_or(0);
+    // Distributed transactions are resolved automatically, so the limit does not apply to them.
+    let ends_itself = is_distributed_gid(gid);
+    if most == 0 && !ends_itself {
+        let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "prepared transactions are disabled");
+        return Err(error.hint(format!("Set {LIMIT_SETTING} to a nonzero value.")));
+    }
+    let advisory = advisory_locks_to_prepare(backend);
+    let mut prepared = backend.core.prepared.table();
+    if prepared.values().any(|transaction| transaction.gid == gid) {
+        let message = format!("transaction identifier \"{gid}\" is already in use");
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+    }
+    if !ends_itself && prepared.values().filter(|other| !is_distributed_gid(&other.gid)).count() >= most {
+        let error = SqlError::new(SqlState::OUT_OF_MEMORY, "maximum number of prepared transactions reached");
+        return Err(error.hint(format!("Increase {LIMIT_SETTING} (currently {most}).")));
+    }
+    let advisory = advisory?;
+    let number = prepared.last_key_value().map_or(1, |(last, _)| last + 1);
+    let (owner, at) = (backend.session_identity().login_name, backend.core.now());
+    let database = backend.database.oid.0;
+    let gid = gid.to_owned();
+    let reshapes = backend.state.active_ref().is_some_and(|active| active.catalog.is_some());
+    let transaction = PreparedTransaction { gid, owner, database, at, advisory, clusters, reshapes, promised: false };
+    prepared.insert(number, transaction);
+    Ok(GidReservation { core: backend.core.clone(), number, kept: false })
+}
+
+fn advisory_locks_to_prepare(backend: &Backend) -> Result<Vec<AdvisoryLock>, SqlError> {
+    let mut locks = Vec::new();
+    for (key, mode) in &backend.transaction_locks {
+        if backend.core.advisory.has_session_lock(backend.process, *key) {
+            let message =
+                "cannot PREPARE while holding both session-level and transaction-level locks on the same object";
+            return Err(SqlError::unsupported_message(message));
+        }
+        let AdvisoryKey { class, object, kind, .. } = *key;
+        locks.push(AdvisoryLock { class, object, kind, shared: mode.shared });
+    }
+    Ok(locks)
+}
+
+fn transfer_advisory_locks(backend: &mut Backend, number: u32) {
+    for (key, mode) in backend.transaction_locks.drain(..) {
+        backend.core.advisory.transfer(backend.process, lock_owner_pid(number), key, mode);
+    }
+}
+
+/// Executes COMMIT PREPARED or ROLLBACK PREPARED.
+pub async fn finish_prepared(
+    backend: &mut Backend,
+    gid: &str,
+    decision: Decision,
+    alone: bool,
+) -> Result<&'static str, SqlError> {
+    let command = match decision {
+        Decision::Commit => "COMMIT PREPARED",
+        Decision::Abort => "ROLLBACK PREPARED",
+    };
+    if !alone || backend.in_block() {
+        let message = format!("{command} cannot run inside a transaction block");
+        return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+    }
+    let core = backend.core.clone();
+    let who = backend.session_identity();
+    let found = core.prepared.table().iter().find_map(|(number, transaction)| {
+        let is_own = [&who.login_name, &who.name].contains(&&transaction.owner);
+        (transaction.gid == gid).then_some((*number, transaction.database, is_own))
+    });
+    let Some((number, database, is_own)) = found else {
+        let message = format!("prepared transaction with identifier \"{gid}\" does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+    };
+    if !is_own && !who.identity.superuser {
+        let error = SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to finish prepared transaction");
+        return Err(error.hint("Must be superuser or the user that prepared the transaction."));
+    }
+    if database != backend.database.oid.0 {
+        let error = SqlError::unsupported_message("prepared transaction belongs to another database");
+        return Err(error.hint("Connect to the database where the transaction was prepared to finish it."));
+    }
+    let holder = core.with_shard(|shard| shard.prepared_txn(&prepared::place(number)));
+    let wait = core.resolve_prepared(number, decision).map_err(|error| match error {
+        // The identifier is reserved, but the transaction is still being prepared.
+        TxnError::NotPrepared => {
+            let message = format!("prepared transaction with identifier \"{gid}\" is busy");
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        }
+        error => txn_error(error),
+    })?;
+    if let Some(holder) = holder {
+        core.release_locks(holder).await;
+    }
+    match is_distributed_gid(gid) && decision == Decision::Commit {
+        // All participants have prepared, so a lost decision is recovered and need not be awaited. The log is
+        // flushed shortly, usually together with another commit.
+        true => drop(tokio::task::spawn_local(async move {
+            core.sleep(DECISION_FLUSH_DELAY).await;
+            core.services.kick();
+        })),
+        false => control::wait_durable(backend, wait).await?,
+    }
+    Ok(command)
+}
+
+/// Handles a failed commit. If it only conflicts with a prepared transaction, waits for that outcome and retries.
+pub(crate) async fn retry_blocked_commit(
+    backend: &mut Backend,
+    mut error: TxnError,
+    deadline: Option<Instant>,
+) -> Result<Commit, SqlError> {
+    while let TxnError::Undecided(ticket) = error {
+        match wait_for_prepared_outcome(backend, ticket, deadline).await? {
+            Ok(commit) => return Ok(commit),
+            Err(next) => error = next,
+        }
+    }
+    Err(txn_error(error))
+}
+
+async fn wait_for_prepared_outcome(
+    backend: &mut Backend,
+    ticket: Ticket,
+    deadline: Option<Instant>,
+) -> Result<Result<Commit, TxnError>, SqlError> {
+    let core = backend.core.clone();
+    let Some(unfinished) = core.with_shard(Shard::take_unfinished) else {
+        return Err(SqlError::internal("state of a commit that waits for a prepared transaction is missing"));
+    };
+    match locks::wait_for_lock(backend, ticket, deadline).await {
+        Ok(()) => Ok(core.with_shard(|shard| shard.go_on(unfinished))),
+        Err(error) => {
+            core.with_shard(|shard| shard.abort(unfinished.into_txn()));
+            Err(error)
+        }
+    }
+}
+
+fn cannot_prepare_error(what: &str) -> SqlError {
+    SqlError::unsupported_message(format!("cannot PREPARE a transaction that {what}"))
+}

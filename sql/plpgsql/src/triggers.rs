@@ -1,0 +1,601 @@
+//! Writes to tables with triggers.
+//!
+//! ```text
+//!   BEFORE STATEMENT    rows found, locked    BEFORE ROW for each    written    AFTER ROW for each    AFTER STATEMENT
+//! ```
+//! A trigger function runs its own statements between the steps of the write, so each step is a separate statement of
+//! the transaction. The rows are held in memory between steps.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_base::key::{KeyOrder, KeyWriter};
+use cairn_sql_binder::procedure::{Block, parse_block};
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::{Triggered, Upsert};
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
+use cairn_sql_catalog::trigger::{Event, Trigger};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, NullClient};
+use cairn_sql_exec::command_name::command_name;
+use cairn_sql_exec::execute::modify::{self, InputRows, WriteOptions, execute_write};
+use cairn_sql_exec::execute::sinks::CollectSink;
+use cairn_sql_exec::execute::stages::{self, statement_fragment};
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
+use cairn_sql_exec::execute::suspended::PendingRows;
+use cairn_sql_exec::execute::{locality, select};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::transaction::control;
+use cairn_sql_short::{ExecContext, PlanOptions};
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::key::encode_key;
+use cairn_sql_types::{Array, Datum, SqlError, SqlState, Type, TypeId};
+
+use crate::frame::{self, Frame};
+use crate::scope::{Scope, Value, Variable};
+use crate::{interpreter, sql};
+
+/// The maximum number of parameters in a generated statement.
+const PARAMETERS_MAX: usize = 60_000;
+
+/// The maximum nesting depth of triggers.
+const DEPTH_MAX: i32 = 100;
+
+/// The number of attempts that ON CONFLICT makes when the conflicting row disappears.
+const UPSERT_ATTEMPTS: usize = 10;
+
+/// A row with the names and types of its columns.
+type Fields = Vec<(String, Type, Datum)>;
+
+/// The statement that fires the triggers.
+struct FiringStatement<'w> {
+    statement: &'w Prepared,
+    params: &'w [Datum],
+    deadline: Option<Instant>,
+}
+
+/// A trigger with its parsed function.
+struct LoadedTrigger {
+    trigger: Arc<Trigger>,
+    function: String,
+    block: Block,
+}
+
+/// The triggers of one statement.
+struct TriggerSet {
+    event: Event,
+    table: Arc<Table>,
+    schema: Arc<str>,
+    row_type: TypeId,
+    all: Vec<LoadedTrigger>,
+}
+
+impl TriggerSet {
+    /// Returns the BEFORE or AFTER triggers that are FOR EACH ROW.
+    fn row_triggers(&self, before: bool) -> impl Iterator<Item = &LoadedTrigger> {
+        self.all.iter().filter(move |own| own.trigger.before == before && own.trigger.row)
+    }
+
+    /// Builds a row of the table's live columns from these values.
+    fn fields(&self, columns: &[usize], values: &[Datum]) -> Fields {
+        let value = |column: usize| {
+            let at = columns.iter().position(|own| *own == column);
+            at.and_then(|at| values.get(at)).cloned().unwrap_or(Datum::Null)
+        };
+        self.table.live_columns().map(|(at, column)| (column.name.to_string(), column.ty, value(at))).collect()
+    }
+}
+
+/// Runs a write that fires triggers.
+pub async fn write_with_triggers(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let statement = prepared.statement().ok_or_else(|| SqlError::internal("write statement is empty"))?;
+    backend.check_tables_writable(command_name(statement), prepared.tables())?;
+    options.describe_to(prepared, client);
+    let mut frame = Frame::default();
+    let implicit = control::enter_implicit_block(backend);
+    let work = FiringStatement { statement: prepared, params, deadline };
+    let done = Box::pin(write_rows_with_triggers(backend, &work, statement, true, &mut frame)).await;
+    control::leave_implicit_block(backend, implicit);
+    frame.flush_messages(client);
+    let rows = done?;
+    modify::finish_write(
+        backend,
+        prepared,
+        rows.len() as u64,
+        PendingRows { rows: rows.into(), ..PendingRows::default() },
+        options,
+        deadline,
+        client,
+    )
+    .await
+}
+
+/// Runs a write that fires triggers as a stage of a larger statement. Returns the RETURNING rows.
+pub async fn stage_with_triggers(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let statement = prepared.statement().ok_or_else(|| SqlError::internal("write statement is empty"))?;
+    let mut frame = Frame::default();
+    let implicit = control::enter_implicit_block(backend);
+    let before_stages = backend.before_stages.take();
+    let work = FiringStatement { statement: prepared, params, deadline };
+    let done = Box::pin(write_rows_with_triggers(backend, &work, statement, true, &mut frame)).await;
+    backend.before_stages = before_stages;
+    control::leave_implicit_block(backend, implicit);
+    frame::defer_frame_messages(backend, &mut frame);
+    done
+}
+
+/// Inserts COPY rows into `columns`. Returns the number of rows that the triggers did not skip.
+pub async fn insert_with_triggers(
+    backend: &mut Backend,
+    table: &Table,
+    columns: &[usize],
+    rows: &[Vec<Datum>],
+    deadline: Option<Instant>,
+) -> Result<usize, Failure> {
+    let names: Vec<String> = columns.iter().map(|at| quote_ident(&table.columns[*at].name)).collect();
+    let types: Vec<TypeId> = columns.iter().map(|at| table.columns[*at].ty.id).collect();
+    let insert = format!(
+        "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE VALUES",
+        backend.qualified_table_name(table),
+        names.join(", ")
+    );
+    let mut frame = Frame::default();
+    let implicit = control::enter_implicit_block(backend);
+    let (mut done, mut written) = (Ok(()), 0);
+    for rows in rows.chunks(PARAMETERS_MAX / columns.len().max(1)) {
+        let places = |row: usize| {
+            let places = (1..=columns.len()).map(|at| format!("${}", row * columns.len() + at));
+            format!("({})", places.collect::<Vec<_>>().join(", "))
+        };
+        let text = format!("{insert} {}", (0..rows.len()).map(places).collect::<Vec<_>>().join(", "));
+        let types: Vec<TypeId> = types.iter().copied().cycle().take(rows.len() * columns.len()).collect();
+        let values: Vec<Datum> = rows.iter().flatten().cloned().collect();
+        done = Box::pin(sql::run_nested_sql(backend, &text, &types, &values, 0, &mut frame)).await;
+        written += frame.row_count();
+        if done.is_ok() {
+            done = backend.yield_and_check(deadline).await.map_err(Failure::from);
+        }
+        if done.is_err() {
+            break;
+        }
+    }
+    control::leave_implicit_block(backend, implicit);
+    frame::defer_frame_messages(backend, &mut frame);
+    done.map(|()| written)
+}
+
+/// Writes the rows and returns the RETURNING row of each. If `alone` is set, statement-level triggers fire too.
+async fn write_rows_with_triggers(
+    backend: &mut Backend,
+    work: &FiringStatement<'_>,
+    statement: &Statement,
+    alone: bool,
+    frame: &mut Frame,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let parts = statement.triggered().ok_or_else(|| SqlError::unsupported("triggers for this statement"))?;
+    let triggers = load_triggers(backend, &parts)?;
+    if alone {
+        fire_statement_triggers(backend, &triggers, true, work.deadline, frame).await?;
+    }
+    let rows = rows_for_triggers(backend, work, &parts).await?;
+    let given_columns = parts.rows.columns.len() - parts.old.len();
+    let (mut given, mut old) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
+    for mut row in rows {
+        let before = row.split_off(given_columns);
+        if fire_before_row(backend, &triggers, &parts, &mut row, &before, work.deadline, frame).await? {
+            given.push(row);
+            old.push(before);
+        }
+    }
+    run_foreign_key_actions(backend, &parts, &old, work.deadline, frame).await?;
+    let upsert = match statement {
+        Statement::Insert(insert) if triggers.table.calls_triggers(Event::Update) => insert.upsert(),
+        _ => None,
+    };
+    let written = match upsert {
+        Some(upsert) => upsert_with_triggers(backend, work, &upsert, (&parts, &triggers), given, frame).await?,
+        None => {
+            let write = parts.write_of_changes(&mut given, &old);
+            let written = write_prepared_rows(backend, work, write, given).await?;
+            fire_after_row(backend, &triggers, &parts, written, &old, work.deadline, frame).await?
+        }
+    };
+    if alone {
+        fire_statement_triggers(backend, &triggers, false, work.deadline, frame).await?;
+    }
+    Ok(written)
+}
+
+/// Fires the AFTER ROW triggers. Returns the RETURNING rows.
+async fn fire_after_row(
+    backend: &mut Backend,
+    triggers: &TriggerSet,
+    parts: &Triggered,
+    mut written: Vec<Vec<Datum>>,
+    old: &[Vec<Datum>],
+    deadline: Option<Instant>,
+    frame: &mut Frame,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let live: Vec<usize> = triggers.table.live_columns().map(|(at, _)| at).collect();
+    for (at, row) in written.iter_mut().enumerate() {
+        let now = row.split_off(parts.returned);
+        for loaded in triggers.row_triggers(false) {
+            let before = old.get(at).filter(|old| !old.is_empty()).map(|old| triggers.fields(&parts.old, old));
+            let after = (parts.event != Event::Delete).then(|| triggers.fields(&live, &now));
+            fire_trigger(backend, triggers, loaded, before, after, deadline, frame).await?;
+        }
+    }
+    Ok(written)
+}
+
+/// Returns the triggers that this statement fires, in firing order.
+fn load_triggers(backend: &Backend, parts: &Triggered) -> Result<TriggerSet, SqlError> {
+    let catalog = backend.catalog();
+    let as_replica = backend.settings.decoded().replica;
+    let is_asked = |own: &&Arc<Trigger>| {
+        own.fires(parts.event, as_replica)
+            && (parts.event != Event::Update
+                || own.columns.is_empty()
+                || own.columns.iter().any(|column| parts.assigned.contains(column)))
+    };
+    let mut all = Vec::new();
+    for trigger in parts.table.triggers.iter().filter(is_asked) {
+        let routine = catalog.routine(Oid(trigger.routine));
+        let routine = routine.ok_or_else(|| SqlError::internal("trigger function is missing from the catalog"))?;
+        all.push(LoadedTrigger {
+            trigger: trigger.clone(),
+            function: routine.name.clone(),
+            block: parse_block(&routine.body)?,
+        });
+    }
+    let schema = catalog.schema_by_oid(parts.table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    let row_type = TypeId::user(cairn_sql_types::user::UserKind::Composite, parts.table.oid.0);
+    let row_type = row_type.unwrap_or(TypeId::RECORD);
+    Ok(TriggerSet { event: parts.event, table: parts.table.clone(), schema, row_type, all })
+}
+
+/// Fires the BEFORE or AFTER triggers that are FOR EACH STATEMENT.
+async fn fire_statement_triggers(
+    backend: &mut Backend,
+    triggers: &TriggerSet,
+    before: bool,
+    deadline: Option<Instant>,
+    frame: &mut Frame,
+) -> Result<(), Failure> {
+    for loaded in triggers.all.iter().filter(|own| own.trigger.before == before && !own.trigger.row) {
+        fire_trigger(backend, triggers, loaded, None, None, deadline, frame).await?;
+    }
+    Ok(())
+}
+
+/// Fires the BEFORE ROW triggers, which may change the new row. Returns `false` if the row is to be skipped.
+async fn fire_before_row(
+    backend: &mut Backend,
+    triggers: &TriggerSet,
+    parts: &Triggered,
+    given: &mut [Datum],
+    old: &[Datum],
+    deadline: Option<Instant>,
+    frame: &mut Frame,
+) -> Result<bool, Failure> {
+    let new = parts.key..parts.key + parts.new.len();
+    let before = (!parts.old.is_empty()).then(|| triggers.fields(&parts.old, old));
+    let mut after = (parts.event != Event::Delete).then(|| triggers.fields(&parts.new, &given[new.clone()]));
+    for loaded in triggers.row_triggers(true) {
+        match fire_trigger(backend, triggers, loaded, before.clone(), after.clone(), deadline, frame).await? {
+            None => return Ok(false),
+            Some(row) if after.is_some() => after = Some(row),
+            Some(_) => {}
+        }
+    }
+    let Some(after) = after else { return Ok(true) };
+    let live = triggers.table.live_columns().zip(after);
+    let values = live.filter(|((at, _), _)| parts.new.contains(at)).map(|(_, (.., value))| value);
+    given[new].iter_mut().zip(values).for_each(|(place, value)| *place = value);
+    Ok(true)
+}
+
+/// Finds and locks the rows of a write: see [`Triggered`]. If several match one target row, the first is used.
+async fn rows_for_triggers(
+    backend: &mut Backend,
+    work: &FiringStatement<'_>,
+    parts: &Triggered,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let FiringStatement { statement: whole, params, deadline } = *work;
+    backend.begin_statement()?;
+    let mut source = statement_fragment(whole, Statement::Query(Box::new(parts.rows.clone())))?;
+    if let Some(bound) = &mut source.bound {
+        bound.tables.iter_mut().filter(|used| used.table == parts.table.oid).for_each(|used| used.write = false);
+    }
+    let source = stages::fetch_and_lock_rows(backend, Rc::new(source), params, deadline).await?;
+    let mut rows: Vec<Vec<Datum>> = select::collect_query(backend, &source, params, deadline).await?.rows.into();
+    end_trigger_step(backend, deadline).await?;
+    if parts.key > 0 {
+        let types: Vec<TypeId> = parts.rows.columns.iter().take(parts.key).map(|column| column.ty.id).collect();
+        let mut seen = BTreeSet::new();
+        let mut keys = Vec::with_capacity(rows.len());
+        for row in &rows {
+            let mut key = Vec::new();
+            for (ty, value) in types.iter().zip(row) {
+                encode_key(value, *ty, KeyOrder::ASC, &mut KeyWriter::new(&mut key))?;
+            }
+            keys.push(seen.insert(key));
+        }
+        let mut keys = keys.into_iter();
+        rows.retain(|_| keys.next().unwrap_or_default());
+    }
+    Ok(rows)
+}
+
+/// Ends one step and applies its deferred side effects, without output to the client.
+async fn end_trigger_step(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), Failure> {
+    backend.end_statement(deadline, &mut NullClient).await
+}
+
+/// Writes the given rows. Returns the statement's result rows.
+async fn write_prepared_rows(
+    backend: &mut Backend,
+    work: &FiringStatement<'_>,
+    write: Statement,
+    rows: Vec<Vec<Datum>>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let FiringStatement { statement: whole, params, deadline } = *work;
+    if rows.is_empty() {
+        return Ok(rows);
+    }
+    backend.begin_statement()?;
+    let catalog = backend.catalog();
+    let is_same =
+        |now: &Arc<Table>, table: &Table| now.space == table.space && now.columns.len() == table.columns.len();
+    if let Some((table, _)) = write.writes()
+        && !catalog.table(table.oid).is_some_and(|now| is_same(now, table))
+    {
+        let what = format!("cannot ALTER TABLE \"{}\"", table.name);
+        let message = format!("{what} because it is being used by active queries in this session");
+        return Err(SqlError::new(SqlState::OBJECT_IN_USE, message).into());
+    }
+    let write = statement_fragment(whole, write)?;
+    if backend.core.has_remote_tiers() {
+        backend.remote.prepare_write_capture(backend, &write);
+    }
+    let done = match locality::writes_remote_table(&write) {
+        true => backend.remote.write_selected_rows(backend, &write, rows, params, deadline).await?.rows,
+        false => write_prepared_rows_locally(backend, &write, rows, params, deadline).await?,
+    };
+    end_trigger_step(backend, deadline).await?;
+    Ok(done)
+}
+
+async fn write_prepared_rows_locally(
+    backend: &mut Backend,
+    write: &Prepared,
+    rows: Vec<Vec<Datum>>,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let statement = write.statement().ok_or_else(|| SqlError::internal("write statement is empty"))?;
+    let options = PlanOptions { away: true, triggers_called: true, ..PlanOptions::default() };
+    let plan = cairn_sql_short::plan(statement, &backend.catalog(), options);
+    let plan = plan.map_err(|reason| SqlError::unsupported(reason.0))?;
+    let write_options = WriteOptions { uninterrupted: true, can_escalate: false };
+    let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
+        let attempt = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
+            let mut sink = CollectSink::default();
+            execute_write(&plan, exec, rows, write_options, &mut sink).map(|_| sink.held.rows)
+        };
+        backend.run_on_core(attempt, params)
+    };
+    let found = InputRows::from_rows(rows);
+    let done = modify::retry_write_with_rows(backend, found, &plan, write, params, deadline, attempt).await?;
+    Ok(done.ok_or_else(|| SqlError::internal("unexpected escalation of a write with triggers"))?.into())
+}
+
+/// Runs ON CONFLICT DO UPDATE with UPDATE triggers. Each row is inserted, or else the conflicting row is updated.
+async fn upsert_with_triggers(
+    backend: &mut Backend,
+    work: &FiringStatement<'_>,
+    upsert: &Upsert,
+    (parts, triggers): (&Triggered, &TriggerSet),
+    rows: Vec<Vec<Datum>>,
+    frame: &mut Frame,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let write = Statement::Insert(Box::new(upsert.insert.clone())).triggered();
+    let write = write.ok_or_else(|| SqlError::internal("could not split INSERT for its triggers"))?.write;
+    let nothing = Statement::Update(Box::new(upsert.update(Vec::new()))).triggered();
+    let updates =
+        load_triggers(backend, &nothing.ok_or_else(|| SqlError::internal("could not split UPDATE for its triggers"))?)?;
+    fire_statement_triggers(backend, &updates, true, work.deadline, frame).await?;
+    let mut returned = Vec::with_capacity(rows.len());
+    for row in rows {
+        let mut proposed = vec![Datum::Null; triggers.table.columns.len()];
+        parts.new.iter().zip(&row).for_each(|(column, value)| proposed[*column] = value.clone());
+        for _ in 0..UPSERT_ATTEMPTS {
+            let written = write_prepared_rows(backend, work, write.clone(), vec![row.clone()]).await?;
+            if !written.is_empty() {
+                returned.extend(fire_after_row(backend, triggers, parts, written, &[], work.deadline, frame).await?);
+                break;
+            }
+            let update = Statement::Update(Box::new(upsert.update(proposed.clone())));
+            let changed = Box::pin(write_rows_with_triggers(backend, work, &update, false, frame)).await?;
+            // Without a WHERE clause, the update matches no row only if the conflicting row has been deleted.
+            let is_done = !changed.is_empty() || upsert.may_keep();
+            returned.extend(changed);
+            if is_done {
+                break;
+            }
+        }
+    }
+    fire_statement_triggers(backend, &updates, false, work.deadline, frame).await?;
+    Ok(returned)
+}
+
+/// Runs foreign key actions on tables with triggers, before the referenced rows are deleted.
+async fn run_foreign_key_actions(
+    backend: &mut Backend,
+    parts: &Triggered,
+    old: &[Vec<Datum>],
+    deadline: Option<Instant>,
+    frame: &mut Frame,
+) -> Result<(), Failure> {
+    if parts.event == Event::Insert || parts.table.referenced_by.is_empty() || old.is_empty() {
+        return Ok(());
+    }
+    let catalog = backend.catalog();
+    let keys: Vec<(Arc<Table>, ForeignKey)> = { catalog.keys_to_triggers(&parts.table, parts.event, &parts.assigned) }
+        .into_iter()
+        .map(|(child, key, _)| (child.clone(), key.clone()))
+        .collect();
+    if parts.event == Event::Update && !keys.is_empty() {
+        return Err(SqlError::unsupported("ON UPDATE of a foreign key of a table with triggers").into());
+    }
+    for (child, key) in keys {
+        let columns: Vec<String> = key.columns.iter().map(|at| quote_ident(&child.columns[*at].name)).collect();
+        let set = |word: &str| {
+            let only = if key.set_on_delete.is_empty() { &key.columns } else { &key.set_on_delete };
+            let one = |at: &usize| format!("{} = {word}", quote_ident(&child.columns[*at].name));
+            only.iter().map(one).collect::<Vec<_>>().join(", ")
+        };
+        let name = backend.qualified_table_name(&child);
+        let verb = match key.on_delete {
+            ForeignAction::SetNull => format!("UPDATE {name} SET {}", set("NULL")),
+            ForeignAction::SetDefault => format!("UPDATE {name} SET {}", set("DEFAULT")),
+            _ => format!("DELETE FROM {name}"),
+        };
+        let places: Vec<String> = (1..=columns.len()).map(|place| format!("${place}")).collect();
+        let text = format!("{verb} WHERE ({}) = ({})", columns.join(", "), places.join(", "));
+        let types: Vec<TypeId> = key.target_columns.iter().map(|at| parts.table.columns[*at].ty.id).collect();
+        for row in old {
+            let value = |column: &usize| parts.old.iter().position(|own| own == column).map(|at| row[at].clone());
+            let values: Vec<Datum> = key.target_columns.iter().filter_map(value).collect();
+            if !values.iter().any(Datum::is_null) {
+                sql::run_nested_sql(backend, &text, &types, &values, 0, frame).await?;
+            }
+        }
+        backend.yield_and_check(deadline).await?;
+    }
+    Ok(())
+}
+
+/// Fires one trigger if its WHEN condition holds. Returns the resulting row.
+async fn fire_trigger(
+    backend: &mut Backend,
+    triggers: &TriggerSet,
+    loaded: &LoadedTrigger,
+    old: Option<Fields>,
+    new: Option<Fields>,
+    deadline: Option<Instant>,
+    frame: &mut Frame,
+) -> Result<Option<Fields>, Failure> {
+    let unchanged = new.clone().or_else(|| old.clone());
+    let scope = trigger_scope(triggers, loaded, old, new);
+    let outer = std::mem::replace(&mut frame.scope, scope);
+    let result = run_trigger_function(backend, loaded, deadline, frame).await;
+    frame.scope = outer;
+    let is_row = loaded.trigger.row;
+    Ok(match result? {
+        None => unchanged,
+        Some(_) if !is_row => None,
+        Some(value) if value.is_null() => None,
+        Some(value) => Some(returned_row(&triggers.table, loaded, value)?),
+    })
+}
+
+/// Runs the trigger's function. Returns `None` if its WHEN condition does not hold.
+async fn run_trigger_function(
+    backend: &mut Backend,
+    loaded: &LoadedTrigger,
+    deadline: Option<Instant>,
+    frame: &mut Frame,
+) -> Result<Option<Value>, Failure> {
+    if let Some(condition) = &loaded.trigger.condition
+        && !interpreter::evaluate_condition(backend, condition, frame).await?
+    {
+        return Ok(None);
+    }
+    let depth = backend.activity.trigger_depth.get();
+    if depth >= DEPTH_MAX {
+        let hint = "Check the triggers for infinite recursion.";
+        return Err(SqlError::new(SqlState::of(b"54001"), "stack depth limit exceeded").hint(hint).into());
+    }
+    (frame.returns, frame.returned) = (true, None);
+    backend.activity.trigger_depth.set(depth + 1);
+    let done = Box::pin(interpreter::run_body(backend, &loaded.block, deadline, frame)).await;
+    backend.activity.trigger_depth.set(depth);
+    done?;
+    match frame.returned.take() {
+        Some(value) => Ok(Some(value)),
+        None => {
+            let message = "control reached end of trigger procedure without RETURN";
+            let error = SqlError::new(SqlState::of(b"2F005"), message);
+            Err(error.context(|| format!("PL/pgSQL function {}()", loaded.function)).into())
+        }
+    }
+}
+
+/// Builds the variables of a trigger function: NEW, OLD and `TG_*`.
+fn trigger_scope(triggers: &TriggerSet, loaded: &LoadedTrigger, old: Option<Fields>, new: Option<Fields>) -> Scope {
+    let mut scope = Scope::default();
+    let trigger = &loaded.trigger;
+    let text = |name: &str, text: &str| Variable::plain(name, TypeId::TEXT, Datum::text(text));
+    scope.declare(text("tg_name", &trigger.name));
+    scope.declare(text("tg_when", trigger.timing()));
+    scope.declare(text("tg_level", trigger.level()));
+    scope.declare(text("tg_op", triggers.event.word()));
+    scope.declare(text("tg_relname", &triggers.table.name));
+    scope.declare(text("tg_table_name", &triggers.table.name));
+    scope.declare(text("tg_table_schema", &triggers.schema));
+    scope.declare(Variable::plain("tg_relid", TypeId::OID, Datum::Oid(triggers.table.oid.0)));
+    scope.declare(Variable::plain("tg_nargs", TypeId::INT4, Datum::Int4(trigger.args.len() as i32)));
+    let elements: Vec<Datum> = trigger.args.iter().map(|arg| Datum::text(arg.as_str())).collect();
+    // `TG_ARGV` is indexed from 0, as in PostgreSQL.
+    let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as i32, 0)] };
+    let args = Datum::Array(Arc::new(Array { element: TypeId::TEXT, dimensions, elements }));
+    scope.declare(Variable::plain("tg_argv", TypeId::TEXT.array().unwrap_or(TypeId::TEXT), args));
+    for (name, row) in [("old", old), ("new", new)] {
+        let columns = triggers.table.live_columns().map(|(_, column)| (column.name.to_string(), column.ty));
+        let row = row.map_or_else(
+            || Value::null_row(triggers.row_type, columns),
+            |fields| Value::row(triggers.row_type, fields),
+        );
+        scope.declare(Variable::new(name, row));
+    }
+    scope
+}
+
+/// Converts a trigger function's result to a row of the table, or fails with 42804.
+fn returned_row(table: &Table, loaded: &LoadedTrigger, value: Value) -> Result<Fields, SqlError> {
+    let wrong = || {
+        let message = "returned row structure does not match the structure of the triggering table";
+        SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+            .context(|| format!("PL/pgSQL function {}()", loaded.function))
+    };
+    let values: Vec<(TypeId, Datum)> = match value {
+        Value::Row(row) => row.fields.into_iter().map(|(_, ty, value)| (ty.id, value)).collect(),
+        Value::Plain(_, Datum::Record(record)) => record.typed().map(|(ty, value)| (ty, value.clone())).collect(),
+        Value::Plain(..) => return Err(wrong()),
+    };
+    let columns: Vec<_> = table.live_columns().map(|(_, column)| column).collect();
+    if values.len() != columns.len()
+        || values.iter().zip(&columns).any(|((ty, value), own)| *ty != own.ty.id && !value.is_null())
+    {
+        return Err(wrong());
+    }
+    Ok(columns.into_iter().zip(values).map(|(own, (_, value))| (own.name.to_string(), own.ty, value)).collect())
+}

@@ -1,0 +1,138 @@
+//! Hash sharding: maps rows to buckets and replica sets. Also has helpers that build SQL text for remote statements.
+//!
+//! For a table that is `DISTRIBUTED BY (k)`, the hash of `k` selects one of 3,000 buckets.
+//! [`cairn_sql_catalog::spread`] assigns the buckets to replica sets.
+
+use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
+use cairn_sql_catalog::schema::{Distribution, Table};
+use cairn_sql_catalog::spread::BUCKETS;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::key::{decode_key, encode_key};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
+
+/// Maximum number of parameter values per remote statement.
+const VALUES_MAX: usize = 20_000;
+
+/// A new row, preceded by the position of its replica set in the table's list.
+pub type RoutedRow = (usize, Vec<Datum>);
+
+/// Encodes the values of some of a table's columns as one key.
+pub fn encode_as_key<'a>(
+    table: &Table,
+    columns: &[usize],
+    values: impl IntoIterator<Item = &'a Datum>,
+) -> Result<Vec<u8>, SqlError> {
+    let mut key = Vec::new();
+    for (column, value) in columns.iter().zip(values) {
+        encode_key(value, table.columns[*column].ty.id, KeyOrder::ASC, &mut KeyWriter::new(&mut key))?;
+    }
+    Ok(key)
+}
+
+/// Builds a table row with these values, and NULL in all other columns.
+pub fn expand_row(table: &Table, columns: &[usize], values: impl IntoIterator<Item = Datum>) -> Vec<Datum> {
+    let mut row = vec![Datum::Null; table.columns.len()];
+    columns.iter().zip(values).for_each(|(column, value)| row[*column] = value);
+    row
+}
+
+/// Returns the position of the replica set that owns these distribution key values.
+pub fn set_for_values(table: &Table, values: &[Datum]) -> Result<usize, SqlError> {
+    set_for_key(table, &encode_as_key(table, distribution_columns(table), values)?)
+}
+
+/// Returns the position of the replica set that owns an encoded distribution key.
+pub fn set_for_key(table: &Table, place: &[u8]) -> Result<usize, SqlError> {
+    let Some(spread) = &table.spread else { return Ok(0) };
+    let mut reader = KeyReader::new(place);
+    if let Some(column) = distribution_columns(table).first() {
+        decode_key(table.columns[*column].ty.id, KeyOrder::ASC, &mut reader)?;
+    }
+    let first = place.len() - reader.rest().len();
+    Ok(spread.cluster(bucket_of(place), &place[..first]))
+}
+
+/// Returns the bucket of an encoded distribution key.
+pub(crate) fn bucket_of(place: &[u8]) -> u16 {
+    (crc32c::crc32c(place) % u32::from(BUCKETS)) as u16
+}
+
+/// Returns the maximum number of rows per remote statement for this number of columns.
+pub fn rows_per_statement(columns: usize) -> usize {
+    (VALUES_MAX / columns.max(1)).max(1)
+}
+
+/// Returns the types of some of a table's columns.
+pub fn types_of(table: &Table, columns: &[usize]) -> Vec<TypeId> {
+    columns.iter().map(|column| table.columns[*column].ty.id).collect()
+}
+
+/// Returns the columns of a table's distribution key.
+pub fn distribution_columns(table: &Table) -> &[usize] {
+    match &table.distribution {
+        Distribution::By(columns) => columns,
+        Distribution::Globally => &[],
+    }
+}
+
+/// Pairs each new row with the replica set that owns it.
+pub fn route_rows(table: &Table, into: &[usize], rows: Vec<Vec<Datum>>) -> Result<Vec<RoutedRow>, SqlError> {
+    let places: Vec<Option<usize>> =
+        distribution_columns(table).iter().map(|column| into.iter().position(|given| given == column)).collect();
+    let placed = |row: Vec<Datum>| {
+        // A row with NULL in a NOT NULL key column goes to the first replica set, which raises the standard error.
+        let lacks = |(place, column): (&Option<usize>, &usize)| {
+            table.columns[*column].not_null
+                && place.is_none_or(|place| row[place].is_null())
+                && !table.columns[*column].generated
+        };
+        let set = if table.clusters.len() < 2 || places.iter().zip(distribution_columns(table)).any(lacks) {
+            0
+        } else {
+            set_for_values(table, &distribution_values(table, &row, &places)?)?
+        };
+        Ok((set, row))
+    };
+    rows.into_iter().map(placed).collect()
+}
+
+/// Returns the quoted names of columns, separated by commas.
+pub fn quoted_column_list(table: &Table, columns: &[usize]) -> String {
+    let names: Vec<String> = columns.iter().map(|column| quote_ident(&table.columns[*column].name)).collect();
+    names.join(", ")
+}
+
+/// Builds parameter rows such as `($4, $5), ($6, $7)`, numbered after the first `taken` parameters.
+pub fn parameter_rows(rows: usize, width: usize, taken: usize) -> String {
+    let row = |at: usize| {
+        let values: Vec<String> = (1..=width).map(|column| format!("${}", taken + at * width + column)).collect();
+        format!("({})", values.join(", "))
+    };
+    (0..rows).map(row).collect::<Vec<_>>().join(", ")
+}
+
+/// Builds the part of an INSERT that follows the table name, with parameter rows numbered after the first `taken`
+/// parameters.
+pub fn insert_values_clause(table: &Table, into: &[usize], rows: usize, taken: usize) -> String {
+    match into {
+        [] => format!("SELECT FROM generate_series(1, {rows})"),
+        _ => format!(
+            "({}) OVERRIDING SYSTEM VALUE VALUES {}",
+            quoted_column_list(table, into),
+            parameter_rows(rows, into.len(), taken)
+        ),
+    }
+}
+
+/// Returns the distribution key values of a row. Fails with 23502 if one is missing or NULL.
+fn distribution_values(table: &Table, row: &[Datum], places: &[Option<usize>]) -> Result<Vec<Datum>, SqlError> {
+    let value = |(place, column): (&Option<usize>, &usize)| match place.map(|place| &row[place]) {
+        Some(value) if !matches!(value, Datum::Null) => Ok(value.clone()),
+        _ => {
+            let name = &table.columns[*column].name;
+            let message = format!("null value in DISTRIBUTED BY column \"{name}\"");
+            Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message))
+        }
+    };
+    places.iter().zip(distribution_columns(table)).map(value).collect()
+}

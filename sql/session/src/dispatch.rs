@@ -1,0 +1,174 @@
+//! Statement dispatch. Every statement is authorized here, then passed to the executor, to a command, to the trigger
+//! driver or to the coordinator.
+
+use std::rc::Rc;
+
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_commands::authorize::authorize;
+use cairn_sql_commands::ddl;
+use cairn_sql_distributed::execute;
+use cairn_sql_distributed::query::fast_path;
+use cairn_sql_distributed::schema::propagate;
+use cairn_sql_distributed::transaction::snapshot;
+use cairn_sql_exec::auth::redact::redact;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::core::activity;
+use cairn_sql_exec::core::reader::{self, retry_on_primary_error};
+use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions, is_plain_read};
+use cairn_sql_exec::execute::{locality, modify, select, stages};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::revalidate;
+use cairn_sql_exec::transaction::state::{self, TransactionState};
+use cairn_sql_exec::transaction::{in_doubt, locks};
+use cairn_sql_plpgsql::triggers;
+use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::Access;
+
+use crate::utility;
+
+/// Runs a statement. The caller reports the result to the client, and calls `statement_failed` on an error.
+pub(crate) async fn run_statement(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    if backend.core.is_reader() {
+        if options.alone && locality::has_remote_tables(backend, &prepared) {
+            let done = Box::pin(fast_path::run_fast_path(backend, prepared.clone(), params, options, client)).await;
+            return done.map_err(|failure| redact(backend, Some(&prepared), failure));
+        }
+        if !(options.alone && is_plain_read(&prepared)) {
+            return Err(retry_on_primary_error().into());
+        }
+    }
+    check_not_failed(backend, &prepared)?;
+    send_binder_notices(&prepared, client);
+    let Some(statement) = prepared.statement() else { return Ok(Completed::Empty) };
+    authorize(backend, statement)?;
+    let done = match statement {
+        Statement::Utility(_) => utility::run_utility(backend, prepared.clone(), params, options, client).await,
+        _ => {
+            let done = run_data_statement(backend, prepared.clone(), params, options, client).await;
+            statements::send_deferred_notices(backend, client);
+            done
+        }
+    };
+    done.map_err(|failure| redact(backend, Some(&prepared), failure))
+}
+
+fn send_binder_notices(prepared: &Prepared, client: &mut impl Client) {
+    for notice in prepared.notices() {
+        let warns = matches!(notice.state, SqlState::WARNING | SqlState::INVALID_PARAMETER_VALUE);
+        let severity = if warns { Severity::Warning } else { Severity::Notice };
+        client.notice(severity, &SqlError::new(notice.state, notice.message.clone()));
+    }
+}
+
+/// Fails with 25P02 in a failed block, unless the statement ends the block or rolls back to a savepoint.
+pub(crate) fn check_not_failed(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
+    use cairn_sql_binder::utility::Utility;
+    if !backend.is_failed() {
+        return Ok(());
+    }
+    match prepared.statement() {
+        None => Ok(()),
+        Some(Statement::Utility(utility)) => match **utility {
+            Utility::Commit { .. } | Utility::Rollback { .. } | Utility::RollbackTo(_) => Ok(()),
+            Utility::PrepareTransaction(_) => Ok(()),
+            _ => Err(state::in_failed_transaction_error()),
+        },
+        Some(_) => Err(state::in_failed_transaction_error()),
+    }
+}
+
+async fn run_data_statement(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let reaches_out = backend.accesses_remote_tables(&prepared);
+    let lone_read =
+        options.alone && matches!(backend.state, TransactionState::Idle) && is_plain_read(&prepared) && !reaches_out;
+    if in_doubt::has_in_doubt_transactions(backend) && matches!(backend.state, TransactionState::Idle) {
+        // Resolve in-doubt transactions first, or they would commit after this transaction's snapshot.
+        in_doubt::wait_for_in_doubt_writes(backend, &prepared, backend.statement_deadline()).await?;
+    }
+    backend.ensure_transaction(lone_read.then_some(Access::ReadOnly))?;
+    backend.begin_statement()?;
+    let deadline = backend.statement_deadline();
+    let mut prepared = match lone_read {
+        true => {
+            if in_doubt::has_in_doubt_transactions(backend)
+                && in_doubt::wait_for_in_doubt_writes(backend, &prepared, deadline).await?
+            {
+                backend.restart_statement()?;
+            }
+            revalidate::rebind_if_stale(backend, prepared).await?
+        }
+        false => locks::lock_statement_tables(backend, prepared, deadline).await?,
+    };
+    if lone_read && backend.accesses_remote_tables(&prepared) {
+        prepared = locks::lock_statement_tables(backend, prepared, deadline).await?;
+    }
+    // A statement that writes in one step can check deferred constraints as it goes. Functions, triggers and
+    // data-modifying WITH items write in several steps, and a later step may repair what an earlier one violates.
+    if options.alone
+        && !(prepared.calls_procedures() || prepared.is_staged() || modify::fires_triggers(backend, &prepared))
+        && let TransactionState::Implicit(active) = &mut backend.state
+    {
+        active.deferrals.ends_here();
+    }
+    if backend.core.is_reader() {
+        reader::check_runs_on_reader(backend, &prepared)?;
+    }
+    if backend.core.has_remote_tiers() {
+        Box::pin(snapshot::begin_distributed_read(backend, &prepared, options.alone, deadline)).await?;
+        if !matches!(prepared.statement(), Some(Statement::Ddl(_))) {
+            propagate::prepare_write_capture(backend, &prepared);
+        }
+        match Box::pin(execute::run_distributed(backend, prepared, params, options, deadline, client)).await? {
+            Ok(completed) => {
+                backend.end_statement(deadline, client).await?;
+                return Ok(completed);
+            }
+            Err(rest) => prepared = rest,
+        }
+    }
+    activity::take_activity_snapshot(backend, &prepared);
+    let prepared = if prepared.may_have_stages() {
+        stages::run_stages_and_locks(backend, prepared, params, deadline).await?
+    } else {
+        prepared
+    };
+    let completed = match prepared.statement() {
+        Some(Statement::Query(_)) => select::run_query(backend, prepared, params, options, deadline, client).await?,
+        Some(Statement::Ddl(_)) => {
+            Box::pin(ddl::run_ddl_statement(backend, prepared, params, options.alone, deadline, client)).await?
+        }
+        Some(_) if modify::fires_triggers(backend, &prepared) => {
+            Box::pin(triggers::write_with_triggers(backend, &prepared, params, options, deadline, client)).await?
+        }
+        Some(_) => match modify::run_write(backend, prepared.clone(), params, options, deadline, client).await {
+            Ok(Completed::Tag(tag)) if tag.parts().1 != Some(0) => Completed::Tag(tag),
+            written => modify::check_constant_errors(backend, &prepared, params, written)?,
+        },
+        None => Completed::Empty,
+    };
+    if lone_read && backend.side_effects.is_empty() {
+        let has_participants = backend.core.has_remote_tiers() && backend.remote.has_participants(backend);
+        // A query that is still running on the pool may yet have side effects.
+        if let (Completed::Tag(_), TransactionState::Implicit(active)) = (&completed, &mut backend.state) {
+            // After rebinding, the statement may have used other replica sets.
+            active.is_plain_read = active.suspended_reads.is_empty() && !has_participants;
+        }
+    } else if statements::needs_end_statement(backend) {
+        backend.end_statement(deadline, client).await?;
+    }
+    Ok(completed)
+}

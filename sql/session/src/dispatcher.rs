@@ -1,0 +1,145 @@
+//! The implementation of [`Dispatcher`], through which the lower layers run nested statements and reach cursors.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use cairn_sql_binder::procedure::Block;
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::system::activity::{self, CursorNow};
+use cairn_sql_commands::{large_object, temp_tables};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client_ref::ClientRef;
+use cairn_sql_exec::core::activity::ActivitySnapshot;
+use cairn_sql_exec::dispatcher::Dispatcher;
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::{BoxFuture, RoutineSlot, SessionSlot, Slot};
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_plpgsql::{call, interpreter, triggers};
+use cairn_sql_types::functions::row_address::CURSOR_PLACES;
+use cairn_sql_types::{Datum, TypeId};
+
+use crate::cursor::{self, Cursor};
+use crate::state::{NamedObjects, SessionStateExt};
+use crate::{dispatch, protocol};
+
+pub(crate) struct SessionDispatcher;
+
+impl Dispatcher for SessionDispatcher {
+    fn new_session_state(&self) -> Slot<SessionSlot> {
+        Slot::new(NamedObjects::default())
+    }
+
+    fn new_routine_cache(&self) -> Slot<RoutineSlot> {
+        cairn_sql_plpgsql::cache::new_cache()
+    }
+
+    fn release_cursors(&self, backend: &mut Backend, position: usize) {
+        backend
+            .session_state
+            .get_mut()
+            .cursors
+            .values_mut()
+            .for_each(|cursor| cursor.depth = cursor.depth.min(position));
+    }
+
+    fn roll_back_cursors(&self, backend: &mut Backend, position: usize) {
+        backend.session_state.get_mut().cursors.retain(|_, cursor| !cursor.fresh || cursor.depth <= position);
+    }
+
+    fn has_new_holdable_cursor(&self, backend: &Backend) -> bool {
+        backend.session_state.get().cursors.values().any(|cursor| cursor.hold && cursor.fresh)
+    }
+
+    fn add_session_rows(&self, backend: &Backend, snapshot: &mut ActivitySnapshot) {
+        let cursor = |(name, it): (&String, &Cursor)| {
+            let (hold, binary, scroll, declared) = (it.hold, it.binary, it.scroll, it.declared);
+            CursorNow { name, statement: &it.text, hold, binary, scroll, declared }.row()
+        };
+        snapshot.insert(activity::CURSORS, backend.session_state.get().cursors.iter().map(cursor).collect());
+        let places = backend.session_state.get().cursors.iter().map(|(name, it)| it.current_of(name)).collect();
+        snapshot.insert(CURSOR_PLACES, places);
+        let prepared = backend.session_state.get().statements.with_names().map(|(name, it)| {
+            let types: Vec<TypeId> = it.params.iter().map(|ty| ty.id).collect();
+            let text = it.from_sql.clone().unwrap_or_else(|| it.prepared.borrow().text.clone());
+            activity::statement(name, &text, it.prepared_at, &types, it.from_sql.is_some())
+        });
+        snapshot.insert(activity::STATEMENTS, prepared.collect());
+    }
+
+    fn call_large_object_function<'a>(
+        &self,
+        backend: &'a mut Backend,
+        name: &'a str,
+        args: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Datum, Failure>> {
+        Box::pin(large_object::call_large_object_function(backend, name, args, deadline))
+    }
+
+    fn run_on_commit_actions<'a>(
+        &self,
+        backend: &'a mut Backend,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(temp_tables::run_on_commit_actions(backend, deadline))
+    }
+
+    fn call_procedure<'a>(
+        &self,
+        backend: &'a mut Backend,
+        args: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Datum, Failure>> {
+        Box::pin(call::call_procedure(backend, args, deadline))
+    }
+
+    fn run_do_block<'a>(
+        &self,
+        backend: &'a mut Backend,
+        block: &'a Block,
+        mut client: ClientRef<'a>,
+    ) -> BoxFuture<'a, Result<Completed, Failure>> {
+        Box::pin(async move { interpreter::run_do_block(backend, block, &mut client).await })
+    }
+
+    fn stage_with_triggers<'a>(
+        &self,
+        backend: &'a mut Backend,
+        prepared: &'a Prepared,
+        params: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Vec<Vec<Datum>>, Failure>> {
+        Box::pin(triggers::stage_with_triggers(backend, prepared, params, deadline))
+    }
+
+    fn insert_with_triggers<'a>(
+        &self,
+        backend: &'a mut Backend,
+        table: &'a Table,
+        columns: &'a [usize],
+        rows: &'a [Vec<Datum>],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<usize, Failure>> {
+        Box::pin(triggers::insert_with_triggers(backend, table, columns, rows, deadline))
+    }
+
+    fn close_transaction_cursors(&self, backend: &mut Backend, committed: bool) {
+        cursor::close_transaction_cursors(backend, committed)
+    }
+
+    fn run_statement<'a>(
+        &self,
+        backend: &'a mut Backend,
+        prepared: Rc<Prepared>,
+        params: &'a [Datum],
+        options: ResultOptions<'a>,
+        mut client: ClientRef<'a>,
+    ) -> BoxFuture<'a, Result<Completed, Failure>> {
+        Box::pin(async move { dispatch::run_statement(backend, prepared, params, options, &mut client).await })
+    }
+
+    fn close_transaction_portals(&self, backend: &mut Backend) {
+        protocol::close_transaction_portals(backend)
+    }
+}

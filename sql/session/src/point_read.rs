@@ -1,0 +1,107 @@
+//! Point-read fast path. A short autocommit read begins, runs and commits without yielding the core.
+
+use std::rc::Rc;
+
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::Client;
+use cairn_sql_exec::core::reader;
+use cairn_sql_exec::execute::select::{execute_to_client, needs_core};
+use cairn_sql_exec::execute::statements::{Completed, ResultOptions, is_plain_read};
+use cairn_sql_exec::plan::prepare;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::settings::Executor;
+use cairn_sql_exec::transaction::state::{TransactionState, isolation_of};
+use cairn_sql_exec::transaction::{control, in_doubt};
+use cairn_sql_short::{Deferrals, ShortPlan};
+use cairn_sql_types::Datum;
+use cairn_txn::{Access, Txn};
+
+use crate::protocol;
+
+/// Runs a plain autocommit read, including its transaction. This path never waits or reports an error: it returns
+/// `None` with no effects, and the caller runs the statement on the general path.
+#[inline]
+pub(crate) fn try_point_read(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Option<Completed> {
+    // Checked first, because statements in a transaction block never take this path.
+    let is_lone = options.alone && options.rows_max.is_none() && matches!(backend.state, TransactionState::Idle);
+    if is_lone { run_point_read(backend, prepared, params, options, client) } else { None }
+}
+
+fn run_point_read(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Option<Completed> {
+    let plan = point_read_plan(backend, prepared)?;
+    let mut txn = begin_point_read(backend)?;
+    backend.scratch.begin_again();
+    backend.offloaded.clear();
+    backend.proof.fresh = false;
+    let (mark, columns) = (client.mark(), prepared.columns().unwrap_or(&[]));
+    if options.describe {
+        client.row_description(columns, options.formats);
+    }
+    let own = (&mut txn, &mut Deferrals::default());
+    let (done, sent, _) = backend.run_on_core_in(
+        Some(own),
+        |exec, context| execute_to_client(&plan, exec, context, true, columns, options, client),
+        params,
+    );
+    let ended = match done.is_ok() && backend.side_effects.is_empty() {
+        true => backend.core.with_shard(|shard| shard.commit(txn)).is_ok_and(|commit| commit.wait.is_none()),
+        false => {
+            backend.side_effects.undo();
+            backend.core.with_shard(|shard| shard.abort(txn));
+            false
+        }
+    };
+    if !ended {
+        client.rewind(mark);
+        prepared.point_read_backoff.start();
+        return None;
+    }
+    protocol::close_transaction_portals(backend);
+    backend.database.count_transaction(true);
+    backend.consecutive_reads += 1;
+    Some(Completed::rows("SELECT", sent))
+}
+
+/// Returns the plan if the statement qualifies for the fast path.
+fn point_read_plan(backend: &Backend, prepared: &Prepared) -> Option<Rc<ShortPlan>> {
+    if !is_plain_read(prepared) {
+        return None;
+    }
+    let may_be_quick = !(prepared.escalation_backoff.is_active() || prepared.point_read_backoff.consume());
+    let has_nothing_to_say = !prepared.bound.as_ref()?.flags.sessions && prepared.notices().is_empty();
+    let is_here = !backend.core.has_remote_tiers()
+        && !in_doubt::has_in_doubt_transactions(backend)
+        && backend.core.last_decision.get() <= backend.core.waits.durable_index()
+        && backend.settings.decoded().executor == Executor::Auto
+        && (!backend.core.is_reader() || reader::check_runs_on_reader(backend, prepared).is_ok());
+    match may_be_quick && has_nothing_to_say && is_here && prepared.catalog_version == backend.catalog_version() {
+        true => prepare::short_plan(backend, prepared, false).ok().filter(|plan| !needs_core(prepared, plan)),
+        false => None,
+    }
+}
+
+fn begin_point_read(backend: &Backend) -> Option<Txn> {
+    let (level, after) = (isolation_of(backend.settings.decoded().isolation), control::newest_acknowledged(backend));
+    backend.core.with_shard(|shard| {
+        let mut txn = shard.begin_after(level, Access::ReadOnly, after).ok()?;
+        match shard.begin_statement(&mut txn) {
+            Ok(()) => Some(txn),
+            Err(_) => {
+                shard.abort(txn);
+                None
+            }
+        }
+    })
+}

@@ -1,0 +1,90 @@
+//! The services that the node provides to the sessions of a core.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cairn_sql_catalog::system::cluster::ClusterNow;
+use cairn_sql_exec::core::replica_sets::PeerConnection;
+use cairn_sql_exec::core::{Core as ExecCore, LocalFuture, Runtime};
+use cairn_txn::{Encoded, EngineError, ReadTask};
+
+use crate::Core;
+
+/// Services that the server provides to sessions. No method blocks.
+pub trait Services {
+    /// Wakes the log driver, because a record was submitted or a deadline of the shard may have changed.
+    fn kick(&self);
+    /// Runs a read on the reader pool, to load its blocks into memory.
+    fn fetch(&self, task: ReadTask) -> LocalFuture<Result<(), EngineError>>;
+    /// Writes as much of a large commit as is possible before it is appended to the log.
+    fn lay_by(&self, encoded: Encoded) -> LocalFuture<Result<Encoded, String>>;
+    /// Runs a checkpoint of all engines now (CHECKPOINT).
+    fn checkpoint(&self) -> LocalFuture<Result<(), String>>;
+    /// Collects old versions of all engines now (VACUUM).
+    fn collect(&self) -> LocalFuture<Result<(), String>>;
+    /// Connects to the leader of another replica set, at its configured address or through `addresses`.
+    fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>>;
+    /// Returns whether the named replica set is a shard on one of this server's own cores.
+    fn has_shard(&self, _: &str) -> bool {
+        false
+    }
+    /// Returns the status of this replica set. A standalone instance reports only itself.
+    fn cluster(&self) -> ClusterNow;
+    /// Fetches the status of the other replica sets.
+    fn other_clusters(&self, _: &Core) -> LocalFuture<Vec<ClusterNow>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
+    /// Sleeps for `time`.
+    fn pause(&self, time: Duration) -> LocalFuture<()> {
+        Box::pin(tokio::time::sleep(time))
+    }
+}
+
+/// Adapts the services to the executor, which knows only its own part of a core.
+pub(crate) fn runtime(services: Rc<dyn Services>) -> Rc<dyn Runtime> {
+    Rc::new(Adapter(services))
+}
+
+struct Adapter(Rc<dyn Services>);
+
+impl Runtime for Adapter {
+    fn kick(&self) {
+        self.0.kick()
+    }
+
+    fn fetch(&self, task: ReadTask) -> LocalFuture<Result<(), EngineError>> {
+        self.0.fetch(task)
+    }
+
+    fn lay_by(&self, encoded: Encoded) -> LocalFuture<Result<Encoded, String>> {
+        self.0.lay_by(encoded)
+    }
+
+    fn checkpoint(&self) -> LocalFuture<Result<(), String>> {
+        self.0.checkpoint()
+    }
+
+    fn collect(&self) -> LocalFuture<Result<(), String>> {
+        self.0.collect()
+    }
+
+    fn reach(&self, cluster: &str, addresses: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
+        self.0.reach(cluster, addresses)
+    }
+
+    fn has_shard(&self, name: &str) -> bool {
+        self.0.has_shard(name)
+    }
+
+    fn cluster(&self) -> ClusterNow {
+        self.0.cluster()
+    }
+
+    fn other_clusters(&self, core: &Rc<ExecCore>) -> LocalFuture<Vec<ClusterNow>> {
+        self.0.other_clusters(&Core { inner: core.clone() })
+    }
+
+    fn pause(&self, time: Duration) -> LocalFuture<()> {
+        self.0.pause(time)
+    }
+}

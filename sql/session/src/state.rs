@@ -1,0 +1,36 @@
+//! The objects that a client creates and names: prepared statements, portals and cursors.
+
+use std::rc::Rc;
+
+use cairn_sql_exec::layers::{SessionSlot, Slot};
+use rustc_hash::FxHashMap;
+
+use crate::cursor::Cursor;
+use crate::named::Named;
+use crate::portal::{NamedStatement, Portal};
+
+/// The named objects of one session. The backend stores them, because nested statements use them too.
+#[derive(Default)]
+pub(crate) struct NamedObjects {
+    pub(crate) statements: Named<Rc<NamedStatement>>,
+    pub(crate) portals: Named<Portal>,
+    pub(crate) cursors: FxHashMap<String, Cursor>,
+}
+
+/// Typed access to the slot of a backend.
+pub(crate) trait SessionStateExt {
+    fn get(&self) -> &NamedObjects;
+    fn get_mut(&mut self) -> &mut NamedObjects;
+}
+
+impl SessionStateExt for Slot<SessionSlot> {
+    #[inline]
+    fn get(&self) -> &NamedObjects {
+        self.downcast()
+    }
+
+    #[inline]
+    fn get_mut(&mut self) -> &mut NamedObjects {
+        self.downcast_mut()
+    }
+}
