@@ -1,11 +1,11 @@
-//! A blocking client of the simple query protocol that hides nothing: types, tags, SQLSTATEs and transaction status are all seen.
+//! A minimal blocking PostgreSQL client that exposes type OIDs, command tags, SQLSTATEs and the transaction status.
 
 use std::fmt;
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// No answer within this time is a failure.
+/// Default read timeout.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// One connection.
@@ -15,7 +15,7 @@ pub struct Client {
     pub key: (i32, i32),
     /// Transaction status of the last ReadyForQuery: `I`, `T` or `E`.
     pub status: u8,
-    /// Notices and warnings that came with answers, since somebody took them.
+    /// Notices and warnings received so far. Tests clear the list themselves.
     pub notices: Vec<Failure>,
 }
 
@@ -28,10 +28,10 @@ pub struct Message {
     pub body: Vec<u8>,
 }
 
-/// The answer to one statement.
+/// The result of one statement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
-    /// Names and type ids of the columns.
+    /// Names and type OIDs of the columns.
     pub columns: Vec<(String, u32)>,
     /// Rows as text.
     pub rows: Vec<Vec<Option<String>>>,
@@ -41,20 +41,20 @@ pub struct Answer {
     pub tag: String,
 }
 
-/// An error answer.
+/// The fields of an ErrorResponse or NoticeResponse.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Failure {
     /// SQLSTATE; `lost` when the connection broke instead.
     pub code: String,
     /// Primary message.
     pub message: String,
-    /// Where in the statement, in characters from 1; 0 when the server does not say.
+    /// Position in the statement, in characters from 1, or 0 if the server sent none.
     pub position: u32,
     /// Detail line, or empty.
     pub detail: String,
     /// Hint line, or empty.
     pub hint: String,
-    /// Where in a body of data or of code, or empty.
+    /// CONTEXT line, or empty.
     pub context: Box<str>,
 }
 
@@ -69,20 +69,20 @@ impl Failure {
         Self { code: "lost".to_owned(), message: error.to_string(), ..Self::default() }
     }
 
-    /// Whether PostgreSQL's manual tells the client to try the transaction again.
+    /// Returns whether this is a serialization failure or a deadlock, after which a client retries the transaction.
     pub fn is_retryable(&self) -> bool {
         self.code == "40001" || self.code == "40P01"
     }
 }
 
 impl Answer {
-    /// The one value of a one-row, one-column answer.
+    /// Returns the value of a result with one row and one column.
     pub fn value(&self) -> &str {
         assert!(self.rows.len() == 1 && self.rows[0].len() == 1, "not one value: {self:?}");
         self.rows[0][0].as_deref().expect("the value is not null")
     }
 
-    /// Values joined by `,`, rows by `;`, NULL as `null`.
+    /// Formats the rows, with `,` between values, `;` between rows and `null` for NULL.
     pub fn text(&self) -> String {
         let row = |row: &Vec<Option<String>>| {
             row.iter().map(|value| value.as_deref().unwrap_or("null")).collect::<Vec<_>>().join(",")
@@ -95,12 +95,12 @@ impl Client {
     /// Connects as `postgres` without a password.
     ///
     /// # Errors
-    /// The socket's, or the server's refusal.
+    /// Fails on a socket error or if the server rejects the connection.
     pub fn connect(port: u16) -> Result<Self> {
         Self::connect_to(port, "postgres")
     }
 
-    /// The same, to a database of this name.
+    /// Connects as `postgres` to the given database.
     ///
     /// # Errors
     /// As for [`Self::connect`].
@@ -108,7 +108,7 @@ impl Client {
         Self::connect_as(port, "postgres", database)
     }
 
-    /// The same, as a user of this name.
+    /// Connects as the given user, without a password.
     ///
     /// # Errors
     /// As for [`Self::connect`].
@@ -130,12 +130,12 @@ impl Client {
         }
     }
 
-    /// Runs text that may hold several statements; one answer each, ended by the first failure.
+    /// Runs a query string that may hold several statements. Returns their results up to the first error.
     pub fn run(&mut self, text: &str) -> (Vec<Answer>, Option<Failure>) {
         self.run_copy(text, None)
     }
 
-    /// As [`Self::run`]; `data` is sent when COPY FROM STDIN asks for it.
+    /// Like [`Self::run`], and sends `data` if the server starts COPY FROM STDIN.
     pub fn run_copy(&mut self, text: &str, data: Option<&str>) -> (Vec<Answer>, Option<Failure>) {
         match self.try_run(text, data) {
             Ok(outcome) => outcome,
@@ -143,13 +143,13 @@ impl Client {
         }
     }
 
-    /// The same for one statement, through Parse, Bind, Describe and Execute.
+    /// Like [`Self::run_copy`] for one statement, through Parse, Bind, Describe and Execute.
     pub fn run_extended(&mut self, text: &str, data: Option<&str>) -> (Vec<Answer>, Option<Failure>) {
         let no_parameters = [0; 2];
         let parse = frame(b'P', &[&[0], text.as_bytes(), &[0], &no_parameters].concat());
         let bind = frame(b'B', &[0; 8]);
         let execute = frame(b'E', &[0; 5]);
-        // What COPY reads must come before the Sync.
+        // COPY data must precede the Sync.
         let last = if data.is_some() { frame(b'H', b"") } else { frame(b'S', b"") };
         let messages = [parse, bind, frame(b'D', b"P\0"), execute, last].concat();
         match self.write(&messages).and_then(|()| self.answers(data, data.is_some())) {
@@ -161,7 +161,7 @@ impl Client {
     /// Runs one statement.
     ///
     /// # Errors
-    /// The server's answer, or `lost`.
+    /// Returns the server's error, or the code `lost` if the connection broke.
     pub fn query(&mut self, text: &str) -> std::result::Result<Answer, Failure> {
         let (mut answers, failure) = self.run(text);
         match failure {
@@ -173,25 +173,25 @@ impl Client {
     /// Runs one statement that must succeed.
     #[track_caller]
     pub fn ok(&mut self, text: &str) -> Answer {
-        self.query(text).unwrap_or_else(|failure| panic!("{text}\n  answered {failure}"))
+        self.query(text).unwrap_or_else(|failure| panic!("{text}\n  failed with {failure}"))
     }
 
-    /// Runs one statement that must fail, and gives its SQLSTATE.
+    /// Runs one statement that must fail, and returns its SQLSTATE.
     #[track_caller]
     pub fn err(&mut self, text: &str) -> String {
         match self.query(text) {
-            Ok(answer) => panic!("{text}\n  should have failed, but answered {answer:?}"),
+            Ok(answer) => panic!("{text}\n  should have failed, but returned {answer:?}"),
             Err(failure) => failure.code,
         }
     }
 
-    /// Sends statements without waiting for their answer.
+    /// Sends a query without waiting for the response.
     #[track_caller]
     pub fn ask(&mut self, text: &str) {
         self.send(b'Q', &[text.as_bytes(), &[0]].concat()).expect("sent");
     }
 
-    /// What became of what was [asked](Self::ask): its SQLSTATE, or `ok`.
+    /// Reads the response to [`Self::ask`] and returns its SQLSTATE, or `ok`.
     #[track_caller]
     pub fn outcome(&mut self) -> String {
         let messages = self.read_to_ready().expect("an answer");
@@ -199,7 +199,7 @@ impl Client {
         error.map_or_else(|| "ok".to_owned(), |error| failure(&error.body).code)
     }
 
-    /// Returns when exactly one session of the server waits for a lock, which may take so many seconds.
+    /// Waits up to `seconds` until exactly one session is waiting for a lock.
     #[track_caller]
     pub fn until_one_waits(&mut self, seconds: u64) {
         let waiting = "select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
@@ -211,7 +211,7 @@ impl Client {
         self.answers(data, false)
     }
 
-    /// Reads up to ReadyForQuery. `sync`: a Sync is still to be sent, behind the data or an error.
+    /// Reads up to ReadyForQuery. If `sync` is set, sends the outstanding Sync after the COPY data or an error.
     fn answers(&mut self, data: Option<&str>, mut sync: bool) -> Result<(Vec<Answer>, Option<Failure>)> {
         let (mut answers, mut current, mut failed) = (Vec::new(), Answer::default(), None);
         loop {
@@ -250,15 +250,15 @@ impl Client {
     /// Sends one message.
     ///
     /// # Errors
-    /// The socket's.
+    /// Fails on a socket error.
     pub fn send(&mut self, kind: u8, body: &[u8]) -> Result<()> {
         self.write(&frame(kind, body))
     }
 
-    /// Sends bytes as they are.
+    /// Sends raw bytes.
     ///
     /// # Errors
-    /// The socket's.
+    /// Fails on a socket error.
     pub fn write(&mut self, bytes: &[u8]) -> Result<()> {
         self.stream.write_all(bytes)
     }
@@ -266,7 +266,7 @@ impl Client {
     /// Reads one message.
     ///
     /// # Errors
-    /// The socket's; `TimedOut` or `WouldBlock` after half a minute of silence.
+    /// Fails on a socket error, which is `TimedOut` or `WouldBlock` after the read timeout (30 s by default).
     pub fn read(&mut self) -> Result<Message> {
         let mut head = [0; 5];
         self.stream.read_exact(&mut head)?;
@@ -279,7 +279,7 @@ impl Client {
         Ok(Message { kind: head[0], body })
     }
 
-    /// Reads messages up to and with ReadyForQuery.
+    /// Reads messages up to and including ReadyForQuery.
     ///
     /// # Errors
     /// As for [`Self::read`].
@@ -295,22 +295,22 @@ impl Client {
         }
     }
 
-    /// Changes how long an answer may take.
+    /// Sets the read timeout.
     pub fn set_patience(&mut self, patience: Duration) {
         self.stream.set_read_timeout(Some(patience)).expect("a positive duration");
     }
 }
 
-/// A message with its type and length.
+/// Encodes a message with its type byte and length.
 pub fn frame(kind: u8, body: &[u8]) -> Vec<u8> {
     let length = i32::try_from(body.len() + 4).expect("a message under 2 GiB");
     [&[kind][..], &length.to_be_bytes(), body].concat()
 }
 
-/// Asks the server to cancel what the connection with this key runs.
+/// Sends a CancelRequest for the connection with this key.
 ///
 /// # Errors
-/// The socket's.
+/// Fails on a socket error.
 pub fn cancel(port: u16, key: (i32, i32)) -> Result<()> {
     let mut stream = open(port)?;
     for number in [16, 80_877_102, key.0, key.1] {
@@ -320,7 +320,7 @@ pub fn cancel(port: u16, key: (i32, i32)) -> Result<()> {
     stream.read_to_end(&mut rest).map(|_| ())
 }
 
-/// SQLSTATE and message of an ErrorResponse's body.
+/// Parses the body of an ErrorResponse or NoticeResponse.
 pub fn failure(body: &[u8]) -> Failure {
     let mut failure = Failure::default();
     for field in body.split(|&byte| byte == 0).filter(|field| !field.is_empty()) {
@@ -346,7 +346,7 @@ fn open(port: u16) -> Result<TcpStream> {
 }
 
 fn cut() -> Error {
-    Error::new(ErrorKind::InvalidData, "the server's message is cut short")
+    Error::new(ErrorKind::InvalidData, "truncated message from the server")
 }
 
 fn int(bytes: &[u8], at: usize) -> Result<i32> {
@@ -359,7 +359,7 @@ fn count(bytes: &[u8]) -> Result<usize> {
     Ok(usize::from(u16::from_be_bytes(two.try_into().expect("two bytes"))))
 }
 
-/// A zero-terminated text and where the next field begins.
+/// Returns the zero-terminated string at `at` and the offset of the next field.
 fn text_at(bytes: &[u8], at: usize) -> Result<(String, usize)> {
     let rest = bytes.get(at..).ok_or_else(cut)?;
     let end = rest.iter().position(|&byte| byte == 0).ok_or_else(cut)?;

@@ -1,4 +1,4 @@
-//! Several instances that keep the same data.
+//! A cluster of `cairn` processes on the local machine.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -7,32 +7,32 @@ use crate::client::Client;
 use crate::eventually;
 use crate::server::{self, Server, free_port};
 
-/// Longest time for an election, a join, or anything else that instances agree on.
+/// Timeout for an election, a join or any other membership change.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The instances of one cluster. Dropping it kills them all.
 #[derive(Default)]
 pub struct Cluster {
-    /// The instances, in the order in which they were started first.
+    /// The instances, in the order of their first start.
     pub instances: Vec<Server>,
-    /// Where they listen for each other.
+    /// The peer port of each instance.
     pub peers: Vec<u16>,
 }
 
 impl Cluster {
-    /// The first instance of a cluster that wants so many copies.
+    /// Bootstraps a cluster with one instance and the given replication factor.
     pub fn found(copies: usize) -> Self {
         let mut cluster = Self::default();
         cluster.add(copies, &[]);
         cluster
     }
 
-    /// Starts so many instances and waits until each has a copy and a vote.
+    /// Starts `copies` instances and waits until each is a voting replica.
     pub fn start(copies: usize) -> Self {
         Self::start_with(copies, &[])
     }
 
-    /// The same, each with these parameters.
+    /// Like [`Self::start`], with these settings on every instance.
     pub fn start_with(copies: usize, parameters: &[(&str, &str)]) -> Self {
         let mut cluster = Self::default();
         for _ in 0..copies {
@@ -42,7 +42,8 @@ impl Cluster {
         cluster
     }
 
-    /// A database with three copies, and for each of these tiers a cluster of its own with so many.
+    /// Starts a primary replica set of three instances and, for each tier, a separately bootstrapped replica set of
+    /// `copies` instances.
     pub fn with_tiers(tiers: &[&str], copies: usize) -> (Self, Vec<Self>) {
         let far: Vec<Self> = tiers.iter().map(|tier| Self::start_with(copies, &[("instance.tier", tier)])).collect();
         let addresses = tiers
@@ -52,12 +53,13 @@ impl Cluster {
         (Self::start_with(3, &[("cluster.tiers", &addresses.collect::<Vec<_>>().join(","))]), far)
     }
 
-    /// One instance with a tier `hot`, whose rows are kept so many times. Its instances have still to come.
+    /// Starts one instance that defines the tier `hot` with this replication factor. The tier has no instances yet.
     pub fn with_hot_tier(copies: u32) -> Self {
         Self::start_with(1, &[("cluster.tier.hot.replication_factor", &copies.to_string())])
     }
 
-    /// Starts what a backup holds of such a cluster: its own data, and one instance for each cluster of the tier.
+    /// Restores a backup of such a cluster, with one instance for the primary replica set and one for each of the
+    /// `sets` replica sets of the tier.
     pub fn of_copy(backup: &Path, sets: u32) -> Self {
         let mut cluster = Self::default();
         for number in 0..=sets {
@@ -74,7 +76,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts an instance of tier `hot`, as a user does: it knows nothing but an address.
+    /// Starts an instance of the tier `hot` that is configured only with its tier and a peer address.
     pub fn add_hot(&mut self) {
         self.add(1, &[("instance.tier", "hot")]);
     }
@@ -85,18 +87,19 @@ impl Cluster {
         self.admit(instance);
     }
 
-    /// Starts [another](Self::another) instance.
+    /// Starts an instance returned by [`Self::another`] and adds it to the list.
     pub fn admit(&mut self, mut instance: Server) {
         instance.restart().unwrap_or_else(|error| panic!("an instance did not start: {error}"));
         self.instances.push(instance);
     }
 
-    /// An instance that does not run yet and will join this cluster, or found it so that it keeps so many copies.
+    /// Configures a new instance without starting it. It will join this cluster or, if it is the first, bootstrap it
+    /// with the replication factor `copies`.
     pub fn another(&mut self, copies: usize) -> Server {
         let peer = free_port();
         let mut instance = Server::prepare(&[]);
         instance.set_parameter("instance.iproto.listen", &format!("127.0.0.1:{peer}"));
-        // In every second one another core reads and writes the sockets.
+        // Every second instance offloads socket I/O to another core.
         instance.set_parameter("instance.cores", "2");
         instance.set_parameter("instance.pg.carriers", if self.peers.len().is_multiple_of(2) { "on" } else { "off" });
         match self.peers.first() {
@@ -107,15 +110,15 @@ impl Cluster {
         instance
     }
 
-    /// An instance is lost for good. It is sent away, and a new one that is prepared so takes its place.
+    /// Kills and expels the instance `lost`, and starts a replacement configured by `prepare`.
     pub fn replace(&mut self, lost: usize, prepare: impl FnOnce(&mut Server)) {
         let (status, address) = (self.status(), format!("127.0.0.1:{} ", self.peers[lost]));
-        let line = status.lines().find(|line| line.contains(&address)).expect("the cluster knows it");
+        let line = status.lines().find(|line| line.contains(&address)).expect("the instance is a member");
         let name = line.split(' ').next().expect("a name");
         self.instances[lost].kill();
         let other = (lost + 1) % self.instances.len();
-        eventually(60, "it is sent away", || {
-            // Where the answer is lost, the next look shows what has become of it.
+        eventually(60, "the instance is expelled", || {
+            // The response may be lost, so `cairn status` decides whether the command succeeded.
             let _ = self.ask(other, &["expel", name]);
             self.ask(other, &["status"]).is_ok_and(|status| !status.contains(&address))
         });
@@ -127,27 +130,27 @@ impl Cluster {
         self.instances.swap_remove(lost);
     }
 
-    /// What `cairn status` prints, asked of any instance that answers.
+    /// Returns the output of `cairn status` from the first instance that responds.
     pub fn status(&self) -> String {
         self.peers.iter().find_map(|peer| ask(*peer, &["status"]).ok()).unwrap_or_default()
     }
 
-    /// Runs `cairn` with these arguments for this cluster. An error is what it says.
+    /// Runs a `cairn` command against the leader. Returns its standard output, or its standard error on failure.
     pub fn command(&self, arguments: &[&str]) -> Result<String, String> {
         self.ask(self.leader(), arguments)
     }
 
-    /// The same, asking this instance.
+    /// Like [`Self::command`], against the given instance.
     pub fn ask(&self, instance: usize, arguments: &[&str]) -> Result<String, String> {
         ask(self.peers[instance], arguments)
     }
 
-    /// Waits until all is well with so many copies.
+    /// Waits until `cairn status` reports a healthy cluster with this number of replicas.
     pub fn until_well(&self, copies: usize) {
         self.until(&format!("All is well: {copies} cop"));
     }
 
-    /// Waits until `cairn status` says this.
+    /// Waits until the output of `cairn status` contains `wanted`.
     pub fn until(&self, wanted: &str) {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -160,12 +163,12 @@ impl Cluster {
         }
     }
 
-    /// Which instance leads.
+    /// Returns the index of the leader.
     pub fn leader(&self) -> usize {
         self.leaders()[0]
     }
 
-    /// The same with those that lead replica sets: at least one.
+    /// Waits until there is a leader, and returns the indexes of the leaders of all replica sets.
     pub fn leaders(&self) -> Vec<usize> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -178,12 +181,12 @@ impl Cluster {
             if !leaders.is_empty() {
                 return leaders;
             }
-            assert!(Instant::now() < deadline, "nobody leads:\n{status}");
+            assert!(Instant::now() < deadline, "no leader was elected:\n{status}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }
 
-    /// A connection through this instance, whoever leads, as soon as there is one.
+    /// Connects through the given instance, which need not be the leader. Retries until the timeout.
     pub fn connect(&self, instance: usize) -> Client {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -196,7 +199,7 @@ impl Cluster {
     }
 }
 
-/// Runs a command of `cairn` that asks the instance at this port.
+/// Runs a `cairn` command against the instance with this peer port.
 fn ask(peer: u16, arguments: &[&str]) -> Result<String, String> {
     let peer = format!("127.0.0.1:{peer}");
     let output = server::command(&server::binary()).args(arguments).args(["--peer", &peer]).output();

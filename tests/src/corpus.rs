@@ -1,9 +1,11 @@
-//! Files of the differential corpus: statements, and PostgreSQL's answers to them.
+//! Parser for the SQL corpus: files of statements, and files of PostgreSQL's recorded results.
 //!
-//! A statement ends with `;` at the end of a line. Lines that begin with `--` are comments, but `-- refused` in front of a
-//! statement says that Cairn answers 0A000 where PostgreSQL does not; `-- in one place`, that its answer is another one where tables are
-//! spread over clusters, which `-- all in one place` says of the rest of a file. Behind `COPY ... FROM STDIN` stand its data, ended by
-//! a line `\.`. Answers are separated by empty lines.
+//! A statement ends with `;` at the end of a line. `COPY ... FROM STDIN` is followed by its data and a line `\.`.
+//! Results are separated by empty lines. Lines that begin with `--` are comments, except for three directives:
+//!
+//! - `-- refused`: Cairn rejects the next statement with 0A000, whereas PostgreSQL accepts it.
+//! - `-- in one place`: the next statement's result differs when tables are sharded.
+//! - `-- all in one place`: the same applies to the rest of the file.
 
 use std::path::{Path, PathBuf};
 
@@ -12,23 +14,25 @@ use std::path::{Path, PathBuf};
 pub struct Statement {
     /// Its text, without the semicolon.
     pub text: String,
-    /// What COPY FROM STDIN reads.
+    /// The input of COPY FROM STDIN.
     pub data: Option<String>,
-    /// Cairn does not support it, and says so.
+    /// Whether Cairn rejects the statement as unsupported.
     pub refused: bool,
-    /// Its answer depends on all rows being in one place: on their order, or on what is refused otherwise.
+    /// Whether the result requires unsharded tables, because it depends on row order or on a feature that sharded
+    /// tables lack.
     pub in_one_place: bool,
 }
 
 impl Statement {
-    /// Whether the rows may come in any order: those of RETURNING do, in both servers.
+    /// Returns whether the row order is unspecified, as it is for RETURNING in both servers.
     pub fn any_order(&self) -> bool {
         let text = self.text.to_ascii_lowercase();
         text.contains("returning") && !text.contains("order by")
     }
 }
 
-/// All files by name, or those that `CAIRN_CORPUS` lists, as in `joins,triggers`. Tests run in their package's directory.
+/// Returns all corpus files sorted by name, or those listed in `CAIRN_CORPUS`, as in `joins,triggers`. Paths are
+/// relative to the package directory, where tests run.
 pub fn files() -> Vec<PathBuf> {
     if let Some(names) = std::env::var("CAIRN_CORPUS").ok().filter(|names| !names.is_empty()) {
         return names.split(',').map(|name| PathBuf::from(format!("sql/{name}.sql"))).collect();
@@ -43,7 +47,7 @@ pub fn files() -> Vec<PathBuf> {
     files
 }
 
-/// The statements of a file.
+/// Reads the statements of a file.
 pub fn statements(file: &Path) -> Vec<Statement> {
     parse(&std::fs::read_to_string(file).expect("a corpus file"))
 }
@@ -81,7 +85,7 @@ fn copy_data<'a>(lines: &mut impl Iterator<Item = &'a str>) -> String {
     lines.take_while(|line| *line != "\\.").map(|line| format!("{line}\n")).collect()
 }
 
-/// Recorded answers, in the order of the statements.
+/// Splits a file of recorded results into one block per statement.
 pub fn answers(text: &str) -> Vec<String> {
     text.split_terminator("\n\n").map(|block| format!("{}\n", block.trim_end_matches('\n'))).collect()
 }

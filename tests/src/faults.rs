@@ -1,11 +1,10 @@
-//! Disks that fail on demand: a preloaded library stands between the server and the C library's file functions.
+//! Disk fault injection through a preloaded library that wraps the C library's file functions.
 //!
 //! ```text
-//!   Faults::arm("sync lie 3 1 */log/*.log") --> plan file --> faults.c in the server: the third fdatasync of a segment
-//!   Faults::fired()  <------------------------ plan.fired <-- is done, and EIO is said
+//!   Faults::arm("sync lie 3 1 */log/*.log") --> plan file --> faults.c in the server: the third fdatasync of a
+//!   Faults::fired()  <------------------------ plan.fired <-- WAL segment succeeds but returns EIO
 //! ```
-//! The log must not be written through io_uring, which goes past the C library: start the server with
-//! `instance.wal.device=portable`.
+//! io_uring bypasses the C library, so start the server with `instance.wal.device=portable`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,18 +12,18 @@ use std::process::Command;
 
 use crate::Server;
 
-/// What the library is asked to do: see the head of `faults.c` for the words.
+/// A fault to inject. The header of `faults.c` lists the operations and failure modes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fault {
-    /// Which operation.
+    /// The operation that fails.
     pub operation: &'static str,
-    /// How it ends.
+    /// The failure mode.
     pub answer: &'static str,
-    /// The first that fails, from 1.
+    /// The number of the first failing call, from 1.
     pub first: u64,
-    /// How many fail; 0: all from then on.
+    /// The number of failing calls, or 0 for all later calls.
     pub count: u64,
-    /// On which paths: a pattern as for file names in a shell.
+    /// A shell glob that selects the paths.
     pub pattern: &'static str,
 }
 
@@ -34,7 +33,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The library in one server, and its plan.
+/// Controls fault injection in one server.
 #[derive(Debug)]
 pub struct Faults {
     plan: PathBuf,
@@ -51,7 +50,7 @@ impl Faults {
             .arg(Path::new("src/faults.c"))
             .arg("-ldl")
             .status()
-            .expect("the C compiler that RocksDB needed");
+            .expect("a C compiler is installed");
         assert!(status.success(), "faults.c compiles");
         let plan = directory.join("fault_plan");
         server.set_environment("LD_PRELOAD", library);
@@ -59,22 +58,24 @@ impl Faults {
         Self { plan }
     }
 
-    /// From now on this fails.
+    /// Activates a fault, replacing any earlier one.
     pub fn arm(&self, fault: &Fault) {
         let new = self.plan.with_extension("new");
         std::fs::write(&new, format!("{fault}\n")).expect("the plan can be written");
         std::fs::rename(&new, &self.plan).expect("the plan can be put in place");
     }
 
-    /// From now on nothing fails.
+    /// Deactivates the fault.
     pub fn disarm(&self) {
         match std::fs::remove_file(&self.plan) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => panic!("the plan stays: {error}"),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                panic!("could not remove the fault plan: {error}")
+            }
             _ => {}
         }
     }
 
-    /// The paths on which something has failed, the first one first.
+    /// Returns the paths on which a fault was injected, oldest first.
     pub fn fired(&self) -> Vec<PathBuf> {
         let mut name = self.plan.clone().into_os_string();
         name.push(".fired");

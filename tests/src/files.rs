@@ -1,12 +1,12 @@
-//! The files of a data directory, for tests that damage them.
+//! Access to the files of a data directory, for tests that corrupt them.
 
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-/// Where the first record of a log segment stands: right behind the header.
+/// Size of a WAL segment's header, and thus the offset of its first record.
 pub const SEGMENT_HEADER_BYTES: u64 = 64;
 
-/// Files of a directory with this ending, by name.
+/// Returns the files with this extension, sorted by name.
 pub fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
     let paths = entries.map(|entry| entry.expect("an entry").path());
@@ -15,8 +15,8 @@ pub fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     found
 }
 
-/// The log segments that were begun, oldest first, each with its bytes up to the last that is not zero: segments are
-/// preallocated. One that was only made in advance does not carry its number yet.
+/// Returns the WAL segments that contain records, oldest first. Segments are preallocated, so each comes with its
+/// length up to the last nonzero byte. A spare segment has no number in its header yet.
 pub fn segments(data: &Path) -> Vec<(PathBuf, u64)> {
     let begun = |path: PathBuf| {
         let bytes = std::fs::read(&path).expect("the segment can be read");
@@ -28,17 +28,17 @@ pub fn segments(data: &Path) -> Vec<(PathBuf, u64)> {
     files(&data.join("log"), "log").into_iter().filter_map(begun).collect()
 }
 
-/// The last of [`segments`].
+/// Returns the last of [`segments`].
 pub fn last_segment(data: &Path) -> (PathBuf, u64) {
     segments(data).pop().expect("a segment with records")
 }
 
-/// The newest image of memtx.
+/// Returns the newest memtx checkpoint file.
 pub fn last_image(data: &Path) -> PathBuf {
     files(&data.join("memtx"), "image").pop().expect("a checkpoint has written an image")
 }
 
-/// Cuts a file off.
+/// Truncates a file.
 pub fn cut(path: &Path, bytes: u64) {
     let file = std::fs::File::options().write(true).open(path).expect("the file can be written");
     file.set_len(bytes).expect("the file can be cut");
@@ -53,7 +53,7 @@ pub fn flip(path: &Path, offset: u64, mask: u8) {
     file.seek(SeekFrom::Start(offset)).and_then(|_| file.write_all(&byte)).expect("the byte can be written");
 }
 
-/// Writes bytes over what is at `offset`; answers what was there.
+/// Overwrites the bytes at `offset` and returns the previous contents.
 pub fn overwrite(path: &Path, offset: u64, bytes: &[u8]) -> Vec<u8> {
     let mut file = std::fs::File::options().read(true).write(true).open(path).expect("the file can be written");
     let mut before = vec![0; bytes.len()];

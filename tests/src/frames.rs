@@ -1,4 +1,4 @@
-//! Messages of the extended protocol as bytes.
+//! Encoders for frontend messages of the PostgreSQL protocol.
 
 use crate::client::frame;
 
@@ -52,7 +52,7 @@ pub fn close(kind: u8, name: &str) -> Vec<u8> {
     frame(b'C', &[&[kind], name.as_bytes(), &[0]].concat())
 }
 
-/// Execute of the unnamed portal; 0 rows: all.
+/// Execute of the unnamed portal. A row limit of 0 means no limit.
 pub fn execute(rows: i32) -> Vec<u8> {
     execute_portal("", rows)
 }
@@ -67,7 +67,7 @@ pub fn sync() -> Vec<u8> {
     frame(b'S', &[])
 }
 
-/// The start-up packet of a session with these parameters.
+/// StartupMessage with these parameters.
 pub fn startup(parameters: &[(&str, &str)]) -> Vec<u8> {
     let mut body = 196_608_i32.to_be_bytes().to_vec();
     for (name, value) in parameters {

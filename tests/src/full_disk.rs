@@ -1,5 +1,5 @@
-//! Disks that become full: a small tmpfs where the tests may mount one, and a preloaded library that refuses to let files
-//! grow, which needs no rights at all.
+//! Two ways to simulate a full disk: a small tmpfs, if the tests may mount one, and a preloaded library that prevents
+//! files from growing and needs no privileges.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -7,16 +7,16 @@ use std::process::Command;
 use crate::Server;
 use crate::faults::{Fault, Faults};
 
-/// Something that can fill a server's disk and empty it again.
+/// A disk that a test can fill and free.
 pub trait FillDisk {
-    /// From now on no file can grow.
+    /// Prevents all files from growing.
     fn fill(&self);
-    /// There is space again.
+    /// Makes space available again.
     fn free(&self);
 }
 
-/// A disk on which no file can grow any more at the flick of a switch. What is allocated can still be written, as on a real
-/// disk. See [`faults`](crate::faults) for what the server must be started with.
+/// A full disk simulated by fault injection. As on a real disk, allocated blocks remain writable. See
+/// [`faults`](crate::faults) for the setting that the server needs.
 pub struct Preloaded(Faults);
 
 impl Preloaded {
@@ -41,11 +41,11 @@ pub struct Tmpfs {
     path: PathBuf,
 }
 
-/// What the file that fills a [`Tmpfs`] is called. It lies where the server does not look.
+/// The file that fills a [`Tmpfs`]. The server ignores it.
 const BALLAST: &str = "log/ballast";
 
 impl Tmpfs {
-    /// Mounts a tmpfs of this many MiB. `None`, and a line that says why, where that is not allowed.
+    /// Mounts a tmpfs of `mib` MiB. If mounting is not permitted, prints the reason and returns `None`.
     pub fn mount(server: &Server, mib: u32) -> Option<Self> {
         let path = server.data();
         std::fs::create_dir_all(&path).expect("the mount point can be made");
@@ -69,7 +69,7 @@ impl FillDisk for Tmpfs {
     fn fill(&self) {
         let mut file = std::fs::File::create(self.path.join(BALLAST)).expect("a file can be made");
         let zeros = vec![0; 1 << 16];
-        // It ends with the error that this is about.
+        // Write until ENOSPC.
         while std::io::Write::write_all(&mut file, &zeros).is_ok() {}
     }
 
@@ -80,7 +80,7 @@ impl FillDisk for Tmpfs {
 
 impl Drop for Tmpfs {
     fn drop(&mut self) {
-        // The process that used it may be about to end: a lazy unmount waits for it.
+        // The server may still be exiting, so unmount lazily.
         let _ = Command::new("umount").arg("-l").arg(&self.path).status();
     }
 }

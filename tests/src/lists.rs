@@ -1,6 +1,8 @@
-//! Clients that append numbers to lists and read them, through whichever server answers, while servers die.
+//! List-append workload. Clients append unique numbers to lists and read them, through any reachable server, while
+//! servers fail.
 //!
-//! Whatever they saw must have a serial order that agrees with real time. Of a commit whose answer was lost, all or nothing has happened.
+//! The observed history must be strictly serializable. A commit whose response was lost must be applied completely or
+//! not at all.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,41 +20,42 @@ use crate::eventually;
 
 /// Lists in each table.
 const LISTS: u8 = 6;
-/// Rows in each table. The others are there to be moved.
+/// Rows in each table. The rows that hold no list give rebalancing something to move.
 const ROWS: u32 = 1500;
-/// After these answers to a commit nobody knows whether it has happened.
+/// Errors after which the outcome of a commit is unknown.
 const UNKNOWN: [&str; 3] = ["lost", "40003", "57P01"];
 
-/// What a client does all the time.
+/// The statement mix of one client.
 #[derive(Clone, Copy, Debug)]
 pub enum Habit {
-    /// Transactions and lone statements about all tables.
+    /// Transactions and autocommit statements on all tables.
     Anything,
-    /// Lone statements about one row of the table with this number, so many of a hundred of them changes: such sessions go to other cores.
+    /// Single-row autocommit statements on the table with this number, with this percentage of writes. The server
+    /// offloads such sessions to reader cores.
     Lone(usize, u32),
 }
 
-/// The tables, and what clients have seen of them.
+/// The tables and the history that clients have observed.
 pub struct Lists {
     tables: Vec<String>,
     ports: RwLock<Vec<u16>>,
-    /// Moments, and numbers to be appended: it only grows.
+    /// A counter that provides both logical timestamps and the numbers to append.
     clock: AtomicU64,
     stop: AtomicBool,
     answered: Mutex<Vec<Observed>>,
     doubtful: Mutex<Vec<Observed>>,
-    /// By SQLSTATE: how often it came, and the last message.
+    /// The count and the last message of each SQLSTATE.
     failures: Mutex<BTreeMap<String, (u64, String)>>,
 }
 
 enum Wish {
     Append(u8, u64),
-    /// Of a table, from this list on, so many.
+    /// Reads consecutive lists of one table, given the first list and their number.
     Read(u8, u8),
 }
 
 impl Lists {
-    /// Makes a table `list_0`, `list_1`, ... in each of these places.
+    /// Creates the tables `list_0`, `list_1`, ..., one for each placement clause.
     pub fn create(client: &mut Client, places: &[&str]) -> Self {
         let tables: Vec<String> = (0..places.len()).map(|number| format!("list_{number}")).collect();
         for (table, place) in tables.iter().zip(places) {
@@ -70,14 +73,14 @@ impl Lists {
         }
     }
 
-    /// Where servers take clients now.
+    /// Sets the ports that clients connect to.
     pub fn serve_at(&self, ports: Vec<u16>) {
-        *self.ports.write().expect("no panic") = ports;
+        *self.ports.write().expect("the lock is not poisoned") = ports;
     }
 
-    /// Lets a client with each of these habits work while something happens, and checks what they have seen. Afterwards the lists are empty.
+    /// Runs one client per entry of `habits` during `happens`, checks the history, and empties the lists.
     pub fn check_during(&self, habits: &[Habit], seed: u64, happens: impl FnOnce()) {
-        /// Also a panic ends the clients.
+        /// Stops the clients even if the test panics.
         struct Stops<'a>(&'a AtomicBool);
         impl Drop for Stops<'_> {
             fn drop(&mut self) {
@@ -100,29 +103,29 @@ impl Lists {
         }
     }
 
-    /// Waits until a change of each table is answered.
+    /// Waits until a new write to each table has been acknowledged.
     pub fn until_all_tables_change(&self) {
         let since = self.tick();
         for (number, table) in (0..).zip(&self.tables) {
             let changes =
                 |operation: &Operation| matches!(operation, Operation::Append(list, _) if list / LISTS == number);
             eventually(120, &format!("{table} is changed"), || {
-                let answered = self.answered.lock().expect("no panic");
+                let answered = self.answered.lock().expect("the lock is not poisoned");
                 let mut newer = answered.iter().rev().take_while(|one| one.answered > since);
                 newer.any(|one| one.began > since && one.operations.iter().any(changes))
             });
         }
     }
 
-    /// A connection to any server, if that one answers.
+    /// Tries to connect to a randomly chosen server.
     pub fn connect(&self, rng: &mut StdRng) -> Option<Client> {
-        let port = *self.ports.read().expect("no panic").choose(rng)?;
+        let port = *self.ports.read().expect("the lock is not poisoned").choose(rng)?;
         Client::connect(port).ok()
     }
 
-    /// Fails if clients have heard of another error than these, or than that nobody knows.
+    /// Asserts that clients received only the `expected` errors and those that leave a commit's outcome unknown.
     pub fn assert_no_errors_but(&self, expected: &[&str]) {
-        let mut failures = self.failures.lock().expect("no panic").clone();
+        let mut failures = self.failures.lock().expect("the lock is not poisoned").clone();
         println!("{failures:?}");
         failures.retain(|code, _| !expected.contains(&code.as_str()) && !UNKNOWN.contains(&code.as_str()));
         assert!(failures.is_empty(), "{failures:?}");
@@ -143,7 +146,7 @@ impl Lists {
         }
     }
 
-    /// One transaction. Answers whether the connection is of further use.
+    /// Runs one transaction. Returns whether the connection is still usable.
     fn step(&self, client: &mut Client, habit: Habit, rng: &mut StdRng) -> bool {
         let (begin, wishes) = self.plan(habit, rng);
         let (began, mut operations, mut commits) = (self.tick(), Vec::new(), begin.is_none());
@@ -156,23 +159,23 @@ impl Lists {
         let done = attempt();
         let observed = |answered| Observed { number: began, record: 0, began, answered, operations };
         let Err(failure) = done else {
-            let mut answered = self.answered.lock().expect("no panic");
+            let mut answered = self.answered.lock().expect("the lock is not poisoned");
             answered.push(observed(self.tick()));
             return true;
         };
         if commits && UNKNOWN.contains(&failure.code.as_str()) {
-            self.doubtful.lock().expect("no panic").push(observed(UNANSWERED));
+            self.doubtful.lock().expect("the lock is not poisoned").push(observed(UNANSWERED));
         }
         let is_lost = failure.code == "lost";
         {
-            let mut failures = self.failures.lock().expect("no panic");
+            let mut failures = self.failures.lock().expect("the lock is not poisoned");
             let known = failures.entry(failure.code).or_default();
             *known = (known.0 + 1, failure.message);
         }
         !is_lost && (client.status == b'I' || client.query("rollback").is_ok())
     }
 
-    /// What begins the next transaction, unless it is a lone statement; and what it does.
+    /// Generates the next transaction: its BEGIN statement (`None` for autocommit) and its operations.
     fn plan(&self, habit: Habit, rng: &mut StdRng) -> (Option<&'static str>, Vec<Wish>) {
         let (begin, changes) = match habit {
             Habit::Lone(_, changes) => (None, changes),
@@ -204,7 +207,7 @@ impl Lists {
         let place = |list: u8| (&self.tables[usize::from(list / LISTS)], list % LISTS);
         match *wish {
             Wish::Append(list, new) => {
-                // Before it is asked for: a lone statement may happen without an answer.
+                // Record the append first, because an autocommit statement can commit even if its response is lost.
                 operations.push(Operation::Append(list, new));
                 let (table, id) = place(list);
                 let answer = client.query(&format!("update {table} set v = v || '{new} ' where id = {id}"))?;
@@ -221,14 +224,14 @@ impl Lists {
         Ok(())
     }
 
-    /// Says something until it is answered.
+    /// Retries a query until it succeeds.
     fn insist(&self, text: &str) -> Answer {
         let (mut rng, mut answer) = (StdRng::seed_from_u64(self.tick()), None);
         eventually(120, text, || {
             answer = self.connect(&mut rng).and_then(|mut client| client.query(text).ok());
             answer.is_some()
         });
-        answer.expect("it was waited for")
+        answer.expect("the query has succeeded")
     }
 
     fn check(&self) {
@@ -239,9 +242,9 @@ impl Lists {
             let all = self.insist(&format!("select v from {table} where id < {LISTS} order by id"));
             last.extend((number * LISTS..).map(Object::List).zip(lists(&all)));
         }
-        let mut observed = std::mem::take(&mut *self.answered.lock().expect("no panic"));
-        let doubtful = std::mem::take(&mut *self.doubtful.lock().expect("no panic"));
-        println!("{} transactions were answered, {} may have happened", observed.len(), doubtful.len());
+        let mut observed = std::mem::take(&mut *self.answered.lock().expect("the lock is not poisoned"));
+        let doubtful = std::mem::take(&mut *self.doubtful.lock().expect("the lock is not poisoned"));
+        println!("{} transactions were acknowledged, {} have an unknown outcome", observed.len(), doubtful.len());
         for transaction in doubtful {
             let is_there = |operation: &Operation| match operation {
                 Operation::Append(list, new) => Some(last[&Object::List(*list)].contains(new)),
@@ -249,7 +252,7 @@ impl Lists {
             };
             let there: Vec<bool> = transaction.operations.iter().filter_map(is_there).collect();
             if there.contains(&true) {
-                assert!(!there.contains(&false), "a part of {transaction:?} has happened");
+                assert!(!there.contains(&false), "{transaction:?} was partially applied");
                 observed.push(transaction);
             }
         }
@@ -257,7 +260,7 @@ impl Lists {
     }
 }
 
-/// The numbers in each row.
+/// Parses the list in each row.
 fn lists(answer: &Answer) -> impl Iterator<Item = Vec<u64>> {
     answer.rows.iter().map(|row| {
         let numbers = row[0].as_deref().expect("the column is not null").split_whitespace();

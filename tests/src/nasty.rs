@@ -1,9 +1,9 @@
-//! Texts that are nearly SQL: mutations of statements, and calls of every function there is with arguments at the edges.
+//! Generator of malformed and extreme SQL: mutated statements, and calls of every function with boundary values.
 
 use rand::Rng;
 use rand::rngs::StdRng;
 
-/// Words and signs that change what a statement means.
+/// Tokens that mutations insert.
 const TOKENS: &[&str] = &[
     "(",
     ")",
@@ -139,7 +139,7 @@ const TOKENS: &[&str] = &[
     "analyze",
 ];
 
-/// Constants at the edges of their types.
+/// Boundary values of each type.
 const EDGES: &[&str] = &[
     "null",
     "0",
@@ -211,7 +211,7 @@ const EDGES: &[&str] = &[
     "'{a,b}'::text[]",
 ];
 
-/// Operators between two values.
+/// Binary operators.
 const OPERATORS: &[&str] = &[
     "+",
     "-",
@@ -247,12 +247,12 @@ const OPERATORS: &[&str] = &[
     "overlaps",
 ];
 
-/// A constant at an edge.
+/// Returns a random boundary value.
 fn edge(rng: &mut StdRng) -> &'static str {
     EDGES[rng.random_range(0..EDGES.len())]
 }
 
-/// An expression of edges, operators, and calls of `functions`.
+/// Generates an expression from boundary values, operators and calls of `functions`.
 fn expression(rng: &mut StdRng, functions: &[String], depth: u32) -> String {
     if depth == 0 || rng.random_bool(0.3) {
         return edge(rng).to_owned();
@@ -274,7 +274,7 @@ fn expression(rng: &mut StdRng, functions: &[String], depth: u32) -> String {
     }
 }
 
-/// A query over an expression.
+/// Generates a query around a random expression.
 pub fn generated(rng: &mut StdRng, functions: &[String]) -> String {
     let value = expression(rng, functions, 3);
     match rng.random_range(0..8) {
@@ -286,11 +286,11 @@ pub fn generated(rng: &mut StdRng, functions: &[String]) -> String {
     }
 }
 
-/// A statement with a few injuries, some of them pieces of another statement.
+/// Applies a few random mutations to `text`. Some insert tokens from `other`.
 pub fn mutated(rng: &mut StdRng, text: &str, other: &str) -> String {
     let mut tokens = tokens(text);
     let others = self::tokens(other);
-    // Mostly one: what is still a statement gets further than the parser.
+    // Usually apply one mutation, because a statement that still parses reaches more code.
     for _ in 0..[1, 1, 1, 1, 2, 4][rng.random_range(0..6)] {
         let at = rng.random_range(0..=tokens.len());
         let inside = at.min(tokens.len().saturating_sub(1));
@@ -328,7 +328,8 @@ fn scratch(rng: &mut StdRng, token: &mut String) {
     *token = characters.into_iter().collect();
 }
 
-/// Words, numbers, quoted texts, blanks and single signs; together the text again.
+/// Splits text into words, numbers, quoted strings, whitespace and single symbols. Concatenating them restores the
+/// text.
 fn tokens(text: &str) -> Vec<String> {
     let mut tokens: Vec<String> = Vec::new();
     let mut last = None;

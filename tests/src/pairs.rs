@@ -1,4 +1,5 @@
-//! Rows in pairs, one in each engine, written while instances die: what was answered must be there, and no half of a pair.
+//! Workload that inserts pairs of rows, one per engine, while instances fail. Every acknowledged pair must survive, and
+//! no pair may be incomplete.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,16 +11,16 @@ use rand::{Rng, SeedableRng};
 
 use crate::{Client, Cluster, ENGINES};
 
-/// What became of the pairs that somebody wrote.
+/// The outcomes of the pairs that clients wrote.
 #[derive(Debug, Default)]
 pub struct Told {
-    /// They were answered.
+    /// Pairs whose commit was acknowledged.
     pub committed: BTreeSet<i64>,
-    /// The connection broke before the answer came.
+    /// Pairs whose outcome is unknown, usually because the connection broke.
     pub unknown: BTreeSet<i64>,
 }
 
-/// Makes the tables.
+/// Creates the tables.
 pub fn create(cluster: &Cluster) {
     let mut client = cluster.connect(0);
     for engine in ENGINES {
@@ -27,7 +28,7 @@ pub fn create(cluster: &Cluster) {
     }
 }
 
-/// Writes pairs through any instance until it is told to stop. `commits` counts them.
+/// Writes pairs through random instances until `stop` is set, and counts them in `commits`.
 pub fn write(cluster: &Cluster, writer: usize, seed: u64, stop: &AtomicBool, commits: &AtomicUsize) -> Told {
     let mut rng = StdRng::seed_from_u64(seed ^ writer as u64);
     let mut told = Told::default();
@@ -66,13 +67,14 @@ pub fn write(cluster: &Cluster, writer: usize, seed: u64, stop: &AtomicBool, com
 }
 
 impl Told {
-    /// What somebody else was told.
+    /// Merges the outcomes of another writer.
     pub fn add(&mut self, other: Self) {
         self.committed.extend(other.committed);
         self.unknown.extend(other.unknown);
     }
 
-    /// Whichever instance is asked: everything that was answered is there, and nothing that nobody wrote.
+    /// Asserts, through every instance, that all acknowledged pairs exist, that all rows were written by a client, and
+    /// that no pair is incomplete.
     pub fn are_all_there(&self, cluster: &Cluster) {
         for instance in 0..cluster.instances.len() {
             let mut client = cluster.connect(instance);
@@ -83,13 +85,13 @@ impl Told {
                 let lost: Vec<_> = self.committed.difference(&rows).collect();
                 assert!(lost.is_empty(), "{engine}: acknowledged rows are lost: {lost:?}");
                 let mut strange = rows.iter().filter(|id| !self.committed.contains(id) && !self.unknown.contains(id));
-                assert_eq!(strange.next(), None, "{engine}: a row that nobody wrote");
+                assert_eq!(strange.next(), None, "{engine}: found a row that no client wrote");
             }
             let [one, other] = ENGINES;
             let half = format!(
                 "select count(*) from {one}_t full join {other}_t using (id) where {one}_t.id is null or {other}_t.id is null"
             );
-            assert_eq!(client.ok(&half).value(), "0", "half a transaction");
+            assert_eq!(client.ok(&half).value(), "0", "partially applied transaction");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A way to an instance that can be made bad: late, or without anything getting through.
+//! A TCP proxy in front of an instance that can delay or block traffic.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -7,30 +7,30 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How often a way looks whether it has changed.
+/// How often a blocked connection checks whether it has been unblocked.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Connects whoever comes with one instance. Its threads last as long as the test.
+/// Forwards every incoming connection to one instance. Its threads run until the process exits.
 pub struct Relay {
-    /// Where it listens.
+    /// The proxy's port.
     pub port: u16,
     way: Arc<Way>,
 }
 
 #[derive(Default)]
 struct Way {
-    /// Nothing gets to the instance.
+    /// Blocks traffic to the instance.
     in_cut: AtomicBool,
-    /// Nothing comes back on these connections.
+    /// Blocks traffic from the instance on these connections.
     out_cut: AtomicBool,
-    /// How much later everything arrives, in milliseconds.
+    /// Added latency in milliseconds.
     delay: AtomicU64,
     /// Bytes relayed, in both directions.
     bytes: AtomicU64,
 }
 
 impl Relay {
-    /// The way to the instance that listens, or will, at this port.
+    /// Starts a proxy for the instance that listens, or will listen, on this port.
     pub fn to(port: u16) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
         let own = listener.local_addr().expect("it is bound").port();
@@ -40,7 +40,7 @@ impl Relay {
             for client in listener.incoming().flatten() {
                 let ways = ways.clone();
                 thread::spawn(move || {
-                    // An instance that does not run refuses: so does its relay, by hanging up.
+                    // If the instance is down, close the client's connection.
                     let Ok(server) = TcpStream::connect(("127.0.0.1", port)) else { return };
                     let _ = (client.set_nodelay(true), server.set_nodelay(true));
                     let (Ok(client_in), Ok(server_in)) = (client.try_clone(), server.try_clone()) else { return };
@@ -53,7 +53,7 @@ impl Relay {
         Self { port: own, way }
     }
 
-    /// Cuts the ways to the instance and back, each for itself.
+    /// Blocks or unblocks each direction.
     pub fn cut(&self, to_it: bool, back: bool) {
         self.way.in_cut.store(to_it, Ordering::Relaxed);
         self.way.out_cut.store(back, Ordering::Relaxed);
@@ -64,13 +64,13 @@ impl Relay {
         self.way.bytes.load(Ordering::Relaxed)
     }
 
-    /// Everything arrives later by this much.
+    /// Sets the added latency.
     pub fn delay(&self, by: Duration) {
         self.way.delay.store(by.as_millis().try_into().expect("short"), Ordering::Relaxed);
     }
 }
 
-/// What comes while the way is cut waits, as TCP has it.
+/// Copies one direction of a connection. While it is blocked, data is delayed and not lost, as with TCP.
 fn carry(mut from: TcpStream, mut to: TcpStream, way: &Way, cut: &AtomicBool) {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(read @ 1..) = from.read(&mut buffer) {
@@ -84,6 +84,6 @@ fn carry(mut from: TcpStream, mut to: TcpStream, way: &Way, cut: &AtomicBool) {
             break;
         }
     }
-    // Whoever has gone already needs no word.
+    // Either side may already be closed.
     let _ = (to.shutdown(Shutdown::Both), from.shutdown(Shutdown::Both));
 }

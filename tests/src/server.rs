@@ -24,7 +24,7 @@ pub struct Server {
     environment: Vec<(String, OsString)>,
     port: u16,
     process: Option<Child>,
-    /// How a start that failed ended.
+    /// The exit status of the last failed start.
     exit: Option<ExitStatus>,
 }
 
@@ -36,7 +36,8 @@ pub fn binary() -> PathBuf {
     path
 }
 
-/// A command of `cairn`. It reads CAIRN_* as its configuration; those here are for the tests.
+/// Returns a command for `program` without the `CAIRN_*` environment variables. They configure the tests, but the
+/// server would read them as its own settings.
 pub fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
@@ -55,12 +56,12 @@ impl Server {
         server
     }
 
-    /// A server with an empty directory that does not run yet: [`Self::restart`] starts it.
+    /// Creates a server with an empty directory without starting it. [`Self::restart`] starts it.
     pub fn prepare(parameters: &[&str]) -> Self {
         Self::prepare_program(binary(), parameters)
     }
 
-    /// The same with a program of its own that understands `cairn`'s command line.
+    /// Like [`Self::prepare`], for another program that accepts `cairn`'s command line.
     pub fn prepare_program(program: PathBuf, parameters: &[&str]) -> Self {
         let directory = tempfile::Builder::new().prefix("cairn-test-").tempdir().expect("a temporary directory");
         let parameters = parameters.iter().map(|&parameter| parameter.to_owned()).collect();
@@ -82,7 +83,7 @@ impl Server {
     /// Starts the process again on the same directory and waits until it is ready.
     ///
     /// # Errors
-    /// What the process wrote to standard error, if it ended or did not get ready in time.
+    /// Returns the process's standard error if it exits or is not ready in time.
     pub fn restart(&mut self) -> Result<(), String> {
         self.kill();
         self.exit = None;
@@ -93,7 +94,7 @@ impl Server {
         match wait_for_ready(stdout) {
             true => Ok(()),
             false => {
-                // It has closed its output and is about to end, or does nothing any more.
+                // The process has closed its output and is about to exit, or it hangs.
                 self.exit = self.end_within(Duration::from_secs(5));
                 self.kill();
                 Err(self.stderr())
@@ -101,7 +102,7 @@ impl Server {
         }
     }
 
-    /// Starts the process and kills it after this time, wherever it has come by then.
+    /// Starts the process and kills it after the given time, whether or not it is ready.
     pub fn start_and_kill(&mut self, after: Duration) {
         self.kill();
         self.process = Some(self.command(free_port()).spawn().expect("the cairn binary can be run"));
@@ -109,7 +110,8 @@ impl Server {
         self.kill();
     }
 
-    /// Starts the process, which must end with exit code 1 and say why. Answers what it wrote to standard error this time.
+    /// Starts the process and asserts that it exits with status 1 and an error message. Returns the standard error of
+    /// this attempt.
     pub fn refused(&mut self) -> String {
         let before = self.stderr().len();
         if self.restart().is_ok() {
@@ -122,17 +124,18 @@ impl Server {
         told
     }
 
-    /// The exit code of a start that failed by itself.
+    /// Returns the exit code of the last failed start, unless the process had to be killed.
     pub fn exit_code(&self) -> Option<i32> {
         self.exit.and_then(|status| status.code())
     }
 
-    /// Waits until the process ends by itself.
+    /// Waits until the process exits.
     pub fn wait_for_end(&mut self) -> ExitStatus {
         self.end_within(STOP).unwrap_or_else(|| panic!("the server did not end within {STOP:?}\n{}", self.stderr()))
     }
 
-    /// The command that runs a server on this directory, its standard error going to a file beside the data.
+    /// Returns the command that runs a server on this directory. Its standard error goes to a file next to the data
+    /// directory.
     pub fn command(&self, port: u16) -> Command {
         let log = std::fs::File::options()
             .create(true)
@@ -155,12 +158,12 @@ impl Server {
         self.directory.path().join("data")
     }
 
-    /// Everything written to standard error since the first start.
+    /// Returns everything written to standard error since the first start.
     pub fn stderr(&self) -> String {
         std::fs::read_to_string(self.directory.path().join("stderr")).unwrap_or_default()
     }
 
-    /// Puts a copy of this directory where its data will be.
+    /// Copies `directory` to this server's data directory, which must not exist yet.
     pub fn take_copy(&self, directory: &Path) {
         let copied = Command::new("cp").arg("-r").arg(directory).arg(self.data()).status();
         assert!(copied.expect("cp is there").success());
@@ -176,26 +179,26 @@ impl Server {
         self.process.as_ref().expect("the server runs").id()
     }
 
-    /// A new connection.
+    /// Opens a connection and panics on failure.
     pub fn connect(&self) -> Client {
-        self.try_connect().unwrap_or_else(|error| panic!("cannot connect: {error}\nserver said:\n{}", self.stderr()))
+        self.try_connect().unwrap_or_else(|error| panic!("cannot connect: {error}\nserver log:\n{}", self.stderr()))
     }
 
-    /// A new connection, or why there is none.
+    /// Opens a connection.
     pub fn try_connect(&self) -> std::io::Result<Client> {
         Client::connect(self.port)
     }
 
-    /// SIGKILL: what a power cut looks like to the process.
+    /// Kills the process with SIGKILL and waits for it.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
-            // An error means that it is dead already.
+            // An error means that the process has already exited.
             let _ = process.kill();
             process.wait().expect("a killed process can be waited for");
         }
     }
 
-    /// SIGTERM, then waits for the end.
+    /// Sends SIGTERM and waits until the process exits.
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal(libc::SIGTERM);
         self.wait_for_end()
@@ -208,7 +211,7 @@ impl Server {
         assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
     }
 
-    /// The process's end, if it comes in time. It is still there to be killed otherwise.
+    /// Waits up to `time` for the process to exit. Leaves it running otherwise.
     fn end_within(&mut self, time: Duration) -> Option<ExitStatus> {
         let process = self.process.as_mut().expect("the server runs");
         let deadline = Instant::now() + time;
@@ -222,12 +225,13 @@ impl Server {
         None
     }
 
-    /// Whether the process still runs.
+    /// Returns whether the process is still running.
     pub fn lives(&mut self) -> bool {
         self.process.as_mut().is_some_and(|process| process.try_wait().is_ok_and(|status| status.is_none()))
     }
 
-    /// How long the threads of its other cores have computed. They do nothing where no client is.
+    /// Returns the CPU time used by the threads of all cores except the primary one. They are idle unless clients are
+    /// connected.
     pub fn time_of_other_cores(&self) -> Duration {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid())).expect("it runs").flatten();
         let of = |path: PathBuf| {
@@ -247,12 +251,12 @@ impl Server {
             .expect("psql can be run")
     }
 
-    /// A PostgreSQL client program with the environment that leads it here.
+    /// Returns a command for a PostgreSQL client program that connects to this server.
     pub fn client_program(&self, program: &str) -> Command {
         self.client_command(Command::new(tools::program(program)))
     }
 
-    /// A command with the environment that leads PostgreSQL's clients here.
+    /// Sets the libpq environment variables of `command` so that it connects to this server.
     pub fn client_command(&self, mut command: Command) -> Command {
         command
             .env("PGHOST", "127.0.0.1")
@@ -274,8 +278,8 @@ impl Drop for Server {
     }
 }
 
-/// Ports that no system gives to outgoing connections by itself: one of those could take a port between the look and the
-/// server's start. Processes begin far apart, threads of one never try the same.
+/// Ports below the ephemeral range, so that no outgoing connection takes a port between the probe and the server's
+/// start. Different processes start at distant offsets, and the threads of one process never probe the same port.
 const PORTS: Range<u32> = 10_000..32_000;
 
 /// Tests that cargo-nextest runs at the same time have different slot numbers, and each slot has its own part of [`PORTS`].
@@ -289,7 +293,7 @@ fn own_ports() -> Range<u32> {
     first..first + count
 }
 
-/// A port that was free a moment ago.
+/// Returns a port that was free when probed.
 pub fn free_port() -> u16 {
     static TRIED: AtomicU32 = AtomicU32::new(0);
     let ports = own_ports();
@@ -303,7 +307,7 @@ pub fn free_port() -> u16 {
     panic!("no port of {ports:?} is free");
 }
 
-/// Waits for the line that says the server is ready. Goes on draining the output, so that the server never blocks on it.
+/// Waits for the server's "is ready" line. Keeps draining the output, so that the server never blocks on it.
 fn wait_for_ready(stdout: std::process::ChildStdout) -> bool {
     let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || {

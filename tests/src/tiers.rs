@@ -1,4 +1,4 @@
-//! A node whose tables may live on another cluster.
+//! A single-node coordinator whose tables can be placed on remote replica sets.
 
 use std::time::{Duration, Instant};
 
@@ -6,44 +6,44 @@ use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::server::{Server, free_port};
 
-/// A decision that takes longer is held up by the test itself.
+/// A commit notification that takes longer than this is being blocked by the test itself.
 const NEWS: Duration = Duration::from_secs(10);
 
-/// A node, and the clusters that keep other tiers of its tables.
+/// A coordinator and the replica sets of its other tiers.
 pub struct Tiers {
-    /// Where clients connect.
+    /// The coordinator, to which clients connect.
     pub home: Server,
-    /// One that keeps tier `cold`, or several that keep tier `hot`.
+    /// The remote replica sets: one for the tier `cold`, or several for the tier `hot`.
     pub far: Vec<Cluster>,
-    /// Where each of them shows what it has itself.
+    /// The port on which each replica set serves its local data.
     inside: Vec<u16>,
-    /// Their names and addresses, as the node is told.
+    /// The names and addresses of the replica sets, in the form of the `cluster.tiers` setting.
     pub known: Vec<String>,
 }
 
 impl Tiers {
-    /// One more cluster of one instance, for tier `cold`. `parameters` are the node's.
+    /// Starts a coordinator with `parameters` and one single-instance replica set for the tier `cold`.
     pub fn start(parameters: &[&str]) -> Self {
         Self::start_with(&["cold"], parameters)
     }
 
-    /// Two clusters for tier `hot`.
+    /// Starts a coordinator and two replica sets for the tier `hot`.
     pub fn spread(parameters: &[&str]) -> Self {
         Self::over(2, parameters)
     }
 
-    /// So many clusters for tier `hot`; 0: the node alone.
+    /// Starts a coordinator and the given number of replica sets, possibly none, for the tier `hot`.
     pub fn over(clusters: usize, parameters: &[&str]) -> Self {
         let names: Vec<String> = (1..=clusters).map(|number| format!("hot/{number}")).collect();
         Self::start_with(&names, parameters)
     }
 
-    /// One cluster for each of these names.
+    /// Starts a coordinator and one replica set for each name.
     pub fn start_with(sets: &[impl AsRef<str> + Sync], parameters: &[&str]) -> Self {
         Self::start_all(sets, parameters, &[])
     }
 
-    /// The same where the clusters have parameters, too.
+    /// Like [`Self::start_with`], with the settings `theirs` on the replica sets.
     pub fn start_all(sets: &[impl AsRef<str> + Sync], parameters: &[&str], theirs: &[(&str, &str)]) -> Self {
         let home = Server::prepare(parameters);
         let mut tiers = Self { home, far: Vec::new(), inside: Vec::new(), known: Vec::new() };
@@ -55,7 +55,7 @@ impl Tiers {
         tiers
     }
 
-    /// One more cluster for the node's tables. It does not know yet: see [`Self::learn`].
+    /// Starts another replica set. The coordinator uses it only after [`Self::learn`].
     pub fn start_cluster(&mut self, set: &str) {
         self.add(start(set, &[]));
     }
@@ -66,15 +66,15 @@ impl Tiers {
         self.far.push(cluster);
     }
 
-    /// Starts the node anew with all clusters that it is to know.
+    /// Restarts the coordinator with the current list of replica sets.
     pub fn learn(&mut self) {
         self.home.set_parameter("cluster.tiers", &self.known.join(","));
         self.home.restart().unwrap_or_else(|error| panic!("the node did not start: {error}"));
     }
 
-    /// A connection to one of the clusters itself. Those that come to its other port are served by `home`.
+    /// Connects to the local data of one replica set. Its regular port forwards clients to the coordinator.
     ///
-    /// A cluster hears of a commit later than the client: this waits for decisions that are on their way.
+    /// A participant learns of a commit after the client does, so this waits for pending commit notifications.
     pub fn inside(&self, nth: usize) -> Client {
         self.far[nth].leader();
         let mut client = Client::connect(self.inside[nth]).unwrap_or_else(|error| panic!("cannot connect: {error}"));
@@ -87,7 +87,7 @@ impl Tiers {
     }
 }
 
-/// A cluster of one instance: its name and address, where it shows what it has itself, and the cluster.
+/// Starts a single-instance replica set. Returns its `name=address` entry, the port for its local data, and its handle.
 fn start(set: &str, parameters: &[(&str, &str)]) -> (String, u16, Cluster) {
     let mut cluster = Cluster::default();
     let mut instance = cluster.another(2);

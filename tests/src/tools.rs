@@ -1,26 +1,28 @@
-//! Programs of others that tests run: clients and drivers. `scripts/install-tools test` brings what a machine lacks.
+//! External clients and drivers that tests run. `scripts/install-tools test` installs the missing ones.
 
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The directory for what no Debian package installs in its place: `CAIRN_TOOLS`, else `~/.cache/cairn/tools`.
+/// Returns the directory for tools that do not come from a Debian package: `CAIRN_TOOLS`, or else
+/// `~/.cache/cairn/tools`.
 fn directory() -> PathBuf {
     let cache = || PathBuf::from(std::env::var_os("HOME").expect("HOME is set")).join(".cache/cairn/tools");
     std::env::var_os("CAIRN_TOOLS").map_or_else(cache, PathBuf::from)
 }
 
-/// A file or folder of the tools directory.
+/// Returns a path inside the tools directory.
 pub fn tool(path: &str) -> PathBuf {
     directory().join(path)
 }
 
-/// A program: the one of the tools directory, else the one that the shell finds.
+/// Returns the program from the tools directory if it is installed there, and otherwise its bare name for a `PATH`
+/// search.
 pub fn program(name: &str) -> PathBuf {
     let own = directory().join("bin").join(name);
     if own.is_file() { own } else { PathBuf::from(name) }
 }
 
-/// Python with the drivers' packages.
+/// Returns the Python interpreter that has the drivers installed.
 pub fn python() -> PathBuf {
     directory().join("python/bin/python")
 }
@@ -37,7 +39,7 @@ pub fn require(command: &mut Command) {
     }
 }
 
-/// [`require`] of a program that knows `--version`.
+/// Calls [`require`] on `name --version`.
 pub fn require_program(name: &str) {
     require(Command::new(program(name)).arg("--version"));
 }

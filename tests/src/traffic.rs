@@ -1,10 +1,12 @@
-//! Transactions over a database's own cluster and those of tier `hot`. Whoever copies the database must find one moment of all.
+//! Distributed transactions over the primary replica set and the tier `hot`. A backup taken under this load must be a
+//! consistent snapshot.
 //!
 //! ```text
-//!   purse, box      money goes from one to the other: the sum stays
-//!   sent, received  each transfer writes its number here and there: both or none
-//!   step, stair     somebody writes n into one row after the other, here and there: a later row is never ahead
+//!   box, purse      transfers preserve the total amount
+//!   sent, received  each transfer inserts its number into both tables atomically
+//!   step, stair     one client writes n to each row in turn, so a later row is never ahead of an earlier one
 //! ```
+//! The first table of each pair is on the primary replica set, and the second is sharded.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -21,7 +23,7 @@ const PURSES: u32 = 40;
 const STEPS: u32 = 10;
 const WORKERS: u64 = 3;
 
-/// Clients at work. They stop when this is dropped.
+/// Running clients. Dropping this stops them.
 pub struct Traffic {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU32>,
@@ -29,7 +31,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Makes the tables, and begins.
+    /// Creates the tables and starts the clients.
     pub fn begin(port: u16, seed: u64) -> Self {
         let mut client = Client::connect(port).expect("a connection");
         for table in ["purse (id int primary key, amount int not null)", "received (id int primary key)"] {
@@ -56,13 +58,14 @@ impl Traffic {
         traffic
     }
 
-    /// Waits until more transfers have happened.
+    /// Waits until more transfers have committed.
     pub fn goes_on(&self) {
         let before = self.done.load(Ordering::Relaxed);
         eventually(30, "more transfers", || self.done.load(Ordering::Relaxed) > before + 20);
     }
 
-    /// Looks whether everything is of one moment, as soon as all clusters are there. Answers how many transfers there were.
+    /// Waits until all replica sets are reachable and asserts that the tables are consistent. Returns the number of
+    /// transfers.
     pub fn check(client: &mut Client) -> u32 {
         let everything = "select (select sum(amount) from purse) + (select sum(amount) from box), \
             (select count(*) from sent), (select count(*) from received), \
@@ -81,10 +84,10 @@ impl Traffic {
             thread::sleep(Duration::from_millis(50));
         };
         let value = |at: usize| found.rows[0][at].as_deref().expect("a value");
-        assert_eq!(value(0), ((PURSES + 4) * 100).to_string(), "money is gone, or more of it there");
-        assert_eq!((value(1), value(2)), (value(4), value(4)), "half of a transfer");
+        assert_eq!(value(0), ((PURSES + 4) * 100).to_string(), "the total amount has changed");
+        assert_eq!((value(1), value(2)), (value(4), value(4)), "partially applied transfer");
         let steps: Vec<u32> = value(3).split(' ').map(|n| n.parse().expect("a number")).collect();
-        assert!(steps.is_sorted_by(|a, b| a >= b), "an effect without its cause: {steps:?}");
+        assert!(steps.is_sorted_by(|a, b| a >= b), "a later write is visible without an earlier one: {steps:?}");
         value(1).parse().expect("a number")
     }
 }
@@ -125,7 +128,7 @@ fn transfer(port: u16, seed: u64, worker: u32, stop: &AtomicBool, done: &AtomicU
     }
 }
 
-/// Writes the same number into one row after the other, here and there.
+/// Writes the same number to each row in turn, alternating between the local and the sharded table.
 fn walk(port: u16, stop: &AtomicBool) {
     let mut client = Client::connect(port).expect("a connection");
     for n in 1.. {

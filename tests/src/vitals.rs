@@ -1,4 +1,4 @@
-//! A server process from outside: its memory, its open files, whether it sleeps, as the kernel sees it.
+//! Resource usage of a server process, read from `/proc`: memory, open files and scheduling state.
 
 use std::path::PathBuf;
 
@@ -6,13 +6,13 @@ use std::path::PathBuf;
 #[derive(Debug)]
 pub struct Vitals {
     process: PathBuf,
-    /// Resident bytes when the load was warm.
+    /// Resident bytes at the first check, after warm-up.
     memory_bytes: Option<u64>,
     open_files: usize,
 }
 
 impl Vitals {
-    /// Of the process with this id.
+    /// Starts watching a process.
     pub fn new(pid: u32) -> Self {
         let mut vitals = Self { process: PathBuf::from(format!("/proc/{pid}")), memory_bytes: None, open_files: 0 };
         vitals.open_files = vitals.open_files();
@@ -21,22 +21,24 @@ impl Vitals {
 
     /// Resident memory now, in bytes.
     pub fn memory_bytes(&self) -> u64 {
-        let status = std::fs::read_to_string(self.process.join("status")).expect("the process lives");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("Linux tells it");
+        let status = std::fs::read_to_string(self.process.join("status")).expect("the process is running");
+        let line =
+            status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("the field is in /proc/PID/status");
         let kib: u64 = line.trim().trim_end_matches(" kB").parse().expect("a number");
         kib * 1024
     }
 
-    /// Does its first thread sleep, waiting for something?
+    /// Returns whether the main thread is sleeping.
     pub fn sleeps(&self) -> bool {
-        let status = std::fs::read_to_string(self.process.join("status")).expect("the process lives");
-        let state = status.lines().find_map(|line| line.strip_prefix("State:")).expect("Linux tells it");
+        let status = std::fs::read_to_string(self.process.join("status")).expect("the process is running");
+        let state =
+            status.lines().find_map(|line| line.strip_prefix("State:")).expect("the field is in /proc/PID/status");
         state.trim().starts_with('S')
     }
 
-    /// Open files now, sockets among them.
+    /// Returns the number of open file descriptors, including sockets.
     pub fn open_files(&self) -> usize {
-        std::fs::read_dir(self.process.join("fd")).expect("the process lives").count()
+        std::fs::read_dir(self.process.join("fd")).expect("the process is running").count()
     }
 
     /// Fails when memory has grown by more than `growth_max` bytes since the first call, or when files stay open.
@@ -46,11 +48,11 @@ impl Vitals {
         println!("memory {} MiB, {} open files", memory >> 20, self.open_files());
         assert!(
             memory <= first + growth_max,
-            "memory grew from {} MiB to {} MiB: something is not given back",
+            "memory grew from {} MiB to {} MiB: probable leak",
             first >> 20,
             memory >> 20
         );
-        // Closing takes the server a moment.
+        // The server closes connections asynchronously.
         for _ in 0..100 {
             if self.open_files() <= self.open_files + 8 {
                 return;

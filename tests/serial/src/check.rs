@@ -1,11 +1,10 @@
-//! The search for a cycle: what was seen gives edges that each serial order must respect, and a cycle of them is an anomaly
-//! with a name.
+//! Cycle detection in the dependency graph. Every serial order must respect the edges, so a cycle is an anomaly.
 //!
 //! ```text
-//!   ww  T1 wrote a version, T2 the next one          wr  T1 wrote a version, T2 saw it
-//!   rw  T1 saw a version, T2 wrote the next one      rt  T1 was answered before T2 began
+//!   ww  T1 wrote a version, T2 the next one          wr  T1 wrote a version, T2 read it
+//!   rw  T1 read a version, T2 wrote the next one     rt  T1 was acknowledged before T2 began
 //!
-//!   G0  ww only      G1c  ww, wr      G-single  one rw      G2  more of them      strict-..  needs rt, too
+//!   G0  ww only      G1c  ww, wr      G-single  one rw      G2  several rw      strict-..  also needs rt
 //! ```
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,12 +12,12 @@ use std::fmt;
 
 use crate::{History, Object, Observed, Operation, UNANSWERED};
 
-/// What is wrong with a history.
+/// A violation of serializability.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
     /// Its name in the literature.
     pub name: &'static str,
-    /// The transactions and what connects them.
+    /// The transactions involved and their dependencies.
     pub what: String,
 }
 
@@ -39,7 +38,7 @@ enum Kind {
 type Edges = Vec<Vec<(usize, Kind)>>;
 type Found<T> = Result<T, Anomaly>;
 
-/// Looks for an anomaly.
+/// Returns an anomaly if the history contains one.
 pub fn check(history: &History) -> Found<()> {
     let versions = Versions::of(history)?;
     let mut edges: Edges = vec![Vec::new(); history.observed.len()];
@@ -53,10 +52,10 @@ pub fn check(history: &History) -> Found<()> {
     if is_acyclic(&edges) { Ok(()) } else { Err(name_cycle(&edges, &history.observed)) }
 }
 
-/// The order of every object's versions, and who wrote them.
+/// The version order of every object, and the writer of each version.
 struct Versions {
     orders: BTreeMap<Object, Vec<u64>>,
-    /// Place of each number in its object's order, and its writer.
+    /// For each number, its position in its object's version order and its writer.
     places: BTreeMap<u64, (usize, usize)>,
 }
 
@@ -67,7 +66,7 @@ impl Versions {
         for (place, observed) in history.observed.iter().enumerate() {
             for operation in &observed.operations {
                 if let Operation::Append(_, number) | Operation::Replace(_, _, number) = operation {
-                    assert_ne!(*number, 0, "nobody writes 0, which stands for what was there before");
+                    assert_ne!(*number, 0, "0 is reserved for the initial version");
                     writers.insert(*number, place);
                 }
             }
@@ -76,7 +75,7 @@ impl Versions {
         for (object, order) in &orders {
             for (place, number) in order.iter().enumerate() {
                 let Some(writer) = writers.get(number) else {
-                    return Err(anomaly("G1a", format!("{object:?} holds {number}, which nobody committed")));
+                    return Err(anomaly("G1a", format!("{object:?} holds {number}, which no transaction committed")));
                 };
                 if places.insert(*number, (place, *writer)).is_some() {
                     return Err(anomaly("duplicate", format!("{object:?} holds {number} twice")));
@@ -86,7 +85,7 @@ impl Versions {
         for (number, writer) in &writers {
             if !places.contains_key(number) {
                 let writer = history.observed[*writer].number;
-                return Err(anomaly("lost-write", format!("{number} of t{writer} is nowhere")));
+                return Err(anomaly("lost-write", format!("{number} of t{writer} is missing")));
             }
         }
         Ok(Self { orders, places })
@@ -124,12 +123,18 @@ impl Versions {
         self.connect_version(me, &object, foreign.last().copied().unwrap_or(0), edges)
     }
 
-    /// Connects a reader of the version that `seen` made (0: of nothing) with its writer and the next one.
+    /// Adds the edges between a reader of the version `seen` (0 for the initial one) and the writers of that version
+    /// and the next.
     fn connect_version(&self, me: usize, object: &Object, seen: u64, edges: &mut Edges) -> Found<()> {
         let order = self.order(object);
         let next = match self.places.get(&seen) {
             _ if seen == 0 => 0,
-            None => return Err(anomaly("G1a", format!("somebody saw {seen} in {object:?}, which nobody committed"))),
+            None => {
+                return Err(anomaly(
+                    "G1a",
+                    format!("a transaction read {seen} in {object:?}, which no transaction committed"),
+                ));
+            }
             Some((place, writer)) => {
                 if order.get(place + 1).is_some_and(|next| self.writer(*next) == Some(*writer)) && *writer != me {
                     return Err(anomaly("G1b", format!("{seen} in {object:?} was seen between its writer's writes")));
@@ -138,7 +143,7 @@ impl Versions {
                 place + 1
             }
         };
-        // Own writes follow directly; the next foreign one is the anti-dependency.
+        // Skip the reader's own writes. The anti-dependency leads to the next other writer.
         let later = order.get(next..).unwrap_or_default().iter().filter_map(|number| self.writer(*number));
         if let Some(writer) = later.into_iter().find(|writer| *writer != me) {
             edge(edges, me, writer, Kind::Rw);
@@ -167,7 +172,8 @@ fn edge(edges: &mut Edges, from: usize, to: usize, kind: Kind) {
     }
 }
 
-/// Lists show their order; a register's follows from what each replacement replaced.
+/// Derives the version orders. A list shows its order, and a register's follows from the value that each write
+/// replaced.
 fn orders(history: &History) -> Found<BTreeMap<Object, Vec<u64>>> {
     let mut next: BTreeMap<(u8, u64), (u64, u64)> = BTreeMap::new();
     for observed in &history.observed {
@@ -196,7 +202,8 @@ fn orders(history: &History) -> Found<BTreeMap<Object, Vec<u64>>> {
     Ok(orders)
 }
 
-/// Answered before begun. Instead of an edge for each pair: a chain of moments, entered by ends, left by beginnings.
+/// Adds the real-time edges. To avoid one edge per pair, it builds a chain of time nodes, with edges from acknowledged
+/// transactions into the chain and from the chain to starting transactions.
 fn connect_times(observed: &[Observed], edges: &mut Edges) {
     let mut moments: Vec<(u64, bool, usize)> = Vec::new();
     for (place, one) in observed.iter().enumerate() {
@@ -205,7 +212,7 @@ fn connect_times(observed: &[Observed], edges: &mut Edges) {
             moments.push((one.answered, true, place));
         }
     }
-    // A beginning at the same moment as an end does not follow it.
+    // A start does not follow an acknowledgement with the same time.
     moments.sort_unstable();
     edges.push(Vec::new());
     let mut now = edges.len() - 1;
@@ -222,7 +229,7 @@ fn connect_times(observed: &[Observed], edges: &mut Edges) {
     }
 }
 
-/// Kahn's algorithm: can every node be taken away once nothing leads to it?
+/// Returns whether the graph is acyclic, by Kahn's algorithm.
 fn is_acyclic(edges: &Edges) -> bool {
     let mut incoming = vec![0_u32; edges.len()];
     edges.iter().flatten().for_each(|(to, _)| incoming[*to] += 1);
@@ -240,11 +247,11 @@ fn is_acyclic(edges: &Edges) -> bool {
     taken == edges.len()
 }
 
-/// The cycle with the most telling name.
+/// Finds a cycle of the most specific class.
 fn name_cycle(edges: &Edges, observed: &[Observed]) -> Anomaly {
     use Kind::{Rt, Rw, Wr, Ww};
     type Class = (&'static str, &'static [Kind], &'static [Kind]);
-    // Name, the edge that is looked for once, those that lead back.
+    // Each class has a name, the kinds of the first edge, and the kinds allowed on the path back.
     const CLASSES: [Class; 8] = [
         ("G0", &[Ww], &[Ww]),
         ("G1c", &[Wr], &[Ww, Wr]),
@@ -267,7 +274,7 @@ fn name_cycle(edges: &Edges, observed: &[Observed]) -> Anomaly {
     anomaly("cycle", "of real time alone".to_owned())
 }
 
-/// The shortest way by edges of these kinds, as nodes and the edges that leave them.
+/// Returns the shortest path over edges of these kinds, as nodes with their outgoing edges.
 fn path(edges: &Edges, from: usize, to: usize, kinds: &[Kind]) -> Option<Vec<(usize, Kind)>> {
     let mut came: Vec<Option<(usize, Kind)>> = vec![None; edges.len()];
     let mut queue = VecDeque::from([from]);
@@ -297,7 +304,7 @@ fn describe(from: usize, kind: Kind, path: &[(usize, Kind)], observed: &[Observe
     let mut text = String::new();
     let first = (from, kind);
     let steps = std::iter::once(&first).chain(path);
-    // Moments between two transactions are no transactions.
+    // Omit the time nodes.
     let steps: Vec<_> = steps.filter(|(node, _)| *node < observed.len()).collect();
     for (node, kind) in &steps {
         text.push_str(&format!("t{} -{}-> ", observed[*node].number, format!("{kind:?}").to_lowercase()));
@@ -314,7 +321,7 @@ mod tests {
     use super::Operation::{Append, Look, Read, Replace};
     use super::*;
 
-    /// Transactions that overlap in time.
+    /// Builds a history of concurrent transactions.
     fn history(transactions: &[&[Operation]], lists: &[(u8, &[u64])], registers: &[(u8, u64)]) -> History {
         let observed = |(place, operations): (usize, &&[Operation])| Observed {
             number: place as u64,

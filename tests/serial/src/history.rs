@@ -1,9 +1,9 @@
-//! What clients saw, for the search for cycles: lists to which numbers are appended, and registers that are read before
-//! they are written. Every number is written once and none is 0, so what a read shows says which version it saw.
+//! Client histories over append-only lists and read-modify-write registers. Every number is nonzero and written once,
+//! so a read identifies the version that it saw.
 
 use std::collections::BTreeMap;
 
-/// A list or a register: a key of its own table.
+/// A list or a register, identified by its key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Object {
     /// A list: every read shows all of its past.
@@ -15,17 +15,17 @@ pub enum Object {
 /// What one operation did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Put a number at the end of a list.
+    /// Appended a number to a list.
     Append(u8, u64),
-    /// Saw a list.
+    /// Read a list.
     Read(u8, Vec<u64>),
     /// Replaced a register's number (0: it was empty) by another.
     Replace(u8, u64, u64),
-    /// Saw a register's number.
+    /// Read a register.
     Look(u8, u64),
 }
 
-/// When a transaction was answered, if it was not yet.
+/// The acknowledgement time of a transaction that was not acknowledged.
 pub const UNANSWERED: u64 = u64::MAX;
 
 /// A transaction that committed.
@@ -33,18 +33,19 @@ pub const UNANSWERED: u64 = u64::MAX;
 pub struct Observed {
     /// Its number in the run.
     pub number: u64,
-    /// Index of the log record that its answer waits for: if that is lost, it did not happen.
+    /// Index of the WAL record that its acknowledgement waits for. If a crash loses that record, the transaction is
+    /// discarded.
     pub record: u64,
-    /// Moment at which it began; moments are any numbers that grow.
+    /// The start time, on any increasing clock.
     pub began: u64,
-    /// Moment at which it was answered, or [`UNANSWERED`].
+    /// The acknowledgement time, or [`UNANSWERED`].
     pub answered: u64,
     /// What it did, in order.
     pub operations: Vec<Operation>,
 }
 
 impl Observed {
-    /// A transaction of which nobody knows when it ran.
+    /// Creates a transaction without real-time constraints.
     pub fn untimed(number: u64, operations: Vec<Operation>) -> Self {
         Self { number, record: 0, began: 0, answered: UNANSWERED, operations }
     }
@@ -60,19 +61,19 @@ pub struct History {
 }
 
 impl History {
-    /// A transaction committed.
+    /// Records a committed transaction.
     pub fn commit(&mut self, observed: Observed) {
         self.observed.push(observed);
     }
 
-    /// Its client was answered.
+    /// Records the time at which a transaction was acknowledged.
     pub fn answer(&mut self, number: u64, moment: u64) {
         if let Some(observed) = self.observed.iter_mut().rev().find(|observed| observed.number == number) {
             observed.answered = moment;
         }
     }
 
-    /// A crash lost every record behind `last`.
+    /// Discards the transactions whose WAL records after `last` were lost in a crash.
     pub fn recovered(&mut self, last: u64) {
         self.observed.retain(|observed| observed.record <= last);
     }

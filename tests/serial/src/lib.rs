@@ -1,26 +1,26 @@
-//! # cairn-serial: does a serial order explain what clients saw?
+//! # cairn-serial: a serializability checker
 //!
-//! Whoever drives transactions, in the simulator, over `txn` alone or through the real server, writes down what each
-//! committed one did in a [`History`], and [`check()`] looks for an [`Anomaly`]: the search for cycles after Adya ("Weak
-//! Consistency", 1999) and Elle (Kingsbury and Alvaro, VLDB 2020).
+//! A test records the operations of each committed transaction in a [`History`], whether it drives the simulator, `txn`
+//! alone or a real server. [`check()`] then searches the dependency graph for a cycle and reports it as an [`Anomaly`],
+//! following Adya ("Weak Consistency", 1999) and Elle (Kingsbury and Alvaro, VLDB 2020).
 //!
 //! ```text
-//!   clients --> Observed: append 7 to list 1, saw [3, 5] in list 2, ...   history.rs   what each transaction did
+//!   clients --> Observed: append 7 to list 1, read [3, 5] in list 2, ...   history.rs   each transaction's operations
 //!                   |
 //!                   v
-//!               History -- and what the objects hold at the end
+//!               History, with the final contents of all objects
 //!                   |
 //!                   v
-//!   versions and their writers --> edges (ww, wr, rw, rt) --> a cycle?    check.rs     its name and its transactions
+//!   versions and their writers --> edges (ww, wr, rw, rt) --> cycle        check.rs     its class and transactions
 //! ```
 //!
-//! **Promises.** No false alarm: an anomaly that is reported contradicts every serial order, and, where times were written
-//! down, every order that agrees with real time. A history without a violation passes in time about
-//! proportional to what its clients saw.
+//! **Guarantees.** There are no false positives: a reported anomaly contradicts every serial order or, if times were
+//! recorded, every serial order that respects real time. Checking a valid history takes time roughly proportional to
+//! its size.
 //!
-//! **Assumes** that each number is written once in a history, so that a read says which version it saw.
+//! **Assumption.** Each number is written once per history, so a read identifies its version.
 //!
-//! **Missing.** Predicates: a range is checked as the reads of its keys, also of those that were not there.
+//! **Limit.** Predicates are not modelled. A range read is checked as reads of its keys, including absent ones.
 
 mod check;
 mod history;

@@ -1,19 +1,19 @@
-//! Threads that run only when the scheduler says so: production code that blocks (a checkpoint) becomes a task whose
-//! steps end where it asks the disk for something.
+//! Cooperatively scheduled threads. They turn blocking production code, such as a checkpoint, into a task that yields
+//! before each disk write.
 //!
 //! ```text
 //!   scheduler      resume -------------------+           resume ---+
 //!                                            v                     v
 //!   thread         parked in pause()         runs ... pause() parked   runs ... ends
 //! ```
-//! Exactly one of the two runs at any time, so a run stays deterministic.
+//! Either the scheduler or the thread runs, never both, so the simulation stays deterministic.
 
 use std::cell::RefCell;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 thread_local! {
-    /// The thread's own end of the baton; `None` on threads that nobody schedules.
+    /// This thread's channels to the scheduler, or `None` on an ordinary thread.
     static MINE: RefCell<Option<Mine>> = const { RefCell::new(None) };
 }
 
@@ -31,24 +31,24 @@ pub struct Baton<T> {
 }
 
 impl<T: Send + 'static> Baton<T> {
-    /// A thread that waits to be resumed before it does anything.
+    /// Spawns a thread that waits for the first `resume` before it starts `work`.
     pub fn new(work: impl FnOnce() -> T + Send + 'static) -> Self {
         let (go, inbox) = sync_channel(1);
         let (outbox, parked) = sync_channel(1);
         let thread = std::thread::spawn(move || {
-            inbox.recv().expect("whoever starts a thread resumes it");
+            inbox.recv().expect("the scheduler resumes every thread that it starts");
             MINE.with(|mine| *mine.borrow_mut() = Some(Mine { go: inbox, parked: outbox }));
             let result = work();
-            // Gone before the thread ends: the scheduler takes that for the end.
+            // Dropping the channels signals completion to the scheduler.
             MINE.with(|mine| mine.borrow_mut().take());
             result
         });
         Self { go, parked, thread: Some(thread) }
     }
 
-    /// Lets the thread run to its next pause. Its result when it has ended.
+    /// Runs the thread to its next pause. Returns its result if it has finished.
     pub fn resume(&mut self) -> Option<T> {
-        // A thread that panicked is noticed right below.
+        // If the thread has panicked, the `join` below reports it.
         let _ = self.go.send(());
         if self.parked.recv().is_ok() {
             return None;
@@ -57,7 +57,7 @@ impl<T: Send + 'static> Baton<T> {
         Some(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
 
-    /// Lets the thread run to its end.
+    /// Runs the thread to completion.
     pub fn finish(mut self) -> T {
         loop {
             if let Some(result) = self.resume() {
@@ -67,7 +67,7 @@ impl<T: Send + 'static> Baton<T> {
     }
 }
 
-/// Parks this thread until it is resumed. Nothing happens on threads that are not scheduled.
+/// Parks this thread until it is resumed. Does nothing on an ordinary thread.
 pub fn pause() {
     MINE.with(|mine| {
         if let Some(Mine { go, parked }) = &*mine.borrow() {

@@ -1,4 +1,4 @@
-//! Many seeds on all processors.
+//! Campaigns: parallel runs of many seeds.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,36 +7,36 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use crate::run::{Failure, Plan, run};
 
-/// What to run.
+/// The parameters of a campaign.
 #[derive(Clone, Debug)]
 pub struct Campaign {
-    /// Which seeds.
+    /// The seeds to run.
     pub seeds: Range<u64>,
     /// Steps of each seed's safety phase.
     pub steps: u64,
-    /// Go on after a failure.
+    /// Whether to continue after a failure.
     pub go_on: bool,
-    /// Threads.
+    /// Number of worker threads.
     pub threads: usize,
-    /// Several instances instead of one node.
+    /// Whether to simulate a replica set instead of a single node.
     pub cluster: bool,
 }
 
-/// What came of it.
+/// The result of a campaign.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Seeds that ran.
+    /// Number of seeds run.
     pub seeds: u64,
-    /// Commits in all of them.
+    /// Total number of commits.
     pub commits: u64,
-    /// Events in all of them.
+    /// Total number of trace events.
     pub events: u64,
     /// Failures, by seed.
     pub failures: BTreeMap<u64, Box<Failure>>,
 }
 
 impl Report {
-    /// How many failures each check has.
+    /// Returns the number of failures per check.
     pub fn by_check(&self) -> BTreeMap<&'static str, usize> {
         let mut counts = BTreeMap::new();
         for failure in self.failures.values() {

@@ -1,30 +1,30 @@
-//! Words for drawing from a generator.
+//! Helpers for random draws.
 
 pub use cairn_base::seam::Rng;
 
-/// What the simulator asks of chance.
+/// Convenience methods for the seeded generator.
 pub trait Chance: Rng {
-    /// True `percent` times in a hundred.
+    /// Returns true with a probability of `percent` %.
     fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// A number from `least` to `most`, both included.
+    /// Returns a number in `least..=most`.
     fn between(&mut self, least: u64, most: u64) -> u64 {
         least + self.below(most - least + 1)
     }
 
-    /// A place in a list of this length, which must not be 0.
+    /// Returns an index below `length`, which must not be 0.
     fn place(&mut self, length: usize) -> usize {
         self.below(length as u64) as usize
     }
 
-    /// One of the choices.
+    /// Returns a random element.
     fn choose<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.place(choices.len())]
     }
 
-    /// The place of a weight, drawn as often as its share of the sum; `None` when all are 0.
+    /// Returns an index with a probability proportional to its weight, or `None` if all weights are 0.
     fn weighted(&mut self, weights: impl Iterator<Item = u64> + Clone) -> Option<usize> {
         let sum: u64 = weights.clone().sum();
         if sum == 0 {

@@ -1,4 +1,5 @@
-//! A checkpoint as the server runs it: begun on the core, written on a thread of its own, ended on the core.
+//! A checkpoint in the server's three stages: started on the core, written on a separate thread, and completed on the
+//! core.
 
 use cairn_storage::{Checkpoint, Log, Written};
 
@@ -10,7 +11,7 @@ use crate::world::World;
 pub struct RunningCheckpoint(Baton<Written>);
 
 impl RunningCheckpoint {
-    /// Begins one.
+    /// Starts a checkpoint.
     pub fn begin(world: &World) -> Self {
         let (log, engines) = {
             let node = world.node.borrow();
@@ -22,7 +23,7 @@ impl RunningCheckpoint {
         Self(Baton::new(move || checkpoint.write(&|_, _| {})))
     }
 
-    /// Goes one step further. `None`: it has ended.
+    /// Runs one step. Returns `None` once the checkpoint has finished.
     pub fn step(mut self, world: &World) -> Option<Self> {
         match self.0.resume() {
             Some(written) => {
@@ -33,9 +34,9 @@ impl RunningCheckpoint {
         }
     }
 
-    /// Lets it run to its end after its life is over.
+    /// Runs the thread to completion after its node has crashed.
     pub fn abandon(self) {
-        // Nobody is left to be told.
+        // The node is down, so the result is irrelevant.
         let _ = self.0.finish();
     }
 }

@@ -1,4 +1,4 @@
-//! The log device: a write goes to the disk in two steps, each when the scheduler says so.
+//! A simulated WAL device. The write and the sync are separate scheduler steps.
 //!
 //! ```text
 //!   submit ---- queued ----step----> written ----step----> ended ---- poll
@@ -12,11 +12,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_wal::device::{LogDevice, LogWrite, LogWritten};
 
-/// The device as the log holds it.
+/// The WAL's handle to the device.
 #[derive(Debug)]
 pub struct StepDevice(DeviceSteps);
 
-/// The device as the scheduler holds it. Clones are the same device.
+/// The scheduler's handle to the device. Clones share the device.
 #[derive(Clone, Debug, Default)]
 pub struct DeviceSteps(Arc<Mutex<Phase>>);
 
@@ -29,21 +29,21 @@ enum Phase {
     Ended(LogWritten),
 }
 
-/// What the device can be asked to do next.
+/// The device's next step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pending {
-    /// Nothing is under way.
+    /// The device is idle.
     Nothing,
     /// The write.
     Write,
     /// The sync after it.
     Sync,
-    /// It is over and waits to be fetched.
+    /// The request is complete and waits to be polled.
     Ended,
 }
 
 impl Phase {
-    /// Goes one step further. Answers false when there is none.
+    /// Performs the next step. Returns false if there is none.
     fn step(&mut self) -> bool {
         *self = match std::mem::take(self) {
             Phase::Queued(write) => match write.file.write_at(write.bytes(), write.offset) {
@@ -64,12 +64,12 @@ impl Phase {
 }
 
 impl DeviceSteps {
-    /// The device for the log.
+    /// Returns a handle for the WAL.
     pub fn device(&self) -> StepDevice {
         StepDevice(self.clone())
     }
 
-    /// What is next?
+    /// Returns the next step.
     pub fn pending(&self) -> Pending {
         match &*self.locked() {
             Phase::Idle => Pending::Nothing,
@@ -79,7 +79,7 @@ impl DeviceSteps {
         }
     }
 
-    /// Does what is next, if it is the device's.
+    /// Performs the pending write or sync, if any.
     pub fn step(&self) {
         self.locked().step();
     }

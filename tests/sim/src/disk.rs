@@ -1,8 +1,8 @@
-//! The disk as one life of a node sees it: each operation is a step that a scheduled thread pauses before, and the life
-//! can end at any of them.
+//! A node's handle to the disk, valid from one boot to the next crash. A scheduled thread pauses before each modifying
+//! operation, and the machine can crash at any of them.
 //!
-//! The bytes, and what of them a crash leaves, are [`SimDisk`]'s business. This wrapper belongs to one life: when that is
-//! over, every operation of whoever still runs (a checkpoint on its thread) fails without touching the medium.
+//! [`SimDisk`] stores the bytes and decides which survive a crash. After the crash, this wrapper fails every operation
+//! without touching the medium, so a checkpoint thread that is still running has no effect.
 
 use std::fmt;
 use std::io;
@@ -16,7 +16,7 @@ use cairn_base::seam::{Disk, DiskFile, DiskLock, OpenMode};
 
 use crate::baton::pause;
 
-/// The disk during one life of a node.
+/// A disk handle that is valid until the node crashes.
 #[derive(Clone, Debug)]
 pub struct LifeDisk {
     medium: SimDisk,
@@ -26,7 +26,7 @@ pub struct LifeDisk {
 #[derive(Debug)]
 struct Life {
     over: AtomicBool,
-    /// Operations that change something until the machine stops; negative: it does not.
+    /// Modifying operations left before the machine crashes. Negative if no crash is scheduled.
     changes_left: AtomicI64,
 }
 
@@ -35,23 +35,23 @@ fn over() -> io::Error {
 }
 
 impl LifeDisk {
-    /// The disk of a new life.
+    /// Creates the handle for a new boot.
     pub fn new(medium: SimDisk) -> Self {
         let life = Life { over: AtomicBool::new(false), changes_left: AtomicI64::new(-1) };
         Self { medium, life: Arc::new(life) }
     }
 
-    /// Ends this life: from now on every operation fails.
+    /// Marks the node as crashed, so that every later operation fails.
     pub fn end(&self) {
         self.life.over.store(true, SeqCst);
     }
 
-    /// Is this life over?
+    /// Returns whether the node has crashed.
     pub fn is_over(&self) -> bool {
         self.life.over.load(SeqCst)
     }
 
-    /// Ends this life after so many more operations that change something.
+    /// Schedules a crash after this number of modifying operations.
     pub fn end_after(&self, changes: u64) {
         self.life.changes_left.store(changes as i64, SeqCst);
     }
@@ -60,7 +60,7 @@ impl LifeDisk {
         if self.is_over() { Err(over()) } else { Ok(()) }
     }
 
-    /// Before an operation that changes something.
+    /// Yields to the scheduler and counts one modifying operation.
     fn change(&self) -> io::Result<()> {
         pause();
         self.check()?;

@@ -1,4 +1,4 @@
-//! Faults of the disk while the node runs.
+//! Injection of disk faults into a running node.
 
 use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SyncFault;
@@ -6,7 +6,7 @@ use cairn_base::seam::sim::SyncFault;
 use crate::chance::Chance;
 use crate::scheduler::Scheduler;
 
-/// Injects one of the faults that this run has, or takes one back.
+/// Injects one of the faults enabled for this run, or frees a full disk.
 pub fn inject(run: &mut Scheduler) {
     let faults = run.world.swarm.faults;
     let kinds = [faults.io, faults.full].map(u64::from);
@@ -17,7 +17,7 @@ pub fn inject(run: &mut Scheduler) {
     }
 }
 
-/// A write fails after some of its bytes, or a sync fails: having lost the bytes, or having written them all the same.
+/// Schedules a partial write or a failed sync. The failed sync either loses the data or persists it anyway.
 pub fn fail_something(run: &mut Scheduler) {
     let skip = run.rng.below(12);
     match run.rng.below(3) {
@@ -37,7 +37,7 @@ pub fn fail_something(run: &mut Scheduler) {
     }
 }
 
-/// Little space is left, or there is enough again.
+/// Makes the disk nearly full, or removes the limit.
 fn fill_up(run: &mut Scheduler) {
     if run.rng.percent(50) {
         run.world.trace(format_args!("there is space again"));

@@ -1,27 +1,31 @@
-//! # cairn-sim: a seeded world that tries to break one core
+//! # cairn-sim: deterministic simulation of storage, transactions and replication
 //!
-//! The storage core (memtx, a vinyl-like engine, txn, wal and their assembly in `storage`) runs whole and unchanged on a
-//! simulated disk, under a simulated clock, driven by a scheduler that draws every decision from one seed: who runs next,
-//! how long the disk takes, what fails, when the machine stops and what of the unsynced bytes survives. The same seed
-//! gives the same run, to the byte of its trace.
+//! The production code of memtx, `txn`, `wal` and `storage` runs unchanged on a simulated disk and clock. A scheduler
+//! derives every decision from one seed: which task runs next, how long the disk takes, what fails, when the machine
+//! crashes, and which unsynced bytes survive. [`cluster`] adds Raft and a simulated network.
 //!
 //! ```text
-//!        workloads (futures)                 chaos (scheduler)
+//!        workloads (futures)                 faults (scheduler)
 //!   bank  append  ...                crashes  faults  checkpoints  collection  clock
 //!        \   |   /                        |      |        |           |         |
-//!         session: every answer checked   |      |        |           |         |
+//!         session: every result checked   |      |        |           |         |
 //!            |                            |      |        |           |         |
 //!   oracle --+-> Shard -> Log -> Wal -> device -> LifeDisk -> SimDisk (live and durable bytes)
 //!                  |                                 |
 //!                  +-> memtx, slow engine -----------+
 //! ```
 //!
-//! **Reading order**: `swarm` (what varies), `scheduler` (what can happen), `session` (what a client does), `workload`
-//! (what must stay true), `oracle` (what is true), `check` (how the two are compared), `life` (crash and recovery).
+//! A run has a *safety phase* with faults, and a *liveness phase* without faults in which every client must finish.
 //!
-//! **What it cannot see**: races inside memtx between threads (its own torture tests and sanitizers look for those),
-//! io_uring and real file systems (`tests/tests/e2e/crash.rs`), and RocksDB, for which an engine stands in that behaves like
-//! it towards the layers above.
+//! **Invariant.** The same seed produces the same trace, byte for byte. `golden.txt` holds the hashes of twelve traces,
+//! so changing a trace line or the order of random draws requires regenerating it.
+//!
+//! **Reading order.** [`swarm`] (a run's random configuration), [`scheduler`] (the possible steps), [`session`] (client
+//! transactions), [`workload`] (application invariants), [`oracle`] (the expected state), [`check`] (comparisons with
+//! the oracle), [`life`] (crash recovery), [`cluster`] (replication).
+//!
+//! **Not covered.** Data races inside memtx, which its stress tests and the sanitizers look for; io_uring and real file
+//! systems, which `tests/tests/e2e/crash.rs` covers; and RocksDB, which is replaced by a model of its behaviour.
 
 pub mod campaign;
 pub mod chance;

@@ -1,4 +1,4 @@
-//! From one life of a node to the next: recovery, perhaps into further faults, and the judgement of what came back.
+//! Restart of a node: recovery, possibly under further faults, and verification of the recovered state.
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,7 @@ use crate::two_phase;
 use crate::workload;
 use crate::world::{Heard, Violation, World};
 
-/// Tries to start a node. `Ok(false)`: a fault was in the way, try again.
+/// Tries to start the node. Returns `Ok(false)` if an injected fault prevented the start, and the caller then retries.
 pub fn try_boot(run: &mut Scheduler, after_machine: &mut bool) -> Result<bool, Violation> {
     let disk = run.new_disk();
     let decay = decay(run);
@@ -48,18 +48,18 @@ pub fn try_boot(run: &mut Scheduler, after_machine: &mut bool) -> Result<bool, V
     }
 }
 
-/// What may be in the way of a start.
+/// The faults injected into a start.
 #[derive(Clone, Copy, Default)]
 struct Trouble {
     /// A write or sync may fail.
     fails: bool,
-    /// A byte may be read wrong.
+    /// A read may return a corrupt byte.
     misread: bool,
-    /// A byte has decayed that somebody vouches for.
+    /// A checksummed byte is corrupt on the disk.
     decayed: bool,
 }
 
-/// A refusal is right when something was in the way.
+/// Reports a violation unless an injected fault explains the failed start.
 fn judge(run: &Scheduler, disk: &LifeDisk, error: &BootError, trouble: Trouble) -> Result<(), Violation> {
     let struck = trouble.misread && run.medium.pending_misreads() == 0;
     let io = trouble.fails || disk.is_over() || struck;
@@ -83,7 +83,7 @@ fn stop_again(run: &mut Scheduler, disk: &LifeDisk, after_machine: &mut bool) {
     }
 }
 
-/// A byte that decayed on the medium.
+/// A flipped bit on the disk.
 struct Decay {
     path: PathBuf,
     offset: u64,
@@ -95,13 +95,13 @@ impl Decay {
         medium.flip(&self.path, self.offset, self.mask).expect("the file was just listed");
     }
 
-    /// What was refused was not changed, so that it can be restored.
+    /// Flips the bit back. A failed start changes no file, so this restores the original state.
     fn heal(&self, medium: &SimDisk) {
         self.strike(medium);
     }
 }
 
-/// Perhaps lets a byte decay where somebody vouches for it: in an image, or in a segment of the log that others follow.
+/// May flip a bit where recovery must detect it: in a checkpoint file, or in a WAL segment that later segments follow.
 fn decay(run: &mut Scheduler) -> Option<Decay> {
     let decays = run.world.swarm.faults.decay && run.world.swarm.syncs_before_answering() && !run.is_quiet();
     if !decays || !run.rng.percent(30) {
@@ -112,7 +112,8 @@ fn decay(run: &mut Scheduler) -> Option<Decay> {
     files.extend(images.iter().rfind(|name| name.ends_with(".image")).map(|name| Path::new("/cairn/memtx").join(name)));
     let mut segments = run.medium.list(Path::new("/cairn/log")).unwrap_or_default();
     segments.retain(|name| name.ends_with(".log"));
-    // The last one is prepared, the next may have been taken and not begun, and nobody vouches for the end of a third.
+    // Skip three segments: the last is a spare, the one before may be claimed but unused, and damage at the end of the
+    // third is indistinguishable from a torn write.
     let old = segments.len().saturating_sub(3);
     files.extend(segments[..old].iter().map(|name| Path::new("/cairn/log").join(name)));
     if files.is_empty() {
@@ -130,7 +131,7 @@ fn decay(run: &mut Scheduler) -> Option<Decay> {
     Some(decay)
 }
 
-/// Perhaps prepares trouble for the start.
+/// Randomly schedules faults for the start.
 fn arm(run: &mut Scheduler, disk: &LifeDisk) -> Trouble {
     let mut trouble = Trouble::default();
     if run.is_quiet() {
@@ -152,7 +153,7 @@ fn arm(run: &mut Scheduler, disk: &LifeDisk) -> Trouble {
     trouble
 }
 
-/// Some byte of some file will be read wrong once.
+/// Makes the next read of a random byte in a random file return a wrong value.
 fn misread(run: &mut Scheduler) -> bool {
     let mut files = Vec::new();
     for dir in ["/cairn", "/cairn/log", "/cairn/memtx", "/cairn/slow"] {
@@ -164,7 +165,7 @@ fn misread(run: &mut Scheduler) -> bool {
     }
     let path = files.swap_remove(run.rng.place(files.len()));
     let length = run.medium.read(&path).map_or(0, |bytes| bytes.len() as u64);
-    // Most of a log segment is empty; what matters is at the front.
+    // Most of a WAL segment is empty, so prefer its beginning.
     let reach = if run.rng.percent(50) { length.min(600) } else { length };
     if reach == 0 {
         return false;
@@ -174,7 +175,7 @@ fn misread(run: &mut Scheduler) -> bool {
     run.medium.misread(&path, offset, mask).is_ok()
 }
 
-/// The node runs: what it brought back is checked, and the first one creates what workloads need.
+/// Verifies the recovered state and installs the node. Creates the workloads' data if the database is empty.
 fn settle_in(world: &World, node: Node, survived_the_machine: bool) {
     let lost = data::recovered(world, &node, survived_the_machine);
     let last = node.shard.durable_point().index;
@@ -190,7 +191,7 @@ fn settle_in(world: &World, node: Node, survived_the_machine: bool) {
     }
 }
 
-/// The first commit: spaces and rows for all workloads.
+/// Makes the first commit, which creates the spaces and rows of all workloads.
 pub(crate) fn genesis(world: &World) {
     let mut writes = workload::genesis();
     if world.two_phase.borrow().percent > 0 {
@@ -215,7 +216,7 @@ pub(crate) fn genesis(world: &World) {
             let index = commit.wait.expect("a commit with writes has a record");
             world.oracle.borrow_mut().commit(Committed { index, at: commit.at, number, writes });
         }
-        // The slow engine may say "later".
+        // The slow engine may throttle the write.
         Err(error) if error.wants_restart() => genesis(world),
         Err(error) => world.violate("errors", format_args!("the first commit: {error}")),
     }

@@ -1,22 +1,16 @@
 //! The simulator's command line.
 //!
 //! ```text
-//!   sim run SEED [STEPS] [print] [TRIM]   one seed, with its trace's hash
-//!   sim shrink SEED [STEPS] [TRIM]        makes a failing seed small
-//!   sim campaign COUNT [FIRST] [on]       many seeds on all processors; "on": do not stop at the first failure
+//!   sim run SEED [STEPS] [print] [TRIM]   runs one seed and prints the hash of its trace
+//!   sim shrink SEED [STEPS] [TRIM]        minimizes a failing seed
+//!   sim campaign COUNT [FIRST] [on]       runs many seeds in parallel; "on" continues after a failure
 //! ```
-//! With "cluster" among the words it is several instances instead of one node.
+//! The additional argument `cluster` simulates a replica set instead of a single node. TRIM disables parts of a run, as
+//! in `-bank -io clients=2`; `sim shrink` prints such arguments.
 //!
-//! Both end with an error when a check fails, and print the seed, the check and the last events: the same seed on the
-//! same commit fails in the same way. TRIM says what the run does without, as in `-bank -io clients=2`; `sim shrink` finds
-//! such words.
-//!
-//! The simulator itself is the library; this file only reads arguments, prints outcomes, and shows how far a campaign has
-//! come. Nothing here is part of the server. What a run does, checks and found so far is told in `docs/simulator.md`; the
-//! lists of workloads and checkers are in the library's own essay.
-//!
-//! Arguments that make no sense end with a line of usage and status 2, failures with status 1. The commit that is named
-//! with a failure comes from git where there is one: it is asked for only then.
+//! When a check fails, the program prints the seed, the check, the last events and the git commit, and exits with
+//! status 1. The same seed fails in the same way on the same commit. Invalid arguments exit with status 2.
+//! `docs/testing.md` describes the workloads and checks.
 
 use std::process::{Command, ExitCode};
 
@@ -26,7 +20,7 @@ use cairn_sim::shrink::shrink;
 use indicatif::{ProgressBar, ProgressStyle};
 
 fn main() -> ExitCode {
-    // A panic of production code is a failure like any other, with its seed; its words come with it.
+    // A panic in production code is reported as a violation, with its seed and message.
     std::panic::set_hook(Box::new(|_| {}));
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -70,7 +64,7 @@ fn one(plan: &Plan) -> ExitCode {
 fn smallest(plan: &Plan) -> ExitCode {
     match run(plan) {
         Ok(_) => {
-            println!("seed {} finds nothing", plan.seed);
+            println!("seed {} passes", plan.seed);
             ExitCode::SUCCESS
         }
         Err(failure) => {
@@ -112,6 +106,6 @@ fn tell(failure: &Failure) -> ExitCode {
     println!("{failure}");
     let Plan { seed, steps, trim, cluster, .. } = &failure.plan;
     let what = if *cluster { "sim-cluster" } else { "sim" };
-    println!("again: make {what} SEED={seed} STEPS={steps} TRIM=\"{trim}\" (commit {})", commit.trim());
+    println!("to reproduce: make {what} SEED={seed} STEPS={steps} TRIM=\"{trim}\" (commit {})", commit.trim());
     ExitCode::FAILURE
 }

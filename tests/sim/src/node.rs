@@ -1,4 +1,5 @@
-//! One life of a node: the production assembly on the simulated disk, its threads turned into steps.
+//! A running node: the production storage stack on the simulated disk, with its background threads turned into
+//! scheduler steps.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -23,10 +24,10 @@ use crate::device::DeviceSteps;
 use crate::disk::LifeDisk;
 use crate::engine::{SLOW_CODE, SlowHabits, slow};
 
-/// What of a node's settings the simulator varies.
+/// The node settings that the simulator varies.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// The log's.
+    /// WAL options.
     pub log: Options,
     /// See [`ShardConfig::run_ops_min`].
     pub run_ops_min: usize,
@@ -34,43 +35,43 @@ pub struct NodeConfig {
     pub reads_bytes_max: usize,
     /// See [`ShardConfig::window_keys_max`].
     pub window_keys_max: usize,
-    /// The slow engine's.
+    /// The slow engine's miss and throttling rates.
     pub slow: SlowHabits,
 }
 
-/// What the slow engine's thread is told to do.
+/// A task for the slow engine's applier thread.
 #[derive(Debug)]
 pub enum Order {
-    /// To apply a batch.
+    /// Apply a batch.
     Apply {
         /// The record.
         record: Arc<[u8]>,
-        /// Whose.
+        /// The target engine.
         engine: EngineCode,
-        /// Its place and time.
+        /// The record's log index and timestamp.
         stamp: Stamp,
     },
-    /// To collect.
+    /// Collect garbage up to this watermark.
     Collect(EngineCode, Timestamp),
 }
 
-/// What waits for the slow engine's thread, and what it has reported.
+/// The queues between the shard and the slow engine's applier thread.
 #[derive(Debug, Default)]
 pub struct ApplierQueue {
-    /// To be done, in order.
+    /// Pending tasks, in order.
     pub orders: VecDeque<Order>,
-    /// Applied, and the core does not know yet.
+    /// Applied records that have not been reported to the shard yet.
     pub reports: VecDeque<(EngineCode, LogIndex)>,
 }
 
 impl ApplierQueue {
-    /// Is a collection among the orders?
+    /// Returns whether a garbage collection is pending.
     pub fn is_collecting(&self) -> bool {
         self.orders.iter().any(|order| matches!(order, Order::Collect(..)))
     }
 }
 
-/// `txn`'s hand on the queue.
+/// The shard's handle to the queue.
 struct Hand(Rc<RefCell<ApplierQueue>>);
 
 impl Applier for Hand {
@@ -79,21 +80,21 @@ impl Applier for Hand {
     }
 }
 
-/// A node could not start.
+/// The reason why a node could not start.
 #[derive(Debug)]
 pub enum BootError {
     /// The data directory was refused.
     Dir(DataDirError),
     /// An engine did not open.
     Engine(EngineError),
-    /// The log did not open, or does not fit to the engines.
+    /// The WAL did not open or does not match the engines.
     Log(RecoverError),
-    /// The same, for an instance of a cluster.
+    /// The Raft log could not be restored.
     Group(cairn_replica::RestoreError),
 }
 
 impl BootError {
-    /// Did the operating system refuse, as it does when faults are injected?
+    /// Returns whether this is an I/O error, which an injected fault can explain.
     pub fn is_io(&self) -> bool {
         match self {
             Self::Dir(error) => matches!(error, DataDirError::Io { .. }),
@@ -103,7 +104,7 @@ impl BootError {
         }
     }
 
-    /// Were bytes found that are not what was written?
+    /// Returns whether this error reports corrupt data.
     pub fn is_corruption(&self) -> bool {
         match self {
             Self::Dir(error) => matches!(error, DataDirError::Format { .. }),
@@ -130,24 +131,24 @@ impl std::fmt::Display for BootError {
 pub struct Node {
     /// Transactions.
     pub shard: Shard,
-    /// The log, as the assembly shares it.
+    /// The shared handle to the WAL.
     pub log: Log,
-    /// When its groups leave.
+    /// The group commit delay.
     pub delay: Rc<RefCell<CommitDelay>>,
     /// memtx and the slow engine.
     pub engines: Vec<Registered>,
     /// The log's device.
     pub device: DeviceSteps,
-    /// Somebody asked for a turn of the log.
+    /// Set when the WAL driver needs to run.
     pub kicked: Rc<Cell<bool>>,
-    /// The slow engine's thread.
+    /// The queues of the slow engine's applier thread.
     pub applier: Rc<RefCell<ApplierQueue>>,
-    /// This life's disk.
+    /// The disk handle of this boot.
     pub disk: LifeDisk,
     dir: DataDir,
 }
 
-/// Where everything is kept.
+/// The data directory.
 const HOME: &str = "/cairn";
 
 impl Node {
@@ -164,8 +165,9 @@ impl Node {
         found.map(|found| (node, found)).map_err(BootError::Log)
     }
 
-    /// Starts an instance of a cluster as the server does, with a shard that takes what is committed for certain. `image`: the engines
-    /// have just got one. `None`: the instance has never had anything. An arbiter has no engines.
+    /// Starts a cluster instance as the server does, applying only entries known to be committed. `image` is set if the
+    /// engines have just received a Raft snapshot. Returns `None` if the instance has never had data. An arbiter has no
+    /// engines.
     pub fn boot_in_cluster(
         disk: LifeDisk,
         config: &NodeConfig,
@@ -180,7 +182,7 @@ impl Node {
         Ok(restored.map_err(BootError::Group)?.map(|restored| (node, restored)))
     }
 
-    /// Everything but the log.
+    /// Opens the data directory, engines and shard, but not the WAL.
     fn assemble(
         disk: LifeDisk,
         config: &NodeConfig,
@@ -205,7 +207,7 @@ impl Node {
         LogHome { place, options: config.log, device: Some(chosen(&self.device)), noted }
     }
 
-    /// The engines of an instance that is to get an image.
+    /// Opens empty engines for an instance that is about to receive a Raft snapshot.
     pub fn empty_engines(
         disk: Arc<dyn Disk>,
         config: &NodeConfig,
@@ -215,7 +217,7 @@ impl Node {
         open_engines(&dir, config, rng)
     }
 
-    /// Another shard over the same engines, which have everything up to `start`.
+    /// Replaces the shard with a new one over the same engines, which have applied everything up to `start`.
     pub fn open_shard_again(
         &mut self,
         log: Box<dyn CommitLog>,
@@ -227,7 +229,7 @@ impl Node {
         self.shard = Shard::new(shard_config(config), engines, log, hand, Rc::new(clock.clone()), start);
     }
 
-    /// Begins the log of an instance with a record.
+    /// Creates an instance's WAL with one record.
     pub fn begin_log(
         disk: LifeDisk,
         config: &NodeConfig,
@@ -247,16 +249,16 @@ impl Node {
         Ok(())
     }
 
-    /// Notes that nobody needs the log before this record.
+    /// Records that the WAL before `from` is no longer needed.
     pub fn note_log(&self, from: LogIndex) -> Result<(), DataDirError> {
         let synced = self.log.with(|wal| wal.synced());
         LogNote::of(&self.dir).write(Noted { synced, from })
     }
 
-    /// Does the next thing that the slow engine's thread was told. Answers which record it has applied, if it was one.
+    /// Runs the applier thread's next task. Returns the log index if the task applied a record.
     pub fn work_aside(&self) -> Result<Option<LogIndex>, String> {
         let mut applier = self.applier.borrow_mut();
-        match applier.orders.pop_front().expect("only asked when there is something to do") {
+        match applier.orders.pop_front().expect("the applier has a pending task") {
             Order::Apply { record, engine, stamp } => {
                 applier.reports.push_back((engine, stamp.index));
                 let applied = record::apply(self.engine(engine).as_ref(), engine, &record, stamp);
@@ -268,7 +270,7 @@ impl Node {
         }
     }
 
-    /// Lets every engine forget what nobody sees, the slow one on its thread.
+    /// Collects garbage in every engine. The slow engine does so on its applier thread.
     pub fn collect(&self, watermark: Timestamp) -> Result<(), String> {
         for registered in &self.engines {
             if registered.engine.capabilities().slow_apply {
@@ -287,12 +289,12 @@ impl Node {
     }
 }
 
-/// Where engines keep their files.
+/// Returns the engines' directories.
 pub fn engine_dirs() -> [&'static str; 2] {
     ["/cairn/memtx", "/cairn/slow"]
 }
 
-/// Files of a home on the medium, for checks that look without opening it.
+/// Returns the WAL's location, for checks that read it without starting a node.
 pub fn log_place(medium: &SimDisk) -> Place {
     Place { disk: Arc::new(medium.clone()), dir: Path::new(HOME).join("log") }
 }

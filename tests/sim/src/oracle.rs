@@ -1,7 +1,7 @@
-//! What must be true: every commit in order, as its client meant it, and the data that follows from them.
+//! The oracle: all commits in order, as their clients intended them, and the resulting data.
 //!
-//! The oracle hears of a commit from the client that made it, never from the log or the engines, so it is a second
-//! opinion about everything below the client.
+//! Clients report their commits to the oracle directly. It never reads the WAL or the engines, so it is independent of
+//! the code under test.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,24 +16,24 @@ pub type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 /// One change of a commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// A space comes into being.
+    /// Creates a space.
     Create(SpaceId),
-    /// A space goes.
+    /// Drops a space.
     Drop(SpaceId),
-    /// A key gets this row, or none.
+    /// Writes or deletes a key.
     Key(SpaceId, Vec<u8>, Option<Vec<u8>>),
 }
 
 /// A commit that was handed to the log.
 #[derive(Clone, Debug)]
 pub struct Committed {
-    /// Its place.
+    /// The log index.
     pub index: LogIndex,
-    /// Its time.
+    /// The commit timestamp.
     pub at: Timestamp,
     /// Which transaction, in the run's own numbering.
     pub number: u64,
-    /// What it changed: creations, keys in order, drops.
+    /// The changes: space creations, then keys in order, then space drops.
     pub writes: Vec<Write>,
 }
 
@@ -42,24 +42,24 @@ pub struct Committed {
 pub struct Oracle {
     commits: Vec<Committed>,
     store: Store,
-    /// When each space came into being.
+    /// The creation timestamp of each space.
     created: BTreeMap<SpaceId, Timestamp>,
-    /// Everything up to here was reported durable.
+    /// The last index reported durable.
     promised: LogIndex,
-    /// Everything up to here survives the machine, too.
+    /// The last index that must survive a power failure.
     synced: LogIndex,
-    /// The log was told that nobody needs it up to here.
+    /// The last index that the WAL was allowed to truncate.
     truncated: LogIndex,
 }
 
 impl Oracle {
-    /// A commit was handed to the log.
+    /// Records a commit that was submitted to the WAL.
     pub fn commit(&mut self, commit: Committed) {
         self.apply(&commit);
         self.commits.push(commit);
     }
 
-    /// Everything up to `index` is reported durable.
+    /// Records that all commits up to `index` were reported durable.
     pub fn promise(&mut self, index: LogIndex, survives_the_machine: bool) {
         self.promised = self.promised.max(index);
         if survives_the_machine {
@@ -67,12 +67,12 @@ impl Oracle {
         }
     }
 
-    /// Everything up to `index` survives the machine, too.
+    /// Records that all commits up to `index` must survive a power failure.
     pub fn promise_synced(&mut self, index: LogIndex) {
         self.synced = self.synced.max(index);
     }
 
-    /// Nobody needs the log up to `index` any more.
+    /// Records that the WAL may be truncated up to `index`.
     pub fn truncated(&mut self, index: LogIndex) {
         self.truncated = self.truncated.max(index);
     }
@@ -82,17 +82,17 @@ impl Oracle {
         self.truncated.next()
     }
 
-    /// What was reported durable.
+    /// Returns the last index reported durable.
     pub fn promised(&self) -> LogIndex {
         self.promised
     }
 
-    /// What survives the machine.
+    /// Returns the last index that must survive a power failure.
     pub fn synced(&self) -> LogIndex {
         self.synced
     }
 
-    /// The node came back with everything up to `last`: later commits never happened. They are returned.
+    /// Discards and returns the commits after `last`, the index at which recovery ended.
     pub fn recovered(&mut self, last: LogIndex) -> Vec<Committed> {
         let kept = self.commits.partition_point(|commit| commit.index <= last);
         let lost = self.commits.split_off(kept);
@@ -112,40 +112,40 @@ impl Oracle {
         &self.commits
     }
 
-    /// The newest commit's place and time.
+    /// Returns the log index and timestamp of the latest commit.
     pub fn newest(&self) -> (LogIndex, Timestamp) {
         self.commits.last().map_or((LogIndex::ZERO, Timestamp::ZERO), |commit| (commit.index, commit.at))
     }
 
-    /// Time of the newest commit at or below `index`.
+    /// Returns the timestamp of the latest commit at or before `index`.
     pub fn time_of(&self, index: LogIndex) -> Timestamp {
         let place = self.commits.partition_point(|commit| commit.index <= index);
         place.checked_sub(1).map_or(Timestamp::ZERO, |place| self.commits[place].at)
     }
 
-    /// Place of the newest commit at or before a moment.
+    /// Returns the log index of the latest commit at or before `at`.
     pub fn index_at(&self, at: Timestamp) -> LogIndex {
         let place = self.commits.partition_point(|commit| commit.at <= at);
         place.checked_sub(1).map_or(LogIndex::ZERO, |place| self.commits[place].index)
     }
 
-    /// The row of a key at a moment.
+    /// Returns a key's row at a timestamp.
     pub fn get(&self, space: SpaceId, key: &[u8], at: Timestamp) -> Option<&[u8]> {
         self.store.get(space, key, at).ok().flatten()
     }
 
-    /// The rows of a range at a moment; `None` when the space does not exist now.
+    /// Returns a range's rows at a timestamp, or `None` if the space does not exist now.
     pub fn rows(&self, space: SpaceId, range: KeyRange<'_>, at: Timestamp) -> Option<Rows> {
         let rows = self.store.range(space, range, at).ok()?;
         Some(rows.map(|(key, row)| (key.to_vec(), row.to_vec())).collect())
     }
 
-    /// The spaces that exist now and existed at a moment.
+    /// Returns the spaces that exist now and already existed at `at`.
     pub fn spaces(&self, at: Timestamp) -> Vec<SpaceId> {
         self.store.spaces().filter(|space| self.created.get(space).is_some_and(|created| *created <= at)).collect()
     }
 
-    /// Does the space exist, after all commits so far?
+    /// Returns whether the space exists after the latest commit.
     pub fn has_space(&self, space: SpaceId) -> bool {
         self.created.contains_key(&space)
     }
@@ -164,7 +164,7 @@ impl Oracle {
     }
 }
 
-/// The write as an engine's operation.
+/// Converts a write to an engine operation.
 pub fn op(write: &Write) -> Op<'_> {
     match write {
         Write::Create(space) => Op::CreateSpace { space: *space, options: SpaceOptions::default() },
@@ -174,7 +174,7 @@ pub fn op(write: &Write) -> Op<'_> {
     }
 }
 
-/// A range of keys that owns its ends.
+/// A key range with owned bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {
     /// Lower end.
@@ -192,7 +192,7 @@ impl Range {
         Self { start: Bound::Included(start.to_vec()), end: Bound::Included(end.to_vec()) }
     }
 
-    /// Borrowed.
+    /// Returns the range with borrowed bounds.
     pub fn as_range(&self) -> KeyRange<'_> {
         KeyRange { start: self.start.as_ref().map(Vec::as_slice), end: self.end.as_ref().map(Vec::as_slice) }
     }

@@ -1,4 +1,4 @@
-//! One seed from start to end.
+//! Runs one seed.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,56 +8,56 @@ use crate::scheduler::Scheduler;
 use crate::trim::Trim;
 use crate::world::Violation;
 
-/// Steps of the safety phase when nobody says otherwise.
+/// Default number of steps in the safety phase.
 pub const STEPS: u64 = 1_500;
 
-/// The same for several instances.
+/// Default number of steps in the safety phase of a cluster run.
 pub const CLUSTER_STEPS: u64 = 6_000;
 
-/// What to run.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Every decision follows from it.
+    /// Determines every random decision.
     pub seed: u64,
     /// Steps of the safety phase.
     pub steps: u64,
-    /// What the run does without.
+    /// The disabled workloads and faults.
     pub trim: Trim,
-    /// Print the trace as it comes.
+    /// Whether to print each trace line.
     pub print: bool,
-    /// Several instances instead of one node.
+    /// Whether to simulate a replica set instead of a single node.
     pub cluster: bool,
 }
 
 impl Plan {
-    /// The plan of a seed.
+    /// Returns the default single-node plan for a seed.
     pub fn of(seed: u64) -> Self {
         Self { seed, steps: STEPS, trim: Trim::default(), print: false, cluster: false }
     }
 
-    /// The plan of a seed for several instances.
+    /// Returns the default cluster plan for a seed.
     pub fn of_cluster(seed: u64) -> Self {
         Self { steps: CLUSTER_STEPS, cluster: true, ..Self::of(seed) }
     }
 }
 
-/// A run that found nothing wrong.
+/// The result of a run that passed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Outcome {
     /// Hash of the trace.
     pub hash: u64,
     /// Lines of the trace.
     pub lines: u64,
-    /// Commits that happened.
+    /// Number of commits.
     pub commits: u64,
 }
 
-/// A run that found something wrong.
+/// The result of a run that failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// What was run, with as many steps as it took.
+    /// The plan, with `steps` set to the step that failed.
     pub plan: Plan,
-    /// The check and what it says.
+    /// The failed check and its message.
     pub violation: Violation,
     /// The last lines of the trace.
     pub last: Vec<String>,
@@ -70,7 +70,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Runs a plan. A panic in production code is a violation like any other: `panic`.
+/// Runs a plan. A panic in production code is reported as a violation of the check `panic`.
 pub fn run(plan: &Plan) -> Result<Outcome, Box<Failure>> {
     let Plan { seed, steps, ref trim, print, cluster } = *plan;
     let (world, result) = if cluster {
@@ -95,5 +95,5 @@ pub fn run(plan: &Plan) -> Result<Outcome, Box<Failure>> {
 
 fn message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("a panic without words").to_owned()
+    text.unwrap_or("panic without a message").to_owned()
 }

@@ -1,11 +1,11 @@
-//! The scheduler: one step at a time, chosen by chance among all that could happen now.
+//! The single-node scheduler. Each step is one action, drawn by weight from those that are currently enabled.
 //!
 //! ```text
-//!   clients (futures)   log turn   device   applier   checkpoint (baton)   ticks   faults   crash
-//!        \                 \         |        |          /                  /        /       /
-//!         +------------------ what could happen now, weighted -------------------------------+
+//!   clients (futures)   WAL driver   device   applier   checkpoint thread   ticks   faults   crash
+//!        \                  \          |        |          /                 /        /       /
+//!         +------------------------ enabled actions, weighted -------------------------------+
 //!                                          |
-//!                                 one step, then all checks of that step
+//!                                 one step, then its checks
 //! ```
 
 use std::future::Future;
@@ -33,14 +33,14 @@ use crate::world::{Violation, Wait, World};
 
 /// Wall time at which every run begins.
 pub(crate) const BEGINNING_MICROS: u64 = 1_800_000_000_000_000;
-/// Steps that the liveness phase may take for each client, and for all together.
+/// Step budget of the liveness phase per client.
 pub(crate) const DRAIN_STEPS_PER_CLIENT: u64 = 20_000;
-/// The server looks after timeouts and vanished sessions this often.
+/// The interval at which the server checks for timeouts and abandoned transactions.
 const TICK_NANOS: u64 = 100_000_000;
-/// Most that wall time jumps, in microseconds.
+/// Maximum jump of the wall clock, in microseconds.
 const JUMP_MICROS_MAX: u64 = 10_000_000;
 
-/// What can happen next.
+/// A step that the scheduler can choose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {
     Client(usize),
@@ -59,7 +59,7 @@ enum Action {
     Jump,
 }
 
-/// A client, between two of its steps.
+/// A suspended client.
 pub(crate) struct Task {
     future: Pin<Box<dyn Future<Output = ()>>>,
     pub(crate) wait: Wait,
@@ -71,7 +71,7 @@ impl Task {
         Self { future: Box::pin(future), wait: Wait::Turn, done: false }
     }
 
-    /// Lets it go on to its next stop.
+    /// Runs the client until it next yields.
     pub(crate) fn step(&mut self, world: &World) {
         let mut context = Context::from_waker(Waker::noop());
         match self.future.as_mut().poll(&mut context) {
@@ -81,14 +81,14 @@ impl Task {
     }
 }
 
-/// One run.
+/// One simulation run of a single node.
 pub struct Scheduler {
     pub(crate) world: Rc<World>,
     pub(crate) medium: SimDisk,
     pub(crate) rng: SimRng,
     tasks: Vec<Task>,
     pub(crate) checkpoint: Option<RunningCheckpoint>,
-    /// The device's step is done when this moment has come.
+    /// The time at which the device can perform its next step.
     device_ready: u64,
     choices: Vec<(Action, u64)>,
     /// Faults and crashes have stopped.
@@ -96,7 +96,7 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// A run of this seed that has not begun.
+    /// Creates the run for a seed.
     pub fn new(seed: u64, trim: &Trim, print: bool) -> Self {
         let mut rng = SimRng::new(seed);
         let mut swarm = Swarm::draw(&mut rng.split());
@@ -114,7 +114,7 @@ impl Scheduler {
         }
     }
 
-    /// Runs the safety phase for so many steps, then the liveness phase, then the checks of the end.
+    /// Runs `steps` steps of the safety phase, then the liveness phase and the final checks.
     pub fn run(&mut self, steps: u64) -> Result<(), Violation> {
         self.start()?;
         for step in 0..steps {
@@ -146,14 +146,14 @@ impl Scheduler {
         }
         let stopped = self.world.node.borrow().as_ref().is_some_and(|node| node.disk.is_over());
         if stopped || self.world.is_poisoned() {
-            // The server ends when its log fails; the machine may stop with it.
+            // The server exits when its WAL fails. The machine may also lose power.
             let machine = stopped || self.rng.percent(50);
             return self.restart(machine);
         }
         Ok(())
     }
 
-    /// Nothing can happen now: time goes on to the next moment at which something can, at most to the server's next tick.
+    /// Advances the clock to the next time at which an action is enabled, but by at most one server tick.
     fn skip_time(&mut self) {
         let now = self.world.clock.monotonic_nanos();
         let clients = self.tasks.iter().filter(|task| !task.done).filter_map(|task| match task.wait {
@@ -192,7 +192,7 @@ impl Scheduler {
         add(!applier.orders.is_empty(), Action::Apply, weights.apply);
         add(!applier.reports.is_empty(), Action::Report, weights.report);
         add(self.checkpoint.is_some(), Action::Background, weights.background);
-        // What happens of its own accord must not keep time from going on when nothing else can happen.
+        // Spontaneous actions must not prevent the clock from advancing when no other action is enabled.
         let deadline_passed = node.shard.next_deadline().is_some_and(|deadline| deadline <= now);
         add(deadline_passed || !choices_empty(&self.tasks, world), Action::Tick, weights.tick);
         if self.choices.is_empty() {
@@ -274,7 +274,7 @@ impl Scheduler {
         self.schedule_device();
     }
 
-    /// One order of the slow engine's thread.
+    /// Runs one task of the slow engine's applier thread.
     fn apply(&mut self) {
         let node = self.world.node.borrow();
         match node.as_ref().expect("a node runs between steps").work_aside() {
@@ -288,12 +288,12 @@ impl Scheduler {
         let (engine, index) = {
             let node = self.world.node.borrow();
             let mut applier = node.as_ref().expect("a node runs between steps").applier.borrow_mut();
-            applier.reports.pop_front().expect("only chosen when there is one")
+            applier.reports.pop_front().expect("this action is enabled only when work is pending")
         };
         self.world.with_shard(|shard| shard.applied(engine, index));
     }
 
-    /// The server's background sync of a log whose writes are not synced.
+    /// Performs the server's background sync of a WAL with asynchronous commit.
     fn sync(&mut self) {
         let log = self.world.node.borrow().as_ref().expect("a node runs between steps").log.clone();
         let synced = log.with(|wal| wal.begin_sync().and_then(|job| wal.end_sync(job.run())));
@@ -345,7 +345,7 @@ impl Scheduler {
         self.world.trace(format_args!("wall clock jumps to {then}"));
     }
 
-    /// The machine stops (now, or a few operations from now), or the process is killed.
+    /// Crashes the machine, now or after a few more disk operations, or kills the process.
     fn crash(&mut self) -> Result<(), Violation> {
         if self.rng.percent(50) {
             let changes = self.rng.below(12);
@@ -357,12 +357,12 @@ impl Scheduler {
         self.restart(machine)
     }
 
-    /// Starts the first life.
+    /// Boots the node for the first time.
     fn start(&mut self) -> Result<(), Violation> {
         self.boot(true)
     }
 
-    /// Ends this life and starts the next one.
+    /// Crashes the node and boots it again.
     fn restart(&mut self, machine: bool) -> Result<(), Violation> {
         self.world.trace(format_args!("{}", if machine { "the machine stops" } else { "the process is killed" }));
         self.end_life();
@@ -372,14 +372,14 @@ impl Scheduler {
             self.medium.kill_process();
         }
         if !self.world.swarm.faults.decay {
-            // Where bytes decay, what nobody needs any more may have.
+            // With bit rot enabled, an obsolete part of the WAL may be corrupt.
             self.inspect_log();
         }
         self.check_violation()?;
         self.boot(machine)
     }
 
-    /// Everything that runs ends, without a chance to touch the disk.
+    /// Stops all tasks without letting them touch the disk.
     fn end_life(&mut self) {
         if let Some(node) = self.world.node.borrow().as_ref() {
             node.disk.end();
@@ -394,7 +394,7 @@ impl Scheduler {
         self.medium.set_capacity(None);
     }
 
-    /// Starts a node until one starts, then what runs on it.
+    /// Boots the node, retrying after injected faults, and starts the clients.
     fn boot(&mut self, mut after_machine: bool) -> Result<(), Violation> {
         while !life::try_boot(self, &mut after_machine)? {}
         self.check_violation()?;
@@ -417,7 +417,7 @@ impl Scheduler {
         self.world.violation().map_or(Ok(()), Err)
     }
 
-    /// Liveness: faults stop, clients begin nothing new, and everybody must come to an end.
+    /// Runs the liveness phase: faults stop, clients start no new transactions, and all must finish.
     fn calm_down(&mut self) -> Result<(), Violation> {
         self.world.trace(format_args!("faults stop"));
         self.quiet = true;
@@ -437,7 +437,7 @@ impl Scheduler {
             self.step()?;
         }
         let waits: Vec<Wait> = self.tasks.iter().filter(|task| !task.done).map(|task| task.wait).collect();
-        self.world.violate("live", format_args!("{whom} do not come to an end: they wait for {waits:?}"));
+        self.world.violate("live", format_args!("{whom} did not finish: they wait for {waits:?}"));
         self.check_violation()
     }
 
@@ -454,7 +454,7 @@ impl Scheduler {
             && applier.reports.is_empty()
     }
 
-    /// The checks of the end, a last crash, and the same again.
+    /// Runs the final checks, then crashes the machine once more and verifies recovery.
     fn finish(&mut self) -> Result<(), Violation> {
         let client = Client { world: self.world.clone(), rng: self.rng.split(), id: usize::MAX };
         self.tasks = vec![Task::new(last_words(client))];
@@ -473,7 +473,7 @@ impl Scheduler {
         self.restart(true)
     }
 
-    /// Have faults stopped?
+    /// Returns whether fault injection has stopped.
     pub(crate) fn is_quiet(&self) -> bool {
         self.quiet
     }
@@ -482,26 +482,26 @@ impl Scheduler {
         LifeDisk::new(self.medium.clone())
     }
 
-    /// Looks at what a crash has left before anybody opens it.
+    /// Checks the WAL after a crash and before recovery.
     pub(crate) fn inspect_log(&self) {
         let from = self.world.oracle.borrow().first_needed();
         log::is_a_prefix(&self.world, &self.medium, from);
     }
 }
 
-/// Is there nobody who could go on by himself?
+/// Returns whether every client is finished or blocked.
 fn choices_empty(tasks: &[Task], world: &World) -> bool {
     !tasks.iter().any(|task| !task.done && world.is_over(task.wait))
 }
 
-/// What a client does all its life.
+/// Runs a client's random workloads until the liveness phase begins.
 pub(crate) async fn live(mut client: Client) {
     let world = client.world.clone();
     let weights = world.swarm.workloads.clone();
     while !world.draining.get() {
         let Some(place) = client.rng.weighted(weights.iter().map(|(_, weight)| *weight)) else { return };
         if let Err(Stop::Again(again)) = weights[place].0.run(&mut client).await {
-            world.violate("errors", format_args!("a restart left its statement: {again:?}"));
+            world.violate("errors", format_args!("a statement restart escaped its statement: {again:?}"));
         }
         let pause = client.rng.below(world.swarm.pause_nanos_max + 1);
         client.pause(pause).await;
@@ -510,11 +510,11 @@ pub(crate) async fn live(mut client: Client) {
 
 pub(crate) async fn last_words(mut client: Client) {
     let world = client.world.clone();
-    // Some of its transactions are prepared, and of those some are taken back.
+    // Retry, because a transaction may use two-phase commit and be rolled back.
     for _ in 0..100 {
         if workload::last_words(&mut client).await.is_ok() {
             return;
         }
     }
-    world.violate("live", "a lone reader cannot read");
+    world.violate("live", "the final checks cannot read the data");
 }

@@ -1,4 +1,5 @@
-//! A client's transactions: what the session layer does with the shard, one call a step, every answer checked.
+//! Simulated client transactions. They call the shard as the SQL layer does, one call per step, and check every result
+//! against the oracle.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,57 +19,57 @@ use crate::two_phase;
 use crate::world::{Wait, World};
 use cairn_serial::{Observed, Operation, UNANSWERED};
 
-/// Times that a statement is run again before the session gives up.
+/// Maximum number of attempts per statement.
 const RESTARTS_MAX: u32 = 30;
 
 /// A client.
 #[derive(Debug)]
 pub struct Client {
-    /// Where it lives.
+    /// The shared simulation state.
     pub world: Rc<World>,
-    /// Its own chance.
+    /// The client's own random generator.
     pub rng: SimRng,
     /// Its number.
     pub id: usize,
 }
 
-/// Why a transaction does not go on.
+/// The reason why a statement did not complete.
 #[derive(Debug)]
 pub enum Stop {
-    /// Run the statement again, after this.
+    /// The statement must restart after this event.
     Again(Again),
     /// It failed with this SQLSTATE.
     Failed(&'static str),
-    /// The workload gave it up.
+    /// The workload abandoned the transaction.
     GivenUp,
 }
 
-/// What comes before a statement runs again.
+/// The event that a statement waits for before it restarts.
 #[derive(Debug)]
 pub enum Again {
-    /// Nothing.
+    /// The statement restarts immediately.
     AtOnce,
-    /// A lock.
+    /// A lock is granted.
     Lock(Ticket),
-    /// A read that misses memory.
+    /// A read that missed the cache completes.
     Fetch(Box<ReadTask>),
-    /// An engine that is behind.
+    /// A throttling engine catches up.
     Busy,
 }
 
-/// How a transaction is begun.
+/// The characteristics of a transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Mode {
     /// Isolation level.
     pub isolation: Isolation,
-    /// May it write?
+    /// Read-only or read-write.
     pub access: Access,
 }
 
 impl Mode {
-    /// Serializable and writing.
+    /// SERIALIZABLE READ WRITE.
     pub const SERIALIZABLE: Self = Self { isolation: Isolation::Serializable, access: Access::ReadWrite };
-    /// Reads what is durable.
+    /// SERIALIZABLE READ ONLY, which reads at a durable snapshot.
     pub const READ_ONLY: Self = Self { isolation: Isolation::Serializable, access: Access::ReadOnly };
 }
 
@@ -143,13 +144,13 @@ impl Client {
         })
     }
 
-    /// Does nothing for a while.
+    /// Sleeps in simulated time.
     pub async fn pause(&self, nanos: u64) {
         self.world.wait(Wait::Until(self.world.clock.monotonic_nanos() + nanos)).await;
     }
 }
 
-/// What the session layer does about an error; one that no client should ever see is a violation.
+/// Handles an error as the SQL layer does. An error that should never reach a client is a violation.
 pub(crate) fn stop(world: &World, error: TxnError) -> Stop {
     match error {
         TxnError::Restart => Stop::Again(Again::AtOnce),
@@ -163,7 +164,10 @@ pub(crate) fn stop(world: &World, error: TxnError) -> Stop {
         | TxnError::ReadOnly => Stop::Failed(error.sqlstate()),
         TxnError::LogFull { .. } if world.swarm.faults.full => Stop::Failed(error.sqlstate()),
         other => {
-            world.violate("errors", format_args!("a client was answered {}: {other}", other.sqlstate()));
+            world.violate(
+                "errors",
+                format_args!("a client received the unexpected error {}: {other}", other.sqlstate()),
+            );
             Stop::Failed(other.sqlstate())
         }
     }
@@ -175,27 +179,27 @@ impl<'w> Tx<'w> {
         self.number
     }
 
-    /// Where it runs.
+    /// Returns the shared simulation state.
     pub fn world(&self) -> &'w World {
         self.world
     }
 
-    /// How it was begun.
+    /// Returns the isolation level and access mode.
     pub fn mode(&self) -> Mode {
         self.mode
     }
 
-    /// What it reads at.
+    /// Returns the snapshot timestamp.
     pub fn snapshot(&self) -> Timestamp {
         self.txn().snapshot()
     }
 
     fn txn(&self) -> &Txn {
-        self.txn.as_ref().expect("a transaction is there until it ends")
+        self.txn.as_ref().expect("the transaction is open")
     }
 
     fn with<T>(&mut self, work: impl FnOnce(&mut cairn_txn::Shard, &mut Txn) -> T) -> T {
-        let txn = self.txn.as_mut().expect("a transaction is there until it ends");
+        let txn = self.txn.as_mut().expect("the transaction is open");
         let result = self.world.with_shard(|shard| work(shard, txn));
         self.note_snapshot();
         result
@@ -212,12 +216,12 @@ impl<'w> Tx<'w> {
         stop(self.world, error)
     }
 
-    /// From now on waits for locks at most this long.
+    /// Sets the timeout for later lock waits.
     pub fn set_lock_timeout(&mut self, timeout: Duration) {
-        self.txn.as_mut().expect("a transaction is there until it ends").set_lock_timeout(Some(timeout));
+        self.txn.as_mut().expect("the transaction is open").set_lock_timeout(Some(timeout));
     }
 
-    /// Runs a statement, again where it must.
+    /// Runs a statement, restarting it when necessary.
     pub async fn statement<T>(&mut self, mut body: impl AsyncFnMut(&mut Self) -> Result<T, Stop>) -> Result<T, Stop> {
         self.world.turn().await;
         self.with(|shard, txn| shard.begin_statement(txn)).map_err(|error| self.stop(error))?;
@@ -329,7 +333,7 @@ impl<'w> Tx<'w> {
         Ok(rows)
     }
 
-    /// Reads a range row by row through a view, as analytics does on its own threads, while the core goes on.
+    /// Scans a range through a snapshot view and yields after each row, like an analytical query on a worker thread.
     pub async fn scan_on_a_thread(
         &mut self,
         space: SpaceId,
@@ -349,7 +353,7 @@ impl<'w> Tx<'w> {
                 Ok(rows)
             }
             Err(error) => {
-                self.world.violate("errors", format_args!("a view answered: {error}"));
+                self.world.violate("errors", format_args!("a snapshot view failed: {error}"));
                 Err(Stop::GivenUp)
             }
         }
@@ -378,7 +382,8 @@ impl<'w> Tx<'w> {
         self.seen.push(Seen::rows(space, range, direction, limit, rows.clone(), own));
     }
 
-    /// Reads a row for a constraint: at the snapshot under SERIALIZABLE, the newest one below, and true until commit.
+    /// Reads a row for a constraint check: at the snapshot under SERIALIZABLE, and the latest version at lower levels.
+    /// The result must remain valid until commit.
     pub async fn constraint_get(&mut self, space: SpaceId, key: &[u8]) -> Result<Option<Vec<u8>>, Stop> {
         if self.mode.isolation == Isolation::Serializable {
             return self.get(space, key).await;
@@ -391,7 +396,8 @@ impl<'w> Tx<'w> {
         self.see_newest(space, key, found.then_some(row))
     }
 
-    /// What a scan must answer: the oracle's rows at the snapshot, under the own writes.
+    /// Returns the expected result of a scan: the oracle's rows at the snapshot, overlaid with this transaction's
+    /// writes.
     pub fn expected_rows(&self, space: SpaceId, range: &Range, direction: Direction, limit: usize) -> Rows {
         let created = self.own.created.contains(&space);
         let oracle = self.world.oracle.borrow();
@@ -412,7 +418,7 @@ impl<'w> Tx<'w> {
         }
     }
 
-    /// Locks a key. `false`: somebody else has it and it was to be left out.
+    /// Locks a key. Returns `false` if SKIP LOCKED skipped it.
     pub async fn lock(&mut self, space: SpaceId, key: &[u8], mode: LockMode, wait: LockWait) -> Result<bool, Stop> {
         self.world.turn().await;
         let answer =
@@ -420,7 +426,7 @@ impl<'w> Tx<'w> {
         locked(answer)
     }
 
-    /// Locks a key whatever stands there.
+    /// Locks a key for a constraint check, even if its row has changed since the snapshot.
     pub async fn lock_constraint(&mut self, space: SpaceId, key: &[u8], mode: LockMode) -> Result<(), Stop> {
         self.world.turn().await;
         let answer = self
@@ -437,7 +443,7 @@ impl<'w> Tx<'w> {
         Ok(())
     }
 
-    /// Writes a row whose key nobody else knows.
+    /// Writes a row under a new key that no other transaction uses.
     pub async fn put_fresh(&mut self, space: SpaceId, key: &[u8], row: &[u8]) -> Result<(), Stop> {
         self.world.turn().await;
         self.with(|shard, txn| shard.put_fresh(txn, space, key, row)).map_err(|error| self.stop(error))?;
@@ -483,21 +489,21 @@ impl<'w> Tx<'w> {
         Savepoint { id, own: self.own.clone(), seen: self.seen.len() }
     }
 
-    /// Undoes what was written since.
+    /// Rolls back to a savepoint.
     pub async fn rollback_to(&mut self, savepoint: &Savepoint) -> Result<(), Stop> {
         self.world.turn().await;
         self.with(|shard, txn| shard.rollback_to(txn, savepoint.id)).map_err(|error| self.stop(error))?;
         self.own = savepoint.own.clone();
         self.own_before = self.own.clone();
         if self.mode.isolation != Isolation::Serializable {
-            // What only a lock (or a guard) kept true is true no more.
+            // Reads that only a released lock or constraint guard protected may now change.
             self.seen.truncate(savepoint.seen);
         }
         self.seen_before = self.seen.len();
         Ok(())
     }
 
-    /// Notes what this transaction did for the search for cycles.
+    /// Records an operation for the serializability checker.
     pub fn observe(&mut self, operation: Operation) {
         self.operations.push(operation);
     }
@@ -507,7 +513,7 @@ impl<'w> Tx<'w> {
         written.or_else(|| self.own.created.contains(&space).then_some(None))
     }
 
-    /// Commits, and waits until the client may be answered.
+    /// Commits, and waits until the commit can be acknowledged.
     pub async fn commit(mut self) -> Result<(), Stop> {
         let world = self.world;
         world.turn().await;
@@ -522,9 +528,9 @@ impl<'w> Tx<'w> {
             Some(draft) => {
                 let mut encoded = draft.encode();
                 let log = world.node.borrow().as_ref().expect("clients run only while the node does").log.clone();
-                // With an error it is left to the log.
+                // If writing the separate file fails, the record goes into the WAL itself.
                 let _ = log.large().map(|large| large.lay_by(&mut encoded, 0));
-                // Others go on meanwhile.
+                // Let other clients run between encoding and commit.
                 world.turn().await;
                 world.with_shard(|shard| shard.commit_encoded(txn, encoded))
             }
@@ -548,7 +554,8 @@ impl<'w> Tx<'w> {
         let operations = std::mem::take(&mut self.operations);
         if !operations.is_empty() {
             let (number, began) = (self.number, self.began);
-            // Who only read need not wait for what is acknowledged; where that is not synced, a crash may take it back.
+            // A read-only transaction does not wait for acknowledged commits. With asynchronous commit, a crash can
+            // lose what it read.
             let takes_back = commit.wait.is_none() && !world.swarm.syncs_before_answering();
             let index = if takes_back { world.oracle.borrow().index_at(commit.at) } else { index };
             world.history.borrow_mut().commit(Observed {
@@ -567,7 +574,7 @@ impl<'w> Tx<'w> {
         Ok(())
     }
 
-    /// Ends it without effect.
+    /// Rolls the transaction back.
     pub async fn abort(mut self) {
         self.world.turn().await;
         let txn = self.txn.take().expect("a transaction ends once");

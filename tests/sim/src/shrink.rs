@@ -1,14 +1,14 @@
-//! Making a failure small: fewer steps, fewer clients, fewer workloads, fewer faults, as long as the same check fails.
+//! Failure minimization. Removes steps, clients, workloads and faults as long as the same check fails.
 //!
-//! A run without some part is another run, so a smaller corner is tried with some seeds beside the failing one.
+//! Removing a part changes the whole run, so each smaller configuration is also tried with nearby seeds.
 
 use crate::run::{Failure, Plan, run};
 use crate::trim::Part;
 
-/// Seeds that a smaller corner is tried with.
+/// Number of seeds tried per configuration.
 const SEEDS: u64 = 40;
 
-/// The smallest failure found. `progress` is told of every smaller one.
+/// Returns the smallest failure found, and calls `progress` with each improvement.
 pub fn shrink(mut smallest: Box<Failure>, progress: &dyn Fn(&Failure)) -> Box<Failure> {
     while let Some(smaller) = smaller(&smallest) {
         progress(&smaller);
@@ -17,7 +17,7 @@ pub fn shrink(mut smallest: Box<Failure>, progress: &dyn Fn(&Failure)) -> Box<Fa
     smallest
 }
 
-/// A failure of the same check in a smaller corner, or in the same one after fewer steps.
+/// Finds a failure of the same check with a smaller configuration or fewer steps.
 fn smaller(failure: &Failure) -> Option<Box<Failure>> {
     corners(&failure.plan).into_iter().find_map(|corner| {
         let near = (0..SEEDS).map(|offset| Plan { seed: failure.plan.seed + offset, ..corner.clone() });

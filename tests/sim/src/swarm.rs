@@ -1,6 +1,5 @@
-//! What a run varies: which workloads, which faults, how often, how slow. Drawn from the seed, so that each run lives in
-//! its own corner: a bug often needs one kind of trouble to be frequent and the others to be absent (Groce et al., "Swarm
-//! Testing", ISSTA 2012).
+//! Swarm testing: each seed draws its own workloads, faults, rates and latencies. A bug often needs one kind of fault
+//! to be frequent and the others to be absent (Groce et al., "Swarm Testing", ISSTA 2012).
 
 use cairn_base::seam::sim::SimRng;
 use cairn_wal::{DeviceKind, Durability, Options};
@@ -10,12 +9,12 @@ use crate::engine::SlowHabits;
 use crate::node::NodeConfig;
 use crate::workload::Workload;
 
-/// Everything that a run varies.
+/// The randomized configuration of a run.
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// Clients.
+    /// Number of clients.
     pub clients: usize,
-    /// What they do, and how often.
+    /// The workloads and their weights.
     pub workloads: Vec<(Workload, u64)>,
     /// Longest pause of a client between two transactions, in nanoseconds.
     pub pause_nanos_max: u64,
@@ -23,36 +22,36 @@ pub struct Swarm {
     pub weights: Weights,
     /// Longest time that the device takes for one step, in nanoseconds.
     pub device_nanos_max: u64,
-    /// Which faults there are.
+    /// The enabled faults.
     pub faults: Faults,
     /// The node's settings.
     pub node: NodeConfig,
 }
 
-/// How often each kind of step is chosen, against the others that are possible at that moment.
+/// The relative weight of each kind of step among those that are enabled.
 #[derive(Clone, Debug)]
 pub struct Weights {
     /// A client's step.
     pub client: u64,
-    /// A turn of the log.
+    /// A run of the WAL driver.
     pub turn: u64,
     /// A step of the log's device.
     pub device: u64,
     /// A batch for the slow engine.
     pub apply: u64,
-    /// The news that a batch was applied.
+    /// The report to the shard that a batch was applied.
     pub report: u64,
     /// A checkpoint begins.
     pub checkpoint: u64,
     /// A step of the checkpoint.
     pub background: u64,
-    /// Timeouts are looked at.
+    /// A check for timeouts.
     pub tick: u64,
     /// Old versions are collected.
     pub collect: u64,
     /// Engines are compared with the oracle.
     pub audit: u64,
-    /// The machine stops, or the process.
+    /// The machine crashes or the process is killed.
     pub crash: u64,
     /// A fault is injected.
     pub fault: u64,
@@ -60,7 +59,7 @@ pub struct Weights {
     pub jump: u64,
 }
 
-/// Which faults there are.
+/// The kinds of faults that a run injects.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
     /// Writes and syncs fail.
@@ -71,12 +70,12 @@ pub struct Faults {
     pub misreads: bool,
     /// The machine stops while the node starts.
     pub crash_at_start: bool,
-    /// Bytes decay while the node is down, where that must be noticed.
+    /// Bits flip on the disk while the node is down, in places where recovery must detect it.
     pub decay: bool,
 }
 
 impl Swarm {
-    /// The corner of this seed.
+    /// Draws the configuration of a run.
     pub fn draw(rng: &mut SimRng) -> Self {
         let workloads: Vec<(Workload, u64)> =
             Workload::ALL.iter().map(|workload| (*workload, rng.choose(&[0, 1, 2, 5]))).collect();
@@ -97,7 +96,7 @@ impl Swarm {
         }
     }
 
-    /// Does what is reported durable survive the machine, or the process only?
+    /// Returns whether acknowledged commits survive a power failure, and not only a process crash.
     pub fn syncs_before_answering(&self) -> bool {
         self.node.log.durability == Durability::Sync
     }

@@ -1,4 +1,4 @@
-//! What happened, as lines that are hashed as they come: two runs are the same run when their hashes are equal.
+//! The event trace. Lines are hashed as they are added, so equal hashes identify identical runs.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -25,7 +25,8 @@ impl Trace {
     pub fn line(&mut self, nanos: u64, text: fmt::Arguments<'_>) {
         let mut line = if self.last.len() >= LAST_LINES { self.last.pop_front() } else { None }.unwrap_or_default();
         line.clear();
-        fmt::Write::write_fmt(&mut line, format_args!("{:>10.3} {text}", nanos as f64 / 1e6)).expect("memory takes it");
+        fmt::Write::write_fmt(&mut line, format_args!("{:>10.3} {text}", nanos as f64 / 1e6))
+            .expect("writing to a String cannot fail");
         self.mix(line.as_bytes());
         self.lines += 1;
         if self.print {
@@ -34,7 +35,7 @@ impl Trace {
         self.last.push_back(line);
     }
 
-    /// FNV-1a over eight bytes at a time: fast, and the same everywhere.
+    /// Mixes bytes into the hash. This FNV-1a variant takes eight bytes at a time and is the same on every platform.
     fn mix(&mut self, bytes: &[u8]) {
         const PRIME: u64 = 0x0000_0100_0000_01B3;
         for chunk in bytes.chunks(8) {

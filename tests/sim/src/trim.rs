@@ -1,5 +1,5 @@
-//! What a run does without, in words: `-bank -io -crashes clients=2`. How a failure is made small, and how a person asks
-//! for a corner.
+//! Disables parts of a run with arguments such as `-bank -io -crashes clients=2`. Both the shrinker and the command
+//! line use them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use std::str::FromStr;
 use crate::swarm::Swarm;
 use crate::workload::Workload;
 
-/// Something that a run can do without.
+/// A part of a run that can be disabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Part {
     /// A workload.
@@ -16,28 +16,28 @@ pub enum Part {
     Io,
     /// Disks that fill up.
     Full,
-    /// Wrong reads at the start.
+    /// Corrupt reads during startup.
     Misreads,
-    /// Machines that stop at the start.
+    /// Crashes during startup.
     CrashAtStart,
-    /// Bytes that decay while the node is down.
+    /// Bit rot while the node is down.
     Decay,
     /// Crashes.
     Crashes,
     /// Checkpoints.
     Checkpoints,
-    /// Collections.
+    /// Garbage collection.
     Collections,
     /// Jumps of the wall clock.
     Jumps,
 }
 
-/// What a run does without, and how many clients it has at most.
+/// The disabled parts and the client limit of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Trim {
-    /// What is left out.
+    /// The disabled parts.
     pub without: Vec<Part>,
-    /// Most clients; `None`: as many as the seed says.
+    /// Maximum number of clients. With `None` the seed decides.
     pub clients_max: Option<usize>,
 }
 
@@ -61,7 +61,7 @@ impl Part {
 }
 
 impl Trim {
-    /// Takes out of a corner what this leaves out.
+    /// Removes the disabled parts from a configuration.
     pub fn apply(&self, swarm: &mut Swarm) {
         swarm.clients = swarm.clients.min(self.clients_max.unwrap_or(usize::MAX));
         for part in &self.without {
@@ -99,11 +99,11 @@ impl FromStr for Trim {
         let mut trim = Self::default();
         for word in text.split_whitespace() {
             if let Some(most) = word.strip_prefix("clients=") {
-                trim.clients_max = Some(most.parse().map_err(|_| format!("{most} is no number of clients"))?);
+                trim.clients_max = Some(most.parse().map_err(|_| format!("invalid number of clients: {most}"))?);
                 continue;
             }
             let part = word.strip_prefix('-').and_then(|name| names.iter().find(|(one, _)| one == name));
-            let (_, part) = part.ok_or_else(|| format!("a run cannot do without \"{word}\""))?;
+            let (_, part) = part.ok_or_else(|| format!("unknown part of a run: \"{word}\""))?;
             trim.without.push(*part);
         }
         Ok(trim)

@@ -1,7 +1,7 @@
-//! Any workload's transaction may commit in two phases: it is prepared, time passes, crashes come, and somebody decides. What the
-//! client of a life that has ended left undecided, a coordinator of the next one decides.
+//! Two-phase commit in the simulator. Any transaction may be prepared and then committed or rolled back after a delay,
+//! during which the node may crash. After a restart, a recovery task resolves the transactions that are still prepared.
 //!
-//! The run's own chance for this is apart from all others, so that runs without it are what they were.
+//! These decisions use a separate random generator, so they do not affect runs without two-phase commit.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,10 @@ pub const SPACE: SpaceId = SpaceId::new(MEMTX_CODE, 900);
 /// Longest time between the two phases, in nanoseconds.
 const UNDECIDED_NANOS_MAX: u64 = 2_000_000;
 
-/// Runs of these seeds commit in one phase: their traces are older than this.
+/// Seeds that never use two-phase commit. The golden traces use this range.
 const ONE_PHASE: std::ops::Range<u64> = 1_000_000..2_000_000;
 
-/// What a run knows of its prepared transactions.
+/// The prepared transactions of a run.
 #[derive(Debug)]
 pub struct TwoPhase {
     /// How many commits take two phases, in percent.
@@ -51,25 +51,25 @@ struct Prepared {
 }
 
 impl TwoPhase {
-    /// What a seed makes of it.
+    /// Derives the rate of two-phase commits from the seed.
     pub fn of(seed: u64) -> Self {
         let mut chance = SimRng::new(seed ^ 0x2_face);
         let percent = if ONE_PHASE.contains(&seed) { 0 } else { chance.choose(&[0, 0, 5, 30]) };
         Self { percent, chance, prepared: BTreeMap::new() }
     }
 
-    /// Does the next commit take two phases?
+    /// Draws whether the next commit uses two phases.
     pub fn takes_two(&mut self) -> bool {
         self.percent > 0 && self.chance.percent(self.percent)
     }
 
-    /// Those that await their decision.
+    /// Returns the numbers of the unresolved transactions.
     pub fn undecided(&self) -> Vec<u64> {
         let undecided = self.prepared.iter().filter(|(_, prepared)| prepared.decided.is_none());
         undecided.map(|(number, _)| *number).collect()
     }
 
-    /// The log ends at `last`: what is behind it never happened.
+    /// Discards the prepare records and decisions after `last`, the index at which recovery ended.
     fn recovered(&mut self, last: LogIndex) {
         self.prepared.retain(|_, prepared| prepared.index <= last && prepared.decided.is_none_or(|index| index > last));
         self.prepared.values_mut().for_each(|prepared| prepared.decided = None);
@@ -80,7 +80,7 @@ fn place(number: u64) -> PreparedAt {
     PreparedAt { space: SPACE, key: number.to_be_bytes().to_vec() }
 }
 
-/// Everything that is stored.
+/// Returns all stored rows of prepared transactions.
 fn stored(shard: &mut Shard) -> Result<Rows, TxnError> {
     let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
     shard.begin_statement(&mut txn)?;
@@ -94,7 +94,7 @@ fn stored(shard: &mut Shard) -> Result<Rows, TxnError> {
     Ok(rows)
 }
 
-/// A node has started: its prepared transactions take back what they held, and they are those that must be there.
+/// Restores the prepared transactions and their locks after a start, and checks that exactly the expected ones exist.
 pub fn take_up(world: &World, last: LogIndex) {
     world.two_phase.borrow_mut().recovered(last);
     if !world.oracle.borrow().has_space(SPACE) {
@@ -115,16 +115,16 @@ pub fn take_up(world: &World, last: LogIndex) {
     }
     for (number, body) in bodies {
         if let Err(error) = world.with_shard(|shard| shard.restore_prepared(place(number), &body)) {
-            world.violate("prepared", format_args!("t{number} cannot be taken up again: {error}"));
+            world.violate("prepared", format_args!("t{number} cannot be restored: {error}"));
         }
     }
 }
 
-/// Decides what clients of earlier lives have left. (Those of this one decide theirs.)
+/// Resolves the transactions that were prepared before the last restart. Running clients resolve their own.
 pub async fn coordinate(world: &World, left: Vec<u64>) {
     for number in left {
         pause(world).await;
-        // The node has failed: the next life's coordinator will do it.
+        // An error means that the node has failed. The next recovery resolves the transaction.
         let _ = decide(world, number).await;
     }
 }
@@ -134,7 +134,7 @@ async fn pause(world: &World) {
     world.wait(Wait::Until(world.clock.monotonic_nanos() + nanos)).await;
 }
 
-/// Waits for decisions on others as long as a commit has to.
+/// Retries a commit for as long as it has to wait for conflicting prepared transactions.
 pub async fn after_decisions(world: &World, mut result: Result<Commit, TxnError>) -> Result<Commit, TxnError> {
     while let Err(TxnError::Undecided(ticket)) = result {
         let unfinished = world.with_shard(Shard::take_unfinished).expect("it was just given back");
@@ -149,7 +149,7 @@ pub async fn after_decisions(world: &World, mut result: Result<Commit, TxnError>
 }
 
 impl Tx<'_> {
-    /// Commits in two phases, or is given up between them.
+    /// Prepares the transaction, and then commits it or rolls it back.
     pub(crate) async fn commit_in_two_phases(mut self) -> Result<(), Stop> {
         let (world, number) = (self.world, self.number);
         let mut txn = self.txn.take().expect("a transaction ends once");
@@ -216,7 +216,7 @@ async fn decide(world: &World, number: u64) -> Result<(), Stop> {
     Ok(())
 }
 
-/// A decision has its place: what it did, and whether it might.
+/// Records a logged decision in the oracle and, for a commit, validates the transaction's reads.
 fn record(world: &World, number: u64, decision: Decision, index: LogIndex, commit: Commit) {
     reads::commit_follows(world, number, index, commit.at);
     let mut two_phase = world.two_phase.borrow_mut();

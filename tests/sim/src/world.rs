@@ -1,4 +1,4 @@
-//! What everything in the simulation shares: time, the node, the oracle, the trace, and what was heard from the shard.
+//! Shared simulation state: the clock, the node, the oracle, the trace and the shard's events.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,9 +22,9 @@ use cairn_serial::History;
 /// A check that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The check's name, as in `docs/simulator.md`.
+    /// The check's name, as in `docs/testing.md`.
     pub check: &'static str,
-    /// What is wrong.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -45,11 +45,11 @@ pub enum Wait {
     Durable(LogIndex),
     /// A record's application by all engines.
     Applied(LogIndex),
-    /// A moment, in monotonic nanoseconds.
+    /// A time, in monotonic nanoseconds.
     Until(u64),
 }
 
-/// What the shard has reported in this life.
+/// The events that the shard has reported since the node started.
 #[derive(Debug, Default)]
 pub struct Heard {
     durable: LogIndex,
@@ -59,12 +59,12 @@ pub struct Heard {
 }
 
 impl Heard {
-    /// What a new life begins with: everything up to `last` is there.
+    /// Returns the state after a start, with everything up to `last` durable and applied.
     pub fn from(last: LogIndex) -> Self {
         Self { durable: last, applied: last, ..Self::default() }
     }
 
-    /// A new leader's slow engines may be behind what it has followed.
+    /// Returns the state of a new leader, whose slow engine may not have applied everything up to `last` yet.
     pub fn serving(last: LogIndex, applied: bool) -> Self {
         Self { applied: if applied { last } else { LogIndex::ZERO }, ..Self::from(last) }
     }
@@ -73,17 +73,17 @@ impl Heard {
 /// The shared state. Everything is single-threaded.
 #[derive(Debug)]
 pub struct World {
-    /// What this run varies.
+    /// The configuration of this run.
     pub swarm: Swarm,
-    /// Time.
+    /// The simulated clock.
     pub clock: SimClock,
     /// The node; `None` while it is down.
     pub node: RefCell<Option<Node>>,
-    /// What must be true.
+    /// The expected state.
     pub oracle: RefCell<Oracle>,
-    /// What clients saw.
+    /// The history that clients observed.
     pub history: RefCell<History>,
-    /// What was heard from the shard.
+    /// The events reported by the shard.
     pub heard: RefCell<Heard>,
     /// Snapshots of open transactions, by transaction number.
     pub snapshots: RefCell<BTreeMap<u64, Timestamp>>,
@@ -91,11 +91,11 @@ pub struct World {
     pub two_phase: RefCell<TwoPhase>,
     /// Steps of the safety phase so far.
     pub steps: Cell<u64>,
-    /// Clients begin nothing new.
+    /// Set in the liveness phase, when clients start no new transactions.
     pub draining: Cell<bool>,
     trace: RefCell<Trace>,
     violation: RefCell<Option<Violation>>,
-    /// What the client that runs now waits for when it next stops.
+    /// The event that the running client waits for when it yields.
     wait: Cell<Wait>,
     numbers: Cell<u64>,
 }
@@ -131,7 +131,7 @@ impl World {
         look(&self.trace.borrow())
     }
 
-    /// A check failed. The first one counts; the run ends after the step.
+    /// Reports a failed check. Only the first is kept, and the run ends after the current step.
     pub fn violate(&self, check: &'static str, what: impl fmt::Display) {
         let mut violation = self.violation.borrow_mut();
         if violation.is_none() {
@@ -152,7 +152,7 @@ impl World {
         self.numbers.get()
     }
 
-    /// Works on the shard, and hears what it reports.
+    /// Runs `work` on the shard and records the events that it produces.
     pub fn with_shard<T>(&self, work: impl FnOnce(&mut Shard) -> T) -> T {
         let mut node = self.node.borrow_mut();
         let shard = &mut node.as_mut().expect("clients run only while the node does").shard;
@@ -180,7 +180,7 @@ impl World {
         }
     }
 
-    /// May a client that waits for this go on?
+    /// Returns whether the awaited event has occurred.
     pub fn is_over(&self, wait: Wait) -> bool {
         let heard = self.heard.borrow();
         match wait {
@@ -192,27 +192,27 @@ impl World {
         }
     }
 
-    /// The answer to a lock request that queued: `true` granted, `false` timed out.
+    /// Takes the result of a queued lock request: `true` if granted, `false` if timed out.
     pub fn take_lock_answer(&self, ticket: Ticket) -> bool {
         self.heard.borrow_mut().locks.remove(&ticket).unwrap_or(false)
     }
 
-    /// Has the shard stopped?
+    /// Returns whether the shard has stopped after a WAL failure.
     pub fn is_poisoned(&self) -> bool {
         self.heard.borrow().poisoned
     }
 
-    /// What the client that ran last waits for.
+    /// Takes the event that the last client to run is waiting for.
     pub fn take_wait(&self) -> Wait {
         self.wait.replace(Wait::Turn)
     }
 
-    /// Stops the client until what it waits for is there and the scheduler chooses it.
+    /// Suspends the client until the event has occurred and the scheduler chooses the client.
     pub fn wait(&self, wait: Wait) -> impl Future<Output = ()> + '_ {
         Stop { world: self, wait: Some(wait) }
     }
 
-    /// Lets others have their turn.
+    /// Yields to the scheduler.
     pub fn turn(&self) -> impl Future<Output = ()> + '_ {
         self.wait(Wait::Turn)
     }

@@ -1,4 +1,4 @@
-//! The simulator inside `make test`: many seeds, and a dozen whose traces are known to the byte.
+//! The simulator runs of `make test`: a short campaign and twelve golden traces.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -10,7 +10,7 @@ use cairn_sim::run::{CLUSTER_STEPS, Plan, STEPS, run};
 /// Seeds that every `make test` runs.
 const SEEDS: u64 = 2_000;
 
-/// Those of several instances.
+/// Cluster seeds that every `make test` runs.
 const CLUSTER_SEEDS: std::ops::Range<u64> = 0..100;
 
 #[test]
@@ -18,25 +18,25 @@ fn seeds_find_nothing() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let report = campaign(&Campaign { seeds: 0..SEEDS, steps: STEPS, go_on: false, threads, cluster: false }, &|_| {});
     if let Some(failure) = report.failures.values().next() {
-        panic!("{failure}\nagain: make sim SEED={}", failure.plan.seed);
+        panic!("{failure}\nto reproduce: make sim SEED={}", failure.plan.seed);
     }
     assert_eq!(report.seeds, SEEDS);
     assert!(report.commits > SEEDS * 10, "a campaign of {} commits tests nothing", report.commits);
 }
 
-/// The same for several instances: `make sim-cluster SEED=...` runs one seed.
+/// `make sim-cluster SEED=...` reproduces one seed.
 #[test]
 fn seeds_of_clusters_find_nothing() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let plan = Campaign { seeds: CLUSTER_SEEDS, steps: CLUSTER_STEPS, go_on: false, threads, cluster: true };
     let report = campaign(&plan, &|_| {});
     if let Some(failure) = report.failures.values().next() {
-        panic!("{failure}\nagain: make sim-cluster SEED={}", failure.plan.seed);
+        panic!("{failure}\nto reproduce: make sim-cluster SEED={}", failure.plan.seed);
     }
     assert!(report.commits > 400, "a campaign of {} commits tests nothing", report.commits);
 }
 
-/// Golden traces hold on every machine. When a change of the core or of the simulator moves them on purpose:
+/// Traces must be identical on every machine. After an intended change of the traces, regenerate the hashes with
 /// `CAIRN_SIM_BLESS=1 cargo test --release -p cairn-sim --test seeds`.
 #[test]
 fn golden_traces_hold() {
@@ -51,7 +51,7 @@ fn golden_traces_hold() {
         })
         .collect();
     let text = found.iter().fold(String::new(), |mut text, (seed, hash)| {
-        writeln!(text, "{seed} {hash:016x}").expect("memory takes it");
+        writeln!(text, "{seed} {hash:016x}").expect("writing to a String cannot fail");
         text
     });
     if std::env::var_os("CAIRN_SIM_BLESS").is_some() {

@@ -1,4 +1,4 @@
-//! Holding the tables against the ledger and against each other.
+//! Consistency checks that compare the tables with the ledger and with each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,21 +6,21 @@ use super::load::{BATCH, engines};
 use super::{ACCOUNTS, Ledger, START, things};
 use crate::{Client, ENGINES};
 
-/// More than any id.
+/// Upper bound for all ids.
 const FAR: i64 = 1 << 60;
 
-/// What was found, for the record.
+/// Counts of the verified items, for the test's output.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Checked {
-    /// Transfers that happened.
+    /// Committed transfers.
     pub transfers: usize,
-    /// Batches copied.
+    /// Committed COPY batches.
     pub copies: usize,
-    /// Tables, indexes and columns that were there.
+    /// Existing tables, indexes and columns.
     pub things: usize,
 }
 
-/// Fails with what is wrong.
+/// Runs all checks and panics at the first violation.
 pub(super) fn check(client: &mut Client, ledger: &Ledger) -> Checked {
     accounts(client);
     let transfers = transfers(client);
@@ -39,7 +39,7 @@ fn accounts(client: &mut Client) {
         assert_eq!(rows.len(), ACCOUNTS as usize, "accounts in {engine}");
         sum += rows.values().sum::<i64>();
     }
-    assert_eq!(sum, i64::from(ACCOUNTS) * START * 2, "money was made or lost");
+    assert_eq!(sum, i64::from(ACCOUNTS) * START * 2, "the sum of all balances has changed");
 }
 
 fn transfers(client: &mut Client) -> BTreeSet<i64> {
@@ -50,7 +50,7 @@ fn transfers(client: &mut Client) -> BTreeSet<i64> {
     });
     let spans = |id: &&i64| engines(**id)[0] != engines(**id)[1];
     let half: Vec<_> = memtx.symmetric_difference(&vinyl).filter(spans).collect();
-    assert!(half.is_empty(), "half transfers: {half:?}");
+    assert!(half.is_empty(), "partially applied transfers: {half:?}");
     &memtx | &vinyl
 }
 
@@ -63,14 +63,14 @@ fn copies(client: &mut Client) -> BTreeSet<i64> {
             *batches.entry(batch).or_default() += 1;
         }
         let half: Vec<_> = batches.iter().filter(|(_, rows)| **rows != BATCH).collect();
-        assert!(half.is_empty(), "half batches in {engine}: {half:?}");
+        assert!(half.is_empty(), "partially applied batches in {engine}: {half:?}");
         batches.into_keys().collect::<BTreeSet<_>>()
     });
     assert_eq!(memtx, vinyl, "batches that are in one engine only");
     memtx
 }
 
-/// A table's rows by primary key, by the index on `other`, and by a scan of everything; all three must agree.
+/// Reads a table by primary key, by the index on `other` and by a full scan, and asserts that the results agree.
 fn three_ways(client: &mut Client, table: &str, other: &str) -> BTreeMap<i64, i64> {
     let mut rows = |condition: &str| {
         let answer = client.ok(&format!("select id, {other} from {table} {condition}"));

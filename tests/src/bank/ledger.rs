@@ -1,8 +1,8 @@
-//! What was begun and what was acknowledged.
+//! Client-side record of started and acknowledged operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All businesses of all clients.
+/// The operations of all clients.
 #[derive(Default)]
 pub struct Ledger {
     pub(super) transfers: Promises,
@@ -10,23 +10,23 @@ pub struct Ledger {
     pub(super) things: BTreeMap<i64, Fate>,
 }
 
-/// Ids of one kind of business.
+/// The started and the acknowledged ids of one kind of operation.
 #[derive(Default)]
 pub(super) struct Promises {
     begun: BTreeSet<i64>,
     acknowledged: BTreeSet<i64>,
 }
 
-/// How far a thing of the catalog has come.
+/// The state of a catalog object, as known to its client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
-    /// Its creation was begun.
+    /// CREATE was sent.
     Creating,
-    /// Its creation was acknowledged.
+    /// CREATE was acknowledged.
     There,
-    /// Its end was begun.
+    /// DROP was sent.
     Dropping,
-    /// Its end was acknowledged.
+    /// DROP was acknowledged.
     Gone,
 }
 
@@ -39,17 +39,17 @@ impl Promises {
         self.acknowledged.insert(id);
     }
 
-    /// Nothing acknowledged is missing, nothing was invented.
+    /// Asserts that `found` contains every acknowledged id and only started ids.
     pub(super) fn hold(&self, what: &str, found: &BTreeSet<i64>) {
         let lost: Vec<_> = self.acknowledged.difference(found).collect();
         assert!(lost.is_empty(), "these acknowledged {what} are lost: {lost:?}");
         let invented: Vec<_> = found.difference(&self.begun).collect();
-        assert!(invented.is_empty(), "nobody began these {what}: {invented:?}");
+        assert!(invented.is_empty(), "these {what} were never started: {invented:?}");
     }
 }
 
 impl Ledger {
-    /// The same businesses, none of them promised.
+    /// Returns a copy in which every operation is started and none is acknowledged.
     pub(super) fn of_begun(other: &Self) -> Self {
         let begun = |promises: &Promises| Promises { begun: promises.begun.clone(), ..Promises::default() };
         let things = other.things.keys().map(|id| (*id, Fate::Creating)).collect();
@@ -65,16 +65,16 @@ impl Ledger {
         self.transfers.acknowledged.len() + self.copies.acknowledged.len() + things
     }
 
-    /// The same for things of the catalog.
+    /// Asserts that `found` reflects every acknowledged CREATE and DROP, and contains no unknown object.
     pub(super) fn hold_things(&self, found: &BTreeSet<i64>) {
         for (id, fate) in &self.things {
             match fate {
-                Fate::There => assert!(found.contains(id), "thing {id} was acknowledged and is lost"),
-                Fate::Gone => assert!(!found.contains(id), "thing {id} was dropped and is back"),
+                Fate::There => assert!(found.contains(id), "object {id} was acknowledged and is lost"),
+                Fate::Gone => assert!(!found.contains(id), "object {id} was dropped and has reappeared"),
                 Fate::Creating | Fate::Dropping => {}
             }
         }
         let invented: Vec<_> = found.iter().filter(|id| !self.things.contains_key(id)).collect();
-        assert!(invented.is_empty(), "nobody created these things: {invented:?}");
+        assert!(invented.is_empty(), "these objects were never created: {invented:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! What the clients do: transfers and copies.
+//! The bank's transfer, COPY and checkpoint clients.
 
 use std::fmt::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,12 +11,12 @@ use rand::rngs::StdRng;
 use super::{ACCOUNTS, Ledger};
 use crate::{Client, ENGINES, Failure};
 
-/// Repetitions in a note that makes records long, so that the log rotates.
+/// Repetitions in the `note` column. Long records make the WAL switch segments.
 const NOTE: u32 = 2000;
 /// Rows of a batch, in each engine.
 pub(super) const BATCH: i64 = 100;
 
-/// A client and what it needs.
+/// The connection and state of one client thread.
 pub(super) struct Worker {
     pub(super) client: Client,
     pub(super) rng: StdRng,
@@ -30,10 +30,10 @@ impl Worker {
     }
 
     pub(super) fn note(&self, write: impl FnOnce(&mut Ledger)) {
-        write(&mut self.ledger.lock().expect("no client panicked"));
+        write(&mut self.ledger.lock().expect("no client has panicked"));
     }
 
-    /// Runs a transaction. `false`: it was refused, and PostgreSQL's manual says to try again.
+    /// Runs a transaction. Returns `false` after a serialization failure or deadlock.
     pub(super) fn transact(&mut self, statements: &[String]) -> Result<bool, Failure> {
         let all = ["begin"].into_iter().chain(statements.iter().map(String::as_str)).chain(["commit"]);
         let outcome = all.map(|statement| self.client.query(statement)).find_map(Result::err);
@@ -49,7 +49,7 @@ impl Worker {
     }
 }
 
-/// Moves money until told to stop, or until something else than a conflict is in the way.
+/// Runs transfers until the load stops or a non-retryable error occurs.
 pub(super) fn transfers(worker: &mut Worker, first: i64) -> Result<(), Failure> {
     for id in first.. {
         if !worker.goes_on() {
@@ -75,13 +75,13 @@ pub(super) fn transfers(worker: &mut Worker, first: i64) -> Result<(), Failure> 
     Ok(())
 }
 
-/// From which engine to which a transfer goes.
+/// Returns the source and destination engine of a transfer.
 pub(super) fn engines(id: i64) -> [&'static str; 2] {
     let [memtx, vinyl] = ENGINES;
     [[memtx, memtx], [vinyl, vinyl], [memtx, vinyl], [vinyl, memtx]][(id % 4) as usize]
 }
 
-/// Asks for checkpoints, with pauses.
+/// Runs CHECKPOINT at random intervals.
 pub(super) fn checkpoints(worker: &mut Worker, _: i64) -> Result<(), Failure> {
     while worker.goes_on() {
         std::thread::sleep(Duration::from_millis(worker.rng.random_range(0..60)));
@@ -99,7 +99,7 @@ pub(super) fn copies(worker: &mut Worker, first: i64) -> Result<(), Failure> {
         worker.note(|ledger| ledger.copies.begin(batch));
         let mut data = String::new();
         for row in 0..BATCH {
-            writeln!(data, "{}\t{batch}\trow {row}", batch * BATCH + row).expect("a String takes everything");
+            writeln!(data, "{}\t{batch}\trow {row}", batch * BATCH + row).expect("writing to a String cannot fail");
         }
         if copy(worker, &data)? {
             worker.note(|ledger| ledger.copies.acknowledge(batch));

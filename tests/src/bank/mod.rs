@@ -1,17 +1,16 @@
-//! A bank in both engines, for tests that stop or harm the server in the middle of its business.
+//! Bank workload over both engines, for tests that kill the server or inject faults under load.
 //!
 //! ```text
-//!   transfers   money between two accounts, in one engine or across both; the id is left in a table of each engine touched
-//!   copies      a batch of rows into both engines with COPY, in one transaction
-//!   things      CREATE TABLE AS, CREATE INDEX, ALTER TABLE ADD COLUMN and their opposites, each with a row that says so
+//!   transfers   move money within or across engines, and insert the transfer's id in each engine involved
+//!   copies      COPY a batch of rows into both engines in one transaction
+//!   things      create and drop tables, indexes and columns, each together with a row in the table `things`
 //! ```
-//! The [`Ledger`] keeps what was begun and what was acknowledged. Afterwards [`check`](Bank::check) holds the tables against it:
+//! The [`Ledger`] records which operations were started and which were acknowledged. Afterwards [`check`](Bank::check)
+//! verifies that:
 //!
-//! ```text
-//!   acknowledged  is contained in  found  is contained in  begun         for each kind of business
-//!   across engines: in both or in none        a batch: all of its rows or none        sum of all balances = what it was
-//!   every table answers the same through its primary key, its secondary index and a full scan
-//! ```
+//! - every acknowledged operation is present, and every present operation was started;
+//! - cross-engine transfers and batches are atomic, and the sum of all balances is unchanged;
+//! - every table returns the same rows by primary key, by secondary index and by full scan.
 
 mod check;
 mod ledger;
@@ -32,26 +31,26 @@ pub use ledger::Ledger;
 
 /// Accounts in each engine.
 const ACCOUNTS: u32 = 20;
-/// Money in each account at first.
+/// Initial balance of each account.
 const START: i64 = 1000;
-/// Rows of the tables whose columns come and go.
+/// Rows in the tables whose columns are added and dropped.
 const WIDE_ROWS: u32 = 50;
 /// Ids that one client may use in one load.
 const IDS: i64 = 1_000_000;
 
-/// Settings that make everything small, so that a short load meets rotations of the log, flushes, images and truncations.
+/// Small size limits, so that a short load causes WAL segment switches, flushes, checkpoints and WAL truncation.
 pub const SMALL: [&str; 3] =
     ["instance.wal.segment_bytes=1M", "instance.checkpoint.log_bytes=1M", "instance.vinyl.write_buffer=1M"];
 
-/// The tables and what is known about them.
+/// The bank's ledger, shared by all of its clients.
 #[derive(Clone, Default)]
 pub struct Bank {
     ledger: Arc<Mutex<Ledger>>,
-    /// Loads so far: ids are never used twice.
+    /// Number of clients started so far. Each gets its own range of ids.
     loads: i64,
 }
 
-/// Clients at work.
+/// Running client threads.
 pub struct Load {
     stop: Arc<AtomicBool>,
     clients: Vec<JoinHandle<Result<(), Failure>>>,
@@ -80,12 +79,12 @@ impl Bank {
         Self::default()
     }
 
-    /// Starts one client of each kind, and a second one for transfers. One asks for checkpoints.
+    /// Starts five clients: two for transfers and one each for COPY, checkpoints and DDL.
     pub fn load(&mut self, server: &Server, rng: &mut StdRng) -> Load {
         self.try_load(server, rng).unwrap_or_else(|error| panic!("cannot connect: {error}\n{}", server.stderr()))
     }
 
-    /// The same with a server that may be gone: then nobody is started.
+    /// Like [`Self::load`], but starts no client and returns an error if the server is unreachable.
     pub fn try_load(&mut self, server: &Server, rng: &mut StdRng) -> std::io::Result<Load> {
         let workers = [load::transfers, load::transfers, load::copies, load::checkpoints, things::come_and_go];
         let connections = workers.iter().map(|_| server.try_connect()).collect::<Result<Vec<_>, _>>()?;
@@ -104,42 +103,43 @@ impl Bank {
         Ok(Load { clients: clients.collect(), stop })
     }
 
-    /// Holds the tables against the ledger. Fails with what is wrong.
+    /// Verifies the tables against the ledger and panics at the first violation.
     pub fn check(&self, client: &mut Client) -> Checked {
         check::check(client, &self.ledger())
     }
 
-    /// The same after an end of the log was lost: what was acknowledged may be gone, but nothing may be half there.
+    /// Verifies the tables after the tail of the WAL was lost. Acknowledged operations may be missing, but none may be
+    /// partially applied.
     pub fn check_what_is_left(&self, client: &mut Client) -> Checked {
         check::check(client, &Ledger::of_begun(&self.ledger()))
     }
 
-    /// Empties the tables that grow, in one transaction, and forgets what they held.
+    /// Empties the tables that grow, in one transaction, and resets the ledger.
     pub fn tidy(&self, client: &mut Client) {
         let mut ledger = self.ledger();
         check::tidy(client);
         *ledger = Ledger::default();
     }
 
-    /// Businesses acknowledged since the ledger was last emptied.
+    /// Returns the number of operations acknowledged since the ledger was last reset.
     pub fn acknowledged(&self) -> usize {
         self.ledger().acknowledged()
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().expect("no client panicked")
+        self.ledger.lock().expect("no client has panicked")
     }
 }
 
 impl Load {
-    /// Waits until all clients have met an end, and answers what they met.
+    /// Stops the clients, waits for them, and returns the errors that ended any of them.
     pub fn end(self) -> Vec<Failure> {
         self.stop.store(true, Ordering::Relaxed);
         let ends = self.clients.into_iter().map(|client| client.join().expect("a client does not panic"));
         ends.filter_map(Result::err).collect()
     }
 
-    /// Do all clients still work?
+    /// Returns whether all clients are still running.
     pub fn goes_on(&self) -> bool {
         self.clients.iter().all(|client| !client.is_finished())
     }

@@ -1,4 +1,5 @@
-//! Tables, indexes and columns that come and go. Each comes and goes in one transaction with a row of the table `things`.
+//! The bank's DDL client. It creates and drops tables, indexes and columns, each in one transaction with a marker row
+//! in the table `things`.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -9,10 +10,10 @@ use super::load::Worker;
 use super::{ACCOUNTS, START, WIDE_ROWS};
 use crate::{Client, ENGINES, Failure};
 
-/// Things that one client keeps at a time, at most.
+/// Maximum number of objects that one client owns at a time.
 const KEPT_MAX: usize = 4;
 
-/// What a thing is; its id tells.
+/// The kind of a catalog object, derived from its id.
 enum Kind {
     Table,
     Index,
@@ -44,13 +45,13 @@ fn removal(id: i64) -> String {
     }
 }
 
-/// The table whose columns come and go.
+/// Creates the table whose columns are added and dropped.
 pub(super) fn create_wide(client: &mut Client, engine: &str) {
     client.ok(&format!("create table {engine}_wide (id int primary key) using {engine}"));
     client.ok(&format!("insert into {engine}_wide select i from generate_series(1, {WIDE_ROWS}) i"));
 }
 
-/// Creates and drops until told to stop, or until something else than a conflict is in the way.
+/// Creates and drops objects until the load stops or a non-retryable error occurs.
 pub(super) fn come_and_go(worker: &mut Worker, first: i64) -> Result<(), Failure> {
     let mut kept = VecDeque::new();
     for id in first.. {
@@ -87,7 +88,8 @@ impl Worker {
     }
 }
 
-/// The things that there are: by their rows, and by the catalog; both must agree. Each must be whole.
+/// Returns the ids of the existing objects. Asserts that the marker rows match the catalog and that each object is
+/// complete.
 pub(super) fn check(client: &mut Client) -> BTreeSet<i64> {
     let noted: BTreeSet<i64> = numbers(client, "select id from things");
     let relations = numbers(
@@ -101,7 +103,7 @@ pub(super) fn check(client: &mut Client) -> BTreeSet<i64> {
     );
     let present = &relations | &columns;
     let half: Vec<_> = noted.symmetric_difference(&present).collect();
-    assert!(half.is_empty(), "half transactions with DDL: {half:?}");
+    assert!(half.is_empty(), "partially applied DDL transactions: {half:?}");
     for id in &noted {
         check_one(client, *id);
     }
@@ -127,7 +129,7 @@ fn check_one(client: &mut Client, id: i64) {
     }
 }
 
-/// Statements that drop all things there are.
+/// Returns the statements that drop all existing objects.
 pub(super) fn drop_all(client: &mut Client) -> Vec<String> {
     let ids: BTreeSet<i64> = numbers(client, "select id from things");
     ids.into_iter().map(removal).chain(["delete from things".to_owned()]).collect()

@@ -1,4 +1,4 @@
-//! A gateway: takes one transaction through its steps, on whatever shards they need.
+//! The gateway, which coordinates one transaction across the shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,22 +7,22 @@ use cairn_serial::Operation;
 use crate::shard::Txn;
 use crate::world::{Message, To, home};
 
-/// What the client was told.
+/// The result that the client received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Told {
     Committed(u64),
     Aborted,
-    /// The gateway has gone, or has lost patience.
+    /// The gateway crashed or timed out, so the outcome is unknown.
     Nothing,
 }
 
 pub(crate) struct Gateway {
     pub(crate) txn: Txn,
-    /// Keys, and what is appended to them; `None`: the list is read.
+    /// The keys and the numbers to append to them. `None` is a read.
     script: Vec<(u8, Option<u64>)>,
-    /// Which leader each shard had at the beginning.
+    /// The term of each shard when the transaction began.
     terms: Vec<u64>,
-    /// Reads only, as of this moment.
+    /// The snapshot timestamp of a read-only transaction.
     pub(crate) snapshot: Option<u64>,
     pub(crate) operations: Vec<Operation>,
     votes: BTreeMap<usize, u64>,
@@ -45,7 +45,7 @@ impl Gateway {
         self.script.iter().map(|(key, _)| home(*key)).collect()
     }
 
-    /// What it says next, or once more.
+    /// Returns the messages to send or resend.
     pub(crate) fn speak(&self) -> Vec<(To, Message)> {
         let (txn, step) = (self.txn, self.operations.len());
         if self.ended.is_some() {
@@ -79,7 +79,7 @@ impl Gateway {
         if self.snapshot.is_some() { Vec::new() } else { self.participants().into_iter().map(decide).collect() }
     }
 
-    /// Gives up. Whoever has asked for votes does not know how it ends.
+    /// Abandons the transaction. Once votes have been requested, the outcome is unknown.
     pub(crate) fn give_up(&mut self, now: u64) -> Vec<(To, Message)> {
         let has_asked = self.operations.len() == self.script.len();
         self.end(now, if has_asked { Told::Nothing } else { Told::Aborted })

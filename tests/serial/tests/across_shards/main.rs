@@ -1,20 +1,20 @@
-//! A model of how transactions over several shards commit, small enough to be read at once and tried a million times.
+//! A small executable model of parallel commit across shards.
 //!
 //! ```text
 //!   gateway                      shard A                       shard B
-//!     |--- Run, Run, ... ------->| locks, notes what was read  |
-//!     |--- Prepare --------------|---------------------------->|   both at once
+//!     |--- Run, Run, ... ------->| locks, records reads        |
+//!     |--- Prepare --------------|---------------------------->|   in parallel
 //!     |                          | PREPARED at a, on a quorum  | PREPARED at b, on a quorum
 //!     |<-- yes, a ---------------|-----------------------yes, b|
-//!     committed at max(a, b): the client is answered
-//!     |--- Decide --------------------------------------------->   nobody waits for it
+//!     committed at max(a, b): the client is acknowledged
+//!     |--- Decide --------------------------------------------->   asynchronously
 //! ```
-//! A transaction is committed if and only if the log of every shard that took part holds its PREPARED record. So nobody decides anything,
-//! and whoever misses the gateway finds out by asking the others. Readers of one moment choose a time, and every shard shows what was
-//! committed up to it.
+//! A transaction is committed if and only if every participant's log holds its PREPARED record. There is no separate
+//! decision record, so a participant that loses the gateway derives the outcome by querying the others. A snapshot
+//! reader chooses a timestamp, and every shard returns what was committed up to it.
 //!
-//! Messages are lost, doubled and late; leaders change and lose what no quorum has; gateways go. Every rule that somebody might leave out
-//! can be left out here ([`Flaw`]), and a check must notice.
+//! Messages are lost, duplicated and delayed, leader changes lose unreplicated records, and gateways crash. Each
+//! [`Flaw`] disables one rule of the protocol, and a check must detect it.
 
 mod gateway;
 mod shard;
@@ -22,26 +22,27 @@ mod world;
 
 use world::{Violation, World};
 
-/// A rule that is left out.
+/// A protocol rule to disable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Flaw {
-    /// Each shard publishes at its own time instead of the common one.
+    /// Each shard commits at its own timestamp instead of the common one.
     OwnTimes,
     /// Others may overwrite what a prepared transaction has read.
     ReadsAreFree,
-    /// A shard says yes before a quorum has the record.
+    /// A shard votes yes before a quorum has the record.
     VotesEarly,
-    /// "Never heard of it" does not keep the transaction from being prepared later.
+    /// A shard that reports a transaction as unknown may still prepare it later.
     NeverIsNoPromise,
-    /// A late message begins a transaction again at a new leader.
+    /// A delayed message reopens a transaction on a new leader.
     OpensAtAnyLeader,
-    /// A shard forgets how a transaction ended before the others know.
+    /// A shard forgets an outcome before the other participants know it.
     ForgetsEarly,
-    /// A shard tells how a transaction ended before a quorum has the record: the others forget it, and its next leader has to ask.
+    /// A shard reports an outcome before a quorum has the record. The others then forget it, although the shard's next
+    /// leader may need to ask.
     TellsTooEarly,
-    /// Readers of a moment do not wait for what is prepared and might belong to it.
+    /// Snapshot readers do not wait for prepared transactions that might commit within the snapshot.
     SnapshotsDoNotWait,
-    /// A new leader gives times below those that readers were shown.
+    /// A new leader assigns timestamps below those of snapshots already read.
     CeilingIsForgotten,
 }
 
@@ -80,7 +81,7 @@ fn shards_agree_and_a_serial_order_explains_all() {
 fn every_rule_is_needed() {
     for flaw in FLAWS {
         let caught = (0..5_000).find_map(|seed| run(seed, Some(flaw)).err().map(|violation| (seed, violation)));
-        let (seed, violation) = caught.unwrap_or_else(|| panic!("nobody notices {flaw:?}"));
+        let (seed, violation) = caught.unwrap_or_else(|| panic!("no check detects {flaw:?}"));
         println!("{flaw:?}: seed {seed}, {violation}");
     }
 }

@@ -1,11 +1,11 @@
-//! A shard: a log whose records a quorum has up to some place, and what its leader makes of them.
+//! A shard: a log that is replicated up to some index, and the leader's state derived from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Flaw;
 use crate::world::{Message, To};
 
-/// A transaction's number. The smaller is the older.
+/// A transaction's number. Older transactions have smaller numbers.
 pub(crate) type Txn = u64;
 
 /// What a transaction does on one shard.
@@ -13,48 +13,48 @@ pub(crate) type Txn = u64;
 pub(crate) struct Part {
     txn: Txn,
     participants: BTreeSet<usize>,
-    /// The earliest moment at which it may be committed.
+    /// The minimum commit timestamp.
     at: u64,
     reads: BTreeSet<u8>,
     writes: Vec<(u8, u64)>,
-    /// Where its record stands.
+    /// The log index of its prepare record.
     place: usize,
 }
 
-/// What lasts.
+/// A log record.
 #[derive(Clone, Debug)]
 enum Record {
     Prepared(Part),
     Decided(Txn, Option<u64>),
     Forgotten(Txn),
-    /// Readers may have been shown moments up to this one.
+    /// Snapshots up to this timestamp may have been read.
     Ceiling(u64),
 }
 
-/// What a shard knows of a transaction that others ask about.
+/// A shard's response to a status query about a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum State {
     /// Its record is on a quorum.
     Prepared(u64),
-    /// Its record is on its way there.
+    /// Its record is being replicated.
     Wait,
-    /// How it ended.
+    /// The commit timestamp, or `None` if it was aborted.
     Decided(Option<u64>),
-    /// It is not prepared here, and will never be.
+    /// It is not prepared on this shard and never will be.
     Never,
 }
 
-/// What became of a message.
+/// The result of handling a message.
 pub(crate) enum Taken {
     Done(Vec<(To, Message)>),
-    /// Somebody else must end first: it comes again.
+    /// Another transaction must finish first, so the message is delivered again later.
     Wait,
 }
 
 struct Decided {
     participants: BTreeSet<usize>,
     at: Option<u64>,
-    /// Where the record stands that says so.
+    /// The log index of the decision record.
     place: usize,
 }
 
@@ -63,7 +63,7 @@ struct Branch {
     /// The newest number that was seen in each list.
     reads: BTreeMap<u8, u64>,
     writes: Vec<(u8, u64)>,
-    /// What was answered: messages may come twice.
+    /// Earlier responses, for duplicated messages.
     answers: BTreeMap<usize, Vec<u64>>,
 }
 
@@ -71,13 +71,13 @@ pub(crate) struct Shard {
     id: usize,
     flaw: Option<Flaw>,
     log: Vec<Record>,
-    /// So many records are on a quorum.
+    /// Number of records that a quorum has.
     quorum: usize,
-    /// Which leader this is.
+    /// The current leader's term.
     pub(crate) term: u64,
-    /// The newest moment that this leader has given, or shown.
+    /// The highest timestamp that this leader has assigned or served a read at.
     pub(crate) clock: u64,
-    /// Lists: numbers and when they were committed.
+    /// Each list's entries, as commit timestamp and number.
     lists: BTreeMap<u8, Vec<(u64, u64)>>,
     open: BTreeMap<Txn, Branch>,
     killed: BTreeSet<Txn>,
@@ -144,14 +144,14 @@ impl Shard {
         if let Some(seen) = self.open.get(&txn).and_then(|branch| branch.answers.get(&step)) {
             return ran(txn, step, Some(seen.clone()));
         }
-        // What is prepared waits for nobody, so this ends.
+        // A prepared transaction never waits, so this cannot deadlock.
         if self.undecided.values().any(|part| part.writes(key)) {
             return Taken::Wait;
         }
         let holder =
             self.open.iter().find(|(other, branch)| **other != txn && branch.writes.iter().any(|it| it.0 == key));
         if let Some((holder, _)) = holder.filter(|_| number.is_some()) {
-            // The older one waits, the younger one ends: so nobody waits in a circle.
+            // Wait-die: the older transaction waits and the younger one aborts, which prevents deadlocks.
             return if txn < *holder { Taken::Wait } else { self.die(txn, step) };
         }
         let list = self.list(key, u64::MAX);
@@ -175,7 +175,7 @@ impl Shard {
         ran(txn, step, None)
     }
 
-    /// The transaction will not be prepared here.
+    /// Aborts the transaction and prevents it from being prepared on this shard.
     fn kill(&mut self, txn: Txn) {
         self.open.remove(&txn);
         self.killed.insert(txn);
@@ -185,13 +185,13 @@ impl Shard {
         self.undecided.contains_key(&txn) || self.decided.contains_key(&txn)
     }
 
-    /// A list as it was at a moment.
+    /// Returns a list as of a timestamp.
     pub(crate) fn list(&self, key: u8, upto: u64) -> Vec<u64> {
         let list = self.lists.get(&key).map_or(&[][..], Vec::as_slice);
         list.iter().filter(|(at, _)| *at <= upto).map(|(_, number)| *number).collect()
     }
 
-    /// Reads a list as it was at a moment.
+    /// Handles a snapshot read.
     fn look(&mut self, txn: Txn, step: usize, at: u64, key: u8) -> Taken {
         let ceilings = |log: &[Record]| {
             log.iter().filter_map(|record| if let Record::Ceiling(upto) = record { Some(*upto) } else { None }).max()
@@ -250,7 +250,7 @@ impl Shard {
         Some((To::Gateway(txn), Message::Vote { from: self.id, at: Some(at) }))
     }
 
-    /// Says yes as soon as the record is safe.
+    /// Votes yes once a quorum has the prepare record.
     fn vote(&self, txn: Txn) -> Option<(To, Message)> {
         self.undecided.get(&txn).filter(|part| part.place < self.quorum)?;
         self.yes(txn)
@@ -269,7 +269,7 @@ impl Shard {
 
     fn state(&mut self, txn: Txn) -> State {
         if let Some(decided) = self.decided.get(&txn) {
-            // Whoever hears it may forget. So the next leader must know it, too.
+            // The recipient may then forget the outcome, so it must survive a leader change on this shard.
             return if self.is_safe(decided) { State::Decided(decided.at) } else { State::Wait };
         }
         match self.undecided.get(&txn) {
@@ -284,11 +284,11 @@ impl Shard {
         }
     }
 
-    /// Draws the conclusion from what the others have said.
+    /// Resolves or forgets a transaction, based on the other participants' responses.
     fn conclude(&mut self, txn: Txn) -> Vec<(To, Message)> {
         let Some(heard) = self.heard.get(&txn) else { return Vec::new() };
         if let Some(decided) = self.decided.get(&txn) {
-            // One that has never heard of it has forgotten it already, or kept it from being committed.
+            // A participant that does not know the transaction has either forgotten it or prevented its commit.
             let knows =
                 |other: &usize| *other == self.id || matches!(heard.get(other), Some(State::Decided(_) | State::Never));
             let participants = &decided.participants;
@@ -321,7 +321,7 @@ impl Shard {
         decided.place < self.quorum || self.has(Flaw::TellsTooEarly)
     }
 
-    /// Asks the others about a transaction whose gateway has gone, or whether they know how it ended.
+    /// Queries the other participants about a transaction whose gateway has finished, to resolve or forget it.
     pub(crate) fn ask(&self, is_over: impl Fn(Txn) -> bool) -> Vec<(To, Message)> {
         let undecided = self.undecided.values().map(|part| (part.txn, &part.participants));
         let decided = self.decided.iter().map(|(txn, decided)| (*txn, &decided.participants));
@@ -331,19 +331,19 @@ impl Shard {
         let mut messages: Vec<_> =
             others.map(|other| (To::Shard(*other), Message::Status { txn, from: self.id })).collect();
         if messages.is_empty() {
-            // Alone with it: its own answer is all there is to hear.
+            // A sole participant queries itself.
             messages.push((To::Shard(self.id), Message::Status { txn, from: self.id }));
         }
         messages
     }
 
-    /// Branches of gateways that have gone end.
+    /// Aborts the open transactions of gateways that have finished.
     pub(crate) fn tidy(&mut self, is_over: impl Fn(Txn) -> bool) {
         let left: Vec<Txn> = self.open.keys().copied().filter(|txn| is_over(*txn)).collect();
         left.into_iter().for_each(|txn| self.kill(txn));
     }
 
-    /// A quorum has everything up to here.
+    /// Advances the replicated prefix of the log.
     pub(crate) fn replicate(&mut self, upto: usize) -> Vec<(To, Message)> {
         let before = self.quorum;
         self.quorum = self.quorum.max(upto);
@@ -356,12 +356,12 @@ impl Shard {
         new.into_iter().filter_map(|txn| self.vote(txn)).collect()
     }
 
-    /// What a quorum does not have yet.
+    /// Returns the possible new lengths of the replicated prefix.
     pub(crate) fn waiting(&self) -> std::ops::RangeInclusive<usize> {
         self.quorum..=self.log.len()
     }
 
-    /// Another leader begins with this much of the log.
+    /// Starts a new leader with the first `keep` records.
     pub(crate) fn change_leader(&mut self, keep: usize) {
         let mut next = Self::new(self.id, self.flaw);
         next.term = self.term + 1;
@@ -396,7 +396,7 @@ impl Shard {
             Record::Forgotten(txn) => {
                 self.decided.remove(txn);
                 self.heard.remove(txn);
-                // Messages that come twice must not begin it anew.
+                // A duplicated message must not reopen the transaction.
                 self.killed.insert(*txn);
             }
             Record::Ceiling(_) => {}
@@ -404,7 +404,7 @@ impl Shard {
         self.log.push(record);
     }
 
-    /// How every transaction ended here; `None`: something is open still.
+    /// Returns the outcome of every transaction on this shard, or `None` if one is unfinished.
     pub(crate) fn ends(&self) -> Option<BTreeMap<Txn, Option<u64>>> {
         let ends = self.log.iter().filter_map(|record| match record {
             Record::Decided(txn, at) => Some((*txn, *at)),
@@ -413,7 +413,7 @@ impl Shard {
         (self.undecided.is_empty() && self.open.is_empty()).then(|| ends.collect())
     }
 
-    /// Every list, with the moments at which its numbers were committed.
+    /// Returns all lists with their commit timestamps.
     pub(crate) fn lists(&self) -> &BTreeMap<u8, Vec<(u64, u64)>> {
         &self.lists
     }

@@ -1,4 +1,4 @@
-//! Everything that can happen, in any order, and what must be true afterwards.
+//! The model's random scheduler and its invariant checks.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,20 +14,20 @@ use crate::shard::{Shard, State, Taken, Txn};
 const SHARDS: usize = 3;
 const KEYS: u8 = 6;
 const TRANSACTIONS: u64 = 25;
-/// Transactions at a time.
+/// Number of concurrent transactions.
 const CLIENTS: usize = 4;
-/// Steps until faults stop, and until everything must have come to its end.
+/// The step at which faults stop. All transactions must finish by `END`.
 const STEPS: u64 = 1_500;
 const END: u64 = 200_000;
 
-/// Who gets a message.
+/// The recipient of a message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum To {
     Shard(usize),
     Gateway(Txn),
 }
 
-/// What is said.
+/// A protocol message.
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
     /// Read a list, or append a number to it.
@@ -38,7 +38,7 @@ pub(crate) enum Message {
         key: u8,
         number: Option<u64>,
     },
-    /// Read a list as it was at a moment.
+    /// Read a list as of a timestamp.
     Look {
         txn: Txn,
         step: usize,
@@ -54,7 +54,7 @@ pub(crate) enum Message {
         term: u64,
         participants: std::collections::BTreeSet<usize>,
     },
-    /// Yes, from this moment on; or no.
+    /// A yes vote with the minimum commit timestamp, or a no vote.
     Vote {
         from: usize,
         at: Option<u64>,
@@ -63,7 +63,7 @@ pub(crate) enum Message {
         txn: Txn,
         at: Option<u64>,
     },
-    /// How does it stand there?
+    /// Query a transaction's state on another participant.
     Status {
         txn: Txn,
         from: usize,
@@ -78,12 +78,12 @@ pub(crate) enum Message {
     },
 }
 
-/// Which shard has a list.
+/// Returns the shard that stores a list.
 pub(crate) fn home(key: u8) -> usize {
     usize::from(key) % SHARDS
 }
 
-/// What must never be.
+/// A violated invariant.
 pub(crate) struct Violation(String);
 
 impl fmt::Display for Violation {
@@ -113,7 +113,7 @@ impl World {
         }
     }
 
-    /// Answers how many transactions committed.
+    /// Runs the model and returns the number of committed transactions.
     pub(crate) fn run(mut self) -> Result<usize, Violation> {
         while self.now < STEPS {
             self.step(true)?;
@@ -123,7 +123,7 @@ impl World {
                 break ends;
             }
             if self.now > END {
-                return Err(Violation(format!("no end: {:?}", self.net)));
+                return Err(Violation(format!("the run does not finish: {:?}", self.net)));
             }
             self.step(false)?;
         };
@@ -142,7 +142,7 @@ impl World {
                 self.shards[shard].replicate(upto)
             }
             80..86 => self.begin(),
-            // What was lost is said again, and sometimes what was not.
+            // Gateways retransmit, sometimes unnecessarily.
             86..92 => self.gateways.values().filter(|_| self.now.is_multiple_of(7)).flat_map(Gateway::speak).collect(),
             92..96 => self.shards[shard].ask(is_over),
             96..98 => {
@@ -212,7 +212,7 @@ impl World {
         sent
     }
 
-    /// A reader of a moment sees whatever was answered before it began.
+    /// Checks that a snapshot reader sees every commit acknowledged before it began.
     fn is_new_enough(&self, txn: Txn) -> Result<(), Violation> {
         let Some(reader) = self.gateways.get(&txn).filter(|gateway| gateway.snapshot.is_some()) else { return Ok(()) };
         let Some(Operation::Read(key, seen)) = reader.operations.last() else { return Ok(()) };
@@ -226,7 +226,7 @@ impl World {
         Ok(())
     }
 
-    /// How every transaction ended, on each shard; `None`: something goes on still.
+    /// Returns the outcomes on each shard, or `None` if a transaction is unfinished.
     fn ends(&self) -> Option<Vec<BTreeMap<Txn, Option<u64>>>> {
         let done = self.next > TRANSACTIONS && self.gateways.values().all(|gateway| gateway.ended.is_some());
         if !done {
@@ -235,7 +235,7 @@ impl World {
         self.shards.iter().map(Shard::ends).collect()
     }
 
-    /// What a reader was shown of a moment is what that moment has come to hold.
+    /// Checks that no later commit has changed a snapshot that was read.
     fn moments_stay(&self) -> Result<(), Violation> {
         for gateway in self.gateways.values() {
             let Some(moment) = gateway.snapshot else { continue };
@@ -271,7 +271,7 @@ impl World {
             };
             if !told_so {
                 return Err(Violation(format!(
-                    "the client of {} was told {told:?}, and it ended as {fate:?}",
+                    "the client of {} received {told:?}, but the outcome is {fate:?}",
                     gateway.txn
                 )));
             }
@@ -287,14 +287,14 @@ impl World {
         for shard in &self.shards {
             for (key, list) in shard.lists() {
                 if list.windows(2).any(|pair| pair[0].0 > pair[1].0) {
-                    return Err(Violation(format!("moments of list {key} do not rise: {list:?}")));
+                    return Err(Violation(format!("timestamps of list {key} do not increase: {list:?}")));
                 }
                 history.last.insert(Object::List(*key), list.iter().map(|(_, number)| *number).collect());
             }
         }
         self.moments_stay()?;
         let committed = history.observed.len();
-        // Writers stand in an order that agrees with real time; readers of a moment fit into some order.
+        // Writers must be strictly serializable. With snapshot readers included, the history must be serializable.
         check(&history).map_err(|anomaly| Violation(anomaly.to_string()))?;
         history.observed.extend(readers);
         history.observed.iter_mut().for_each(|observed| (observed.began, observed.answered) = (0, UNANSWERED));

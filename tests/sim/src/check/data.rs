@@ -1,8 +1,8 @@
-//! Checks of whole states: `durable`, `half`, `engines`, `collected`.
+//! Checks of complete states: `durable`, `half`, `engines`, `collected`.
 //!
-//! After a crash everything promised is there (`durable`), the log's end names a state of the oracle, and every engine
-//! holds exactly that state (`half`). While the node runs each engine equals the oracle as far as it has applied
-//! (`engines`), and at every open snapshot (`collected`).
+//! After a crash, every acknowledged commit is present (`durable`), and every engine holds exactly the oracle's state
+//! at the end of the WAL (`half`). While the node runs, each engine matches the oracle at its applied position
+//! (`engines`) and at every open snapshot (`collected`).
 
 use cairn_base::{LogIndex, SpaceId, Timestamp};
 use cairn_engine_api::{Direction, Engine, EngineError, KeyRange};
@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::oracle::{Committed, Rows};
 use crate::world::World;
 
-/// What came back after a crash. Answers the commits that did not.
+/// Checks the state after recovery. Returns the commits that the crash lost.
 pub fn recovered(world: &World, node: &Node, survived_the_machine: bool) -> Vec<Committed> {
     let mut oracle = world.oracle.borrow_mut();
     let point = node.shard.durable_point();
@@ -30,7 +30,7 @@ pub fn recovered(world: &World, node: &Node, survived_the_machine: bool) -> Vec<
     let lost = oracle.recovered(point.index);
     let expected = oracle.newest().1;
     if point.at != expected {
-        world.violate("half", format_args!("after recovery it is {:?}, not {expected:?}", point.at));
+        world.violate("half", format_args!("the timestamp after recovery is {:?}, not {expected:?}", point.at));
     }
     drop(oracle);
     for registered in &node.engines {
@@ -39,7 +39,7 @@ pub fn recovered(world: &World, node: &Node, survived_the_machine: bool) -> Vec<
     lost
 }
 
-/// Every engine that has applied all that is durable, at that moment.
+/// Compares with the oracle every engine that has applied all durable commits.
 pub fn engines(world: &World, node: &Node) {
     let durable = node.shard.durable_point();
     for registered in &node.engines {
@@ -49,7 +49,7 @@ pub fn engines(world: &World, node: &Node) {
     }
 }
 
-/// Every engine at every open snapshot that it has reached.
+/// Compares each engine with the oracle at every open snapshot that the engine has reached.
 pub fn snapshots(world: &World, node: &Node) {
     let mut open: Vec<Timestamp> = world.snapshots.borrow().values().copied().collect();
     open.dedup();
@@ -95,13 +95,16 @@ fn read_all(engine: &dyn Engine, space: SpaceId, at: Timestamp) -> Result<Rows, 
     Ok(rows)
 }
 
-/// What every engine keeps without the log must have been promised: an image must not hold what the log could lose.
+/// Checks that no engine has persisted a commit that is not yet synced in the WAL.
 pub fn images_are_durable(world: &World, node: &Node, synced: LogIndex) {
     for registered in &node.engines {
         let kept = registered.engine.persisted().index;
         if kept > synced {
             let name = registered.name;
-            world.violate("images", format_args!("{name} keeps everything up to {kept:?}, the log up to {synced:?}"));
+            world.violate(
+                "images",
+                format_args!("{name} has persisted up to {kept:?}, but the log is synced up to {synced:?}"),
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Check of the log alone: `log`. What is in it, read without opening it for writing, is exactly what was committed.
+//! The `log` check: the WAL contains exactly the records that clients committed.
 
 use cairn_base::LogIndex;
 use cairn_base::seam::sim::{SimDisk, SimRng};
@@ -10,8 +10,7 @@ use crate::node::log_place;
 use crate::oracle::{Oracle, op};
 use crate::world::World;
 
-/// Reads the log that a crash has left, from the first record that all engines lack, and holds every record against
-/// the commit of that index.
+/// Reads the WAL after a crash, starting at `from`, and compares each record with the oracle's commit at that index.
 pub fn is_a_prefix(world: &World, medium: &SimDisk, from: LogIndex) {
     let oracle = world.oracle.borrow();
     let mut last = LogIndex(from.0 - 1);
@@ -24,8 +23,8 @@ pub fn is_a_prefix(world: &World, medium: &SimDisk, from: LogIndex) {
             return same_commit(&oracle, &record).map_err(ReplayError::from);
         };
         let place = log_place(medium);
-        // It goes as soon as all engines keep what it says, before anybody hears of that, and its number may be used again. If one engine
-        // does not, the next start refuses.
+        // The file of a large record is deleted as soon as all engines have persisted its contents, before that is
+        // reported, and its number may be reused. If an engine still needs the file, the next start fails.
         let file = place.disk.read(&place.dir.join(format!("{:012}.large", reference.file)));
         let Some(mut large) = file.ok().filter(|file| crc32c::crc32c(file) == reference.checksum) else {
             return Ok(());
@@ -37,7 +36,7 @@ pub fn is_a_prefix(world: &World, medium: &SimDisk, from: LogIndex) {
     let resume = Resume { from, floor: LogIndex(from.0 - 1) };
     let opened = Wal::open(log_place(medium), options, &mut SimRng::new(0), resume, &mut check, &mut |_| {});
     if let Err(error) = opened {
-        world.violate("log", format_args!("the log that a crash left: {error}"));
+        world.violate("log", format_args!("invalid log after a crash: {error}"));
     }
 }
 
@@ -45,7 +44,7 @@ fn same_commit(oracle: &Oracle, record: &Record<'_>) -> Result<(), String> {
     let index = record.index.0;
     let commits = oracle.commits();
     let found = commits.binary_search_by_key(&record.index, |commit| commit.index);
-    let commit = found.map(|place| &commits[place]).map_err(|_| format!("nobody committed record {index}"))?;
+    let commit = found.map(|place| &commits[place]).map_err(|_| format!("no client committed record {index}"))?;
     let view = RecordView::parse(record.payload).map_err(|error| format!("record {index}: {error}"))?;
     let ops: Vec<Op<'_>> = view.ops().collect::<Result<_, _>>().map_err(|error| format!("record {index}: {error}"))?;
     let expected: Vec<Op<'_>> = commit.writes.iter().map(op).collect();

@@ -1,4 +1,4 @@
-//! The checks. Each has a name, by which a violation, the table of deliberate bugs and `docs/simulator.md` call it.
+//! The invariant checks. Violations and `docs/testing.md` refer to each check by its name.
 
 pub mod data;
 pub mod log;

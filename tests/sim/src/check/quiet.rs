@@ -1,14 +1,15 @@
-//! Check of the end: `quiet`. When faults have stopped and every client has finished, nothing is left behind.
+//! The `quiet` check: no resource is leaked once faults have stopped and all clients have finished.
 
 use cairn_engine_api::EngineStats;
 
 use crate::node::Node;
 use crate::world::World;
 
-/// Calls of `collect` that must be enough for what one run leaves.
+/// Number of `collect` calls that must suffice to remove the garbage of one run.
 const COLLECT_CALLS_MAX: u32 = 200;
 
-/// No lock, no waiter, no snapshot, no version in the overlay; and after a collection only live versions.
+/// Checks that no lock, waiter, snapshot or overlay version remains, and that garbage collection leaves only live
+/// versions.
 pub fn nothing_is_left(world: &World, node: &Node) {
     let stats = node.shard.stats();
     let left = [
@@ -18,7 +19,7 @@ pub fn nothing_is_left(world: &World, node: &Node) {
         ("versions in the overlay", stats.overlay_versions),
     ];
     for (what, count) in left.into_iter().filter(|(_, count)| *count > 0) {
-        world.violate("quiet", format_args!("{count} {what} are left when everybody has gone"));
+        world.violate("quiet", format_args!("{count} {what} remain after all clients have finished"));
     }
     let watermark = node.shard.watermark();
     let newest = node.shard.newest();
@@ -29,7 +30,7 @@ pub fn nothing_is_left(world: &World, node: &Node) {
     for registered in &node.engines {
         let calls = (0..COLLECT_CALLS_MAX).find(|_| !matches!(registered.engine.collect(watermark), Ok(true)));
         if calls.is_none() {
-            world.violate("quiet", format_args!("{} has something to collect for ever", registered.name));
+            world.violate("quiet", format_args!("garbage collection of {} does not finish", registered.name));
         }
         let EngineStats { rows, versions, .. } = registered.engine.stats(None);
         if versions != rows {

@@ -1,9 +1,12 @@
-//! Checks of single answers: `own-writes`, `snapshot`, `newest`, `fresh`, `order`, `validation`.
+//! Checks of individual reads and commits.
 //!
-//! Every read must equal the oracle's data at the transaction's snapshot, under its own writes (`snapshot`,
-//! `own-writes`), or at the newest commit where a lock protects it (`newest`). A transaction begins at what is newest
-//! (`fresh`). Commits take rising places and times (`order`). When a serializable transaction commits, everything it
-//! was answered must still be true (`validation`): that is what makes the commit order a serial order.
+//! - `snapshot`, `own-writes`: a read returns the oracle's data at the transaction's snapshot, overlaid with its own
+//!   writes.
+//! - `newest`: a read under a lock returns the latest committed row.
+//! - `fresh`: a transaction starts at the latest commit.
+//! - `order`: log indexes and commit timestamps increase.
+//! - `validation`: when a serializable transaction commits, all of its reads are still current. This makes the commit
+//!   order a serial order.
 
 use cairn_base::{LogIndex, SpaceId, Timestamp};
 use cairn_txn::{Access, Direction};
@@ -12,20 +15,20 @@ use crate::oracle::{Range, Rows};
 use crate::session::Mode;
 use crate::world::World;
 
-/// Something that a transaction was answered.
+/// The result of one read.
 #[derive(Clone, Debug)]
 pub enum Seen {
     /// A key's row at the snapshot.
     Row(SpaceId, Vec<u8>, Option<Vec<u8>>),
-    /// A key's newest row, kept by a lock.
+    /// A key's latest row, protected by a lock.
     Locked(SpaceId, Vec<u8>, Option<Vec<u8>>),
     /// The rows of a range at the snapshot, without keys that the transaction had written.
     Rows {
-        /// Where.
+        /// The scanned space.
         space: SpaceId,
-        /// As far as the scan went.
+        /// The part of the range that the scan covered.
         range: Range,
-        /// What was there.
+        /// The returned rows.
         rows: Rows,
         /// Keys that the transaction had written.
         own: Vec<Vec<u8>>,
@@ -33,7 +36,7 @@ pub enum Seen {
 }
 
 impl Seen {
-    /// What a scan of at most `limit` rows has seen.
+    /// Records a scan of at most `limit` rows, narrowing the range if the limit stopped it.
     pub fn rows(
         space: SpaceId,
         range: &Range,
@@ -58,7 +61,7 @@ impl Seen {
     }
 }
 
-/// Text of bytes for people.
+/// Formats bytes for a message.
 pub fn show(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
@@ -67,7 +70,7 @@ fn show_row(row: Option<&[u8]>) -> String {
     row.map_or_else(|| "nothing".to_owned(), show)
 }
 
-/// One row against what it must be.
+/// Reports a violation if a row differs from the expected one.
 pub fn same_row(
     world: &World,
     check: &'static str,
@@ -83,7 +86,7 @@ pub fn same_row(
     }
 }
 
-/// The rows of a scan against what they must be.
+/// Reports a violation if a scan's rows differ from the expected ones.
 pub fn same_rows(world: &World, check: &'static str, number: u64, space: SpaceId, found: &Rows, expected: &Rows) {
     if found != expected {
         let difference = first_difference(found, expected);
@@ -91,7 +94,7 @@ pub fn same_rows(world: &World, check: &'static str, number: u64, space: SpaceId
     }
 }
 
-/// Where two lists of rows part.
+/// Describes the first difference between two lists of rows.
 pub fn first_difference(found: &Rows, expected: &Rows) -> String {
     let same = found.iter().zip(expected).take_while(|(left, right)| left == right).count();
     let show_at = |rows: &Rows| {
@@ -100,7 +103,7 @@ pub fn first_difference(found: &Rows, expected: &Rows) -> String {
     format!("row {same} is {}, not {}", show_at(found), show_at(expected))
 }
 
-/// The first snapshot of a transaction: the newest commit, or at least the newest durable one for READ ONLY.
+/// Checks that a transaction's first snapshot is the latest commit or, for READ ONLY, at least the latest durable one.
 pub fn snapshot_is_fresh(world: &World, number: u64, mode: Mode, at: Timestamp) {
     let oracle = world.oracle.borrow();
     let newest = oracle.newest().1;
@@ -113,7 +116,7 @@ pub fn snapshot_is_fresh(world: &World, number: u64, mode: Mode, at: Timestamp) 
     }
 }
 
-/// A commit's place and time against the last one's.
+/// Checks that a commit's log index and timestamp exceed those of the previous commit.
 pub fn commit_follows(world: &World, number: u64, index: LogIndex, at: Timestamp) {
     let (last_index, last_at) = world.oracle.borrow().newest();
     if index <= last_index || at <= last_at {
@@ -122,7 +125,7 @@ pub fn commit_follows(world: &World, number: u64, index: LogIndex, at: Timestamp
     }
 }
 
-/// At its commit, what a transaction was answered must still be true.
+/// Checks that a committing transaction's reads are still current.
 pub fn still_hold(world: &World, number: u64, tracked: bool, seen: &[Seen]) {
     let oracle = world.oracle.borrow();
     let now = oracle.newest().1;

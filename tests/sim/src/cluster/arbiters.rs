@@ -1,9 +1,10 @@
-//! Two copies and an arbiter: the server's governor gives them their votes, members come and go, and one copy is lost for good.
+//! Runs with two replicas and an arbiter. The server's governor assigns the votes, members join and leave, and one
+//! replica is lost permanently.
 //!
 //! ```text
-//!   members change ........................ settled ... one copy burns ...... faults stop: the rest must have everything
+//!   membership changes ... membership frozen ... one replica is destroyed ... faults stop, no commit may be lost
 //! ```
-//! The copy that is left may lack what only the lost one and the arbiter had.
+//! The surviving replica may lack entries that only the lost replica and the arbiter had.
 
 use cairn_raft::{Group, Role};
 
@@ -13,17 +14,18 @@ use super::{BEGINNING_MICROS, Cluster, INSTANCES_MAX};
 use crate::chance::Chance;
 use crate::node::Node;
 
-/// What such a run knows besides.
+/// The additional state of a run with arbiters.
 #[derive(Debug, Default)]
 pub(super) struct Arbiters {
-    /// Members change no more. What was begun before stands before this entry, or never happens.
+    /// Set once membership is frozen. A change proposed earlier either precedes this log index or never commits.
     settled: Option<u64>,
-    /// The copies that vote now and for ever, once every voter has that on its disk: one of them may be lost.
+    /// The final voting replicas, set once every voter has persisted that configuration. One of them may then be
+    /// destroyed.
     copies: Vec<u64>,
 }
 
 impl Arbiters {
-    /// Every fourth seed has them.
+    /// Enables arbiters for every fourth seed.
     pub(super) fn of(seed: u64) -> Option<Self> {
         (seed % 4 == 2).then(Self::default)
     }
@@ -33,14 +35,14 @@ fn is_arbiter(id: u64) -> bool {
     id.is_multiple_of(3)
 }
 
-/// The leader among the copies, and its group.
+/// Returns the position and Raft group of the leading replica with the highest term.
 fn leader(run: &Cluster) -> Option<(usize, std::rc::Rc<std::cell::RefCell<Group>>)> {
     let groups = run.instances.iter().enumerate().filter(|(_, instance)| !instance.arbiter);
     let groups = groups.filter_map(|(at, instance)| Some((at, instance.life.as_ref()?.group.clone())));
     groups.filter(|(_, group)| group.borrow().is_leader()).max_by_key(|(_, group)| group.borrow().status().term)
 }
 
-/// Votes as the server gives them. Arbiters are told what they may forget.
+/// Assigns votes as the server's governor does, and notifies arbiters of the entries that they may discard.
 pub(super) fn govern(run: &mut Cluster) {
     let Some((at, group)) = leader(run) else { return };
     let mut joins = None;
@@ -56,9 +58,9 @@ pub(super) fn govern(run: &mut Cluster) {
         let settled = run.arbiters.as_ref().is_some_and(|arbiters| arbiters.settled.is_some());
         let next = group.members().next_id();
         if settled || group.is_changing() || group.govern().is_some() {
-            // One thing after the other.
+            // Only one membership change runs at a time.
         } else if present.len() < 4 && next <= INSTANCES_MAX {
-            // Who leads no more adds nothing: the next one does.
+            // If this leader has been deposed, its successor adds the member.
             joins = group.add(&member(next, is_arbiter(next))).ok().map(|()| next);
         } else if !run.quiet && run.rng.percent(10) {
             let other = present.iter().filter(|member| member.id != group.id()).nth(run.rng.place(3));
@@ -73,7 +75,7 @@ pub(super) fn govern(run: &mut Cluster) {
     run.turn(at);
 }
 
-/// One copy never comes back, once it is certain that the others are enough.
+/// Destroys one replica permanently, once the remaining members are known to suffice.
 pub(super) fn lose_one(run: &mut Cluster) {
     let Some(Arbiters { copies, .. }) = &run.arbiters else { return };
     if run.instances.iter().any(|instance| instance.lost) {
@@ -91,7 +93,8 @@ pub(super) fn lose_one(run: &mut Cluster) {
     }
 }
 
-/// Once two copies and an arbiter vote, members change no more, and then it is looked whether all voters know who they are.
+/// Freezes membership once two replicas and an arbiter vote, then waits until every voter has persisted that
+/// configuration.
 fn settle(run: &mut Cluster) {
     let Some((at, group)) = leader(run) else { return };
     let voters = |group: &Group| -> Vec<u64> {
@@ -103,7 +106,7 @@ fn settle(run: &mut Cluster) {
     let are_enough = all.len() >= 3 && copies.len() >= 2;
     let end = |instance: &Instance| match &instance.life {
         Some(life) => life.group.borrow().status().last,
-        // It never had anything, or may know of a change of members.
+        // A stopped instance either has no log at all, or may hold an unknown membership change.
         None if instance.wants_image => 0,
         None => u64::MAX,
     };

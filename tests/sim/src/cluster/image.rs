@@ -1,7 +1,8 @@
-//! An image for an instance that has nothing, or lacks what others no longer keep: all rows of one moment, as the server sends them.
+//! Raft snapshots for an instance that is empty or needs entries that were compacted. As in the server, a snapshot
+//! contains all rows at one timestamp.
 //!
-//! It comes whole or not at all: the server receives it into a directory beside the engines' and renames that. Meanwhile the instance
-//! lives on, and may get from another leader what it lacked, and more.
+//! Installation is atomic, because the server receives a snapshot into a separate directory and renames it. During the
+//! transfer the instance keeps running and may catch up from another leader.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,19 +18,19 @@ use super::instance::Instance;
 use crate::disk::LifeDisk;
 use crate::node::{Node, engine_dirs};
 
-/// Entries behind the image are kept for so many ticks.
+/// Number of ticks for which the leader retains the entries that follow a snapshot.
 const HELD_TICKS: usize = 400;
 
-/// An image on its way.
+/// A snapshot in transit.
 pub(super) struct Image {
     base: Base,
     rows: Copied,
     at: Persisted,
 }
 
-/// The instance asks whoever leads.
+/// Requests a snapshot from the leader.
 pub(super) fn fetch(run: &mut Cluster, to: usize) {
-    // It need not serve clients: perhaps it can't before this instance has what it lacks.
+    // The leader need not be serving clients. It may be unable to until this instance has caught up.
     let leads = |instance: &Instance| instance.life.as_ref().is_some_and(|life| life.group.borrow().is_leader());
     let leads = run.instances.iter().position(|instance| !instance.arbiter && leads(instance));
     let Some(from) = leads.filter(|from| *from != to) else { return };
@@ -41,7 +42,7 @@ pub(super) fn fetch(run: &mut Cluster, to: usize) {
         let at = shard.durable_point();
         (at, shard.is_applied(at.index))
     });
-    let group = run.instances[from].life.as_ref().expect("it leads").group.clone();
+    let group = run.instances[from].life.as_ref().expect("the leader is running").group.clone();
     if !settled || group.borrow().members().get(id).is_none() || group.borrow().members().is_expelled(id) {
         return;
     }
@@ -53,16 +54,17 @@ pub(super) fn fetch(run: &mut Cluster, to: usize) {
     let Some(base) = group.borrow_mut().base_for_image(id, at.index.0, HELD_TICKS) else { return };
     match run.with_node(from, |node| rows(node, at.at)) {
         Ok(rows) => run.instances[to].image = Some(Image { base, rows, at }),
-        Err(error) => run.world.violate("errors", format_args!("no image: {error}")),
+        Err(error) => run.world.violate("errors", format_args!("Raft snapshot failed: {error}")),
     }
 }
 
-/// The image is here. The instance begins anew with it, if it is of use still.
+/// Restarts the instance from the received snapshot, unless that is obsolete.
 pub(super) fn install(run: &mut Cluster, to: usize) {
-    let Image { mut base, rows, at } = run.instances[to].image.take().expect("only chosen when there is one");
+    let Image { mut base, rows, at } =
+        run.instances[to].image.take().expect("this action is enabled only when work is pending");
     let here = run.instances[to].life.as_ref().map(|life| life.group.clone());
     if here.is_some_and(|group| !group.borrow_mut().welcomes(&mut base)) {
-        // It has caught up meanwhile.
+        // The instance caught up during the transfer.
         run.instances[to].wants_image = false;
         return;
     }
@@ -72,7 +74,7 @@ pub(super) fn install(run: &mut Cluster, to: usize) {
     if !run.instances[to].arbiter
         && let Err(error) = keep(run, to, &rows, at)
     {
-        return run.world.violate("errors", format_args!("no image: {error}"));
+        return run.world.violate("errors", format_args!("Raft snapshot failed: {error}"));
     }
     run.world.trace(format_args!("instance {} gets an image of {}", to + 1, base.index));
     run.boot(to, Some(&base));
@@ -101,7 +103,7 @@ fn keep(run: &mut Cluster, to: usize, copied: &Copied, at: Persisted) -> Result<
         for name in medium.list(Path::new(directory)).unwrap_or_default() {
             medium.remove(&Path::new(directory).join(name)).expect("the disk works");
         }
-        // There may be none yet.
+        // The directory may not exist yet.
         let _ = medium.sync_dir(Path::new(directory));
     }
     let disk: Arc<dyn Disk> = Arc::new(LifeDisk::new(medium));

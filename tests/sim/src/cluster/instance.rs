@@ -1,4 +1,4 @@
-//! One instance: a disk that stays, a clock of its own, and a life now and then.
+//! A simulated instance. Its disk and clock persist across restarts, and the state of its process does not.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,68 +17,69 @@ use super::promises::Promises;
 use crate::disk::LifeDisk;
 use crate::node::{BootError, Node, NodeConfig};
 
-/// Ticks without a leader before an election, at least.
+/// Minimum election timeout, in ticks.
 const ELECTION_TICKS: usize = 8;
-/// The group's number in the logs.
+/// The Raft group's number in WAL records.
 pub(super) const GROUP: u16 = 0;
 
 /// An instance, running or not.
 pub(super) struct Instance {
-    /// Its number.
+    /// The Raft member id.
     pub(super) id: u64,
-    /// It votes, and has no rows.
+    /// Whether the instance votes without storing rows.
     pub(super) arbiter: bool,
-    /// Its machine has burnt.
+    /// Whether its machine has been destroyed.
     pub(super) lost: bool,
     /// Its disk.
     pub(super) medium: SimDisk,
     /// Its clock.
     pub(super) clock: SimClock,
-    /// How fast that runs, in thousandths.
+    /// The clock's speed, in thousandths of real time.
     pub(super) rate: u64,
-    /// It gets no processor until then, by the world's clock.
+    /// The process is paused until this time on the global clock.
     pub(super) asleep_until: u64,
-    /// It has nothing, or lacks what others no longer keep.
+    /// Whether the instance needs a Raft snapshot, because it is empty or needs compacted entries.
     pub(super) wants_image: bool,
-    /// What it has asked for, on its way.
+    /// The requested snapshot, while in transit.
     pub(super) image: Option<Image>,
-    /// What others count on.
+    /// The vote and the entries that must survive a crash.
     pub(super) promises: Promises,
-    /// `None`: it is down.
+    /// The running process, or `None` while the instance is down.
     pub(super) life: Option<Life>,
 }
 
-/// An instance from its start to its end.
+/// The state of an instance's process, which a crash discards.
 pub(super) struct Life {
-    /// Engines, log, shard. While this instance serves clients it is the world's.
+    /// The engines, WAL and shard. Moved to `World` while this instance serves clients.
     pub(super) node: Option<Node>,
-    /// Its part in the group.
+    /// The Raft state machine.
     pub(super) group: Rc<RefCell<Group>>,
-    /// What the shard has yet to take.
+    /// Committed entries that the shard has not applied yet.
     pub(super) committed: Committed,
-    /// When it serves.
+    /// Decides when the instance starts and stops serving.
     pub(super) leadership: Leadership,
-    /// What it does with its shard.
+    /// The shard's current role.
     pub(super) stage: Stage,
-    /// A large batch that another thread reads.
+    /// A large batch that a background thread is reading.
     pub(super) reading: Option<Large>,
-    /// When the newest packet left that kept this instance from voting for anybody but its sender.
+    /// For each sender, the send time of the latest packet accepted from it as leader. Such a packet stops this
+    /// instance from voting for other candidates, which renews the sender's lease.
     pub(super) heeded: BTreeMap<u64, u64>,
     /// When the group's next tick is due.
     pub(super) tick_at: u64,
-    /// A record that must be synced before the log is cut before it.
+    /// The WAL record that must be synced before the WAL is truncated.
     pub(super) releasing: Option<LogPlace>,
-    /// Where the engines stood when this instance stopped leading.
+    /// The engines' position when this instance stopped leading.
     pub(super) left_at: Persisted,
 }
 
-/// How others know an instance.
+/// Returns the membership entry of an instance.
 pub(super) fn member(id: u64, arbiter: bool) -> Member {
     Member { id, name: format!("i{id}"), arbiter, ..Member::default() }
 }
 
 impl Instance {
-    /// An instance that has never run.
+    /// Creates an instance with an empty disk.
     pub(super) fn new(id: u64, arbiter: bool, wall_micros: u64, rng: &mut SimRng) -> Self {
         Self {
             id,
@@ -95,7 +96,8 @@ impl Instance {
         }
     }
 
-    /// Starts it. `image`: its engines have just got one. `Ok(false)`: it has nothing to start with.
+    /// Starts the process. `image` is set if the engines have just received a Raft snapshot. Returns `Ok(false)` if the
+    /// instance has no data to start from.
     pub(super) fn boot(
         &mut self,
         config: &NodeConfig,
@@ -113,7 +115,7 @@ impl Instance {
             seed,
             entry_bytes_max: [64, 1 << 20][rng.below(2) as usize],
         };
-        let group = Group::open(settings, restored).expect("a group that was taken up before");
+        let group = Group::open(settings, restored).expect("the restored Raft state is valid");
         let group = Rc::new(RefCell::new(group));
         let start = node.shard.durable_point();
         node.open_shard_again(
@@ -137,11 +139,11 @@ impl Instance {
         Ok(true)
     }
 
-    /// The process ends, and with it the machine or not.
+    /// Kills the process. If `machine` is set, also simulates a power failure.
     pub(super) fn stop(&mut self, machine: bool, rng: &mut SimRng) {
         if let Some(node) = self.life.take().and_then(|life| life.node) {
             node.disk.end();
-            // Whether it lacks something shows when it is back.
+            // The instance finds out after its restart whether it needs a snapshot.
             self.wants_image = false;
             self.image = None;
         }
@@ -152,7 +154,7 @@ impl Instance {
         }
     }
 
-    /// How it is, in a few words.
+    /// Summarizes the instance's state for a violation message.
     pub(super) fn state(&self) -> String {
         let Some(life) = &self.life else { return format!("{} is down, image wanted: {}", self.id, self.wants_image) };
         let (group, applied) = (life.group.borrow(), life.committed.applied());
@@ -161,41 +163,41 @@ impl Instance {
         format!("{id} is {stage:?}, applied {applied}, image wanted: {}, {status:?}, {members:?}", self.wants_image)
     }
 
-    /// Does it run, and get its share of the processor?
+    /// Returns whether the process is running and not paused.
     pub(super) fn is_awake(&self, now: u64) -> bool {
         self.life.is_some() && self.asleep_until <= now
     }
 }
 
 impl Life {
-    /// Takes the shard into its next role: over the engines as they are.
+    /// Reopens the shard as a follower over the existing engines.
     pub(super) fn follow_again(&mut self, config: &NodeConfig, clock: &SimClock) {
-        let node = self.node.as_mut().expect("an instance that serves nobody has its node");
+        let node = self.node.as_mut().expect("an instance that is not serving owns its node");
         let proposals = Proposals { group: self.group.clone(), log: node.log.clone() };
         node.open_shard_again(Box::new(proposals), config, clock, self.left_at);
         self.stage = Stage::Follower;
     }
 
-    /// Works on the shard of an instance that serves nobody.
+    /// Runs `work` on the shard of an instance that is not serving clients.
     pub(super) fn with_shard<T>(&mut self, work: impl FnOnce(&mut Shard) -> T) -> T {
-        let shard = &mut self.node.as_mut().expect("an instance that serves nobody has its node").shard;
+        let shard = &mut self.node.as_mut().expect("an instance that is not serving owns its node").shard;
         let result = work(shard);
         shard.take_events().for_each(drop);
         result
     }
 }
 
-/// The log of the instance that founds the cluster.
+/// Writes the initial WAL of the instance that bootstraps the cluster.
 pub(super) fn found(config: &NodeConfig, medium: &SimDisk, rng: &mut SimRng) -> Result<(), BootError> {
     let mut payload = Vec::new();
     let mut base = Base::found(1 << 20, member(1, false));
-    // For runs with arbiters; others count for themselves.
+    // Only runs with arbiters use this replication factor. The others count voters themselves.
     base.members.want(2);
     base.put(&mut payload);
     Node::begin_log(LifeDisk::new(medium.clone()), config, rng, RecordKind::Base as u8, &payload)
 }
 
-/// The group's way to a log.
+/// Returns the Raft group's interface to the WAL.
 pub(super) fn journal(log: &cairn_storage::Log) -> GroupJournal<'_> {
     GroupJournal { log, group: GROUP }
 }

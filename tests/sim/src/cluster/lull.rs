@@ -1,25 +1,25 @@
-//! A lull: clients are silent, the leader does not reach one instance, and another one starts anew.
+//! Lease scenario: clients are idle, the leader is partitioned from one instance, and another instance restarts.
 //!
-//! The cut off instance wants to lead, and lacks nothing, as nobody writes. Whoever starts anew may have promised the leader not to vote:
-//! had it forgotten that, two instances could answer at the same time.
+//! The partitioned instance campaigns with an up-to-date log, because there are no writes. The restarted instance may
+//! have granted the leader a lease. If it voted before that lease expired, two instances could serve clients at once.
 
 use cairn_base::seam::Clock;
 
 use super::Cluster;
 use crate::chance::Chance;
 
-/// How long it lasts, in ticks: a few elections.
+/// Duration of the scenario in ticks, which spans several elections.
 const TICKS: u64 = 40;
 
-/// A lull that goes on.
+/// A scenario in progress.
 pub(super) struct Lull {
-    /// Until then, by the world's clock.
+    /// The end time on the global clock.
     until: u64,
-    /// Who starts anew, and when.
+    /// The instance to restart, and when.
     returns: Option<(usize, u64)>,
 }
 
-/// Begins one, if there are a leader and two others.
+/// Starts the scenario if a leader and two other instances are running.
 pub(super) fn begin(run: &mut Cluster) {
     let Some(leader) = run.serving else { return };
     let mut others: Vec<usize> =
@@ -36,7 +36,7 @@ pub(super) fn begin(run: &mut Cluster) {
     run.lull = Some(Lull { until: now + TICKS * run.tick_nanos, returns: Some((returns, at)) });
 }
 
-/// Lets what is due happen.
+/// Performs the restart, or ends the scenario, when due.
 pub(super) fn go_on(run: &mut Cluster) {
     let now = run.world.clock.monotonic_nanos();
     let Some(lull) = &mut run.lull else { return };

@@ -1,17 +1,19 @@
-//! Several instances: each with a disk, a clock and a processor that may fail, between them a network that does.
+//! Simulation of a replica set. Each instance has its own disk and clock and can crash or pause, and the network is
+//! unreliable.
 //!
 //! ```text
-//!   clients (as with one node) ---> the shard of whoever serves     oracle: one history, whoever serves
+//!   clients (as with one node) ---> the serving leader's shard      oracle: one history across all leaders
 //!                                        |
-//!   instance 1 ...  instance 7      cairn-replica, replication, storage, txn, wal, engines: the server's code
-//!        \______ packets ______/    late, doubled, lost, out of order, one way only
+//!   instance 1 ...  instance 7      production code: replica, Raft, storage, txn, WAL, engines
+//!        \______ packets ______/    delayed, duplicated, lost, reordered, blocked in one direction
 //! ```
-//! A new leader is to clients what a new start is with one node: their transactions have ended, and everything promised must be there.
+//! To clients, a leader change is like the restart of a single node: open transactions abort, and every acknowledged
+//! commit must survive.
 //!
-//! In every fourth run two copies and an arbiter vote, and one copy is lost for good: see `arbiters`.
+//! Every fourth run has two replicas and an arbiter, and loses one replica permanently. See `arbiters`.
 //!
-//! Checked beside all that is checked with one node: one leader a term, one instance at a time whose answers may leave, one content for
-//! each place of the history, and at the end the same rows everywhere.
+//! In addition to the single-node checks, there must be at most one leader per term, at most one instance that may
+//! respond to clients, one entry per log index, and identical rows on all replicas at the end.
 
 mod arbiters;
 mod image;
@@ -52,17 +54,17 @@ use crate::world::{Heard, Violation, World};
 
 /// Voting instances.
 const VOTERS: usize = 3;
-/// Instances that a run may see, those that have left included.
+/// Maximum number of instances in a run, including expelled ones.
 const INSTANCES_MAX: u64 = 7;
-/// Longest time without a processor, in ticks.
+/// Maximum duration of a process pause, in ticks.
 const SLEEP_TICKS_MAX: u64 = 40;
-/// Of a hundred votes, how many are the last that their voter does, while the elected one is cut off: had the vote not reached the
-/// disk, somebody else could be elected for the same term.
+/// Percentage of votes after which the voter crashes and the candidate is isolated. If the vote was not persisted, a
+/// second leader can then be elected in the same term.
 const VOTERS_THAT_DIE: u64 = 5;
-/// Of a hundred that stop, how many start at once.
+/// Percentage of crashed instances that restart immediately.
 const AT_ONCE: u64 = 50;
 
-/// What can happen next.
+/// A step that the scheduler can choose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {
     Client(usize),
@@ -86,36 +88,36 @@ enum Action {
     Audit,
 }
 
-/// One run.
+/// One simulation run of a replica set.
 pub struct Cluster {
     pub(crate) world: Rc<World>,
     rng: SimRng,
     seed: u64,
-    /// `None`: there are none.
+    /// `None` in a run without arbiters.
     arbiters: Option<Arbiters>,
     instances: Vec<Instance>,
     net: Net,
     tasks: Vec<Task>,
-    /// Whose shard clients use.
+    /// The instance that serves the clients.
     serving: Option<usize>,
     /// Term -> leader.
     leaders: BTreeMap<u64, u64>,
     tick_nanos: u64,
-    /// Clients are silent.
+    /// Set while the lease scenario keeps clients idle.
     lull: Option<Lull>,
     /// Faults have stopped.
     quiet: bool,
-    /// Only the reader of the end is left.
+    /// Whether only the final verification client remains.
     ends: bool,
 }
 
 impl Cluster {
-    /// A run of this seed that has not begun.
+    /// Creates the run for a seed.
     pub fn new(seed: u64, trim: &Trim, print: bool) -> Self {
         let mut rng = SimRng::new(seed ^ 0xC1_057E);
         let mut swarm = Swarm::draw(&mut rng.split());
         trim.apply(&mut swarm);
-        // Others count on what an instance acknowledges.
+        // Raft requires acknowledged entries to be durable.
         swarm.node.log.durability = Durability::Sync;
         let clock = SimClock::at(BEGINNING_MICROS);
         let tick_nanos = rng.choose(&[40_000, 150_000]);
@@ -138,11 +140,11 @@ impl Cluster {
         }
     }
 
-    /// Runs the safety phase for so many steps, then the liveness phase, then the checks of the end.
+    /// Runs `steps` steps of the safety phase, then the liveness phase and the final checks.
     pub fn run(&mut self, steps: u64) -> Result<(), Violation> {
         let config = self.world.swarm.node.clone();
         if let Err(error) = instance::found(&config, &self.instances[0].medium, &mut self.rng) {
-            self.world.violate("start", format_args!("no cluster can be founded: {error}"));
+            self.world.violate("start", format_args!("could not bootstrap the cluster: {error}"));
         }
         self.instances[0].wants_image = false;
         self.start(0);
@@ -170,7 +172,7 @@ impl Cluster {
         self.world.violation().map_or(Ok(()), Err)
     }
 
-    /// Time goes on, on every clock at its own speed.
+    /// Advances every clock at its own rate.
     fn pass(&self, nanos: u64) {
         self.world.clock.advance_nanos(nanos);
         self.instances.iter().for_each(|instance| instance.clock.advance_nanos(nanos * instance.rate / 1_000));
@@ -187,7 +189,7 @@ impl Cluster {
                 choices.push((action, weight));
             }
         };
-        // A paused process runs no client, and a leader that may have been replaced answers none.
+        // Clients run only if the process is not paused and the leader holds its lease.
         if let Some(at) = self.serving.filter(|at| self.instances[*at].is_awake(now))
             && self.may_answer(at)
         {
@@ -212,7 +214,7 @@ impl Cluster {
                 continue;
             }
             let node = world.node.borrow();
-            let node = life.node.as_ref().or(node.as_ref()).expect("a life has a node");
+            let node = life.node.as_ref().or(node.as_ref()).expect("a running instance has a node");
             let pending = node.device.pending();
             let applier = node.applier.borrow();
             add(node.kicked.get() || pending == Pending::Ended, Action::Turn(at), weights.turn);
@@ -226,7 +228,8 @@ impl Cluster {
             if lull {
                 continue;
             }
-            // As in the server, one after the other: else a slow disk gets more records than it writes.
+            // As in the server, checkpoints do not overlap. Otherwise a slow disk would receive records faster than it
+            // writes them.
             let keeps = life.stage != Stage::Between && life.releasing.is_none();
             add(keeps, Action::Checkpoint(at), weights.checkpoint / 2);
             add(life.stage != Stage::Between, Action::Collect(at), weights.collect / 4);
@@ -261,7 +264,7 @@ impl Cluster {
             Action::Stop(at) => {
                 let machine = self.rng.percent(70);
                 self.stop(at, machine);
-                // Some are back before others have missed them.
+                // Some instances restart before their peers notice the crash.
                 if self.rng.percent(AT_ONCE) && !self.instances[at].wants_image {
                     self.start(at);
                 }
@@ -280,7 +283,7 @@ impl Cluster {
         }
     }
 
-    /// May answers of this instance leave? If so, nobody else's may.
+    /// Returns whether this instance may respond to clients, and checks that no two instances may.
     fn may_answer(&mut self, at: usize) -> bool {
         let tick = self.tick_nanos;
         let may = |instance: &mut Instance| {
@@ -291,12 +294,13 @@ impl Cluster {
         };
         let able: Vec<u64> = self.instances.iter_mut().filter_map(|one| may(one).then_some(one.id)).collect();
         if able.len() > 1 {
-            self.world.violate("lease", format_args!("instances {able:?} answer at the same time"));
+            self.world.violate("lease", format_args!("instances {able:?} hold a lease at the same time"));
         }
         able == [self.instances[at].id]
     }
 
-    /// A log that takes nothing any more is a leader that was replaced: its group says so at the next turn.
+    /// Disconnects the clients if the log rejects writes. The leader has then been deposed, which its Raft group
+    /// reports on its next turn.
     fn after_client(&mut self) {
         if self.world.is_poisoned()
             && let Some(at) = self.serving
@@ -308,16 +312,16 @@ impl Cluster {
     pub(crate) fn with_node<T>(&mut self, at: usize, work: impl FnOnce(&mut crate::node::Node) -> T) -> T {
         match self.instances[at].life.as_mut().and_then(|life| life.node.as_mut()) {
             Some(node) => work(node),
-            None => work(self.world.node.borrow_mut().as_mut().expect("a life has a node")),
+            None => work(self.world.node.borrow_mut().as_mut().expect("a running instance has a node")),
         }
     }
 
-    /// Works on an instance's shard. What that reports is heard where clients use it.
+    /// Runs `work` on an instance's shard. Shard events are recorded only for the serving instance.
     pub(crate) fn with_shard<T>(&mut self, at: usize, work: impl FnOnce(&mut Shard) -> T) -> T {
         if self.serving == Some(at) {
             return self.world.with_shard(work);
         }
-        self.instances[at].life.as_mut().expect("only asked of those that run").with_shard(work)
+        self.instances[at].life.as_mut().expect("the instance is running").with_shard(work)
     }
 
     fn log(&mut self, at: usize) -> Log {
@@ -329,7 +333,7 @@ impl Cluster {
         let now = self.world.clock.monotonic_nanos();
         let Some(at) = self.instances.iter().position(|instance| instance.id == packet.to) else { return };
         if !self.instances[at].is_awake(now) {
-            // Its system keeps what has come, for a while.
+            // The kernel buffers packets for a paused process.
             if self.instances[at].life.is_some() {
                 self.net.send(packet);
             }
@@ -358,14 +362,14 @@ impl Cluster {
     fn tick(&mut self, at: usize) {
         let instance = &mut self.instances[at];
         let life = instance.life.as_mut().expect("only those that run tick");
-        // After a pause one tick is enough.
+        // Ticks missed during a pause are not made up.
         life.tick_at = instance.clock.monotonic_nanos() + self.tick_nanos;
         life.group.borrow_mut().tick();
         self.with_shard(at, Shard::tick);
         self.turn(at);
     }
 
-    /// As the server's `Replica::turn`.
+    /// Drives the WAL and the Raft group until idle, like the server's replica loop.
     fn turn(&mut self, at: usize) {
         let log = self.log(at);
         self.with_node(at, |node| node.kicked.set(false));
@@ -385,7 +389,7 @@ impl Cluster {
         let group = life.group.clone();
         let turn = {
             let mut group = group.borrow_mut();
-            // A checkpoint may have heard of a write's end.
+            // A checkpoint may already have consumed a write's completion.
             group.persisted(log.with(|wal| wal.synced()).into());
             group.turn(&mut journal(log)).map_err(ApplyError::Log)?
         };
@@ -396,7 +400,7 @@ impl Cluster {
             |message: &&Message| message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject;
         let voted_for = turn.messages.iter().find(granted).map(|message| message.to);
         let Instance { life, promises, .. } = &mut self.instances[at];
-        let life = life.as_mut().expect("it was there");
+        let life = life.as_mut().expect("the instance is still running");
         promises.look(&group.borrow());
         for message in turn.messages {
             promises.note(&group.borrow(), &message);
@@ -417,15 +421,15 @@ impl Cluster {
             return Ok(false);
         }
         let idle = synced.is_none() && turn.committed.is_empty();
-        // First: what is committed now may be another leader's.
+        // Change the role first, because the newly committed entries may come from another leader.
         let replaced = self.change_stage(at);
-        self.instances[at].life.as_mut().expect("it was there").committed.add(turn.committed);
+        self.instances[at].life.as_mut().expect("the instance is still running").committed.add(turn.committed);
         let changed = self.take_committed(at, &group, log)? | self.change_stage(at) | replaced;
         self.release(at, log)?;
         Ok(!idle || changed)
     }
 
-    /// Nobody else may ever be elected in the same term, whether it comes to serve or not.
+    /// Checks that each term has at most one elected leader, even if that leader never serves.
     fn check_elected(&mut self, at: usize, group: &Group) {
         if group.is_leader() {
             let (id, term) = (self.instances[at].id, group.status().term);
@@ -442,7 +446,7 @@ impl Cluster {
         group: &Rc<std::cell::RefCell<Group>>,
         log: &Log,
     ) -> Result<bool, ApplyError<WalError>> {
-        let life = self.instances[at].life.as_mut().expect("only asked of those that run");
+        let life = self.instances[at].life.as_mut().expect("the instance is running");
         let (stage, mut committed) = (life.stage, std::mem::take(&mut life.committed));
         let before = committed.applied();
         let apply = |shard: &mut Shard| {
@@ -455,7 +459,7 @@ impl Cluster {
             committed.apply(&mut group.borrow_mut(), &mut journal(log), role)
         };
         let large = self.with_shard(at, apply);
-        let life = self.instances[at].life.as_mut().expect("it was there");
+        let life = self.instances[at].life.as_mut().expect("the instance is still running");
         let changed = committed.applied() > before;
         life.committed = committed;
         if let Some(large) = large? {
@@ -465,8 +469,8 @@ impl Cluster {
     }
 
     fn read(&mut self, at: usize) {
-        let life = self.instances[at].life.as_mut().expect("only asked of those that run");
-        let record = life.reading.take().expect("only chosen when there is one").read();
+        let life = self.instances[at].life.as_mut().expect("the instance is running");
+        let record = life.reading.take().expect("this action is enabled only when work is pending").read();
         let (group, mut committed) = (life.group.clone(), std::mem::take(&mut life.committed));
         let done: Result<(), ApplyError<WalError>> =
             self.with_shard(at, |shard| committed.go_on(&mut group.borrow_mut(), shard, record));
@@ -479,9 +483,9 @@ impl Cluster {
         self.turn(at);
     }
 
-    /// Begins to lead, or stops.
+    /// Takes over or gives up leadership if necessary. Returns whether the role changed.
     fn change_stage(&mut self, at: usize) -> bool {
-        let life = self.instances[at].life.as_mut().expect("only asked of those that run");
+        let life = self.instances[at].life.as_mut().expect("the instance is running");
         let change = life.leadership.next(&life.group.borrow(), life.stage, &life.committed);
         match change {
             Some(Change::Lead) => {
@@ -490,7 +494,7 @@ impl Cluster {
             }
             Some(Change::StepDown) => {
                 self.part(at);
-                let life = self.instances[at].life.as_mut().expect("it was there");
+                let life = self.instances[at].life.as_mut().expect("the instance is still running");
                 life.left_at = life.with_shard(|shard| shard.durable_point());
                 life.with_shard(|shard| shard.poison("another instance leads"));
                 life.stage = Stage::Between;
@@ -498,9 +502,9 @@ impl Cluster {
             None => {
                 let config = &self.world.swarm.node;
                 let clock = self.instances[at].clock.clone();
-                let life = self.instances[at].life.as_mut().expect("it was there");
+                let life = self.instances[at].life.as_mut().expect("the instance is still running");
                 let drained = |life: &instance::Life| {
-                    let applier = life.node.as_ref().expect("it serves nobody").applier.borrow();
+                    let applier = life.node.as_ref().expect("the instance is not serving").applier.borrow();
                     applier.orders.is_empty() && applier.reports.is_empty()
                 };
                 if life.stage != Stage::Between || !drained(life) {
@@ -512,13 +516,13 @@ impl Cluster {
         true
     }
 
-    /// Clients go to this instance from now on: what was promised must be there, and what is lost was not.
+    /// Routes clients to this instance, and checks that it has every acknowledged commit.
     fn serve(&mut self, at: usize) {
         if let Some(before) = self.serving {
             self.part(before);
         }
-        let life = self.instances[at].life.as_mut().expect("it leads");
-        let node = life.node.take().expect("it serves nobody yet");
+        let life = self.instances[at].life.as_mut().expect("the leader is running");
+        let node = life.node.take().expect("the instance is not serving yet");
         let point = node.shard.durable_point();
         let world = self.world.clone();
         world.trace(format_args!("instance {} serves from {}", at + 1, point.index.0));
@@ -526,11 +530,11 @@ impl Cluster {
         let kept = world.oracle.borrow().index_at(point.at);
         let needed = world.oracle.borrow().commits().iter().rfind(|one| one.index <= promised).map(|one| one.index);
         if needed.is_some_and(|needed| needed > kept) {
-            world.violate("durable", format_args!("{needed:?} was answered, and the new leader ends at {kept:?}"));
+            world.violate("durable", format_args!("{needed:?} was acknowledged, but the new leader ends at {kept:?}"));
         }
         world.oracle.borrow_mut().recovered(kept);
         if world.oracle.borrow().newest().1 != point.at && point.at != cairn_base::Timestamp::ZERO {
-            world.violate("half", format_args!("the new leader has a commit at {:?} that nobody made", point.at));
+            world.violate("half", format_args!("the new leader has a commit at {:?} that no client made", point.at));
         }
         world.history.borrow_mut().recovered(kept.0);
         *world.heard.borrow_mut() = Heard::serving(point.index, node.shard.is_applied(point.index));
@@ -543,7 +547,7 @@ impl Cluster {
         let clients = if self.quiet && world.draining.get() { 0 } else { world.swarm.clients };
         self.tasks = (0..clients).map(|id| Task::new(live(self.client(id)))).collect();
         if self.ends {
-            // Whoever led before has not answered it.
+            // The previous leader did not complete the final verification.
             let reader = self.client(usize::MAX);
             self.tasks.push(Task::new(last_words(reader)));
         }
@@ -557,7 +561,7 @@ impl Cluster {
         Client { world: self.world.clone(), rng: self.rng.split(), id }
     }
 
-    /// Clients of this instance are cut off.
+    /// Disconnects the clients of this instance.
     fn part(&mut self, at: usize) {
         if self.serving != Some(at) {
             return;
@@ -604,7 +608,7 @@ impl Cluster {
         }
     }
 
-    /// One order of a slow engine's thread.
+    /// Runs one task of the slow engine's applier thread.
     fn apply(&mut self, at: usize) {
         if let Err(error) = self.with_node(at, |node| node.work_aside()) {
             self.world.violate("errors", format_args!("the slow engine's thread: {error}"));
@@ -614,7 +618,7 @@ impl Cluster {
     fn report(&mut self, at: usize) {
         let (engine, index) = self
             .with_node(at, |node| node.applier.borrow_mut().reports.pop_front())
-            .expect("only chosen when there is one");
+            .expect("this action is enabled only when work is pending");
         self.with_shard(at, |shard| shard.applied(engine, index));
         self.turn(at);
     }
@@ -627,17 +631,17 @@ impl Cluster {
         let checkpoint = self.with_shard(at, |shard| Checkpoint::begin(&log, shard, &engines));
         let (covered, bytes) = match checkpoint.write(&|_, _| {}).covered() {
             Ok(covered) => covered,
-            Err(error) => return self.world.violate("errors", format_args!("no checkpoint: {error}")),
+            Err(error) => return self.world.violate("errors", format_args!("checkpoint failed: {error}")),
         };
         log.checkpointed(bytes);
-        let life = self.instances[at].life.as_mut().expect("only asked of those that run");
+        let life = self.instances[at].life.as_mut().expect("the instance is running");
         let written = life.group.borrow_mut().compact(covered.0, &mut journal(&log));
         life.releasing = Some(written.expect("the log works"));
         self.world.trace(format_args!("instance {} keeps everything up to {}", at + 1, covered.0));
         self.turn(at);
     }
 
-    /// The log is cut once the record is synced that says where the history begins.
+    /// Truncates the WAL once the record that marks the new start of the Raft log is synced.
     fn release(&mut self, at: usize, log: &Log) -> Result<(), ApplyError<WalError>> {
         let Some(life) = &mut self.instances[at].life else { return Ok(()) };
         if let Some(written) = life.releasing
@@ -665,14 +669,15 @@ impl Cluster {
         }
     }
 
-    /// As the server's governor: as many voters as are wanted, one change at a time. And now and then somebody leaves.
+    /// Maintains the number of voters with one membership change at a time, like the server's governor. Occasionally
+    /// expels a member.
     fn govern(&mut self) {
         if self.arbiters.is_some() {
             return arbiters::govern(self);
         }
         let leads = |instance: &Instance| instance.life.as_ref().is_some_and(|life| life.group.borrow().is_leader());
         let Some(at) = self.instances.iter().position(leads) else { return };
-        let group = self.instances[at].life.as_ref().expect("it leads").group.clone();
+        let group = self.instances[at].life.as_ref().expect("the leader is running").group.clone();
         let mut joins = None;
         {
             let mut group = group.borrow_mut();
@@ -682,7 +687,7 @@ impl Cluster {
             let present: Vec<_> = group.members().present().cloned().collect();
             let voters = present.iter().filter(|member| group.role(member.id) == Vote::Voter).count();
             let next = group.members().next_id();
-            // Who leads no more adds nothing: the next one does.
+            // If this leader has been deposed, its successor makes the change.
             if let Some(ripe) = group.ripe().cloned().filter(|_| voters < VOTERS) {
                 let _ = group.promote(&ripe);
             } else if present.len() < VOTERS && next <= INSTANCES_MAX {
@@ -699,7 +704,7 @@ impl Cluster {
         self.turn(at);
     }
 
-    /// Faults stop, everybody must come to an end, and all instances to the same.
+    /// Stops injecting faults, and checks that all clients finish and all instances converge.
     fn finish(&mut self) -> Result<(), Violation> {
         self.world.trace(format_args!("faults stop"));
         self.quiet = true;
@@ -712,7 +717,7 @@ impl Cluster {
         self.ends = true;
         self.tasks = vec![Task::new(last_words(client))];
         self.drain("the last reader", |run| run.serving.is_some() && run.tasks.iter().all(|task| task.done))?;
-        // A leader that comes meanwhile has its own last reader.
+        // A leader elected in the meantime starts its own verification client.
         self.drain("the instances", |run| run.tasks.iter().all(|task| task.done) && run.are_equal())?;
         let world = self.world.clone();
         if let Some(node) = world.node.borrow().as_ref() {
@@ -741,7 +746,7 @@ impl Cluster {
             self.step()?;
         }
         let states: Vec<String> = self.instances.iter().map(Instance::state).collect();
-        self.world.violate("live", format_args!("{whom} do not come to an end: {}", states.join("; ")));
+        self.world.violate("live", format_args!("{whom} did not finish: {}", states.join("; ")));
         self.world.violation().map_or(Ok(()), Err)
     }
 
@@ -752,13 +757,13 @@ impl Cluster {
         group.members().is_expelled(id) || group.members().get(id).is_none()
     }
 
-    /// Does whoever serves count on this instance?
+    /// Returns whether the serving leader counts this instance as a voter.
     fn votes(&self, id: u64) -> bool {
         let life = self.serving.and_then(|at| self.instances[at].life.as_ref());
         life.is_some_and(|life| life.group.borrow().role(id) == Vote::Voter)
     }
 
-    /// Has every member applied everything, slow engines included?
+    /// Returns whether every member has applied the whole log, including in its slow engine.
     fn are_equal(&mut self) -> bool {
         let Some(at) = self.serving else { return false };
         let point = |run: &mut Self, at: usize| -> Option<Persisted> {
@@ -773,7 +778,7 @@ impl Cluster {
         (0..self.instances.len()).all(|other| {
             let Instance { id, arbiter, lost, .. } = self.instances[other];
             let has_all = |one: Persisted| one == leader || (arbiter && one.index == leader.index);
-            // A spare arbiter may have to wait for the copy that is lost.
+            // A non-voting arbiter may be stuck waiting for the lost replica.
             lost || self.has_left(id) || (arbiter && !self.votes(id)) || point(self, other).is_some_and(has_all)
         })
     }

@@ -1,4 +1,4 @@
-//! A network that delays, reorders, doubles and loses packets, and cuts ways in one direction.
+//! A network that delays, reorders, duplicates and drops packets, and can block a link in one direction.
 
 use std::collections::BTreeSet;
 
@@ -6,33 +6,33 @@ use cairn_base::seam::sim::SimRng;
 
 use crate::chance::{Chance, Rng};
 
-/// What travels from one instance to another.
+/// A packet between two instances.
 #[derive(Clone, Debug)]
 pub(super) struct Packet {
-    /// Who has sent it.
+    /// The sender's id.
     pub(super) from: u64,
-    /// To whom.
+    /// The receiver's id.
     pub(super) to: u64,
-    /// When it left, by the sender's clock.
+    /// The send time on the sender's clock.
     pub(super) sent: u64,
-    /// The newest packet of the receiver's that the sender has heeded.
+    /// The send time of the receiver's latest packet that the sender accepted. It renews the leader's lease.
     pub(super) heeded: u64,
-    /// What it says.
+    /// The payload.
     pub(super) load: Load,
 }
 
-/// What a packet says.
+/// The payload of a packet.
 #[derive(Clone, Debug)]
 pub(super) enum Load {
-    /// A message of the group, as its codec writes it.
+    /// An encoded Raft message.
     Message(Vec<u8>),
-    /// Entries before this one are gone.
+    /// Entries before this index have been compacted.
     Behind(u64),
-    /// All copies have everything up to here.
+    /// All replicas have all entries up to this index.
     Shared(u64),
 }
 
-/// All packets on their way.
+/// The packets in flight and the blocked links.
 #[derive(Debug, Default)]
 pub(super) struct Net {
     packets: Vec<Packet>,
@@ -40,24 +40,24 @@ pub(super) struct Net {
 }
 
 impl Net {
-    /// Sends a packet, perhaps into nothing.
+    /// Queues a packet, or drops it if its link is blocked.
     pub(super) fn send(&mut self, packet: Packet) {
         if !self.cut.contains(&(packet.from, packet.to)) {
             self.packets.push(packet);
         }
     }
 
-    /// Is anything on its way?
+    /// Returns whether no packet is in flight.
     pub(super) fn is_empty(&self) -> bool {
         self.packets.is_empty()
     }
 
-    /// Any packet. Where the network is `lossy`, it may come again, or not at all.
+    /// Takes a random packet. If `lossy` is set, the packet may be duplicated or dropped.
     pub(super) fn take(&mut self, rng: &mut SimRng, lossy: bool) -> Option<Packet> {
         if self.packets.is_empty() {
             return None;
         }
-        // Most come soon, some very late.
+        // Most packets arrive soon, and a few very late.
         let near = if rng.percent(80) { self.packets.len().min(8) } else { self.packets.len() };
         let at = rng.place(near);
         if lossy && rng.percent(3) {
@@ -67,7 +67,7 @@ impl Net {
         (!lossy || !rng.percent(3)).then_some(packet)
     }
 
-    /// Cuts or mends one way between two of `count` instances, or cuts one off, or mends everything.
+    /// Randomly blocks one direction of a link, isolates one of `count` instances, or heals the network.
     pub(super) fn change(&mut self, rng: &mut SimRng, count: u64) {
         let one = rng.between(1, count);
         match rng.below(4) {
@@ -77,7 +77,7 @@ impl Net {
         }
     }
 
-    /// Nothing of this instance's reaches anybody, what is on its way included. What was sent to it arrives.
+    /// Isolates an instance and drops the packets that it has sent. Packets already in flight to it still arrive.
     pub(super) fn strand(&mut self, one: u64, count: u64) {
         self.packets.retain(|packet| packet.from != one);
         self.cut_off(one, count);
@@ -87,12 +87,12 @@ impl Net {
         self.cut.extend((1..=count).flat_map(|other| [(one, other), (other, one)]));
     }
 
-    /// Nothing gets from one to the other any more, nor back.
+    /// Blocks the link between two instances in both directions.
     pub(super) fn part(&mut self, one: u64, other: u64) {
         self.cut.extend([(one, other), (other, one)]);
     }
 
-    /// Everything works again.
+    /// Unblocks all links.
     pub(super) fn mend(&mut self) {
         self.cut.clear();
     }

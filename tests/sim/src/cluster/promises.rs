@@ -1,29 +1,29 @@
-//! What an instance has told others, and must know after every crash: its vote of a term, and what it has acknowledged.
+//! Raft's durability requirements: an instance must remember its vote and its acknowledged entries after every crash.
 
 use cairn_raft::{Group, GroupStatus, HistoryEnd, Message, MessageType};
 
-/// The newest promises of one instance.
+/// The latest vote and acknowledgement that one instance has sent.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
-    /// A term, and who got the vote.
+    /// The term, and the candidate that received the vote.
     vote: (u64, u64),
-    /// The last entry acknowledged: its term and place. Logs only ever grow in this order.
+    /// The term and index of the last acknowledged entry. A log only advances in this order.
     end: HistoryEnd,
 }
 
 impl Promises {
-    /// A later leader may have replaced the entries: then nobody has ever counted on them, and the instance may lose them before it has the
-    /// new ones on its disk.
+    /// Drops the acknowledgement if a later leader has overwritten the entries. They were never committed, so the
+    /// instance may lose them before it has persisted their replacements.
     pub(super) fn look(&mut self, group: &Group) {
         if group.status().applied < self.end.index && group.history_behind(self.end, 0).is_none() {
             self.end = HistoryEnd::default();
         }
     }
 
-    /// A message leaves.
+    /// Records an outgoing message.
     pub(super) fn note(&mut self, group: &Group, message: &Message) {
         let status = group.status();
-        // What an earlier leader is told of entries that were replaced since binds nobody.
+        // Rejections and responses to the leader of an earlier term guarantee nothing.
         if message.reject || message.term != status.term {
             return;
         }
@@ -36,7 +36,7 @@ impl Promises {
         }
     }
 
-    /// The first that an instance does not keep after a start.
+    /// Describes the vote or acknowledgement that a restarted instance has forgotten, if any.
     pub(super) fn broken(&self, status: &GroupStatus) -> Option<String> {
         let (term, whom) = self.vote;
         let forgets_vote = status.term < term || (status.term == term && status.vote != whom);

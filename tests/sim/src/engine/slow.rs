@@ -1,8 +1,9 @@
-//! An engine like vinyl: applies on a thread of its own, misses memory, pushes back. The data is the testkit's model.
+//! A stand-in for vinyl, with asynchronous apply, cache misses and backpressure. It stores its data in the test kit's
+//! model engine.
 //!
-//! RocksDB starts threads and talks to the operating system, so it cannot run in the simulator. What matters to the
-//! layers above is how such an engine behaves: batches wait for the applier while the overlay serves them, reads answer
-//! `NotResident` until a reader pool has fetched the bytes, and writers are told to come later.
+//! RocksDB starts threads and makes system calls, so it cannot run in the simulator. The layers above depend only on
+//! its behaviour: batches wait for the applier while the overlay serves them, reads return `NotResident` until a reader
+//! thread has fetched the data, and writers are throttled.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,15 +21,15 @@ use crate::chance::Chance;
 /// The code of the slow engine in every [`SpaceId`].
 pub const SLOW_CODE: EngineCode = EngineCode(2);
 
-/// Reads from memory that one blocking read pays for.
+/// Number of reads that are guaranteed to hit the cache after a blocking read.
 const WARM_READS: u32 = 4;
 
-/// How the engine behaves.
+/// The engine's miss and throttling rates.
 #[derive(Clone, Copy, Debug)]
 pub struct SlowHabits {
-    /// Of a hundred reads of a cold space so many miss memory.
+    /// Percentage of reads of a cold space that miss the cache.
     pub misses_percent: u64,
-    /// Of a hundred questions for admission so many are answered with "later".
+    /// Percentage of admission requests that are throttled.
     pub later_percent: u64,
 }
 
@@ -41,7 +42,7 @@ pub fn open(disk: Arc<dyn Disk>, directory: &Path, habits: SlowHabits, seed: u64
     Ok(OnDisk { data: ModelEngine::open_on(disk, directory)?, habits: Moody { habits, mood: Mutex::new(mood) } })
 }
 
-/// Answers by chance, within its habits.
+/// Draws cache misses and throttling at the configured rates.
 #[derive(Debug)]
 pub struct Moody {
     habits: SlowHabits,
@@ -51,7 +52,7 @@ pub struct Moody {
 #[derive(Debug)]
 struct Mood {
     rng: SimRng,
-    /// Reads from memory that a space still answers.
+    /// Remaining guaranteed cache hits per space.
     warm: BTreeMap<SpaceId, u32>,
 }
 

@@ -1,4 +1,4 @@
-//! Numbers are appended to lists, lists are read, registers are replaced. The search for cycles judges what was seen.
+//! List-append and register workload. The serializability checker verifies the resulting history.
 
 use cairn_base::SpaceId;
 use cairn_txn::{LockMode, Wait};
@@ -12,7 +12,7 @@ const LISTS: u8 = 5;
 const REGISTERS: u8 = 4;
 const SPACES: [SpaceId; 2] = both(2);
 
-/// Lists and registers lie in both engines by turns.
+/// Returns an object's space and key. Objects alternate between the two engines.
 fn place(object: u8, what: &str) -> (SpaceId, Vec<u8>) {
     (SPACES[usize::from(object) % 2], format!("{what}{object}").into_bytes())
 }
@@ -30,7 +30,7 @@ pub(super) async fn run(client: &mut Client) -> Result<(), Stop> {
     let mode = if writes { Mode::SERIALIZABLE } else { Mode::READ_ONLY };
     let count = client.rng.between(1, 4);
     let steps: Vec<Step> = (0..count).map(|_| step(client, writes)).collect();
-    // All in one statement, or each in one of its own.
+    // Run all steps in one statement, or each in its own.
     let together = client.rng.percent(50);
     let mut tx = client.begin(mode).await?;
     let groups = if together { vec![steps.as_slice()] } else { steps.chunks(1).collect() };
@@ -97,7 +97,7 @@ fn parse(row: Option<&[u8]>) -> Vec<u64> {
     text.split_whitespace().filter_map(|number| number.parse().ok()).collect()
 }
 
-/// Reads what all objects hold at the end.
+/// Records the final contents of all objects.
 pub(super) async fn last_words(client: &mut Client) -> Result<(), Stop> {
     let mut tx = client.begin(Mode::SERIALIZABLE).await?;
     for list in 0..LISTS {

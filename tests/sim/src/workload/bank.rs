@@ -40,7 +40,7 @@ async fn transfer(client: &mut Client) -> Result<(), Stop> {
     let from = (client.rng.choose(&SPACES), key(client.rng.below(ACCOUNTS)));
     let to = (client.rng.choose(&SPACES), key(client.rng.below(ACCOUNTS)));
     let amount = client.rng.between(1, 30) as i64;
-    // Below SERIALIZABLE only a lock keeps what was read; there it is chance whether one is taken first.
+    // Below SERIALIZABLE only a lock protects a read. Under SERIALIZABLE, locking first is a random choice.
     let locks_first = client.rng.percent(50) || mode.isolation != cairn_txn::Isolation::Serializable;
     if from == to {
         return Ok(());
@@ -57,7 +57,7 @@ async fn transfer(client: &mut Client) -> Result<(), Stop> {
     end(tx, moved).await
 }
 
-/// Takes `amount` from an account; `false` when there is not so much.
+/// Withdraws `amount` from an account. Returns `false` if the balance is too low.
 async fn withdraw(tx: &mut Tx<'_>, (space, key): &Account, amount: i64, locks_first: bool) -> Result<bool, Stop> {
     if locks_first {
         tx.lock(*space, key, LockMode::Update, Wait::Wait).await?;

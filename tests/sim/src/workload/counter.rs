@@ -1,4 +1,4 @@
-//! Counters on hot rows. Every increment also leaves a row of its own, so a counter always equals the number of its rows.
+//! Counters on hot rows. Every increment also inserts a row, so a counter always equals the number of its rows.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::oracle::Range;
 use crate::session::{Client, Mode, Stop};
 
 const COUNTERS: u64 = 2;
-/// The counter lies in one engine, its rows in the other.
+/// The counters are in one engine and their rows in the other.
 const SPACES: [SpaceId; 2] = both(3);
 
 fn key(counter: u64) -> Vec<u8> {
@@ -66,7 +66,7 @@ async fn audit(client: &mut Client, counter: u64) -> Result<(), Stop> {
     end(tx, done).await
 }
 
-/// The same for all counters.
+/// Audits all counters.
 pub(super) async fn last_words(client: &mut Client) -> Result<(), Stop> {
     for counter in 0..COUNTERS {
         audit(client, counter).await?;

@@ -1,5 +1,5 @@
-//! Spaces come and go during load, under the locks that SQL takes: a statement holds its table's weakest lock, DDL the
-//! strongest one.
+//! Creates and drops spaces under load, with the locks that SQL takes: the weakest table lock for DML and the strongest
+//! for DDL.
 
 use cairn_base::{EngineCode, SpaceId};
 use cairn_memtx::MEMTX_CODE;
@@ -12,9 +12,9 @@ use crate::oracle::Range;
 use crate::session::{Client, Mode, Stop, Tx};
 
 const TABLES: u64 = 4;
-/// Which space each table has.
+/// Maps each table to its space.
 const CATALOG: SpaceId = space(MEMTX_CODE, 6);
-/// Numbers of spaces that tables get begin here.
+/// The first space number used for tables.
 const FIRST: u64 = 100;
 
 fn key(table: u64) -> Vec<u8> {
@@ -30,13 +30,13 @@ pub(super) async fn run(client: &mut Client) -> Result<(), Stop> {
     }
 }
 
-/// The space of a table, newest catalog; the caller has locked the table.
+/// Returns a table's space from the latest catalog. The caller has locked the table.
 async fn space_of(tx: &mut Tx<'_>, table: u64) -> Result<Option<SpaceId>, Stop> {
     let row = tx.get_locked(CATALOG, &key(table)).await?;
     Ok(row.map(|row| SpaceId(number(tx.world(), Some(&row)) as u32)))
 }
 
-/// Creates a table that is not there, drops one that is, or replaces it.
+/// Creates the table if it is missing, and otherwise drops or replaces it.
 async fn change(client: &mut Client, table: u64) -> Result<(), Stop> {
     let engine: EngineCode = client.rng.choose(&[MEMTX_CODE, SLOW_CODE]);
     let fresh = space(engine, (FIRST + client.world.fresh_number()) as u32);

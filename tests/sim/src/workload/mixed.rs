@@ -1,5 +1,5 @@
-//! Anything at any level: reads, scans, writes of all sizes, savepoints, sessions that vanish. Nothing is claimed but what
-//! every answer must obey.
+//! Random operations at every isolation level: reads, scans, writes of all sizes, savepoints and disconnects. Only the
+//! general checks of each read apply.
 
 use cairn_base::SpaceId;
 use cairn_txn::{Direction, LockMode, Wait};
@@ -31,7 +31,7 @@ pub(super) async fn run(client: &mut Client) -> Result<(), Stop> {
     let mut tx = client.begin(mode).await?;
     let done = perform_all(&mut tx, &statements, undone.as_deref()).await;
     if vanishes {
-        // The connection breaks: nobody says how it ends.
+        // The connection breaks without COMMIT or ROLLBACK.
         return Ok(());
     }
     end(tx, done.map(|()| true)).await
@@ -42,7 +42,7 @@ async fn perform_all(tx: &mut Tx<'_>, statements: &[Vec<Step>], undone: Option<&
         tx.statement(async |tx| perform(tx, statement).await).await?;
         if let Some(undone) = undone {
             let savepoint = tx.savepoint().await;
-            // It is taken back whether it went well or not.
+            // The statement is rolled back whether or not it succeeded.
             let _ = tx.statement(async |tx| perform(tx, undone).await).await;
             tx.rollback_to(&savepoint).await?;
         }
@@ -105,7 +105,7 @@ fn range(client: &mut Client) -> Range {
     Range::closed((&one).min(&other), (&one).max(&other))
 }
 
-/// Mostly small, sometimes longer than a sector or a segment.
+/// Generates a row that is usually small, and sometimes longer than a sector or a WAL segment.
 fn row(client: &mut Client) -> Vec<u8> {
     let bytes = client.rng.choose(&[0, 10, 10, 10, 700, 5_000]);
     let mut row = client.world.fresh_number().to_string().into_bytes();

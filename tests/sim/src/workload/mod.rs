@@ -1,5 +1,5 @@
-//! What clients do. A workload is a kind of transaction with something that must stay true whatever happens; the chaos
-//! beside it (crashes, faults, checkpoints, collection) belongs to the scheduler.
+//! Client workloads. Each is a kind of transaction with an invariant. The scheduler adds crashes, faults, checkpoints
+//! and garbage collection.
 
 mod append;
 mod bank;
@@ -20,10 +20,10 @@ use crate::oracle::Write;
 use crate::session::{Client, Mode, Stop, Tx};
 use crate::world::World;
 
-/// A kind of transactions.
+/// A kind of transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Workload {
-    /// Transfers between accounts in both engines; the sum stays.
+    /// Transfers between accounts in both engines; the sum is constant.
     Bank,
     /// Numbers are appended to lists and lists are read; there is a serial order.
     Append,
@@ -33,16 +33,16 @@ pub enum Workload {
     Unique,
     /// Inserts into ranges that were counted; no range holds too many.
     Phantom,
-    /// Spaces come and go.
+    /// Creation and removal of spaces.
     Ddl,
-    /// Anything at any level.
+    /// Random operations at every isolation level.
     Mixed,
     /// Long snapshots, on the core and on another thread.
     Snapshot,
 }
 
 impl Workload {
-    /// All of them.
+    /// All workloads.
     pub const ALL: [Self; 8] =
         [Self::Bank, Self::Append, Self::Counter, Self::Unique, Self::Phantom, Self::Ddl, Self::Mixed, Self::Snapshot];
 
@@ -61,7 +61,7 @@ impl Workload {
     }
 }
 
-/// What the first commit of a run creates.
+/// Returns the writes of a run's first commit.
 pub fn genesis() -> Vec<Write> {
     let mut writes: Vec<Write> = (1..=SPACES).flat_map(|number| both(number).map(Write::Create)).collect();
     let mut rows: Vec<Write> = bank::genesis();
@@ -70,7 +70,7 @@ pub fn genesis() -> Vec<Write> {
     writes
 }
 
-/// What must hold at the end, read by a client.
+/// Checks the invariants of all workloads at the end of a run.
 pub async fn last_words(client: &mut Client) -> Result<(), Stop> {
     append::last_words(client).await?;
     counter::last_words(client).await?;
@@ -79,7 +79,7 @@ pub async fn last_words(client: &mut Client) -> Result<(), Stop> {
     bank::audit(client, Mode::READ_ONLY).await
 }
 
-/// Spaces of each engine that workloads share out among themselves.
+/// Number of spaces per engine that the workloads divide among themselves.
 const SPACES: u32 = 7;
 
 /// The space with this number in both engines.
@@ -98,7 +98,7 @@ fn key_of(write: &Write) -> Option<(SpaceId, &[u8])> {
     }
 }
 
-/// Commits what went well, gives up the rest.
+/// Commits if `done` is `Ok(true)`, and rolls back otherwise.
 async fn end(tx: Tx<'_>, done: Result<bool, Stop>) -> Result<(), Stop> {
     match done {
         Ok(true) => tx.commit().await,
@@ -113,13 +113,13 @@ async fn end(tx: Tx<'_>, done: Result<bool, Stop>) -> Result<(), Stop> {
     }
 }
 
-/// One of the isolation levels at which a workload that locks what it changes keeps its promise.
+/// Draws an isolation level. A workload that locks the rows it changes preserves its invariant at every level.
 fn any_level(client: &mut Client) -> Mode {
     let isolation = client.rng.choose(&[Isolation::Serializable, Isolation::RepeatableRead, Isolation::ReadCommitted]);
     Mode { isolation, ..Mode::SERIALIZABLE }
 }
 
-/// A row that holds a number.
+/// Parses a row as a number. A missing row is 0.
 fn number(world: &World, row: Option<&[u8]>) -> i64 {
     let text = row.map_or(Ok("0"), std::str::from_utf8);
     text.ok().and_then(|text| text.parse().ok()).unwrap_or_else(|| {

@@ -1,5 +1,5 @@
-//! Range inserts against range reads: a room takes a few guests, and who enters has counted them first. Counting sees
-//! rows, and what must not change is the range between them.
+//! Phantom workload. A room has a maximum occupancy, and a transaction counts the occupants before it inserts one. The
+//! invariant holds only if validation covers the gaps between the rows.
 
 use std::ops::Bound;
 
@@ -29,7 +29,7 @@ pub(super) async fn run(client: &mut Client) -> Result<(), Stop> {
     }
     let guest = format!("room{room}/{:02}", client.rng.below(40)).into_bytes();
     let direction = client.rng.choose(&[Direction::Forward, Direction::Backward]);
-    // A limit makes the scan stop early, and what is remembered must still cover what was counted.
+    // A limit stops the scan early. The read set must still cover the counted range.
     let limit = client.rng.choose(&[GUESTS_MAX, usize::MAX]);
     let mut tx = client.begin(Mode::SERIALIZABLE).await?;
     let done = tx
@@ -53,7 +53,8 @@ async fn audit(client: &mut Client, room: u64) -> Result<(), Stop> {
         .statement(async |tx| {
             let guests = tx.scan(space, &range, Direction::Forward, usize::MAX).await?.len();
             if guests > GUESTS_MAX {
-                tx.world().violate("phantom", format_args!("t{} counts {guests} guests in room {room}", tx.number()));
+                tx.world()
+                    .violate("phantom", format_args!("t{} counts {guests} occupants in room {room}", tx.number()));
             }
             Ok(true)
         })
@@ -61,7 +62,7 @@ async fn audit(client: &mut Client, room: u64) -> Result<(), Stop> {
     end(tx, done).await
 }
 
-/// The same for all rooms.
+/// Audits all rooms.
 pub(super) async fn last_words(client: &mut Client) -> Result<(), Stop> {
     for room in 0..ROOMS {
         audit(client, room).await?;

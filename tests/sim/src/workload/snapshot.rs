@@ -1,5 +1,5 @@
-//! Long snapshots: what is read again and again while others write, collect and checkpoint must not change, on the core
-//! and through a view on another thread.
+//! Long snapshots. Repeated reads, on the core or through a view on another thread, must not change during writes,
+//! garbage collection and checkpoints.
 
 use cairn_base::SpaceId;
 use cairn_txn::{Access, Direction, Isolation};

@@ -1,5 +1,5 @@
-//! Races for unique keys: people with an address each, and an index of the addresses in the other engine. At every
-//! snapshot each person stands in the index once, and nobody else does.
+//! Races for unique keys. Each person has one address, and an index of the addresses is in the other engine. At every
+//! snapshot the index has exactly one entry per person.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ pub(super) async fn run(client: &mut Client) -> Result<(), Stop> {
     end(tx, done).await
 }
 
-/// Takes an address if nobody has it, as a unique index does: lock, look at the newest version, write.
+/// Claims an address if it is free, as a unique index does: lock, read the latest version, write.
 async fn claim(tx: &mut Tx<'_>, person: &[u8], address: &[u8]) -> Result<bool, Stop> {
     tx.lock_constraint(SPACES[1], address, LockMode::Update).await?;
     if tx.get_locked(SPACES[1], address).await?.is_some() {
