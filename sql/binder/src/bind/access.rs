@@ -51,17 +51,17 @@ struct Scope {
 
 static SUPERUSER: LazyLock<Identity> = LazyLock::new(Identity::default);
 
-/// A 42501 error.
+/// Returns a 42501 error.
 pub(crate) fn insufficient(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
 }
 
-/// 42501 `permission denied for table t`
+/// Returns 42501 `permission denied for table t`.
 pub(crate) fn denied(kind: &str, name: &str) -> SqlError {
     insufficient(format!("permission denied for {kind} {name}"))
 }
 
-/// The kind of a relation, as messages name it.
+/// Returns the kind of a relation, as messages name it.
 pub fn relation_kind(relation: &Relation) -> &'static str {
     match relation {
         Relation::Table(table) if table.materialized().is_some() => "materialized view",
@@ -79,12 +79,12 @@ fn is_security_invoker(view: &View) -> bool {
 }
 
 impl Binder<'_> {
-    /// `current_user` at this point of the text.
+    /// Returns `current_user` for the text being bound.
     pub(crate) fn current_user(&self) -> &Identity {
         self.access.scope.definer.as_ref().unwrap_or(&self.settings.identity)
     }
 
-    /// The name that `$user` in the search path stands for.
+    /// Returns the name that replaces `$user` in the search path.
     pub(crate) fn current_user_name(&self) -> &str {
         match self.definer().filter(|role| *role != self.settings.identity.role) {
             Some(role) => self.settings.shared.role_by_oid(role).map_or(&self.settings.owner, |role| &role.name),
@@ -92,12 +92,12 @@ impl Binder<'_> {
         }
     }
 
-    /// The role that replaces the session's current user at this point of the text.
+    /// Returns the role that replaces the session's current user for the text being bound.
     pub(crate) fn definer(&self) -> Option<Oid> {
         self.access.scope.definer.as_ref().map(|definer| definer.role)
     }
 
-    /// The role that needs privileges on the relations named at this point of the text.
+    /// Returns the role that needs privileges on the relations named in the text being bound.
     pub(crate) fn asking(&self) -> &Identity {
         match &self.access.scope {
             Scope { unchecked: true, .. } => &SUPERUSER,
@@ -117,7 +117,8 @@ impl Binder<'_> {
         result
     }
 
-    /// The scope of a stored text that the current text refers to. CREATE VIEW does not execute such a text.
+    /// Returns the scope for a view or function that the current text refers to. CREATE VIEW does not execute those, so
+    /// it does not check their privileges.
     fn nested_scope(&self) -> Scope {
         let Scope { definer, unchecked, .. } = &self.access.scope;
         Scope { definer: definer.clone(), unchecked: *unchecked || self.rewrites.is_some(), ..Scope::default() }
@@ -224,8 +225,8 @@ impl Binder<'_> {
         inner.iter().try_for_each(|item| self.check_lockable_item(item, &[]))
     }
 
-    /// The role whose privileges decide what `pg_stat_activity` shows, if all references agree on one that is not the
-    /// session's current user.
+    /// Returns the role whose privileges decide what `pg_stat_activity` shows, if all references agree on one that is
+    /// not the session's current user.
     pub(super) fn activity_reader(&self) -> Option<Oid> {
         let (first, rest) = self.access.activity_readers.split_first()?;
         (*first != self.settings.identity.role && rest.iter().all(|other| other == first)).then_some(*first)
@@ -267,7 +268,7 @@ impl Binder<'_> {
         Err(denied("type", &self.visible_type_name(ty)))
     }
 
-    /// A type's name, with its schema unless the search path finds it.
+    /// Returns a type's name, qualified with its schema unless the search path finds it.
     pub(crate) fn visible_type_name(&self, ty: TypeId) -> String {
         self.catalog.type_name(ty, &self.search_path()).unwrap_or_else(|| super::type_name(ty))
     }

@@ -1,5 +1,7 @@
-//! Function calls: which function, with which arguments, and whether it may stand here. Aggregates and window calls are
-//! collected in their query level and referred to by number.
+//! Function calls: overload resolution, argument coercion, and the clauses in which set-returning functions are
+//! allowed.
+//!
+//! [`bind_call`] dispatches calls of user-defined functions, aggregates and window functions to their own modules.
 
 use cairn_sql_catalog::functions::function_schema;
 use cairn_sql_catalog::schema::Oid;
@@ -18,10 +20,10 @@ use crate::syntax::ast::{Call, Expr as Syntax, SortBy};
 use crate::syntax::token::Pos;
 use crate::tree::{AggregateCall, Expr, ExprSort, RelId};
 
-/// The longest argument list, as in PostgreSQL.
+/// The maximum number of arguments, as in PostgreSQL.
 const ARGUMENTS_MAX: usize = 100;
 
-/// 42809 for words that only aggregates take.
+/// Raises 42809 if a call of a plain function has DISTINCT, WITHIN GROUP, ORDER BY or FILTER.
 pub(super) fn check_no_aggregate(call: &Call, name: &str, pos: Pos) -> Result<(), SqlError> {
     let what = match () {
         () if call.distinct => "DISTINCT",
@@ -75,7 +77,7 @@ impl Binder<'_> {
         self.plain_call(call, &name, args, pos)
     }
 
-    /// A call's arguments, and whether one is a row that was made a JSON object.
+    /// Binds a call's arguments. Also returns whether a row argument was converted to a JSON object.
     fn call_arguments(&mut self, call: &Call, name: &str) -> Result<(Vec<Placed>, bool), SqlError> {
         let json = super::json_row::writes_json(name);
         let (mut args, mut rows) = (Vec::with_capacity(call.args.len()), false);
@@ -89,19 +91,20 @@ impl Binder<'_> {
                 }
             });
         }
-        // JDBC sends a parameter of type void for what `{? = call f(?)}` returns; it is no argument.
+        // JDBC sends a parameter of type void for the result of `{? = call f(?)}`. It is not an argument.
         args.retain(|arg| !matches!(arg.expr, Expr::Param(_, ty) if ty.id == TypeId::VOID));
         Ok((args, rows))
     }
 
-    /// Functions that are aggregates only with WITHIN GROUP share their name with window functions (`rank`).
+    /// Returns whether a call refers to an aggregate. Some names, such as `rank`, are aggregates only with WITHIN GROUP
+    /// and window functions otherwise.
     fn is_aggregate_call(&self, call: &Call, name: &str) -> bool {
         call.within_group
             || aggregates::by_name(name).iter().any(|aggregate| aggregate.ordered_set.is_none())
             || cairn_sql_types::functions::by_name(name).is_empty()
     }
 
-    /// Is one of the functions that nobody has made here in this schema?
+    /// Returns whether a built-in or extension function of this name belongs to the schema.
     pub(super) fn holds_function(&self, name: &str, schema: Oid) -> bool {
         schema == function_schema(name) || self.has_function_in(name, schema)
     }
@@ -178,7 +181,7 @@ impl Binder<'_> {
         if let ("pg_typeof", Some(arg)) = (name, args.first_mut())
             && let Some(domain) = arg.ty().said.domain
         {
-            // The kernel names the type that its argument has.
+            // The kernel reports its argument's type, so relabel the argument as the domain.
             let value = std::mem::replace(arg, Expr::GroupingId(Vec::new()));
             *arg = Expr::Relabel(Box::new(value), Type::plain(domain));
         }
@@ -186,7 +189,7 @@ impl Binder<'_> {
         let order = args.iter().map(order_of).fold(Order::None, Order::with);
         let ty = order.note(Type::plain(resolved.result).of_domain(domain));
         let call = self.finish_call(found, args, ty, pos)?;
-        // What is made from JSON is tested by the domain that the first argument names.
+        // A row populated from JSON must satisfy the domain of the first argument.
         Ok(match domain {
             Some(domain) if matches!(name, "json_populate_record" | "jsonb_populate_record") => {
                 self.checked(call, domain)
@@ -195,7 +198,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Is the only argument a constant without type? (Everywhere else it would become text.)
+    /// Returns whether the only argument is an untyped literal. Other functions resolve such a literal to `text`.
     fn is_untyped_constant(&self, args: &[Placed]) -> bool {
         match args {
             [Placed { expr: Expr::Const(_, ty), .. }] => ty.id == TypeId::UNKNOWN,
@@ -216,7 +219,7 @@ impl Binder<'_> {
                 Ok(Expr::SetCall { function: found, args, ty: row_type(found, ty.id).of_domain(ty.said.domain) })
             }
             _ => {
-                // Sequences are data.
+                // Advancing a sequence is a write.
                 if matches!(found.name, "nextval" | "setval") {
                     self.flags.read_only = false;
                     self.flags.moves_sequence = Some(found.name);
@@ -232,13 +235,13 @@ impl Binder<'_> {
         }
     }
 
-    /// Coerces arguments to what the overload takes; trailing variadic ones become one array.
+    /// Coerces arguments to the overload's parameter types. Trailing variadic arguments become one array.
     pub(crate) fn arguments(&mut self, args: Vec<Placed>, resolved: &ResolvedCall) -> Result<Vec<Expr>, SqlError> {
         let mut bound = Vec::with_capacity(args.len());
         for (arg, ty) in args.into_iter().zip(&resolved.args) {
             bound.push(match *ty {
                 TypeId::ANY | TypeId::UNKNOWN => self.settle(arg)?,
-                // A row keeps its type, which knows its fields' names.
+                // A row keeps its own type, which carries its field names.
                 TypeId::RECORD if arg.ty().is_record() => arg.expr,
                 ty => self.coerce(arg, ty)?,
             });
@@ -253,7 +256,7 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// A function of pg_catalog that the grammar names.
+    /// Binds a call of a `pg_catalog` function that SQL syntax implies, such as `timezone` for AT TIME ZONE.
     pub(crate) fn system_function(&mut self, name: &str, args: &[&Syntax], pos: Pos) -> Result<Expr, SqlError> {
         let args = args.iter().map(|arg| self.expr(arg)).collect::<Result<Vec<_>, _>>()?;
         let types: Vec<TypeId> = args.iter().map(Placed::ty).collect();
@@ -273,7 +276,7 @@ impl Binder<'_> {
         }
     }
 
-    /// An aggregate call: of this query level, or of the enclosing one whose columns are all that it uses.
+    /// Binds an aggregate call. If it uses only columns of enclosing queries, it belongs to the innermost of those.
     fn aggregate(&mut self, call: &Call, name: &str, pos: Pos) -> Result<Expr, SqlError> {
         if self.level().in_aggregate {
             check_aggregate_place(self.place, pos)?;
@@ -297,7 +300,7 @@ impl Binder<'_> {
         if owner == here {
             return Ok(Expr::Aggregate(index, ty));
         }
-        // The queries between use its result, not the columns that it is made of.
+        // The queries in between depend on the aggregate's result, not on its input columns.
         let rel = match self.levels[owner].aggregate_rel {
             Some(rel) => rel,
             None => {
@@ -315,13 +318,14 @@ impl Binder<'_> {
         Ok(Expr::Column(rel, index, ty))
     }
 
-    /// The innermost query that an aggregate's columns come from; without columns it is this one.
+    /// Returns the innermost query level that supplies one of the aggregate's columns, or the current level if it uses
+    /// none.
     fn aggregate_level(&self, call: &AggregateCall) -> usize {
         let here = self.levels.len() - 1;
         let mut rels: Vec<RelId> = call.args.iter().chain(&call.filter).flat_map(Expr::columns).map(|c| c.0).collect();
         rels.dedup();
         let owner = rels.into_iter().filter_map(|rel| self.level_of(rel)).max().unwrap_or(here);
-        // Within a function's text the arguments are values, whatever they are made of.
+        // In an inlined function body, arguments count as plain values even if they are columns of the calling query.
         if self.parameters.is_some_and(|level| owner <= level) { here } else { owner }
     }
 
@@ -334,7 +338,7 @@ impl Binder<'_> {
 
     fn aggregate_parts(&mut self, call: &Call, name: &str, pos: Pos) -> Result<(AggregateCall, Type), SqlError> {
         let (mut args, rows) = self.call_arguments(call, name)?;
-        // Objects of rows stand on lines of their own.
+        // As in PostgreSQL, `json_agg` of rows writes each object on its own line.
         let name = if rows && name == "json_agg" { "cairn_json_agg_rows" } else { name };
         if call.within_group {
             for sort in &call.order_by {
@@ -399,7 +403,8 @@ impl Binder<'_> {
         }
     }
 
-    /// ORDER BY inside the call; with DISTINCT it may only sort by arguments, as they were `written`.
+    /// Binds the ORDER BY of an aggregate call. With DISTINCT, each sort key must be an argument, before coercion
+    /// (`written`) or after it (`args`).
     fn aggregate_order(
         &mut self,
         call: &Call,
@@ -429,7 +434,7 @@ impl Binder<'_> {
         Ok(order)
     }
 
-    /// Set-returning functions may stand in select lists and FROM only.
+    /// Raises 0A000 if a set-returning function is not allowed at this point.
     fn check_set_place(&self, pos: Pos) -> Result<(), SqlError> {
         if self.levels.last().is_some_and(|level| level.in_aggregate) || self.place == Place::AggregateArgument {
             let message = "aggregate function calls cannot contain set-returning function calls";
@@ -468,12 +473,12 @@ fn check_aggregate_place(place: Place, pos: Pos) -> Result<(), SqlError> {
     Err(at(SqlState::GROUPING_ERROR, format!("aggregate functions are not allowed in {place}"), pos))
 }
 
-/// Window functions whose names are also those of hypothetical-set aggregates.
+/// Returns whether the name is both a window function and a hypothetical-set aggregate.
 pub(crate) fn is_hypothetical(name: &str) -> bool {
     matches!(name, "rank" | "dense_rank" | "percent_rank" | "cume_dist")
 }
 
-/// How errors name a place.
+/// Returns the name of a clause in error messages.
 pub(crate) fn place_name(place: Place) -> &'static str {
     match place {
         Place::Targets => "SELECT",
@@ -507,20 +512,21 @@ pub(crate) fn place_name(place: Place) -> &'static str {
     }
 }
 
-/// The sort keys of an ordered-set aggregate are its aggregated arguments.
+/// Returns the sort keys of an ordered-set aggregate, which are its aggregated arguments.
 fn sorted(args: Vec<Expr>, order: &[SortBy]) -> Vec<ExprSort> {
     let pairs = args.into_iter().zip(order);
     pairs.map(|(expr, sort)| ExprSort { expr, descending: sort.descending, nulls_first: sort.nulls_first }).collect()
 }
 
-/// The type of what an aggregate or a window function answers, of which its arguments are out of sight afterwards.
+/// Returns the result type of an aggregate or window function. The type records the arguments' collation, because the
+/// expression that refers to the result does not contain them.
 pub(crate) fn result_type(result: TypeId, domain: Option<TypeId>, args: &[Expr]) -> Type {
     let order = args.iter().map(order_of).fold(Order::None, Order::with);
     let ty = Type::plain(result).of_domain(domain);
     if is_collatable(result) && order != Order::None { ty.collated(order.into()) } else { ty }
 }
 
-/// Functions that SQL's syntax calls are named with their schema in messages.
+/// Adds `pg_catalog` to the function name in a 42883 error, as PostgreSQL does for calls that SQL syntax implies.
 fn qualified(mut error: SqlError, name: &str, types: &[TypeId]) -> SqlError {
     if error.state() == SqlState::UNDEFINED_FUNCTION {
         error.fields_mut().message = format!("function pg_catalog.{} does not exist", call_signature(name, types));

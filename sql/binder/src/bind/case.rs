@@ -19,14 +19,14 @@ impl Binder<'_> {
         self.conditional("CASE", |this| match operand {
             None => this.case_parts(None, branches, otherwise, pos),
             Some(operand) => this.with_operand(
-                // Literals without type are text before they are compared.
+                // An untyped operand is resolved to `text` before it is compared.
                 |this| Ok(Placed { expr: this.value(operand)?, pos: operand.pos }),
                 |this, operand| this.case_parts(Some(operand), branches, otherwise, pos),
             ),
         })
     }
 
-    /// Binds a conditional expression: what is inside may not return sets.
+    /// Runs `bind` for the parts of a conditional expression, which must not return sets.
     fn conditional<T>(&mut self, what: &'static str, bind: impl FnOnce(&mut Self) -> T) -> T {
         let outer = self.level().conditional.replace(what);
         let bound = bind(self);
@@ -42,7 +42,7 @@ impl Binder<'_> {
         pos: Pos,
     ) -> Result<Expr, SqlError> {
         let mut conditions = Vec::with_capacity(branches.len());
-        // PostgreSQL asks ELSE first for the common type.
+        // PostgreSQL considers ELSE first when it selects the common type.
         let mut results = vec![match otherwise {
             Some(otherwise) => self.expr(otherwise)?,
             None => Placed { expr: Expr::Const(Datum::Null, Type::plain(TypeId::UNKNOWN)), pos },
@@ -78,7 +78,7 @@ impl Binder<'_> {
         self.with_operand(|this| this.expr(left), |this, left| this.unless_equal(left, right, pos))
     }
 
-    /// The result is the left value as the comparison sees it.
+    /// Builds NULLIF. Its result is the left operand, coerced to the input type of `=`.
     fn unless_equal(&mut self, left: Placed, right: &Syntax, pos: Pos) -> Result<Expr, SqlError> {
         let right = self.expr(right)?;
         let value_pos = left.pos;

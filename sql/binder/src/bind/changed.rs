@@ -1,4 +1,4 @@
-//! The table that an UPDATE or a DELETE changes, and what stands beside it.
+//! The clauses that UPDATE and DELETE share: the target table, FROM or USING, and WHERE.
 
 use std::sync::Arc;
 
@@ -11,23 +11,23 @@ use super::{Binder, Place};
 use crate::syntax::ast::{Alias, Expr as Syntax, Name, ObjectName, TableRef};
 use crate::tree::{Expr, FromItem, RelId};
 
-/// What both statements say about their rows.
+/// The rows that an UPDATE or a DELETE changes.
 pub(super) struct Changed {
     pub(super) table: Arc<Table>,
-    /// The old row.
+    /// The relation that represents the old row.
     pub(super) rel: RelId,
-    /// How the statement sees the table.
+    /// The target as the statement names it, which may be a view.
     pub(super) written: Written,
-    /// Name or alias.
+    /// The target's alias, or its name.
     pub(super) alias: Arc<str>,
     /// FROM of an UPDATE, USING of a DELETE.
     pub(super) others: Vec<FromItem>,
-    /// WHERE
+    /// The WHERE condition, combined with those of any views.
     pub(super) filter: Option<Expr>,
 }
 
 impl Binder<'_> {
-    /// `verb` is for errors: `update`, `delete from`.
+    /// Binds the target, FROM or USING, and WHERE. `verb` is `update` or `delete from`.
     pub(super) fn changed(
         &mut self,
         verb: &str,

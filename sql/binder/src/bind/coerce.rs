@@ -1,4 +1,4 @@
-//! Values to types: implicit, in assignments, and by casts.
+//! Type coercion: implicit, assignment and explicit. PostgreSQL's counterpart is `parse_coerce.c`.
 
 use crate::bind::type_name;
 use cairn_sql_types::kernel::CastContext;
@@ -10,7 +10,7 @@ use super::{Binder, at};
 use crate::syntax::token::Pos;
 use crate::tree::Expr;
 
-/// An expression with the place of its first token, for messages.
+/// A bound expression with the position of its first token, for error messages.
 #[derive(Clone, Debug)]
 pub(crate) struct Placed {
     pub(crate) expr: Expr,
@@ -24,7 +24,7 @@ impl Placed {
 }
 
 impl Binder<'_> {
-    /// Coerces to a type, modifier included; `None` when there is no way.
+    /// Coerces a value to a type, including its modifier. Returns `None` if no cast is allowed in `context`.
     pub(crate) fn try_coerce(&mut self, arg: Placed, to: Type, context: CastContext) -> Result<Option<Expr>, SqlError> {
         let from = arg.expr.ty();
         if to.id == TypeId::ANY || from == to {
@@ -47,7 +47,7 @@ impl Binder<'_> {
         if let Coercion::Function(function) = way
             && function.args.len() == 2
         {
-            // The kernel must know the length: of 5::bit(3) it takes the last bits.
+            // The cast function needs the length: `5::bit(3)` keeps the low bits.
             let modifier = Expr::Const(Datum::Int4(to.modifier), Type::plain(TypeId::INT4));
             return Ok(Some(self.call_or_constant(function, vec![arg.expr, modifier], to)));
         }
@@ -60,13 +60,13 @@ impl Binder<'_> {
         Ok(Some(if length_needed(from, to) { self.length_or_constant(value, to, explicit) } else { value }))
     }
 
-    /// Coerces implicitly or says what PostgreSQL says.
+    /// Coerces a value implicitly, or raises 42846.
     pub(crate) fn coerce(&mut self, arg: Placed, to: TypeId) -> Result<Expr, SqlError> {
         let (from, pos) = (arg.ty(), arg.pos);
         self.try_coerce(arg, Type::plain(to), CastContext::Implicit)?.ok_or_else(|| cannot_cast(from, to).at(pos + 1))
     }
 
-    /// A written cast. 42846 `cannot cast type a to b`.
+    /// Applies an explicit cast, or raises 42846 `cannot cast type a to b`.
     pub(crate) fn cast(&mut self, arg: Placed, to: Type, pos: Pos) -> Result<Expr, SqlError> {
         let from = arg.ty();
         super::system_columns::check_age(&arg.expr, to.id)?;
@@ -80,12 +80,13 @@ impl Binder<'_> {
         Ok(cast)
     }
 
-    /// The value under another type.
+    /// Builds the expression that carries out a coercion.
     fn apply(&mut self, value: Expr, way: &Coercion, to: Type) -> Result<Expr, SqlError> {
         Ok(match way {
             Coercion::Same => value,
             Coercion::Relabel => match value {
-                // A stored definition must know that the number is a relation's, so that a dump has its name.
+                // In a stored definition a `regclass` constant keeps its type, so that a dump shows the relation's
+                // name.
                 Expr::Const(datum, ty) if self.folding || ty.id != TypeId::REGCLASS => Expr::Const(datum, to),
                 value => Expr::Relabel(Box::new(value), to),
             },
@@ -103,7 +104,7 @@ impl Binder<'_> {
         })
     }
 
-    /// A literal or parameter without type takes the type that is wanted.
+    /// Resolves an untyped literal or parameter to the target type.
     fn unknown_to(&mut self, arg: Placed, to: Type, context: CastContext) -> Result<Expr, SqlError> {
         let explicit = context == CastContext::Explicit;
         let plain = Type::plain(to.id);
@@ -122,7 +123,7 @@ impl Binder<'_> {
         Ok(if to.modifier >= 0 { self.length_or_constant(value, to, explicit) } else { value })
     }
 
-    /// The value of a literal's text, read by the type's input. Errors point at the literal.
+    /// Reads a literal with the type's input function. Errors point at the literal.
     fn literal(&mut self, text: &std::sync::Arc<str>, to: Type, pos: Pos) -> Result<Expr, SqlError> {
         let plain = Type::plain(to.id);
         if matches!(to.id, TypeId::TEXT | TypeId::VARCHAR | TypeId::UNKNOWN) {
@@ -134,7 +135,7 @@ impl Binder<'_> {
         Ok(Expr::Const(value, plain))
     }
 
-    /// What is still unknown at the end of a select list is text.
+    /// Resolves an untyped literal or parameter to `text`. Other expressions are unchanged.
     pub(crate) fn settle(&mut self, arg: Placed) -> Result<Expr, SqlError> {
         match arg.ty() {
             TypeId::UNKNOWN => self.coerce(arg, TypeId::TEXT),
@@ -142,7 +143,7 @@ impl Binder<'_> {
         }
     }
 
-    /// bool, or 42804 `argument of WHERE must be type boolean, not type integer`.
+    /// Coerces to `boolean`, or raises 42804 `argument of WHERE must be type boolean, not type integer`.
     pub(crate) fn boolean(&mut self, arg: Placed, what: &str) -> Result<Expr, SqlError> {
         let (from, pos) = (arg.ty(), arg.pos);
         self.try_coerce(arg, Type::plain(TypeId::BOOL), CastContext::Assignment)?.ok_or_else(|| {
@@ -151,7 +152,7 @@ impl Binder<'_> {
         })
     }
 
-    /// int8, or 42804 `argument of LIMIT must be type bigint, not type text`.
+    /// Coerces to `bigint`, or raises 42804 `argument of LIMIT must be type bigint, not type text`.
     pub(crate) fn bigint(&mut self, arg: Placed, what: &str) -> Result<Expr, SqlError> {
         let (from, pos) = (arg.ty(), arg.pos);
         self.try_coerce(arg, Type::plain(TypeId::INT8), CastContext::Assignment)?.ok_or_else(|| {
@@ -160,7 +161,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Coerces all to their common type. The modifier stays where all have the same.
+    /// Coerces all expressions to their common type. The result keeps a type modifier only if they all share it.
     pub(crate) fn unify(&mut self, context: &str, args: Vec<Placed>) -> Result<(Vec<Expr>, Type), SqlError> {
         let types: Vec<TypeId> = args.iter().map(Placed::ty).collect();
         let id = common_type(context, &types).map_err(|(index, error)| error.at(args[index].pos + 1))?;
@@ -174,7 +175,8 @@ impl Binder<'_> {
         Ok((coerced, order.note(ty)))
     }
 
-    /// One of several expressions to their common type.
+    /// Coerces one input of a construct such as CASE or UNION to the common type. `context` names the construct in
+    /// errors.
     pub(crate) fn common(&mut self, context: &str, arg: Placed, id: TypeId) -> Result<Expr, SqlError> {
         let (from, pos) = (arg.ty(), arg.pos);
         if from == id {
@@ -186,7 +188,8 @@ impl Binder<'_> {
         })
     }
 
-    /// Coerces for a column of a table. 42804 `column "a" is of type integer but expression is of type text`.
+    /// Coerces a value for storage in a column, or raises 42804 `column "a" is of type integer but expression is of
+    /// type text`.
     pub(crate) fn assign(&mut self, arg: Placed, to: Type, column: &str) -> Result<Expr, SqlError> {
         let (from, pos) = (arg.ty(), arg.pos);
         self.try_coerce(arg, to, CastContext::Assignment)?.ok_or_else(|| {
@@ -200,7 +203,7 @@ impl Binder<'_> {
     }
 }
 
-/// The modifier that all expressions of type `id` share, else none.
+/// Returns the type modifier if all expressions have type `id` and the same modifier, and -1 otherwise.
 pub(crate) fn common_modifier<'a>(mut exprs: impl Iterator<Item = &'a Expr>, id: TypeId) -> i32 {
     let Some(first) = exprs.next().map(Expr::ty) else { return -1 };
     let alike = first.id == id && exprs.all(|expr| expr.ty() == first);

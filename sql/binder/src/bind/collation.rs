@@ -1,9 +1,12 @@
-//! Collations that do not go together. All that there are order text by its bytes, so nothing is compared otherwise; but where
-//! PostgreSQL cannot know which of two is meant, a program that is tried here first hears of it here.
+//! Collation derivation. PostgreSQL's counterpart is `parse_collate.c`.
 //!
-//! A collation is *explicit* where COLLATE names it, else *implicit*: that of a column. Explicit ones count for everything around them,
-//! and must not differ. Implicit ones that differ are an error only where something is ordered or compared by them. What a query gives
-//! out has an implicit one, which its columns' types carry ([`Said`](cairn_sql_types::ty::Said)).
+//! Every supported collation orders text by its bytes, so derivation never changes a result. It exists to raise the
+//! same errors as PostgreSQL for conflicting or indeterminate collations.
+//!
+//! A collation is *explicit* if COLLATE names it and *implicit* if it comes from a column. An explicit collation
+//! propagates to the enclosing expressions, and two explicit collations must not differ. Conflicting implicit
+//! collations are an error only where an operation needs a collation. A query's output columns have implicit
+//! collations, which their types carry ([`Said`](cairn_sql_types::ty::Said)).
 
 use cairn_sql_catalog::collation::DEFAULT;
 use cairn_sql_types::info::TypeInfo;
@@ -17,16 +20,16 @@ use crate::tree::{Body, Expr, Query, RelId};
 
 pub(crate) const HINT: &str = "Use the COLLATE clause to set the collation explicitly.";
 
-/// How the text of an expression is ordered, by numbers of `pg_collation`.
+/// The derived collation of an expression. Collations are `pg_collation` OIDs.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Order {
-    /// There is no text, or only a column whose parts differ.
+    /// The type is not collatable, or the expression is a column with an indeterminate collation.
     None,
-    /// As that of this column.
+    /// An implicit collation, with the column that supplied it.
     Implicit(u32, Option<(RelId, usize)>),
-    /// Two columns differ.
+    /// Two conflicting implicit collations, with the column that supplied the second.
     Differ(u32, u32, Option<(RelId, usize)>),
-    /// As COLLATE says.
+    /// A collation named by COLLATE.
     Explicit(u32),
 }
 
@@ -45,7 +48,7 @@ impl Order {
 }
 
 impl From<Order> for Collated {
-    /// What a column made of such an expression has.
+    /// Returns the collation of an output column that is computed by such an expression.
     fn from(order: Order) -> Self {
         match order {
             Order::None | Order::Differ(..) => Self::Unknown,
@@ -56,14 +59,14 @@ impl From<Order> for Collated {
 }
 
 impl Order {
-    /// The type of a value made of what has this order. It is noted there, so that nobody looks through a long expression again and again.
+    /// Records this collation in a result type, so that enclosing expressions need not traverse the operands again.
     pub(super) fn note(self, ty: Type) -> Type {
         match self {
             _ if !is_collatable(ty.id) => ty,
             Self::None => ty.collated(Collated::Implicit(DEFAULT)),
             Self::Implicit(collation, _) => ty.collated(Collated::Implicit(collation)),
             Self::Explicit(collation) => ty.collated(Collated::Explicit(collation)),
-            // Who complains wants to know which columns differ.
+            // Not recorded: the error message needs the conflicting columns, which only a traversal finds.
             Self::Differ(..) => ty,
         }
     }
@@ -76,7 +79,7 @@ pub(super) fn is_collatable(ty: TypeId) -> bool {
 pub(super) fn order_of(expr: &Expr) -> Order {
     let ty = expr.ty();
     if ty.id == TypeId::UNKNOWN {
-        // A literal, which may become text.
+        // An untyped literal may become `text`.
         return Order::Implicit(DEFAULT, None);
     }
     if !is_collatable(ty.id) {
@@ -105,13 +108,13 @@ pub(super) fn order_of(expr: &Expr) -> Order {
     if all == Order::None { Order::Implicit(DEFAULT, None) } else { all }
 }
 
-/// The type of a column that is made of this expression.
+/// Returns the type, with its collation, of an output column that this expression computes.
 pub(crate) fn column_type(expr: &Expr) -> Type {
     let ty = expr.ty();
     if is_collatable(ty.id) { ty.collated(order_of(expr).into()) } else { ty }
 }
 
-/// The order of a query's n-th column, as who combines the query with another one sees it.
+/// Returns the collation of a query's output column as an input of a set operation.
 pub(super) fn order_of_column(query: &Query, index: usize) -> Order {
     match &query.body {
         Body::Select(select) => {
@@ -124,7 +127,8 @@ pub(super) fn order_of_column(query: &Query, index: usize) -> Order {
 }
 
 impl Binder<'_> {
-    /// The collation of this name. 42704 where there is none; 0A000 for the name of a locale, because only byte order exists.
+    /// Resolves a collation name. Raises 42704 if it does not exist, or 0A000 if it looks like a locale, because only
+    /// byte order is supported.
     pub(crate) fn collation_named(&mut self, name: &[Name]) -> Result<u32, SqlError> {
         let Some(last) = name.last() else { return Err(SqlError::internal("a collation has a name")) };
         let found = match name {
@@ -140,7 +144,7 @@ impl Binder<'_> {
         };
         if let Some(found) = found {
             let (oid, schema) = (found.oid, found.schema);
-            // A view's text must mean the same along every search path.
+            // Qualify the name, so that a view's stored text does not depend on the search path.
             if let ([_], Some(schema)) = (name, self.catalog.schema_by_oid(cairn_sql_catalog::Oid(schema)))
                 && schema.oid != cairn_sql_catalog::Oid::PG_CATALOG
                 && let Some(rewrites) = &mut self.rewrites
@@ -161,12 +165,12 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
     }
 
-    /// Notes a COLLATE clause, for errors that point at it.
+    /// Records the position of a COLLATE clause, for error messages.
     pub(crate) fn read_collation(&mut self, collation: u32, pos: Pos) {
         self.collations.push((collation, pos));
     }
 
-    /// The order of what stands together. 42P21 for COLLATE clauses that differ.
+    /// Merges the collations of sibling expressions. Raises 42P21 if explicit collations conflict.
     pub(crate) fn joined_order(&self, orders: impl IntoIterator<Item = Order>) -> Result<Order, SqlError> {
         let mut all = Order::None;
         for order in orders {
@@ -184,7 +188,8 @@ impl Binder<'_> {
         Ok(all)
     }
 
-    /// `pg_collation_for(value)`: a name, or NULL where none is known. 42804 for a value without collation.
+    /// Evaluates `pg_collation_for(value)`, which is NULL for an indeterminate collation. Raises 42804 if the type is
+    /// not collatable.
     pub(crate) fn collation_for(&self, value: &Expr) -> Result<Expr, SqlError> {
         let ty = value.ty().id;
         if !is_collatable(ty) && ty != TypeId::UNKNOWN {
@@ -203,7 +208,7 @@ impl Binder<'_> {
         self.catalog.collation(collation).map_or_else(String::new, |found| found.name.clone())
     }
 
-    /// How these operands are ordered. 42P22 where that is not known, which `what` needs.
+    /// Merges the collations of the operands of `what`. Raises 42P22 if the result is indeterminate.
     pub(crate) fn check_collation_known<'e>(
         &self,
         what: &str,
@@ -218,7 +223,7 @@ impl Binder<'_> {
             })
             .collect();
         let all = self.joined_order(orders)?;
-        // What is kept as text is not run yet.
+        // PostgreSQL raises this error at execution, so a stored definition is accepted.
         let kept = self.rewrites.is_some() || matches!(self.place, Place::Check | Place::Default | Place::Generated);
         match all {
             Order::None | Order::Differ(..) if collatable && !kept => Err(undetermined(what)),
@@ -226,7 +231,8 @@ impl Binder<'_> {
         }
     }
 
-    /// 42P21 for something to sort or group by, which begins at `pos`; 42P22 if it is a column whose parts differ.
+    /// Checks the collation of a sort or grouping key at `pos`. Raises 42P21 for a conflict, and 42P22 for a column
+    /// with an indeterminate collation.
     pub(crate) fn check_one_collation(&self, expr: &Expr, what: &str, pos: Pos) -> Result<(), SqlError> {
         match order_of(expr) {
             Order::Differ(one, two, column) => {
@@ -239,7 +245,7 @@ impl Binder<'_> {
         }
     }
 
-    /// 42P21
+    /// Returns the 42P21 error for conflicting implicit collations.
     pub(super) fn differ(&self, one: u32, two: u32, pos: Pos) -> SqlError {
         let (one, two) = (self.collation_name(one), self.collation_name(two));
         let message = format!("collation mismatch between implicit collations \"{one}\" and \"{two}\"");
@@ -248,23 +254,23 @@ impl Binder<'_> {
     }
 }
 
-/// 42P22
+/// Returns the 42P22 error for an operation that needs a collation.
 pub(crate) fn undetermined(what: &str) -> SqlError {
     SqlError::new(SqlState::of(b"42P22"), format!("could not determine which collation to use for {what}")).hint(HINT)
 }
 
-/// 0A000 for another order than the only one that there is.
+/// Returns the 0A000 error for a collation that does not use byte order.
 pub(crate) fn not_by_bytes(what: &str) -> SqlError {
     SqlError::unsupported(what).detail("All text is ordered by its bytes, as by collation \"C\".")
 }
 
-/// `en_US.utf8`, `de-x-icu`, `C.UTF-8`: a language, then more.
+/// Returns whether a name looks like a locale, such as `en_US.utf8`, `de-x-icu` or `C.UTF-8`.
 fn is_locale(name: &str) -> bool {
     let language = name.find(['_', '-', '.', '@']).map_or("", |end| &name[..end]);
     language == "C" || matches!(language.len(), 2 | 3) && language.bytes().all(|byte| byte.is_ascii_lowercase())
 }
 
-/// What an operator needs a collation for.
+/// Returns what an operator needs a collation for, in the words of the 42P22 error.
 pub(crate) fn purpose(symbol: &str) -> Option<&'static str> {
     match symbol {
         "=" | "<>" | "<" | "<=" | ">" | ">=" | "^@" => Some("string comparison"),
@@ -274,7 +280,7 @@ pub(crate) fn purpose(symbol: &str) -> Option<&'static str> {
     }
 }
 
-/// The same for a function or an aggregate.
+/// Returns what a function or aggregate needs a collation for, in the words of the 42P22 error.
 pub(crate) fn purpose_of_call(name: &str) -> Option<&'static str> {
     Some(match name {
         "upper" => "upper() function",

@@ -1,4 +1,4 @@
-//! ON CONFLICT: which unique index arbitrates, and what is done.
+//! ON CONFLICT: arbiter index inference and the conflict action.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ impl Binder<'_> {
         Ok(OnConflict { arbiter, action: ConflictAction::Update { excluded, assignments, filter } })
     }
 
-    /// The unique index over exactly these columns and expressions, whose predicate follows from the filter.
+    /// Finds the unique index on exactly these columns and expressions whose predicate, if any, `filter` implies.
     fn inferred_index(
         &mut self,
         table: &Arc<Table>,
@@ -122,7 +122,7 @@ impl Binder<'_> {
                 None => true,
                 Some(predicate) => implies(&given, &self.bound_index_predicate(table, rel, predicate)?),
             };
-            // One over all rows finds more conflicts than a partial one.
+            // Prefer a non-partial index, which detects more conflicts.
             if implied && found.is_none_or(|found| found.predicate.is_some() && index.predicate.is_none()) {
                 found = Some(index);
             }
@@ -132,7 +132,7 @@ impl Binder<'_> {
         Ok(found.oid)
     }
 
-    /// Is the index, columns aside, over these expressions and no others?
+    /// Returns whether the index's expressions are exactly `wanted`. Plain columns are ignored.
     fn has_expressions(
         &mut self,
         table: &Arc<Table>,
@@ -151,7 +151,7 @@ impl Binder<'_> {
     }
 }
 
-/// 55000: a deferrable key finds its conflicts too late.
+/// Raises 55000 for a deferrable constraint, which detects conflicts too late to be an arbiter.
 fn check_arbiter(table: &Table, index: &Index) -> Result<(), SqlError> {
     if !index.deferral.is_deferrable() {
         return Ok(());

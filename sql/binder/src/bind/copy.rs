@@ -1,4 +1,4 @@
-//! COPY: the table's columns and the format's options.
+//! COPY: the source or target, the column list and the format options.
 
 use std::sync::Arc;
 
@@ -108,7 +108,7 @@ fn copied_columns(table: &Table, names: &[Name]) -> Result<Vec<usize>, SqlError>
     Ok(columns)
 }
 
-/// Options as given, before defaults.
+/// The options as written, before defaults apply.
 #[derive(Default)]
 struct Given {
     csv: Option<bool>,
@@ -240,7 +240,7 @@ fn take(option: &CopyOption, given: &mut Given, source: &CopySource) -> Result<(
             let on = matches || boolean(option).map_err(|_| wanted())?;
             given.header.replace((on, matches)).is_some()
         }
-        // All rows of a COPY are equally visible, frozen or not.
+        // FREEZE is accepted and has no effect on visibility.
         "freeze" => given.freeze.replace(boolean(option)?).is_some(),
         "encoding" => {
             let name = text()?;
@@ -271,7 +271,7 @@ fn boolean(option: &CopyOption) -> Result<bool, SqlError> {
     }
 }
 
-/// Positions of an option's columns: in the table, or in the query's output.
+/// Returns the positions of an option's columns in the table or in the query's output.
 fn columns(option: &CopyOption, source: &CopySource) -> Result<Vec<usize>, SqlError> {
     match source {
         CopySource::Table(table, copied) => {

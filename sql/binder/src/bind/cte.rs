@@ -1,4 +1,4 @@
-//! WITH, plain and recursive.
+//! Common table expressions (WITH): plain, recursive and data-modifying.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::tree::{Body, Cte, CteId, OutputColumn, Query, SetKind, Subquery};
 use cairn_sql_types::Type;
 
 impl Binder<'_> {
-    /// Binds the items into this level.
+    /// Binds the CTEs and adds them to the current query level.
     pub(crate) fn with(&mut self, with: Option<&With>) -> Result<Vec<Cte>, SqlError> {
         let Some(with) = with else { return Ok(Vec::new()) };
         let mut bound: Vec<Cte> = Vec::with_capacity(with.items.len());
@@ -42,7 +42,7 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// How often the items are read, once everything that can read them is bound.
+    /// Stores each CTE's reference count. Call this after binding everything that can refer to the CTEs.
     pub(crate) fn count_references(&mut self, with: &mut [Cte]) {
         for cte in with {
             let entry = self.level().ctes.iter().find(|entry| entry.id == cte.id);
@@ -81,7 +81,7 @@ impl Binder<'_> {
         })
     }
 
-    /// `name AS (INSERT ... RETURNING ...)`: its rows are what it returns.
+    /// Binds `name AS (INSERT ... RETURNING ...)`. The CTE's rows are those of RETURNING.
     fn writing_cte(&mut self, item: &SyntaxCte, write: &SyntaxStatement) -> Result<Cte, SqlError> {
         if self.levels.len() > 1 {
             let message = "WITH clause containing a data-modifying statement must be at the top level";
@@ -103,7 +103,7 @@ impl Binder<'_> {
             references: 0,
             outer: Vec::new(),
         });
-        // Whoever writes does it once, whether its rows are read or not.
+        // A data-modifying CTE runs exactly once, whether or not its rows are read.
         self.flags.locking = true;
         Ok(Cte {
             id,
@@ -118,7 +118,8 @@ impl Binder<'_> {
         })
     }
 
-    /// `base UNION [ALL] step`: the base decides names and types, the step reads the item.
+    /// Binds `non-recursive term UNION [ALL] recursive term`. The non-recursive term determines the column names and
+    /// types.
     fn recursive_cte(&mut self, item: &SyntaxCte) -> Result<Cte, SqlError> {
         let name = &item.name.text;
         let shape = || {
@@ -158,7 +159,7 @@ impl Binder<'_> {
             if known == outer.len() {
                 break step.query;
             }
-            // The step reads the item, so it must know all that the item uses from outside: once more.
+            // The recursive term added outer references, which its self-reference must carry. Bind it again.
             self.level().ctes.pop();
         };
         if let Body::Select(select) = &step.body
@@ -245,7 +246,8 @@ fn recursive_type(item: &SyntaxCte, index: usize, base: &Type, overall: &Type, p
     at(SqlState::DATATYPE_MISMATCH, message, pos).hint("Cast the output of the non-recursive term to the correct type.")
 }
 
-/// Where in the recursive term the item is read although it may not be.
+/// Finds a self-reference in a part of the recursive term where none is allowed. Returns its position and the name of
+/// that part.
 fn step_misplaced(query: &QuerySyntax, name: &str) -> Option<(Pos, &'static str)> {
     let in_subquery = |pos| (pos, "a subquery");
     match &query.body {
@@ -266,7 +268,7 @@ fn step_misplaced(query: &QuerySyntax, name: &str) -> Option<(Pos, &'static str)
     }
 }
 
-/// The side of an outer join that may be missing may not read the item.
+/// Finds a self-reference in a FROM item where none is allowed, such as the nullable side of an outer join.
 fn ref_misplaced(table: &TableRef, name: &str) -> Option<(Pos, &'static str)> {
     match &table.kind {
         TableRefKind::Query(query) => step_misplaced(query, name),
@@ -288,7 +290,7 @@ fn ref_misplaced(table: &TableRef, name: &str) -> Option<(Pos, &'static str)> {
     }
 }
 
-/// The query's columns under the names that the item gives.
+/// Returns the query's columns with the CTE's column aliases applied.
 fn named_columns(item: &SyntaxCte, columns: &[OutputColumn]) -> Result<Vec<(Arc<str>, Type)>, SqlError> {
     if item.columns.len() > columns.len() {
         let message = format!(

@@ -1,7 +1,8 @@
-//! `WHERE CURRENT OF cursor`: the row that a cursor is on, by its `ctid`.
+//! `WHERE CURRENT OF cursor`, implemented as a comparison with the `ctid` of the cursor's current row.
 //!
-//! A cursor knows that of its rows where its query reads one table and nothing else, and where a `ctid` costs nothing: where the key is the
-//! hidden row id or a small number. With FOR UPDATE it knows it for other keys, too. Then the query has one column more than the client sees.
+//! A cursor tracks `ctid` if its query is a plain scan of one table whose `ctid` is cheap to compute: the key is the
+//! hidden row id or one integer column. With FOR UPDATE it does so for any key. The cursor's query then has an extra
+//! last column that the client does not see.
 
 use cairn_sql_catalog::schema::{Oid, Relation, Table, TableKey};
 use cairn_sql_types::functions::row_address::current_row;
@@ -14,7 +15,7 @@ use crate::syntax::ast::{Body as SyntaxBody, Distinct, Expr as Syntax, ExprKind,
 use crate::syntax::token::Pos;
 use crate::tree::Expr;
 
-/// `(cursor, table's oid)`: the `ctid` of the row that the cursor is on.
+/// `current_row(cursor name, table OID)` returns the `ctid` of the cursor's current row.
 static CURRENT_ROW: Function = Function {
     oid: 0,
     name: "current_row",
@@ -43,7 +44,8 @@ fn has_cheap_address(table: &Table) -> bool {
 }
 
 impl Binder<'_> {
-    /// The query of a cursor with the `ctid` of its rows behind their columns, and the table that they are of.
+    /// Returns a cursor's query with `ctid` appended to its select list, and the table's OID. Returns `None` if the
+    /// cursor does not track `ctid`.
     pub(super) fn with_row_address(&self, query: &Query) -> Option<(Query, Oid)> {
         let SyntaxBody::Select(select) = &query.body else { return None };
         let [from] = select.from.as_slice() else { return None };

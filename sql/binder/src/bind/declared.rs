@@ -1,10 +1,10 @@
-//! Domains that an expression was declared with. A value has its domain's base type, and nothing that is computed depends on more; but
-//! `pg_typeof`, columns made by a query and arrays of such values name the domain.
+//! The domain of an expression's result. A value always has its domain's base type, and evaluation ignores the domain.
+//! It is tracked for `pg_typeof`, for the output columns of queries and for array types.
 
 use cairn_sql_types::{Type, TypeId};
 
-/// The domain that all have. Where one has none, or another one, the result is of the base type. An array of a domain's values is what a literal
-/// beside it becomes, too.
+/// Returns the domain that all inputs share, or `None` if the result has the base type. An untyped literal among them
+/// forces the base type, unless the shared type is an array of a domain.
 pub(super) fn common(types: impl IntoIterator<Item = Type>) -> Option<TypeId> {
     let (mut domain, mut literals) = (None, false);
     for ty in types {
@@ -18,7 +18,7 @@ pub(super) fn common(types: impl IntoIterator<Item = Type>) -> Option<TypeId> {
     domain.filter(|domain| !literals || domain.element().is_some())
 }
 
-/// The domain (or array of one) behind the result of a call with these arguments, where the function is declared for any type.
+/// Returns the domain, or array of a domain, that a polymorphic function returns for these arguments.
 pub(super) fn of_result(declared: &[TypeId], result: TypeId, args: &[Type]) -> Option<TypeId> {
     let mut element: Option<Option<TypeId>> = None;
     for (declared, ty) in declared.iter().zip(args).filter(|(_, ty)| ty.id != TypeId::UNKNOWN) {
@@ -38,7 +38,7 @@ pub(super) fn of_result(declared: &[TypeId], result: TypeId, args: &[Type]) -> O
     }
 }
 
-/// The domain of an array made of such values.
+/// Returns the domain array type of an array with such elements.
 pub(super) fn of_array(element: Type, nested: bool) -> Option<TypeId> {
     match (element.said.domain?, nested) {
         (domain, true) => domain.element().map(|_| domain),
@@ -46,7 +46,7 @@ pub(super) fn of_array(element: Type, nested: bool) -> Option<TypeId> {
     }
 }
 
-/// The domain of one element of an array, or of a slice.
+/// Returns the domain of an array's element or slice.
 pub(super) fn of_part(array: Type, slice: bool) -> Option<TypeId> {
     let domain = array.said.domain?;
     let element = domain.element()?;

@@ -1,4 +1,6 @@
-//! Column defaults and checks: kept as text, bound again for every statement that needs them.
+//! Column defaults and CHECK constraints. They are stored as text and bound again for each statement that needs them.
+//!
+//! The public methods serve callers that write rows without an INSERT statement: COPY, DDL and foreign key actions.
 
 use std::sync::Arc;
 
@@ -13,11 +15,11 @@ use crate::syntax::ast::Expr as Syntax;
 use crate::tree::{BoundCheck, Expr, RelId};
 
 impl Binder<'_> {
-    /// The default of a column, coerced to it; `None` means NULL.
+    /// Binds a column's default, coerced to the column's type. `None` means NULL.
     pub(crate) fn column_default(&mut self, table: &Table, column: usize) -> Result<Option<Expr>, SqlError> {
         let definition = &table.columns[column];
         if definition.generated {
-            // It is computed when the row's other values are known.
+            // A generated column is computed later, from the row's other values.
             return Ok(None);
         }
         if let Some(text) = &definition.default {
@@ -33,7 +35,7 @@ impl Binder<'_> {
         self.assign(Placed { expr: next, pos: 0 }, definition.ty, &definition.name).map(Some)
     }
 
-    /// The default that a column has from its domain.
+    /// Binds the default that a column inherits from its domain.
     pub(crate) fn domain_default(
         &mut self,
         domain: Option<TypeId>,
@@ -47,7 +49,8 @@ impl Binder<'_> {
         self.default_value(&syntax, ty, column).map(Some).map_err(crate::position::without)
     }
 
-    /// What domains say about a table's new row. No such check is ever false: the domain raises its own error.
+    /// Returns checks that validate the domain columns of a new row. They are never false: a violated domain raises its
+    /// own error.
     fn domain_checks(&mut self, table: &Table, rel: RelId) -> Vec<BoundCheck> {
         let mut checks = Vec::new();
         for (index, column) in table.live_columns() {
@@ -61,7 +64,7 @@ impl Binder<'_> {
         checks
     }
 
-    /// Binds a default's syntax for a column of this type.
+    /// Binds a default expression and coerces it to the column's type.
     pub(crate) fn default_value(&mut self, syntax: &Syntax, ty: Type, column: &str) -> Result<Expr, SqlError> {
         self.isolated(|this| {
             this.in_place(Place::Default, |this| {
@@ -80,7 +83,7 @@ impl Binder<'_> {
         })
     }
 
-    /// `nextval(sequence)` for an identity column, which needs no privilege on its sequence.
+    /// Builds `nextval(sequence)` for an identity column, which needs no privilege on its sequence.
     fn next_value(&mut self, sequence: Oid) -> Result<Expr, SqlError> {
         let resolved = match function("nextval", &[TypeId::REGCLASS], false)? {
             FunctionMatch::Call(resolved) => resolved,
@@ -95,7 +98,7 @@ impl Binder<'_> {
         Ok(crate::run_as::call(found, vec![argument], Type::plain(resolved.result), role))
     }
 
-    /// The table's checks over its new row.
+    /// Binds a table's domain and CHECK constraints. `rel` represents the new row.
     pub(crate) fn checks(&mut self, table: &Arc<Table>, rel: RelId) -> Result<Vec<BoundCheck>, SqlError> {
         let mut checks = self.domain_checks(table, rel);
         for check in &table.checks {
@@ -111,17 +114,17 @@ impl Binder<'_> {
         Ok(BoundCheck { name: check.name.clone(), expr, view: false })
     }
 
-    /// A table under its own name.
+    /// Returns the scope item of a table without an alias.
     pub(crate) fn own_scope(&self, table: &Arc<Table>, rel: RelId) -> Result<ScopeItem, SqlError> {
         self.table_scope(table, rel, None)
     }
 
-    /// A condition over one row.
+    /// Binds the condition of a CHECK constraint, with only `scope` visible.
     pub(crate) fn check_condition(&mut self, syntax: &Syntax, scope: ScopeItem) -> Result<Expr, SqlError> {
         self.row_condition(syntax, scope, Place::Check, "CHECK")
     }
 
-    /// The same in another place, which messages call `clause`.
+    /// Binds a condition with only `scope` visible. `clause_name` appears in type errors.
     pub(crate) fn row_condition(
         &mut self,
         syntax: &Syntax,

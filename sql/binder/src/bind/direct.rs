@@ -1,8 +1,9 @@
-//! Direct arguments of ordered-set aggregates: the `a` of `rank(a) WITHIN GROUP (ORDER BY b)`. They are values of the group and not of a
-//! row, so they use its keys only; a key that a grouping set leaves out is NULL in them.
+//! Direct arguments of ordered-set aggregates: the `a` in `rank(a) WITHIN GROUP (ORDER BY b)`. They have one value per
+//! group, so they may use only grouping keys. A key that the grouping set omits is NULL in them.
 //!
-//! Back ends compute them for each row, where a key always has its value. So where grouping sets differ in what a direct argument
-//! uses, there is one call for each case, and `GROUPING(...)` chooses.
+//! The executors evaluate them per input row, where every key has its value. If the grouping sets differ in the keys
+//! that a direct argument uses, the binder therefore generates one call per combination and selects the result with
+//! `GROUPING(...)`.
 
 use cairn_sql_types::kernel::{Body, Function, Volatility};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, resolve};
@@ -12,7 +13,7 @@ use super::group::Stage;
 use crate::syntax::ast::Expr as Syntax;
 use crate::tree::{AggregateCall, Expr};
 
-/// Marks a direct argument inside of what a hypothetical-set aggregate is written out as. Gone when the query is bound.
+/// Marks a direct argument in the expansion of a hypothetical-set aggregate. Grouping removes the marker.
 static DIRECT: Function = Function {
     oid: 0,
     name: "direct_argument",
@@ -38,11 +39,11 @@ impl Binder<'_> {
     }
 }
 
-/// What stands for an aggregate's result, where that is not one call.
+/// For each aggregate, the expression that replaces its result if it was split into several calls.
 pub(super) type Results = Vec<Option<Expr>>;
 
 impl Stage<'_, '_> {
-    /// Takes the marks away.
+    /// Resolves the direct arguments of all aggregates and removes their markers.
     pub(super) fn direct_arguments(&mut self) -> Result<Results, SqlError> {
         let mut results = Vec::new();
         for index in 0..self.grouping.aggregates.len() {
@@ -96,7 +97,7 @@ impl Stage<'_, '_> {
         Ok(Some(Expr::Case { branches, otherwise: Box::new(Expr::Aggregate(index, ty)), ty }))
     }
 
-    /// The keys that a direct argument uses. 42803 for a bare column.
+    /// Collects the grouping keys that a direct argument uses. Raises 42803 for an ungrouped column.
     fn keys_of(&mut self, expr: &Expr, used: &mut Vec<usize>) -> Result<(), SqlError> {
         self.binder.stack.check()?;
         if !matches!(expr, Expr::Const(..) | Expr::Param(..))
@@ -117,7 +118,7 @@ impl Stage<'_, '_> {
         children.into_iter().try_for_each(|child| self.keys_of(child, used))
     }
 
-    /// The call for sets without these keys.
+    /// Returns the variant of a call for grouping sets that omit the `missing` keys.
     fn without(&self, call: &AggregateCall, missing: &[usize]) -> Result<AggregateCall, SqlError> {
         let mut call = call.clone();
         let count = call.aggregate.ordered_set.unwrap_or(0).min(call.args.len());
@@ -149,7 +150,7 @@ fn is_mark(function: &Function) -> bool {
     std::ptr::eq(function, &raw const DIRECT)
 }
 
-/// The direct arguments of a call.
+/// Returns the direct arguments of a call.
 fn direct(call: &AggregateCall) -> Vec<Expr> {
     let mut found = call.args[..call.aggregate.ordered_set.unwrap_or(0).min(call.args.len())].to_vec();
     if let Some(filter) = &call.filter {

@@ -1,4 +1,4 @@
-//! Which calls do more than give a value. Such a call counts whether its value is looked at or not.
+//! Side-effect analysis of function calls. A call with a side effect must be evaluated even if its result is unused.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,10 +12,10 @@ use crate::syntax::lexer::tokenize;
 use crate::syntax::token::{Token, TokenKind};
 use crate::tree::Expr;
 
-/// Words that write or lock rows, or may, wherever they stand.
+/// Keywords that may write or lock rows, wherever they appear in a body.
 const WRITES: &[&str] = &["delete", "execute", "insert", "merge", "share", "update"];
 
-/// Other commands with an effect, by their first word.
+/// The first keywords of other commands with side effects.
 const COMMANDS: &[&str] = &[
     "alter",
     "checkpoint",
@@ -40,16 +40,16 @@ const COMMANDS: &[&str] = &[
     "unlisten",
 ];
 
-/// What a call may do besides giving its value.
+/// The side effect that a call may have, from weakest to strongest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Effect {
     Nothing,
-    /// It has a RAISE or an ASSERT.
+    /// The body contains RAISE or ASSERT.
     Raises,
     Changes,
 }
 
-/// Does this built-in function have an effect?
+/// Returns whether a built-in function has a side effect.
 pub(super) fn acts(function: &str) -> bool {
     matches!(
         function,
@@ -67,7 +67,7 @@ pub(super) fn acts(function: &str) -> bool {
         || is_of_large_objects(function) && function != "lo_get"
 }
 
-/// Knows it of users' functions, too.
+/// Determines the effects of calls, caching those of user-defined functions.
 pub(super) struct Effects<'a> {
     catalog: &'a Catalog,
     known: HashMap<u32, Effect>,
@@ -78,7 +78,7 @@ impl<'a> Effects<'a> {
         Self { catalog, known: HashMap::new() }
     }
 
-    /// The effect of an expression if it is a call, its arguments aside.
+    /// Returns the effect of an expression's top-level call, ignoring its arguments.
     pub(super) fn of(&mut self, expr: &Expr) -> Effect {
         let Expr::Call { function, args, .. } = expr else { return Effect::Nothing };
         match args.first() {
@@ -94,8 +94,9 @@ impl<'a> Effects<'a> {
     }
 }
 
-/// VOLATILE is what a function is when nobody says anything, so its text is asked, too, and those of the functions and views that it
-/// names: most only compute, and need not be called for a column that is not read.
+/// Estimates a user-defined function's effect from the tokens of its body and of the functions and views that it names.
+/// VOLATILE alone is not enough, because it is the default: most such functions only compute a value and need not be
+/// called for an unused column.
 fn of_routine(routine: &Routine, catalog: &Catalog) -> Effect {
     let is_volatile = |routine: &Routine| routine.volatility == 'v';
     let mut texts: Vec<&str> = is_volatile(routine).then_some(&*routine.body).into_iter().collect();

@@ -1,4 +1,8 @@
-//! Expressions: one arm per kind of syntax, the work in the sibling files.
+//! Expressions. PostgreSQL's counterpart is `parse_expr.c`.
+//!
+//! [`bind_expr`] dispatches on the kind of syntax. A string literal, NULL or undeclared parameter has type `unknown`
+//! until the enclosing construct coerces it ([`coerce`]). Immutable calls on constants are evaluated during binding
+//! ([`fold`]).
 
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{Datum, Numeric, SqlError, SqlState, Type, TypeId};
@@ -11,27 +15,28 @@ use crate::syntax::ast::{Expr as Syntax, ExprKind, Name, Subscript as SyntaxSubs
 use crate::syntax::token::Pos;
 use crate::tree::{Expr, Subscript};
 
-/// Dimensions of an array.
+/// The maximum number of array dimensions.
 const DIMENSIONS_MAX: usize = 6;
 
-/// Most rows within one another: the text of each doubles the quotes of those inside, so that it grows as 2 to the power of this.
+/// The maximum nesting of ROW constructors. Each level doubles the quotes in the text output, which therefore grows
+/// exponentially.
 const ROW_DEPTH_MAX: usize = 20;
 
 impl Binder<'_> {
-    /// Binds an expression; literals without type stay unknown.
+    /// Binds an expression. An untyped literal keeps the type `unknown`.
     pub(crate) fn expr(&mut self, syntax: &Syntax) -> Result<Placed, SqlError> {
         self.stack.check()?;
         let expr = self.expr_kind(syntax)?;
         Ok(Placed { expr, pos: leftmost(syntax) })
     }
 
-    /// Binds an expression; literals without type become text.
+    /// Binds an expression. An untyped literal becomes `text`.
     pub(crate) fn value(&mut self, syntax: &Syntax) -> Result<Expr, SqlError> {
         let placed = self.expr(syntax)?;
         self.settle(placed)
     }
 
-    /// Binds a condition.
+    /// Binds a boolean condition. `what` names the construct in errors.
     pub(crate) fn condition(&mut self, syntax: &Syntax, what: &str) -> Result<Expr, SqlError> {
         let placed = self.expr(syntax)?;
         let condition = self.boolean(placed, what)?;
@@ -50,7 +55,7 @@ impl Binder<'_> {
                 self.coerce(text, TypeId::BIT)
             }
             ExprKind::Param(number) => {
-                // In a function's text it may be an argument by its place.
+                // In a function body, `$n` may refer to an argument.
                 let name = [Name { text: format!("${number}").into(), pos: syntax.pos }];
                 if let Some((at, ty)) = self.variables.and_then(|variables| variables.find(&name)) {
                     self.variables.iter().for_each(|variables| variables.note(&name, &self.source, at));
@@ -111,7 +116,8 @@ impl Binder<'_> {
         args.iter().map(|arg| self.condition(arg, what)).collect()
     }
 
-    /// A column, or (no such column) a whole row by its table's name, or `table.function` notation: only columns exist here.
+    /// Binds a name as a column, a system column or, if no column matches, a whole-row reference. The `table.function`
+    /// notation is not supported.
     fn column(&mut self, parts: &[Name], pos: Pos) -> Result<Expr, SqlError> {
         if matches!(self.place, Place::Default) {
             return Err(at(SqlState::FEATURE_NOT_SUPPORTED, "cannot use column reference in DEFAULT expression", pos));
@@ -134,14 +140,14 @@ impl Binder<'_> {
         if let ExprKind::Row { items, .. } = &arg.kind
             && !items.is_empty()
         {
-            // `(a, b) IS [NOT] NULL` asks it of every field.
+            // `(a, b) IS [NOT] NULL` tests every field.
             let tests = items.iter().map(|item| self.is_null(item, negated)).collect::<Result<_, SqlError>>()?;
             return Ok(all_of(tests));
         }
         let arg = self.expr(arg)?;
         let arg = self.determined(arg)?;
         Ok(match arg {
-            // A record is asked field by field, which the evaluators do.
+            // A record constant is left to the evaluator, which tests each field.
             Expr::Const(value, _) if !matches!(value, Datum::Record(_)) => {
                 Expr::Const(Datum::Bool(value.is_null() != negated), Type::plain(TypeId::BOOL))
             }
@@ -149,7 +155,7 @@ impl Binder<'_> {
         })
     }
 
-    /// For places that take any type: an unknown literal is text, an unknown parameter an error.
+    /// Resolves an operand that may have any type. An untyped literal becomes `text`; an untyped parameter is an error.
     pub(crate) fn determined(&mut self, arg: Placed) -> Result<Expr, SqlError> {
         match arg.expr {
             Expr::Param(index, ty) if ty.id == TypeId::UNKNOWN && !self.params.is_lifted(index) => {
@@ -170,7 +176,7 @@ impl Binder<'_> {
         Ok(Expr::IsBool { arg, value, negated })
     }
 
-    /// `ARRAY[...]`; `wanted` is the type of a cast around it.
+    /// Binds `ARRAY[...]`. `wanted` is the target type of an enclosing cast.
     pub(crate) fn array(&mut self, elements: &[Syntax], wanted: Option<TypeId>, pos: Pos) -> Result<Expr, SqlError> {
         self.stack.check()?;
         let nested = elements.iter().any(|element| matches!(element.kind, ExprKind::Array(_)));
@@ -188,7 +194,7 @@ impl Binder<'_> {
         }
         let (elements, element) = match wanted_element {
             Some(element) if !nested => {
-                // `ARRAY['{1,2}'::int[], ...]`: its elements are further dimensions.
+                // In `ARRAY['{1,2}'::int[], ...]` the elements form further dimensions.
                 let inner = bound.iter().any(|arg| arg.ty().nests());
                 let element = wanted.filter(|_| inner).unwrap_or(element);
                 let mut coerced = Vec::with_capacity(bound.len());
@@ -210,7 +216,7 @@ impl Binder<'_> {
             Expr::Const(value, _) => Some(value.clone()),
             _ => None,
         };
-        // A long list is one value, which indexes and hash tables know what to do with.
+        // Fold constant elements into one array value, which index lookups and hash tables can use.
         if self.folding
             && let Some(values) = elements.iter().map(constant).collect::<Option<Vec<_>>>()
             && let Some(element) = array.element()
@@ -243,7 +249,7 @@ impl Binder<'_> {
         };
         let bound = self.array_subscripts(subscripts.iter())?;
         let slices = bound.iter().any(|subscript| matches!(subscript, Subscript::Slice(..)));
-        // A slice of a vector is a plain array.
+        // A slice of an `int2vector` or `oidvector` is a plain array.
         let whole = if ty.id.is_vector() { element.array().unwrap_or(ty.id) } else { ty.id };
         let result = if slices { whole } else { element };
         let result = Type::new(result, ty.modifier).of_domain(declared::of_part(ty, slices));
@@ -273,7 +279,7 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// `point[0]`, `box[1]`: parts of a fixed number, counted from 0.
+    /// Binds a subscript of a geometric value, such as `point[0]` or `box[1]`. Subscripts start at 0.
     fn shape_subscript(&mut self, shape: Expr, subscripts: &[SyntaxSubscript], pos: Pos) -> Result<Expr, SqlError> {
         let [SyntaxSubscript::Index(index)] = subscripts else {
             return Err(match subscripts.iter().any(|subscript| matches!(subscript, SyntaxSubscript::Slice(..))) {
@@ -288,7 +294,7 @@ impl Binder<'_> {
         Ok(self.call_or_constant(function, vec![shape, index], Type::plain(function.result)))
     }
 
-    /// `value['key'][0]` of a jsonb value.
+    /// Binds `value['key'][0]` on a `jsonb` value.
     fn json_subscript(&mut self, value: Expr, subscripts: &[SyntaxSubscript], pos: Pos) -> Result<Expr, SqlError> {
         const JSONB_EXTRACT_PATH: u32 = 3217;
         let (path, _) = self.json_path(subscripts.iter(), pos)?;
@@ -297,7 +303,7 @@ impl Binder<'_> {
         Ok(self.call_or_constant(function, vec![value, path], Type::plain(TypeId::JSONB)))
     }
 
-    /// Subscripts of a jsonb value as a `text[]`, and whether the first one is a number.
+    /// Binds `jsonb` subscripts as a `text[]` path. Also returns whether the first subscript is an integer.
     pub(super) fn json_path<'s>(
         &mut self,
         subscripts: impl Iterator<Item = &'s SyntaxSubscript>,
@@ -337,7 +343,7 @@ impl Binder<'_> {
             .ok_or_else(|| at(SqlState::DATATYPE_MISMATCH, "array subscript must have type integer", index.pos))
     }
 
-    /// `arg::type`; an ARRAY[] under it takes its element type from it.
+    /// Binds `arg::type`. An ARRAY constructor takes its element type from the cast.
     fn cast_expr(&mut self, arg: &Syntax, name: &crate::syntax::ast::TypeName, pos: Pos) -> Result<Expr, SqlError> {
         let ty = self.type_of(name)?;
         let arg = match &arg.kind {
@@ -345,7 +351,7 @@ impl Binder<'_> {
                 let wanted = self.base_type(ty)?.0.id;
                 Placed { expr: self.array(elements, Some(wanted), arg.pos)?, pos: arg.pos }
             }
-            // What numeric can't hold may well be a float.
+            // A literal that overflows `numeric` may still be a valid float.
             ExprKind::Integer(digits) | ExprKind::Decimal(digits)
                 if matches!(ty.id, TypeId::FLOAT4 | TypeId::FLOAT8) && Numeric::parse(digits).is_err() =>
             {
@@ -357,7 +363,7 @@ impl Binder<'_> {
         self.cast(arg, ty, pos)
     }
 
-    /// All text compares as in collation "C", whatever it is called.
+    /// Binds COLLATE. It affects only collation derivation, because all collations use byte order.
     fn collate(&mut self, arg: &Syntax, collation: &[Name], pos: Pos) -> Result<Expr, SqlError> {
         let placed = self.expr(arg)?;
         let mut value = self.settle(placed)?;
@@ -374,7 +380,7 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    /// `current_date` and its kin.
+    /// Binds `current_date`, `current_user` and the other SQL value functions.
     fn keyword(&mut self, word: &'static str, precision: Option<i32>, pos: Pos) -> Result<Expr, SqlError> {
         let timed = |this: &mut Self, ty: TypeId| {
             let now = this.system_function("now", &[], pos)?;
@@ -383,7 +389,7 @@ impl Binder<'_> {
                 Some(modifier) => this.length_or_constant(value, Type::new(ty, modifier), true),
                 None => value,
             };
-            // What is kept as text keeps the keyword: a relabelling as the same type tells it from `now()`.
+            // In a stored definition, a relabeling to the same type distinguishes the keyword from `now()`.
             let shown = value.ty();
             Ok(if this.folding { value } else { Expr::Relabel(Box::new(value), shown) })
         };
@@ -400,7 +406,7 @@ impl Binder<'_> {
     }
 }
 
-/// Where PostgreSQL says an expression is: its first token.
+/// Returns the position of an expression's first token, which PostgreSQL reports in errors.
 pub(crate) fn leftmost(mut syntax: &Syntax) -> Pos {
     let mut first = syntax.pos;
     while let ExprKind::Binary(_, left, _) = &syntax.kind {
@@ -428,7 +434,7 @@ fn leftmost_of(syntax: &Syntax) -> Pos {
     }
 }
 
-/// A numeric literal: int4, int8 or numeric, whichever holds it first.
+/// Reads a numeric literal as the first of `int4`, `int8` and `numeric` that can hold it.
 pub(crate) fn number(digits: &str, pos: Pos) -> Result<Expr, SqlError> {
     if let Ok(value) = digits.parse::<i32>() {
         return Ok(Expr::Const(Datum::Int4(value), Type::plain(TypeId::INT4)));
@@ -440,7 +446,7 @@ pub(crate) fn number(digits: &str, pos: Pos) -> Result<Expr, SqlError> {
     Ok(Expr::Const(Datum::Numeric(value), Type::plain(TypeId::NUMERIC)))
 }
 
-/// AND of conditions; one stands alone.
+/// Combines conditions with AND. A single condition is returned unchanged.
 pub(crate) fn all_of(mut conditions: Vec<Expr>) -> Expr {
     match (conditions.len(), conditions.pop()) {
         (_, None) => Expr::Const(Datum::Bool(true), Type::plain(TypeId::BOOL)),
@@ -452,7 +458,7 @@ pub(crate) fn all_of(mut conditions: Vec<Expr>) -> Expr {
     }
 }
 
-/// OR of conditions; one stands alone.
+/// Combines conditions with OR. A single condition is returned unchanged.
 pub(crate) fn any_of(mut conditions: Vec<Expr>) -> Expr {
     match (conditions.len(), conditions.pop()) {
         (_, None) => Expr::Const(Datum::Bool(false), Type::plain(TypeId::BOOL)),
@@ -464,7 +470,7 @@ pub(crate) fn any_of(mut conditions: Vec<Expr>) -> Expr {
     }
 }
 
-/// Column names that PostgreSQL's storage owns.
+/// Returns whether a name is one of PostgreSQL's system columns.
 pub(crate) fn is_system_column(name: &str) -> bool {
     matches!(name, "tableoid" | "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
 }

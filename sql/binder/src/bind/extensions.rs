@@ -1,5 +1,5 @@
-//! What extensions bring is built in; whoever names it must have said CREATE EXTENSION. Here every call, operator and operator class is held
-//! against the catalog.
+//! Visibility of extension objects. Their functions, operators and operator classes are compiled in, but resolve only
+//! after CREATE EXTENSION.
 
 use cairn_sql_catalog::operator_class::{self, OperatorClass};
 use cairn_sql_catalog::schema::{Method, Oid};
@@ -23,7 +23,7 @@ fn number(callable: Callable) -> u32 {
 }
 
 impl Binder<'_> {
-    /// [`resolve::function`] among what is there.
+    /// Calls [`resolve::function`], and raises 42883 if the match belongs to an extension that is not installed.
     pub(crate) fn overload(&self, name: &str, types: &[TypeId], variadic: bool) -> Result<FunctionMatch, SqlError> {
         let found = resolve::function(name, types, variadic)?;
         let extension = match &found {
@@ -37,7 +37,7 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).hint(NO_FUNCTION))
     }
 
-    /// [`resolve::operator`] among what is there.
+    /// Resolves an operator among the built-in ones and those of installed extensions.
     pub(crate) fn operator_for(
         &self,
         symbol: &str,
@@ -47,7 +47,7 @@ impl Binder<'_> {
         resolve::operator_among(symbol, left, right, &|name| self.catalog.has_extension(Some(name)))
     }
 
-    /// Has an extension put a function of this name into this schema?
+    /// Returns whether an extension installed in the schema has a function of this name.
     pub(crate) fn has_function_in(&self, name: &str, schema: Oid) -> bool {
         functions::by_name(name).iter().any(|function| {
             let extension = extension::home_of(function.oid);
@@ -55,7 +55,7 @@ impl Binder<'_> {
         })
     }
 
-    /// 42704 for an operator class whose extension is not there; `written`: as it was named.
+    /// Raises 42704 for an operator class whose extension is not installed. `written` is its name in the statement.
     pub(crate) fn check_class(
         &self,
         method: Method,
@@ -74,7 +74,7 @@ impl Binder<'_> {
     }
 }
 
-/// Has an extension put an operator of this name into this schema?
+/// Returns whether an extension installed in the schema has an operator of this name.
 pub(super) fn has_operator_in(catalog: &cairn_sql_catalog::Catalog, symbol: &str, schema: Oid) -> bool {
     operators::by_name(symbol).iter().any(|operator| {
         let extension = extension::of_number(operator.oid);
@@ -83,7 +83,7 @@ pub(super) fn has_operator_in(catalog: &cairn_sql_catalog::Catalog, symbol: &str
 }
 
 impl Binder<'_> {
-    /// `value['key']` of an hstore.
+    /// Binds `value['key']` on an `hstore` value.
     pub(super) fn hstore_subscript(
         &mut self,
         value: Expr,
@@ -104,7 +104,8 @@ impl Binder<'_> {
 }
 
 impl Binder<'_> {
-    /// `hstore(row)`: its fields' texts by their names, which a row as a value does not know.
+    /// Binds `hstore(row)` as `hstore(names, values)`, because a row value does not carry its field names. Returns
+    /// `None` if the names are not known.
     pub(super) fn hstore_of_row(&mut self, row: &Syntax, pos: Pos) -> Result<Option<Expr>, SqlError> {
         let Some(fields) = self.named_fields(row)? else { return Ok(None) };
         let text = Type::plain(TypeId::TEXT);

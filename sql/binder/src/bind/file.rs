@@ -1,4 +1,5 @@
-//! `read_csv(...)` and `read_parquet(...)` in FROM. Their columns stand in the files, so these are looked at while binding.
+//! `read_csv(...)` and `read_parquet(...)` in FROM. The files determine the columns, so they are inspected during
+//! binding.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::syntax::ast::{Argument, Call, ExprKind, FunctionRef, TableRef};
 use crate::syntax::token::Pos;
 use crate::tree::{Expr, FromItem};
 
-/// The function that reads files, if this is a call of one.
+/// Returns the file format if the call is to a function that reads files.
 pub(super) fn reads_files(call: &Call) -> Option<FileFormat> {
     match call.name.parts.as_slice() {
         [name] => FileFormat::of_function(&name.text),
@@ -22,7 +23,7 @@ pub(super) fn reads_files(call: &Call) -> Option<FileFormat> {
 }
 
 impl Binder<'_> {
-    /// The item, if a function in FROM reads files.
+    /// Binds a function in FROM that reads files. Returns `None` for any other function.
     pub(super) fn file_item(
         &mut self,
         functions: &[FunctionRef],
@@ -57,7 +58,7 @@ impl Binder<'_> {
             };
             asked.columns = Some(definitions.iter().map(column).collect::<Result<_, SqlError>>()?);
         }
-        // The plan is this session's, and this statement's: tomorrow the file may have other columns.
+        // The plan must not be shared or reused, because the file's columns may change.
         self.flags.session = true;
         let files = self.settings.files.as_ref().ok_or_else(elsewhere)?;
         let file = files.look(&asked, self.context).map_err(|error| error.at(pos + 1))?;
@@ -101,7 +102,7 @@ impl Binder<'_> {
         Ok(asked)
     }
 
-    /// An argument, which has to be known now.
+    /// Binds an argument, which must be a constant.
     fn file_argument(&mut self, function: &str, arg: &Argument) -> Result<Datum, SqlError> {
         let value = self.value(&arg.value)?;
         match value {
@@ -116,7 +117,7 @@ impl Binder<'_> {
     }
 }
 
-/// Names of files: a text, or an array of texts.
+/// Returns the file names in a `text` or `text[]` value.
 fn names_of(value: &Datum) -> Option<Vec<Arc<str>>> {
     let text = |value: &Datum| match value {
         Datum::Text(text) if !text.is_empty() => Some(text.clone()),

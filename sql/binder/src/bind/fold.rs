@@ -1,5 +1,5 @@
-//! Constant folding: calls of immutable functions on constants are computed once, here. A call that fails is kept, so that
-//! the error appears only if the call is reached when the statement runs.
+//! Constant folding. Calls of immutable functions on constants are evaluated during binding. A call that fails is left
+//! in place, so that the error is raised only if execution reaches it.
 
 use cairn_sql_types::kernel::{Body, Function, Volatility};
 use cairn_sql_types::{Datum, Type, TypeId, casts};
@@ -8,7 +8,7 @@ use super::Binder;
 use crate::tree::Expr;
 
 impl Binder<'_> {
-    /// A call, or its value.
+    /// Builds a function call, folded to a constant if possible.
     pub(crate) fn call_or_constant(&mut self, function: &'static Function, args: Vec<Expr>, ty: Type) -> Expr {
         self.note_volatility(function.volatility);
         let folded = match function.volatility {
@@ -39,7 +39,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Length coercion, or its value.
+    /// Builds a length coercion, folded to a constant if possible.
     pub(crate) fn length_or_constant(&self, arg: Expr, ty: Type, explicit: bool) -> Expr {
         if self.folding
             && let Expr::Const(value, _) = &arg
@@ -51,7 +51,7 @@ impl Binder<'_> {
     }
 }
 
-/// Is this the constant NULL?
+/// Returns whether an expression is a NULL constant.
 pub(crate) fn is_null_constant(expr: &Expr) -> bool {
     matches!(expr, Expr::Const(Datum::Null, _))
 }

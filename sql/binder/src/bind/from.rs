@@ -1,4 +1,7 @@
-//! FROM: tables, views, subqueries, functions, WITH items.
+//! The FROM clause: tables, views, subqueries, functions, CTEs and joins.
+//!
+//! Binding an item yields a [`FromItem`] for the executor and the [`ScopeItem`]s through which expressions refer to its
+//! columns.
 
 use std::sync::Arc;
 
@@ -15,7 +18,7 @@ use crate::syntax::ast::{Alias, ObjectName, Query as QuerySyntax, TableRef, Tabl
 use crate::tree::{Expr, FromItem, OutputColumn, RelId, Subquery};
 
 impl Binder<'_> {
-    /// All items; afterwards the level sees them.
+    /// Binds a FROM list and makes its items visible in the current query level.
     pub(crate) fn from(&mut self, refs: &[TableRef]) -> Result<Vec<FromItem>, SqlError> {
         let mut items = Vec::with_capacity(refs.len());
         let mut visible: Vec<ScopeItem> = Vec::new();
@@ -30,7 +33,7 @@ impl Binder<'_> {
         Ok(items)
     }
 
-    /// One item with what it offers; `visible` are the items before it, for LATERAL.
+    /// Binds one FROM item. `visible` lists the preceding items, for LATERAL references.
     pub(crate) fn table_ref(
         &mut self,
         table: &TableRef,
@@ -54,7 +57,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Shows (LATERAL) or hides the items before this one while `bind` runs.
+    /// Runs `bind` with the preceding FROM items visible if `lateral`, and hidden otherwise.
     pub(crate) fn with_siblings<T>(
         &mut self,
         visible: &[ScopeItem],
@@ -77,7 +80,7 @@ impl Binder<'_> {
         result
     }
 
-    /// A WITH item, table, view, sequence or system relation.
+    /// Binds a name as a CTE, table, view, sequence or system relation.
     fn named_item(&mut self, name: &ObjectName, alias: Option<&Alias>) -> Result<(FromItem, ScopeItem), SqlError> {
         if name.parts.len() == 1
             && let Some(found) = self.cte_item(name, alias)?
@@ -92,7 +95,7 @@ impl Binder<'_> {
         self.relation_item(&relation, name, alias)
     }
 
-    /// What a relation offers in FROM.
+    /// Binds a resolved relation, after checking the SELECT privilege.
     pub(super) fn relation_item(
         &mut self,
         relation: &Relation,
@@ -114,7 +117,7 @@ impl Binder<'_> {
         Ok((item, scope))
     }
 
-    /// A WITH item that is only bound later deserves a detail.
+    /// Adds PostgreSQL's detail and hint to the error for a forward reference to a CTE.
     fn explain_missing(&self, error: SqlError, name: &ObjectName) -> SqlError {
         let later = self.levels.iter().flat_map(|level| &level.later_ctes).any(|later| **later == *name.last());
         if !later || name.parts.len() > 1 {
@@ -127,7 +130,7 @@ impl Binder<'_> {
         error.detail(detail).hint("Use WITH RECURSIVE, or re-order the WITH items to remove forward references.")
     }
 
-    /// In a view's text tables are written with their schemas.
+    /// While a view is being defined, records the dependency on a relation and qualifies its name in the stored text.
     fn note_relation_name(&mut self, relation: &Relation, name: &ObjectName) {
         let schema = match relation {
             Relation::Table(table) => table.schema,
@@ -166,7 +169,7 @@ impl Binder<'_> {
         }
     }
 
-    /// What a table offers under a name.
+    /// Returns the scope item of a table.
     pub(crate) fn table_scope(
         &self,
         table: &Arc<Table>,
@@ -186,7 +189,7 @@ impl Binder<'_> {
         Ok(scope)
     }
 
-    /// Builds a scope item, column aliases applied.
+    /// Builds a scope item and applies the table and column aliases.
     pub(crate) fn scope_item(
         &self,
         rel: RelId,
@@ -273,7 +276,7 @@ impl Binder<'_> {
         Ok((FromItem::Sequence { rel, sequence: sequence.clone() }, scope))
     }
 
-    /// A view: its text, bound where nothing of this query is visible.
+    /// Binds a view as a subquery. The enclosing query is not visible to it.
     fn view_item(&mut self, view: &Arc<View>, alias: Option<&Alias>) -> Result<(FromItem, ScopeItem), SqlError> {
         if self.views.contains(&view.oid) {
             let message = format!("infinite recursion detected in rules for relation \"{}\"", view.name);
@@ -326,7 +329,7 @@ impl Binder<'_> {
         Ok((FromItem::Subquery { rel, subquery: Box::new(subquery), lateral, alias: name }, scope))
     }
 
-    /// A WITH item in scope, innermost first.
+    /// Binds a reference to the innermost CTE of this name. Returns `None` if none is in scope.
     pub(super) fn cte_item(
         &mut self,
         name: &ObjectName,
@@ -340,7 +343,7 @@ impl Binder<'_> {
         let cte = &mut self.levels[level].ctes[place];
         cte.references += 1;
         if cte.open == Open::Refused {
-            // Without RECURSIVE the name means what it means outside; with it, this is the non-recursive term.
+            // This is the non-recursive term. Without RECURSIVE, the name would refer to an outer CTE or a relation.
             return Err(self.refused_reference(name));
         }
         if cte.open == Open::Silent {
@@ -355,7 +358,7 @@ impl Binder<'_> {
             }
         }
         let (id, own_name, own_columns, outer) = (cte.id, cte.name.clone(), cte.columns.clone(), cte.outer.clone());
-        // What the item uses from outside of its own query, every query between there and here uses, too.
+        // Every query level between the CTE and this reference inherits the CTE's outer references.
         for level in &mut self.levels[level + 1..] {
             let new = outer.iter().filter(|column| !level.outer.contains(column)).copied().collect::<Vec<_>>();
             level.outer.extend(new);
@@ -378,7 +381,7 @@ impl Binder<'_> {
     }
 }
 
-/// Columns of a subquery in FROM.
+/// Returns the scope columns of a subquery in FROM.
 pub(crate) fn output_scope(rel: RelId, columns: &[OutputColumn]) -> Vec<ScopeColumn> {
     let columns = columns.iter().enumerate();
     columns
@@ -390,7 +393,7 @@ pub(crate) fn output_scope(rel: RelId, columns: &[OutputColumn]) -> Vec<ScopeCol
         .collect()
 }
 
-/// 42712 `table name "t" specified more than once`
+/// Raises 42712 `table name "t" specified more than once`.
 pub(crate) fn check_duplicates(visible: &[ScopeItem], added: &[ScopeItem]) -> Result<(), SqlError> {
     for item in added.iter().filter(|item| item.qualified && item.name.is_some()) {
         let clash = visible.iter().any(|other| {

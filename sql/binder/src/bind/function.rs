@@ -1,7 +1,7 @@
-//! Functions in FROM: one, or several in step (`ROWS FROM`, `unnest(a, b)`); their columns and what names them.
+//! Functions in FROM: a single call, or several in lockstep (`ROWS FROM`, `unnest(a, b)`).
 //!
-//! A function that returns `record` is called with a column definition list. Its row is a JSON object here, and each defined
-//! column stands for the object's member of that name:
+//! The supported functions that return `record` need a column definition list. Each row is represented as a JSON
+//! object, and each defined column reads the member of its name:
 //!
 //! ```text
 //! json_to_recordset('[{"a": 1}]') AS x (a int)      x = the objects, x.a = member(x, 'a') as int
@@ -21,26 +21,26 @@ use super::{Binder, Place, at};
 use crate::syntax::ast::{Alias, Call, ColumnDefinition, Expr as Syntax, ExprKind, FunctionRef, TableRef};
 use crate::tree::{Expr, FromItem, RelId};
 
-/// One call that gives rows.
+/// One bound call in a FROM item.
 struct Member {
     call: Expr,
-    /// As the function returns them.
+    /// The types of the columns that the function returns.
     types: Vec<Type>,
     columns: Vec<MemberColumn>,
-    /// The row is one plain value.
+    /// The function returns a scalar, not a row.
     scalar: bool,
 }
 
-/// A column as it is seen: one of the function's, or a part of one.
+/// A column that the query sees: an output column of the function, or a part of one.
 enum MemberColumn {
     Own(Arc<str>),
     Defined(Arc<str>, Type),
-    /// A field of a value of a composite type.
+    /// An attribute of a composite result.
     Attribute(Attribute),
 }
 
 impl Binder<'_> {
-    /// A function is always LATERAL.
+    /// Binds a function item. It is implicitly LATERAL.
     pub(crate) fn function_item(
         &mut self,
         functions: &[FunctionRef],
@@ -186,7 +186,7 @@ impl Binder<'_> {
     }
 }
 
-/// A function whose rows have the columns that the query gives them.
+/// A function that returns `record` and takes its columns from a column definition list.
 #[derive(Clone, Copy)]
 struct Record {
     argument: TypeId,
@@ -204,7 +204,7 @@ fn returns_record(call: &Call) -> Option<Record> {
     Some(Record { argument, set })
 }
 
-/// `unnest(a, b)` is `ROWS FROM (unnest(a), unnest(b))`.
+/// Expands `unnest(a, b)` to `ROWS FROM (unnest(a), unnest(b))`.
 fn spread(function: &FunctionRef) -> Vec<FunctionRef> {
     match &function.call.kind {
         ExprKind::Call(call) if call.name.last() == "unnest" && call.args.len() > 1 && !call.variadic => {
@@ -219,7 +219,7 @@ fn spread(function: &FunctionRef) -> Vec<FunctionRef> {
     }
 }
 
-/// The member of a JSON object as a value of a type.
+/// Builds the expression that reads a member of a JSON object as type `ty`.
 fn member_of(object: Expr, name: &str, ty: Type) -> Expr {
     let args = vec![
         object,
@@ -233,7 +233,7 @@ fn member_of(object: Expr, name: &str, ty: Type) -> Expr {
     }
 }
 
-/// Names and types of a function's columns. A single one without a name of its own is called as the alias says.
+/// Returns the names and types of a function's columns. A single unnamed column takes the table alias.
 fn function_columns(call: &Expr, own_name: &Arc<str>, alias: Option<&Alias>) -> Vec<(Arc<str>, Type)> {
     let single = alias.map_or_else(|| own_name.clone(), |alias| Arc::from(&*alias.name.text));
     match call {
@@ -241,7 +241,7 @@ fn function_columns(call: &Expr, own_name: &Arc<str>, alias: Option<&Alias>) -> 
             KernelBody::Set(_, columns) if columns.len() > 1 => {
                 columns.iter().map(|(name, ty)| (Arc::from(*name), Type::plain(*ty))).collect()
             }
-            // An output parameter with a name of its own (`value`) keeps it under any alias of the table.
+            // A named output parameter, such as `value`, keeps its name despite a table alias.
             KernelBody::Set(_, [(column, _)]) if *column != function.name => vec![(Arc::from(*column), *ty)],
             _ => vec![(single, *ty)],
         },
@@ -250,7 +250,7 @@ fn function_columns(call: &Expr, own_name: &Arc<str>, alias: Option<&Alias>) -> 
 }
 
 impl Expr {
-    /// How many columns a call in FROM gives.
+    /// Returns the number of columns that this call produces in FROM.
     pub fn function_width(&self) -> usize {
         match self {
             Expr::SetCall { function, .. } => match function.body {
@@ -262,7 +262,7 @@ impl Expr {
     }
 }
 
-/// A table's rows by chance: `SELECT * FROM t WHERE sampled(percent, seed, t)`.
+/// Binds TABLESAMPLE as `SELECT * FROM t WHERE cairn_sampled(percent, seed, ROW(t.*))`.
 impl Binder<'_> {
     pub(crate) fn sample_item(
         &mut self,

@@ -1,4 +1,7 @@
-//! GROUP BY: keys, grouping sets, and the rewriting of everything behind the grouping stage in terms of keys.
+//! GROUP BY and grouping sets.
+//!
+//! The select list, HAVING and windows are first bound over the input columns. [`rewrite_grouped_exprs`] then rewrites
+//! them in terms of the grouping keys, and rejects ungrouped columns.
 
 use cairn_sql_catalog::schema::TableKey;
 use cairn_sql_types::{SqlError, SqlState};
@@ -11,24 +14,24 @@ use crate::syntax::ast::{Expr as Syntax, ExprKind, GroupItem};
 use crate::syntax::token::Pos;
 use crate::tree::{Expr, ExprSort, FrameBound, FromItem, Grouping, RelId, Select};
 
-/// Grouping sets as PostgreSQL limits them.
+/// The maximum number of grouping sets, as in PostgreSQL.
 const SETS_MAX: usize = 4096;
 const CUBE_MAX: usize = 12;
 
-/// Grouping sets over key positions.
+/// Grouping sets, each a list of key positions.
 type Sets = Vec<Vec<usize>>;
 
-/// Keys under construction. A key that is an item of the select list is that item, not only its value: in
-/// `SELECT k AS a, k AS b ... GROUP BY a, ROLLUP (b)` only `b` can be missing.
+/// The grouping keys collected so far. A key that matches a select-list entry is identified with that entry, not only
+/// with its value: in `SELECT k AS a, k AS b ... GROUP BY a, ROLLUP (b)` only `b` can become NULL.
 #[derive(Default)]
 pub(crate) struct Keys {
     pub(crate) exprs: Vec<Expr>,
-    /// The item of the select list behind each.
+    /// The select-list entry that each key matches.
     targets: Vec<Option<usize>>,
 }
 
 impl Binder<'_> {
-    /// Keys and grouping sets.
+    /// Binds GROUP BY and returns its keys and grouping sets.
     pub(crate) fn group_by(
         &mut self,
         items: &[GroupItem],
@@ -103,7 +106,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Elements of ROLLUP and CUBE: each is a set of keys.
+    /// Binds the elements of ROLLUP or CUBE, each to a set of keys.
     fn group_parts(&mut self, items: &[GroupItem], targets: &[WorkTarget], keys: &mut Keys) -> Result<Sets, SqlError> {
         let mut parts = Vec::with_capacity(items.len());
         for item in items {
@@ -113,7 +116,8 @@ impl Binder<'_> {
         Ok(parts)
     }
 
-    /// A key by input column, position, output name or expression.
+    /// Resolves a key by input column, output name, position or expression. Adds it if it is new, and returns its
+    /// position.
     fn group_key(&mut self, syntax: &Syntax, targets: &[WorkTarget], keys: &mut Keys) -> Result<usize, SqlError> {
         let (expr, pos, target) = self.group_expr(syntax, targets)?;
         let target = target.or_else(|| targets.iter().position(|target| crate::walk::alike(&target.expr, &expr)));
@@ -138,7 +142,7 @@ impl Binder<'_> {
     }
 
     fn group_expr(&mut self, syntax: &Syntax, targets: &[WorkTarget]) -> Result<(Expr, Pos, Option<usize>), SqlError> {
-        // In GROUP BY an input column wins over an output name.
+        // In GROUP BY an input column takes precedence over an output name.
         let input = match &syntax.kind {
             ExprKind::Column(parts) if parts.len() == 1 => {
                 let found = self.find_unqualified(&parts[0].text, syntax.pos)?;
@@ -155,7 +159,7 @@ impl Binder<'_> {
         Ok((self.value(syntax)?, syntax.pos, None))
     }
 
-    /// `GROUPING(a, b)`: resolved when the keys are known.
+    /// Binds `GROUPING(a, b)`. Its arguments are matched to keys later, when those are known.
     pub(crate) fn grouping_call(&mut self, args: &[Syntax], pos: Pos) -> Result<Expr, SqlError> {
         if args.len() > 31 {
             return Err(at(SqlState::of(b"54023"), "GROUPING must have fewer than 32 arguments", pos));
@@ -167,7 +171,7 @@ impl Binder<'_> {
         Ok(Expr::GroupingId(vec![level.groupings.len() - 1]))
     }
 
-    /// Rewrites everything behind the grouping stage. 42803 for a bare column.
+    /// Rewrites the expressions that are evaluated after grouping. Raises 42803 for an ungrouped column.
     pub(crate) fn group_stage(&mut self, select: &mut Select, targets: &[Option<usize>]) -> Result<(), SqlError> {
         let Some(grouping) = &mut select.grouping else {
             return match self.level().groupings.first() {
@@ -206,19 +210,19 @@ impl Binder<'_> {
 }
 
 impl Keys {
-    /// The items of the select list that the keys are.
+    /// Returns the keys and the select-list entry that each matches.
     pub(crate) fn into_parts(self) -> (Vec<Expr>, Vec<Option<usize>>) {
         (self.exprs, self.targets)
     }
 }
 
-/// The rewriting of one SELECT.
+/// Rewrites the expressions of one SELECT in terms of its grouping keys.
 pub(super) struct Stage<'s, 'b> {
     pub(super) binder: &'s mut Binder<'b>,
     pub(super) grouping: &'s mut Grouping,
     from: &'s [FromItem],
     pub(super) rels: &'s [RelId],
-    /// What stands for aggregates' results.
+    /// Replacements for the results of aggregates that were split by grouping set.
     results: Results,
 }
 
@@ -261,7 +265,7 @@ impl Stage<'_, '_> {
         expr.map_children(&mut |child| self.rewritten(child))
     }
 
-    /// A column that a subquery takes from this query must be a key.
+    /// Requires that a column of this query that a subquery refers to is grouped.
     fn outer_column(&mut self, rel: RelId, column: usize, ty: cairn_sql_types::Type) -> Result<(), SqlError> {
         if !self.rels.contains(&rel) {
             return Ok(());
@@ -276,7 +280,8 @@ impl Stage<'_, '_> {
         }
     }
 
-    /// A column whose table's primary key is among the keys of every set depends on them: it becomes a key.
+    /// Adds a functionally dependent column as a key and returns its position. A column qualifies if every grouping set
+    /// contains its table's primary key.
     pub(super) fn dependent_key(
         &mut self,
         rel: RelId,
@@ -293,7 +298,7 @@ impl Stage<'_, '_> {
         if !everywhere || self.grouping.sets.is_empty() {
             return Ok(None);
         }
-        // A view that says so needs the key.
+        // A view that relies on this depends on the primary key.
         if self.binder.rewrites.is_some() {
             self.binder.reads.iter_mut().filter(|read| read.oid == table.oid).for_each(|read| read.by_key = true);
         }
@@ -317,7 +322,7 @@ impl Stage<'_, '_> {
         Ok(Expr::GroupingId(positions))
     }
 
-    /// 42803, at the column's first use.
+    /// Returns the 42803 error for an ungrouped column, positioned at its first use.
     pub(super) fn ungrouped(&mut self, rel: RelId, column: usize, in_subquery: bool) -> SqlError {
         let level = self.binder.level();
         let pos = level.uses.iter().find(|(r, c, _)| *r == rel && *c == column).map(|(_, _, pos)| *pos);
@@ -346,13 +351,13 @@ impl Stage<'_, '_> {
     }
 }
 
-/// 42803 for an argument of GROUPING.
+/// Returns the 42803 error for an argument of GROUPING that is not a key.
 fn not_a_key(pos: Pos) -> SqlError {
     let message = "arguments to GROUPING must be grouping expressions of the associated query level";
     at(SqlState::GROUPING_ERROR, message, pos)
 }
 
-/// Every relation of a FROM item.
+/// Collects the relations of a FROM item, including both sides of joins.
 pub(crate) fn collect_rels(item: &FromItem, rels: &mut Vec<RelId>) {
     match item {
         FromItem::Table { rel, .. }
@@ -369,7 +374,7 @@ pub(crate) fn collect_rels(item: &FromItem, rels: &mut Vec<RelId>) {
     }
 }
 
-/// The table behind a relation.
+/// Returns the table that the relation `wanted` scans, if it is within this FROM item.
 pub(crate) fn table_of(item: &FromItem, wanted: RelId) -> Option<&std::sync::Arc<cairn_sql_catalog::schema::Table>> {
     match item {
         FromItem::Table { rel, table, .. } => (*rel == wanted).then_some(table),
@@ -392,7 +397,7 @@ fn union(parts: &[Vec<usize>]) -> Vec<usize> {
     set
 }
 
-/// Every set of one list joined with every set of the other.
+/// Returns the cross product of two lists of grouping sets.
 fn product(left: &Sets, right: &Sets) -> Result<Sets, SqlError> {
     check_count(left.len().saturating_mul(right.len()))?;
     let pairs = left.iter().flat_map(|a| right.iter().map(move |b| union(&[a.clone(), b.clone()])));

@@ -1,4 +1,5 @@
-//! Conditions and limits of a query, handed to its subqueries in FROM: what those call is then called for the rows that are asked for.
+//! Pushdown of conditions and limits into subqueries in FROM, so that their functions are called only for the rows that
+//! the outer query needs.
 //!
 //! ```text
 //! SELECT * FROM (SELECT id, f(id) FROM t) v WHERE id > 5 LIMIT 1
@@ -11,10 +12,10 @@ use cairn_sql_types::kernel::Volatility;
 
 use crate::tree::{Body, Distinct, Expr, FromItem, JoinKind, Query, RelId, SetKind, Target};
 
-/// Says whether a subquery is worth it.
+/// Decides whether to push conditions into a subquery.
 pub(super) type Wanted<'a> = &'a mut dyn FnMut(&mut Query) -> bool;
 
-/// Hands down the conditions of a query, and its limit where the rows of its one subquery are its own.
+/// Pushes down a query's conditions, and its limit if it returns exactly the rows of its only subquery.
 pub(super) fn narrow(query: &mut Query, wanted: Wanted<'_>) {
     let Body::Select(select) = &mut query.body else { return };
     let has_all = restrict_sources(&mut select.from, select.filter.as_ref(), wanted);
@@ -33,14 +34,16 @@ pub(super) fn narrow(query: &mut Query, wanted: Wanted<'_>) {
     }
 }
 
-/// Tools ask with LIMIT 0 for the columns of a query, and expect that nothing of it runs.
+/// Builds the condition `limit IS DISTINCT FROM 0`. Tools use LIMIT 0 to get a query's columns, and expect that nothing
+/// is executed.
 fn is_not_zero(limit: &Expr) -> Option<Expr> {
     let zero = Expr::Const(Datum::Int8(0), limit.ty());
     let equal = by_name("int8eq").first()?;
     Some(Expr::Distinct { equal, left: Box::new(limit.clone()), right: Box::new(zero), negated: false })
 }
 
-/// Copies the parts of a condition to the subqueries that they are about. Answers whether the last of them has got all.
+/// Copies each conjunct of `filter` into the subquery that it refers to. Returns whether the last FROM item received
+/// all of them.
 pub(super) fn restrict_sources(from: &mut [FromItem], filter: Option<&Expr>, wanted: Wanted<'_>) -> bool {
     let conditions = filter.map(Expr::conjuncts).unwrap_or_default();
     let mut has_all = false;
@@ -80,7 +83,7 @@ fn restrict_source(item: &mut FromItem, conditions: &[&Expr], wanted: Wanted<'_>
     }
 }
 
-/// Adds a condition over its columns, which are those of `rel`, to a query. `false`: it cannot be asked there.
+/// Adds a condition on the columns of `rel` to the query that produces them. Returns `false` if that is not safe.
 fn restrict(query: &mut Query, rel: RelId, condition: &Expr) -> bool {
     if !gives_all(query) {
         return false;
@@ -119,12 +122,12 @@ fn over_targets(expr: Expr, rel: RelId, targets: &[Target]) -> Expr {
     }
 }
 
-/// Does it return every row that it finds, and leave them as they are?
+/// Returns whether a query has no LIMIT, OFFSET or locking clause.
 fn gives_all(query: &Query) -> bool {
     query.limit.is_none() && query.offset.is_none() && query.locking.is_empty()
 }
 
-/// Can it be computed twice, in two places?
+/// Returns whether an expression can be duplicated: it has no volatile call, set-returning call, row id or subquery.
 fn is_steady(expr: &Expr) -> bool {
     !expr.any(|part| match part {
         Expr::Call { function, .. } => function.volatility == Volatility::Volatile,

@@ -1,4 +1,4 @@
-//! Hypothetical-set aggregates: which rank would this row have? Written out with `count`:
+//! Hypothetical-set aggregates, expanded into calls of `count`:
 //!
 //! ```text
 //! rank(a) WITHIN GROUP (ORDER BY x)   =   1 + count(*) FILTER (WHERE x sorts before a)
@@ -91,7 +91,7 @@ impl Writer<'_> {
         self.expr(ExprKind::Cast(Box::new(value), Box::new(ty)))
     }
 
-    /// `count(*)` or `count(DISTINCT row)` of the rows that fulfil the call's own FILTER and this condition.
+    /// Builds `count(*)` or `count(DISTINCT row)` over the rows that satisfy both `condition` and the original FILTER.
     fn count(&self, distinct: Option<Syntax>, condition: Option<Syntax>) -> Syntax {
         let conditions: Vec<Syntax> = self.filter.cloned().into_iter().chain(condition).collect();
         let filter = (!conditions.is_empty()).then(|| self.expr(ExprKind::And(conditions)));
@@ -108,7 +108,7 @@ impl Writer<'_> {
         self.expr(ExprKind::IsDistinct { left, right, negated: true })
     }
 
-    /// Does a row sort before the hypothetical one?
+    /// Builds the condition that a row sorts before the hypothetical row.
     fn before(&self, pairs: &[(&SortBy, &Syntax)]) -> Syntax {
         let Some(((sort, arg), rest)) = pairs.split_first() else { return self.expr(ExprKind::Bool(false)) };
         let is_null = |arg: &Syntax| self.expr(ExprKind::IsNull { arg: Box::new(arg.clone()), negated: false });

@@ -1,14 +1,14 @@
-//! Does an expression give the same value for ever? Only such can be indexed.
+//! The immutability check for index expressions, index predicates and generated columns.
 
 use cairn_sql_types::TypeId;
 use cairn_sql_types::kernel::Volatility;
 
 use crate::tree::Expr;
 
-/// PostgreSQL's IMMUTABLE, for a whole expression without subqueries.
+/// Returns whether an expression without subqueries is IMMUTABLE in PostgreSQL's sense.
 pub(crate) fn is_immutable(expr: &Expr) -> bool {
     !expr.any(|part| match part {
-        // PostgreSQL looks into these, and sees that the value becomes text.
+        // PostgreSQL inlines these functions, which leaves a cast to text.
         Expr::Call { function, args, .. } if matches!(function.name, "textanycat" | "anytextcat") => {
             !args.iter().all(|arg| reads_the_same(arg.ty().id))
         }
@@ -18,12 +18,13 @@ pub(crate) fn is_immutable(expr: &Expr) -> bool {
     })
 }
 
-/// Is the text of its values the same in every session? That of times depends on settings, that of names on the catalog.
+/// Returns whether a type's text form is the same in every session. That of date and time types depends on settings,
+/// and that of `reg*` types on the catalog.
 fn reads_the_same(ty: TypeId) -> bool {
     match ty {
         TypeId::DATE | TypeId::TIME | TypeId::TIMESTAMP | TypeId::TIMESTAMPTZ | TypeId::INTERVAL => false,
         TypeId::REGPROC | TypeId::REGCLASS | TypeId::REGTYPE | TypeId::REGNAMESPACE | TypeId::REGROLE => false,
-        // PostgreSQL marks the input and output of arrays and rows as stable, whatever is in them.
+        // PostgreSQL marks the I/O functions of arrays and rows STABLE, regardless of their contents.
         TypeId::RECORD => false,
         ty => ty.element().is_none(),
     }

@@ -1,4 +1,5 @@
-//! Calls of functions that users have defined: what their text says takes the call's place.
+//! Calls of user-defined functions. A SQL function is inlined; a PL/pgSQL function becomes a call that the session
+//! executes.
 //!
 //! ```text
 //!   CREATE FUNCTION net(gross numeric) ... 'SELECT gross / 1.19'
@@ -7,7 +8,8 @@
 //!   CREATE FUNCTION items(o int) RETURNS SETOF item ... 'SELECT * FROM item WHERE order_no = o'
 //!   SELECT * FROM t, items(t.id) i       ->   SELECT * FROM t, LATERAL (SELECT * FROM item WHERE order_no = t.id) i
 //! ```
-//! The text sees its parameters as columns of a relation with the function's name, and nothing of the query around it.
+//! An inlined body sees its parameters as columns of a relation named after the function. It cannot see the calling
+//! query.
 
 use std::sync::Arc;
 
@@ -30,16 +32,16 @@ use crate::syntax::ast::{
 use crate::syntax::token::Pos;
 use crate::tree::{Expr, FromItem, OutputColumn, Query as Bound, Subquery, Target};
 
-/// A column that a function returns: its name, if it has one of its own, and type.
+/// A result column of a function: its name, if any, and its type.
 pub(super) type Returned = (Option<Arc<str>>, Type);
 
-/// A body, ready to be bound in a place.
+/// The parsed body of a SQL function.
 pub(super) struct FunctionText {
     pub(super) query: Query,
     pub(super) text: Arc<str>,
 }
 
-/// The one query of a function's text. `wrap`: what stands around it.
+/// Parses a body, which must be a single query. `wrap` may embed its text in another query first.
 pub(super) fn body_of(text: &str, wrap: impl Fn(&str) -> String) -> Result<FunctionText, SqlError> {
     let whole = crate::parse(text)?;
     let [only] = whole.as_slice() else {
@@ -55,7 +57,7 @@ pub(super) fn body_of(text: &str, wrap: impl Fn(&str) -> String) -> Result<Funct
 }
 
 impl Binder<'_> {
-    /// Functions of this name that users have defined, in the first schema of the path that has any.
+    /// Returns the user-defined functions of this name in the named schema, or in all schemas of the search path.
     pub(super) fn routines_called(&self, name: &ObjectName) -> Vec<Arc<Routine>> {
         if self.catalog.routines().next().is_none() {
             return Vec::new();
@@ -67,7 +69,7 @@ impl Binder<'_> {
         path.into_iter().flat_map(|schema| self.catalog.routines_named(schema, name.last()).cloned()).collect()
     }
 
-    /// The value of a call, if the function is a user's.
+    /// Binds a call in an expression. Returns `None` if no user-defined function has this name.
     pub(super) fn routine_call(&mut self, call: &Call, pos: Pos) -> Result<Option<Expr>, SqlError> {
         let candidates = self.routines_called(&call.name);
         if candidates.is_empty() {
@@ -88,7 +90,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A call that whoever runs the statement carries out.
+    /// Builds a call of a PL/pgSQL function, which the session executes.
     fn procedure_call(&mut self, routine: &Routine, args: Vec<Expr>) -> Result<Expr, SqlError> {
         if routine.set || !routine.outputs().is_empty() || TypeId(routine.result).is_record() {
             return Err(SqlError::unsupported("a function in PL/pgSQL that returns rows"));
@@ -110,7 +112,7 @@ impl Binder<'_> {
         self.body_for(routine, args)
     }
 
-    /// A function's text with these arguments in the places of its parameters.
+    /// Binds a function's body as an expression, with the arguments substituted for its parameters.
     fn body_for(&mut self, routine: &Routine, args: Vec<Expr>) -> Result<Expr, SqlError> {
         let ty = Type::plain(TypeId(routine.result));
         let (ty, domain) = self.base_type(ty)?;
@@ -119,7 +121,7 @@ impl Binder<'_> {
         let value = self.in_body(routine, args, &body, |this| {
             let plain = plain_target(&body.query).map(|target| this.expr(target)).transpose()?;
             let level = this.level();
-            // What an aggregate or a window is over is the function's own query.
+            // Aggregates and window functions belong to the body's own query, so it must remain a subquery.
             let alone = level.aggregates.is_empty() && level.windows.is_empty() && level.groupings.is_empty();
             let placed = match plain.filter(|_| alone) {
                 Some(placed) => placed,
@@ -139,7 +141,7 @@ impl Binder<'_> {
         self.unless_null(asked, value)
     }
 
-    /// A call in FROM, if the function is a user's.
+    /// Binds a call in FROM. Returns `None` if no user-defined function has this name.
     pub(super) fn routine_item(
         &mut self,
         functions: &[FunctionRef],
@@ -213,7 +215,7 @@ impl Binder<'_> {
         Ok(Some((FromItem::Subquery { rel, subquery: Box::new(query), lateral, alias }, scope)))
     }
 
-    /// Names and types of the columns that a function returns; a plain value's has no name. None: any row.
+    /// Returns a function's result columns. A scalar result has no name, and `record` has no columns.
     pub(super) fn returned_columns(&self, routine: &Routine) -> Result<Vec<Returned>, SqlError> {
         let outputs = routine.outputs();
         let result = TypeId(routine.result);
@@ -242,7 +244,7 @@ impl Binder<'_> {
         Ok(vec![(None, Type::plain(result))])
     }
 
-    /// The columns of a body as the function returns them. 42P13 where they do not fit.
+    /// Coerces the body's output columns to the declared ones. Raises 42P13 if they do not match.
     pub(super) fn returned(
         &mut self,
         given: &[OutputColumn],
@@ -274,7 +276,7 @@ impl Binder<'_> {
         Ok(columns)
     }
 
-    /// The function that a call means, and its arguments, defaults included.
+    /// Selects the overload for a call. Returns it with its coerced arguments, including defaults.
     fn chosen(
         &mut self,
         call: &Call,
@@ -345,7 +347,7 @@ impl Binder<'_> {
         self.isolated(|this| this.expr(target))
     }
 
-    /// Binds something of a function's text: it sees the parameters, and nothing of what is around the call.
+    /// Runs `bind` for a function's body, with its parameters in scope and the calling query hidden.
     fn in_body<T>(
         &mut self,
         routine: &Routine,
@@ -392,14 +394,14 @@ impl Binder<'_> {
         })
     }
 
-    /// The columns that a function's text gives for these arguments.
+    /// Returns the output columns of a function's body for these arguments.
     pub(super) fn given_by(&mut self, routine: &Routine, args: Vec<Expr>) -> Result<Vec<OutputColumn>, SqlError> {
         let body = body_of(&routine.body, str::to_owned)?;
         let query = self.in_body(routine, args, &body, |this| this.subquery(&body.query, QueryMode::default()))?;
         Ok(query.query.columns)
     }
 
-    /// A parameter by its number, within a function's text.
+    /// Resolves `$n` in a SQL function's body. Returns `None` outside a body.
     pub(super) fn numbered_argument(&mut self, number: u32, pos: Pos) -> Option<Result<Expr, SqlError>> {
         let level = self.parameters?;
         let column = self.levels.get(level).and_then(|level| level.items.first()?.columns.get(number as usize - 1));
@@ -411,7 +413,7 @@ impl Binder<'_> {
     }
 }
 
-/// The function with what its polymorphic types stand for in this call.
+/// Returns the function with its polymorphic types resolved for these arguments.
 fn with_types_of(routine: &Arc<Routine>, given: &[Placed]) -> Result<Arc<Routine>, SqlError> {
     let declared = routine.signature();
     if !declared.iter().any(|ty| is_polymorphic(*ty)) {
@@ -425,7 +427,8 @@ fn with_types_of(routine: &Arc<Routine>, given: &[Placed]) -> Result<Arc<Routine
     Ok(Arc::new(own))
 }
 
-/// Where the arguments go, by parameter, and how many are of its very type; `None`: the call does not fit.
+/// Matches a call's arguments to a function's parameters. Returns the number of exact type matches and each parameter's
+/// argument position, or `None` if the function is not a candidate.
 fn fit(call: &Call, types: &[TypeId], routine: &Routine) -> Option<(usize, Vec<Option<usize>>)> {
     let inputs: Vec<_> = routine.inputs().collect();
     let mut places = vec![None; inputs.len()];
@@ -459,13 +462,13 @@ fn fit(call: &Call, types: &[TypeId], routine: &Routine) -> Option<(usize, Vec<O
     whole.then_some((exact, places))
 }
 
-/// 42P13 `return type mismatch in function declared to return integer`
+/// Returns 42P13 `return type mismatch in function declared to return integer`.
 fn mismatch(ty: TypeId, detail: &str) -> SqlError {
     let message = format!("return type mismatch in function declared to return {}", super::type_name(ty));
     SqlError::new(SqlState::of(b"42P13"), message).detail(detail)
 }
 
-/// The only expression of a query that is nothing more.
+/// Returns the expression of a query that is only `SELECT expression`.
 fn plain_target(query: &Query) -> Option<&Syntax> {
     let Body::Select(select) = &query.body else { return None };
     let bare = query.with.is_none() && query.order_by.is_empty() && query.limit.is_none() && query.offset.is_none();
@@ -484,7 +487,7 @@ fn plain_target(query: &Query) -> Option<&Syntax> {
     }
 }
 
-/// Does a query always give one row? Then it needs no LIMIT.
+/// Returns whether a query aggregates to exactly one row, so that it needs no `LIMIT 1`.
 fn gives_one_row(query: &Query) -> bool {
     let Body::Select(select) = &query.body else { return false };
     let is_sum = |target: &crate::syntax::ast::Target| match &target.expr.kind {
@@ -496,8 +499,8 @@ fn gives_one_row(query: &Query) -> bool {
     select.group_by.is_empty() && select.having.is_none() && select.targets.iter().any(is_sum)
 }
 
-/// What a function gives as rows: none, or one of NULLs, for an argument that is NULL, if it is STRICT; and never more than one, if it
-/// returns no set.
+/// Wraps a body for use in FROM. A STRICT function produces no rows for a NULL argument. A function that does not
+/// return a set yields exactly one row, which is all NULLs if the body produces none.
 fn row_text(routine: &Routine, text: &str) -> String {
     let text = match routine.strict {
         false => text.to_owned(),
@@ -515,7 +518,7 @@ fn row_text(routine: &Routine, text: &str) -> String {
     }
 }
 
-/// How often a text may use a parameter: at most so often.
+/// Returns an upper bound on the number of references to a parameter in a body.
 fn uses(text: &str, name: &str, number: usize) -> usize {
     let numbered = text.matches(&format!("${number}")).count();
     if name.is_empty() { numbered } else { numbered + text.to_lowercase().matches(&name.to_lowercase()).count() }

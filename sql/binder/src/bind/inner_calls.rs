@@ -1,13 +1,13 @@
-//! Calls with an effect in subqueries in FROM and in WITH items. Analytics runs these queries; it computes no column that nobody reads,
-//! and cannot call what needs the core.
+//! Calls with side effects in CTEs and in subqueries in FROM. The analytics executor runs these queries. It skips
+//! unread columns and cannot call functions that need the shard's core.
 //!
 //! ```text
 //! SELECT count(*) FROM (SELECT f(id) FROM t) s                 a stage: the core calls f, and the rest counts what it returned
 //! SELECT count(*) FROM (SELECT pg_advisory_lock(id) FROM t) s  a MATERIALIZED item, of which every column is computed
 //! SELECT id FROM (SELECT id, lo_get(image) FROM t) s           NULL in the place of the call: it has no effect
 //! ```
-//! A [stage](crate::stages) computes all of its rows, so only a query whose rows are all wanted becomes one. Elsewhere a call that needs
-//! the core stays with analytics, which refuses it when a row gets there.
+//! A [stage](crate::stages) computes all of its rows, so a query becomes one only if all of its rows are needed.
+//! Otherwise a call that needs the core stays in the analytics plan, and raises an error if a row reaches it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -25,26 +25,26 @@ use crate::tree::{
 };
 use crate::utility::CopySource;
 
-/// How much of a query is computed for certain.
+/// How much of a query is certain to be computed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 enum Demand {
-    /// Perhaps nothing, or all of it many times.
+    /// Possibly nothing, or possibly all rows several times.
     #[default]
     Perhaps,
-    /// Its first row.
+    /// At least the first row.
     First,
     /// Every row, once.
     All,
 }
 
-/// What becomes of a query inside another one.
+/// How a nested query is executed.
 enum Fate {
     Stays,
     Materialized,
     Stage,
 }
 
-/// What the readers of a WITH item want of it.
+/// The rows and columns that the references to a CTE need.
 #[derive(Default)]
 struct Readers {
     demand: Demand,
@@ -52,7 +52,7 @@ struct Readers {
 }
 
 impl Binder<'_> {
-    /// Sees to it that calls with an effect are made. Answers whether the statement has got stages of its own for that.
+    /// Rewrites a statement so that its calls with side effects are evaluated. Returns whether stages were added to it.
     pub(super) fn place_inner_calls(&mut self, statement: &mut Statement) -> bool {
         let (query, demand) = match statement {
             Statement::Utility(utility) => match &mut **utility {
@@ -76,7 +76,7 @@ impl Binder<'_> {
                 return has_stages;
             }
         };
-        // Analytics runs the query of a command as a whole.
+        // The analytics executor runs the query of a utility or DDL command as a whole.
         let mut walk = Walk::new(self);
         walk.operand(query, demand);
         query.with.append(&mut walk.stages);
@@ -84,15 +84,15 @@ impl Binder<'_> {
     }
 }
 
-/// Goes through a statement from those who read to what they read.
+/// Traverses a statement from consumers to their sources.
 struct Walk<'b, 'a> {
     binder: &'b mut Binder<'a>,
     effects: Effects<'a>,
     read: HashSet<(RelId, usize)>,
     readers: HashMap<CteId, Readers>,
-    /// Of subqueries in the expression at hand.
+    /// The demand on subqueries in the current expression.
     demand: Demand,
-    /// The statement's new WITH: stages, each behind the items that it may read.
+    /// The statement's new WITH list. Each stage follows the CTEs that it may read.
     stages: Vec<Cte>,
 }
 
@@ -132,7 +132,7 @@ impl<'b, 'a> Walk<'b, 'a> {
         self.items(with, mark);
     }
 
-    /// A query of which every column is computed.
+    /// Visits a query whose columns are all computed.
     fn whole(&mut self, query: &mut Query, demand: Demand) {
         let (mark, around) = (self.stages.len(), std::mem::take(&mut self.demand));
         query.limit.iter_mut().chain(&mut query.offset).for_each(|count| self.expr(count));
@@ -166,7 +166,7 @@ impl<'b, 'a> Walk<'b, 'a> {
         rows.iter_mut().flatten().for_each(|value| self.expr(value));
     }
 
-    /// A side of a set operation, or the query of a command.
+    /// Visits an operand of a set operation, or the query of a command.
     fn operand(&mut self, query: &mut Query, demand: Demand) {
         self.whole(query, demand);
         if can_be_stage(query, demand) {
@@ -209,7 +209,8 @@ impl<'b, 'a> Walk<'b, 'a> {
         }
     }
 
-    /// The items of a WITH whose readers have made the stages from `mark` on. If there is any stage, they join the statement's WITH.
+    /// Visits a WITH list. The stages from `mark` on were created by its readers. If there are any stages, the CTEs
+    /// move to the statement's WITH list.
     fn items(&mut self, with: &mut Vec<Cte>, mark: usize) {
         let of_readers = self.stages.split_off(mark);
         let mut inner: Vec<Vec<Cte>> = Vec::with_capacity(with.len());
@@ -236,7 +237,7 @@ impl<'b, 'a> Walk<'b, 'a> {
     }
 
     fn fate(&mut self, query: &mut Query, read: &HashSet<usize>, demand: Demand) -> Fate {
-        // What can only raise is worth a stage, but no refusal.
+        // A call that can only raise justifies a stage, but not a run-time error from the analytics executor.
         let least = if is_taken_whole(query, demand) { Effect::Raises } else { Effect::Changes };
         let would_be_lost = self.prune(query, read, least);
         self.whole(query, demand);
@@ -247,7 +248,8 @@ impl<'b, 'a> Walk<'b, 'a> {
         }
     }
 
-    /// Puts NULL in the place of columns that are not read and have less than this effect. Answers whether any other one is not read.
+    /// Replaces unread columns whose effect is weaker than `least` with NULL. Returns whether an unread column with a
+    /// stronger or equal effect remains.
     fn prune(&mut self, query: &mut Query, read: &HashSet<usize>, least: Effect) -> bool {
         if !query.locking.is_empty() {
             return false;
@@ -281,7 +283,7 @@ impl<'b, 'a> Walk<'b, 'a> {
         has_unread_effect
     }
 
-    /// `FROM nextval('s')` as `FROM (SELECT nextval('s'))`, where analytics would not make the call.
+    /// Rewrites `FROM nextval('s')` as `FROM (SELECT nextval('s'))` if the analytics executor would not make the call.
     fn as_subqueries(&mut self, item: &mut FromItem) {
         match item {
             FromItem::Join { left, right, .. } => {
@@ -323,7 +325,7 @@ impl<'b, 'a> Walk<'b, 'a> {
         Calls::are_in_expr(expr, &mut |part| self.effects.of(part) >= least)
     }
 
-    /// Has what an aggregate or a window function takes an effect?
+    /// Returns whether an argument of an aggregate or window function has at least this effect.
     fn inputs_act(&mut self, select: &mut Select, least: Effect) -> bool {
         let aggregates = select.grouping.iter_mut().flat_map(|grouping| &mut grouping.aggregates);
         let mut inputs =
@@ -335,7 +337,7 @@ impl<'b, 'a> Walk<'b, 'a> {
         Calls::are_in(query, &mut |part| needs_core(part) || self.effects.of(part) > Effect::Nothing)
     }
 
-    /// Takes the query away for a new WITH item.
+    /// Moves the query into a new CTE.
     fn item(&mut self, query: &mut Query) -> Cte {
         Cte::of(self.binder.new_cte(), std::mem::replace(query, Query::without_rows(Vec::new())))
     }
@@ -370,7 +372,7 @@ impl Visit for Walk<'_, '_> {
     }
 }
 
-/// How much of its sources a query takes.
+/// Returns the demand that a query places on its sources.
 fn demand_below(query: &Query, demand: Demand) -> Demand {
     let select = match &query.body {
         Body::Select(select) => Some(select),
@@ -390,7 +392,8 @@ fn demand_below(query: &Query, demand: Demand) -> Demand {
     }
 }
 
-/// Is it [made for calls behind a sort](super::late_calls)? The short executor takes that as one query.
+/// Returns whether a query has the shape that [`late_calls`](super::late_calls) produces. The short executor runs that
+/// as one query.
 fn shows_sorted(query: &Query) -> bool {
     let Body::Select(select) = &query.body else { return false };
     matches!(select.from.as_slice(), [FromItem::Subquery { subquery, .. }] if !subquery.query.order_by.is_empty())

@@ -1,22 +1,22 @@
-//! Literals' texts to values and back, by the types' input and output functions.
+//! Conversion between literals and values, using the types' input and output functions.
 
 mod stored;
 
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, io};
 
-/// The value of a literal; a modifier that its input needs (interval fields) comes with the type.
+/// Reads a literal. The type modifier is ignored, except for `interval`, whose fields affect parsing.
 pub(super) fn literal(context: &EvalContext<'_>, text: &str, ty: Type) -> Result<Datum, SqlError> {
     let fields = if ty.id == TypeId::INTERVAL { ty } else { Type::plain(ty.id) };
     io::input(context, fields, text)
 }
 
-/// A value as its type's output function prints it.
+/// Formats a value with its type's output function.
 pub(crate) fn output(context: &EvalContext<'_>, value: &Datum, ty: Type) -> String {
     io::output_string(context, ty.id, value)
 }
 
-/// Could another session, or another day, read this text as another value?
+/// Returns whether a literal's value can depend on session settings or on the current time.
 pub(super) fn depends_on_session(ty: TypeId, text: &str) -> bool {
     let ty = ty.element().unwrap_or(ty);
     match ty.subtype().unwrap_or(ty) {
@@ -24,12 +24,12 @@ pub(super) fn depends_on_session(ty: TypeId, text: &str) -> bool {
         TypeId::DATE | TypeId::TIMESTAMP => !is_iso(text),
         TypeId::TIME => text.bytes().any(|byte| byte.is_ascii_alphabetic()),
         TypeId::INTERVAL => text.contains('-'),
-        // A row can have fields of those types.
+        // A row can have fields of the types above.
         ty => ty.is_record(),
     }
 }
 
-/// `2020-01-31` or `2020-01-31 10:00:00.5`: no setting changes what it means.
+/// Returns whether a text has the form `2020-01-31` or `2020-01-31 10:00:00.5`, which no setting affects.
 fn is_iso(text: &str) -> bool {
     let text = text.trim();
     let year = text.bytes().take_while(u8::is_ascii_digit).count();

@@ -19,7 +19,7 @@ use crate::syntax::ast::{
 };
 use crate::tree::{Cte, Expr, Insert, InsertSource, OnConflict, OutputColumn, Target};
 
-/// `428C9`: GENERATED ALWAYS
+/// SQLSTATE 428C9.
 const GENERATED_ALWAYS: SqlState = SqlState::of(b"428C9");
 
 impl Binder<'_> {
@@ -48,7 +48,7 @@ impl Binder<'_> {
                 self.insert_source(syntax, query, &written.names, listed, with, &mut defaults)?
             }
         };
-        // A view may show one column twice.
+        // A view may expose one column twice.
         let repeated = columns.iter().enumerate().find(|(at, column)| columns[..*at].contains(column));
         if let Some((_, column)) = repeated.filter(|_| syntax.columns.is_empty()) {
             let message = format!("multiple assignments to same column \"{}\"", table.columns[*column].name);
@@ -81,7 +81,8 @@ impl Binder<'_> {
         Ok(Insert { table, rel, source, columns, defaults, checks, on_conflict, returning, returning_columns })
     }
 
-    /// The defaults of all columns but these. A view, as `names`, may have some of its own for columns that it shows.
+    /// Binds the defaults of the columns that are not in `columns`. `names` is the table as a view exposes it, with the
+    /// view's own defaults.
     pub(super) fn defaults_but(
         &mut self,
         table: &Table,
@@ -101,7 +102,7 @@ impl Binder<'_> {
         Ok(defaults)
     }
 
-    /// The table that a statement changes.
+    /// Resolves the table that a statement writes to, and records the write. Any other kind of relation is an error.
     pub(crate) fn written_table(&mut self, name: &ObjectName, verb: &str) -> Result<Arc<Table>, SqlError> {
         let table = match self.relation(name)? {
             Relation::Table(table) if table.materialized().is_some() => {
@@ -125,7 +126,7 @@ impl Binder<'_> {
         Ok(table)
     }
 
-    /// Positions of the listed columns, or of all.
+    /// Returns the positions of the listed columns, or of all columns if the list is empty.
     pub(super) fn insert_columns(&self, table: &Table, targets: &[TargetColumn]) -> Result<Vec<usize>, SqlError> {
         if targets.is_empty() {
             return Ok((0..table.columns.len()).filter(|index| !table.columns[*index].dropped).collect());
@@ -209,7 +210,7 @@ impl Binder<'_> {
         Ok((columns, InsertSource::Query(Box::new(bound))))
     }
 
-    /// Rows of VALUES, every value coerced to its column.
+    /// Binds the rows of VALUES, coercing each value to its column.
     fn insert_rows(
         &mut self,
         syntax: &SyntaxInsert,
@@ -232,7 +233,8 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// Rows of VALUES for columns of which some are given in parts; with the columns that have values then.
+    /// Binds the rows of VALUES when the column list has subscripts or fields. Also returns the distinct columns
+    /// assigned.
     fn insert_rows_in_parts(
         &mut self,
         syntax: &SyntaxInsert,
@@ -285,7 +287,7 @@ impl Binder<'_> {
         self.assign(placed, definition.ty, &definition.name)
     }
 
-    /// What DEFAULT stands for.
+    /// Binds the keyword DEFAULT for a column.
     pub(crate) fn default_or_null(&mut self, table: &Table, column: usize) -> Result<Expr, SqlError> {
         let null = Expr::Const(Datum::Null, table.columns[column].ty);
         Ok(self.column_default(table, column)?.unwrap_or(null))
@@ -298,8 +300,8 @@ impl Binder<'_> {
     }
 }
 
-/// `VALUES (1, generate_series(1, 3), DEFAULT)` is `SELECT 1, generate_series(1, 3)` for the columns that are left: as in PostgreSQL a single
-/// row may have sets.
+/// Rewrites `VALUES (1, generate_series(1, 3), DEFAULT)` as `SELECT 1, generate_series(1, 3)` and removes the defaulted
+/// columns. As in PostgreSQL, a single row may contain set-returning calls.
 fn as_select(query: &QuerySyntax, row: &[Syntax], columns: &mut Vec<usize>) -> QuerySyntax {
     columns.truncate(row.len());
     let mut given = row.iter().map(|value| !matches!(value.kind, ExprKind::Default));
@@ -310,7 +312,7 @@ fn as_select(query: &QuerySyntax, row: &[Syntax], columns: &mut Vec<usize>) -> Q
     QuerySyntax { body: SyntaxBody::Select(Box::new(select)), ..query.clone() }
 }
 
-/// The position of a column. 42703 `column "x" of relation "t" does not exist`.
+/// Returns the position of a column, or raises 42703 `column "x" of relation "t" does not exist`.
 pub(crate) fn table_column(table: &Table, name: &Name) -> Result<usize, SqlError> {
     let found = table.columns.iter().position(|column| !column.dropped && *column.name == *name.text);
     found.ok_or_else(|| {

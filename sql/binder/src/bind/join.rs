@@ -1,4 +1,4 @@
-//! JOIN: ON, USING, NATURAL, and merged columns. Also row locking, which follows the join tree.
+//! Joins: ON, USING and NATURAL, and the merged columns of the last two.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl Binder<'_> {
         visible: &[ScopeItem],
     ) -> Result<(FromItem, Vec<ScopeItem>), SqlError> {
         let (left, left_scope) = self.table_ref(&join.left, visible)?;
-        // The right side sees the left one laterally, unless the join may invent left rows.
+        // The right side may refer to the left side laterally, except in a RIGHT or FULL join.
         let reachable = !matches!(join.kind, SyntaxKind::Right | SyntaxKind::Full);
         let mut siblings = visible.to_vec();
         if reachable {
@@ -53,7 +53,7 @@ impl Binder<'_> {
             JoinCondition::Using(names, using_alias) => {
                 let (on, merged) = self.merge(names, kind, &left_scope, &right_scope)?;
                 if let Some(alias) = using_alias {
-                    // It names the merged columns, and hides nothing.
+                    // The alias of USING exposes the merged columns and hides nothing.
                     let item = ScopeItem {
                         name: Some(Arc::from(&*alias.text)),
                         qualified: true,
@@ -98,7 +98,7 @@ impl Binder<'_> {
         Ok((item, scope))
     }
 
-    /// `(a JOIN b) AS x` hides `a` and `b`.
+    /// Returns the scope item of `(a JOIN b) AS x`, which hides `a` and `b`.
     fn aliased_join(&self, scope: &[ScopeItem], alias: &Alias) -> Result<ScopeItem, SqlError> {
         let columns = scope.iter().filter(|item| item.unqualified).flat_map(|item| item.columns.clone()).collect();
         let name: Arc<str> = Arc::from(&*alias.name.text);
@@ -107,7 +107,7 @@ impl Binder<'_> {
         Ok(item)
     }
 
-    /// The equalities of USING and the merged columns.
+    /// Binds USING. Returns the join condition and the merged columns.
     fn merge(
         &mut self,
         names: &[Name],
@@ -131,7 +131,8 @@ impl Binder<'_> {
         Ok((all_of(tests), merged))
     }
 
-    /// The left column, except where only the right one is always there, or both may be missing.
+    /// Builds a merged column: the right column in a RIGHT join, COALESCE of both in a FULL join, and otherwise the
+    /// left column.
     fn merged_column(
         &mut self,
         name: &Name,
@@ -159,7 +160,7 @@ impl Binder<'_> {
         Ok(ScopeColumn { name: left.name, expr, source })
     }
 
-    /// FOR UPDATE and its kin, with PostgreSQL's restrictions.
+    /// Binds a query's locking clauses, with PostgreSQL's restrictions.
     pub(crate) fn locking(&mut self, syntax: &QuerySyntax, query: &mut Query) -> Result<(), SqlError> {
         for lock in &syntax.locking {
             let strength = match lock.strength {
@@ -217,7 +218,7 @@ impl Binder<'_> {
         for item in &mut select.from {
             lock_item(item, &wanted, !of.is_empty(), clause, false, &mut locked)?;
         }
-        // What is locked inside a subquery counts as all that it reads.
+        // If FROM has a subquery, conservatively mark every table bound so far as locked.
         let inside = select.from.iter().any(|item| matches!(item, FromItem::Subquery { .. }));
         let is_locked = |oid: &Oid| {
             let of = |rel: &RelId| select.from.iter().find_map(|item| table_of(item, *rel));
@@ -246,7 +247,7 @@ fn lock_words(strength: LockStrength) -> &'static str {
     }
 }
 
-/// Rows of the result must be rows of tables.
+/// Raises 0A000 unless each result row corresponds to individual table rows.
 fn check_lockable(query: &Query, words: &str) -> Result<(), SqlError> {
     let refuse =
         |with: &str| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{words} is not allowed with {with}")));
@@ -278,7 +279,7 @@ fn check_lockable(query: &Query, words: &str) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Collects the tables to lock; subqueries pass the clause on.
+/// Collects the tables that a clause locks, and pushes the clause into subqueries.
 fn lock_item(
     item: &mut FromItem,
     wanted: &[(RelId, u32)],
@@ -342,7 +343,7 @@ fn lock_item(
     Ok(())
 }
 
-/// A column of one side by its unqualified name.
+/// Resolves a USING column on one side of a join.
 fn side_column(side: &[ScopeItem], name: &Name, which: &str) -> Result<ScopeColumn, SqlError> {
     let columns = side.iter().filter(|item| item.unqualified).flat_map(|item| &item.columns);
     let mut found = columns.filter(|column| *column.name == *name.text);
@@ -359,7 +360,7 @@ fn side_column(side: &[ScopeItem], name: &Name, which: &str) -> Result<ScopeColu
     }
 }
 
-/// Column names that both sides have, in the left side's order.
+/// Returns the column names common to both sides, in the left side's order.
 fn common_names(left: &[ScopeItem], right: &[ScopeItem], pos: u32) -> Vec<Name> {
     let names = |side: &[ScopeItem]| -> Vec<Arc<str>> {
         let visible = side.iter().filter(|item| item.unqualified);
@@ -375,7 +376,7 @@ fn common_names(left: &[ScopeItem], right: &[ScopeItem], pos: u32) -> Vec<Name> 
     common
 }
 
-/// Merged columns first, then the rest of the left side, then of the right.
+/// Returns a join's columns: the merged ones, then the remaining left ones, then the remaining right ones.
 fn joined_columns(merged: Vec<ScopeColumn>, left: &[ScopeItem], right: &[ScopeItem]) -> Vec<ScopeColumn> {
     let is_merged = |column: &ScopeColumn| merged.iter().any(|known| known.name == column.name);
     let sides = left.iter().chain(right).filter(|item| item.unqualified).flat_map(|item| &item.columns);
@@ -383,7 +384,7 @@ fn joined_columns(merged: Vec<ScopeColumn>, left: &[ScopeItem], right: &[ScopeIt
     merged.into_iter().chain(rest).collect()
 }
 
-/// The nameless item through which a join's columns are seen.
+/// Returns the unnamed scope item that exposes a join's columns.
 fn joined_item(columns: Vec<ScopeColumn>) -> ScopeItem {
     ScopeItem {
         name: None,

@@ -1,5 +1,5 @@
-//! Rows that become JSON objects: `row_to_json(t)`, `json_agg(t)`, `to_jsonb(ROW(1, 2))`. A row as a value has no names, so the object
-//! is put together here, where the names are known.
+//! Rows as JSON objects, as in `row_to_json(t)`, `json_agg(t)` and `to_jsonb(ROW(1, 2))`. An anonymous row value has no
+//! field names, so the binder builds the object while it still knows them.
 
 use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, functions};
@@ -10,10 +10,10 @@ use crate::syntax::ast::{Body, Call, Expr as Syntax, ExprKind, Name, Query, Tabl
 use crate::tree::Expr;
 use cairn_sql_types::SqlState;
 
-/// The names and values of a row.
+/// The names and values of a row's fields.
 pub(super) type Fields = Vec<(String, Expr)>;
 
-/// Does this function write its arguments as JSON?
+/// Returns whether a function converts its arguments to JSON.
 pub(crate) fn writes_json(function: &str) -> bool {
     matches!(
         function,
@@ -33,7 +33,7 @@ pub(crate) fn writes_json(function: &str) -> bool {
 }
 
 impl Binder<'_> {
-    /// An argument of a function that writes JSON: a row as its object, anything else as it is. `true`: it was a row.
+    /// Binds an argument of a JSON function, converting a row to an object. Also returns whether it was a row.
     pub(crate) fn json_argument(&mut self, syntax: &Syntax) -> Result<(Placed, bool), SqlError> {
         let Some(fields) = self.named_fields(syntax)? else {
             return match self.objects_within(syntax)? {
@@ -49,11 +49,12 @@ impl Binder<'_> {
         Ok((Placed { expr, pos: syntax.pos }, true))
     }
 
-    /// Rows that reach a function that writes JSON through an array or a subquery become objects where their names are known:
+    /// Converts rows inside an array or a subquery to objects, at the point where their field names are known. Also
+    /// returns whether the result represents a row.
     ///
     /// ```text
     /// array_agg(row)                              array_agg(row_to_json(row))
-    /// (SELECT x FROM (SELECT a, b) x)             (SELECT row_to_json(x) FROM (SELECT a, b) x)         `true`: still a row
+    /// (SELECT x FROM (SELECT a, b) x)             (SELECT row_to_json(x) FROM (SELECT a, b) x)
     /// ```
     fn objects_within(&mut self, syntax: &Syntax) -> Result<Option<(Syntax, bool)>, SqlError> {
         let (kind, is_row) = match &syntax.kind {
@@ -85,11 +86,11 @@ impl Binder<'_> {
         Ok(Some((Syntax { kind, ..syntax.clone() }, is_row)))
     }
 
-    /// The fields of a row whose names are in sight; `None`: it is no such row.
+    /// Returns the fields of a ROW constructor or a whole-row reference, and `None` for other expressions.
     pub(super) fn named_fields(&mut self, syntax: &Syntax) -> Result<Option<Fields>, SqlError> {
         Ok(match &syntax.kind {
             ExprKind::Row { items, .. } => Some(self.row_fields(items)?),
-            // As a value it knows its fields' names.
+            // The value of a record variable carries its field names.
             ExprKind::Star(parts) if self.variables.is_some_and(|variables| variables.fields(parts).is_some()) => None,
             ExprKind::Star(parts) if !parts.is_empty() && !self.find_item(parts, syntax.pos)?.1.scalar_function => {
                 Some(self.item_fields(parts, syntax)?)
@@ -99,7 +100,7 @@ impl Binder<'_> {
         })
     }
 
-    /// `row_to_json(row)`. 42883 for anything else.
+    /// Binds `row_to_json(row)`. Raises 42883 for an argument that is not a row.
     pub(crate) fn row_to_json(&mut self, args: &[Syntax], pos: u32) -> Result<Expr, SqlError> {
         let mut types = Vec::with_capacity(args.len());
         for (index, arg) in args.iter().enumerate() {
@@ -107,7 +108,7 @@ impl Binder<'_> {
             match (is_row, index, args.len()) {
                 (true, 0, 1) => return Ok(placed.expr),
                 (true, ..) => return Err(SqlError::unsupported("row_to_json() with line feeds").at(pos + 1)),
-                // A value of a composite type knows its fields' names.
+                // A value of a composite type carries its field names.
                 (false, 0, 1) if placed.ty().is_record() && (placed.ty().is_users() || self.variables.is_some()) => {
                     return self.system_function("to_json", &[arg], pos);
                 }
@@ -119,7 +120,7 @@ impl Binder<'_> {
             .hint("No function matches the given name and argument types. You might need to add explicit type casts."))
     }
 
-    /// Is it the name of a FROM item, and of no column?
+    /// Returns whether a name refers to the row of a FROM item rather than to a column.
     fn is_item(&self, parts: &[Name], syntax: &Syntax) -> Result<bool, SqlError> {
         let [name] = parts else { return Ok(false) };
         if self.find_unqualified(&name.text, syntax.pos)?.is_some() {
@@ -131,7 +132,7 @@ impl Binder<'_> {
     }
 
     fn item_fields(&mut self, parts: &[Name], syntax: &Syntax) -> Result<Fields, SqlError> {
-        // A table's row has its type's names, whatever the columns are called here.
+        // A table's row uses the attribute names of its row type, regardless of column aliases.
         let table = self.find_item(parts, syntax.pos)?.1.table.and_then(|oid| self.catalog.table(oid)).cloned();
         let own = |source: Option<(Oid, i16)>| Some(&table.as_ref()?.columns.get(source?.1 as usize - 1)?.name);
         let columns = self.star_columns(parts, syntax.pos)?;
@@ -139,7 +140,7 @@ impl Binder<'_> {
         Ok(columns.into_iter().map(named).collect())
     }
 
-    /// Fields of ROW(...) are called f1, f2, ...
+    /// Returns the fields of `ROW(...)`, which are named `f1`, `f2` and so on.
     fn row_fields(&mut self, items: &[Syntax]) -> Result<Fields, SqlError> {
         let mut fields = Fields::with_capacity(items.len());
         for item in items {
@@ -157,13 +158,13 @@ impl Binder<'_> {
     }
 }
 
-/// `row_to_json(row)`
+/// Builds the syntax `row_to_json(row)`.
 fn object_of(row: &Syntax) -> Syntax {
     let call = Call::plain("row_to_json", [row.clone()], row.pos);
     Syntax { kind: ExprKind::Call(Box::new(call)), ..row.clone() }
 }
 
-/// The same query with objects, if all it returns is the row of a subquery in its FROM.
+/// If a query returns only the whole row of a subquery in its FROM, returns it with that row converted to an object.
 fn objects_of(query: &Query) -> Option<Query> {
     let Body::Select(select) = &query.body else { return None };
     let [target] = select.targets.as_slice() else { return None };
@@ -181,7 +182,7 @@ fn is_subquery_named(item: &TableRef, name: &str) -> bool {
     match &item.kind {
         TableRefKind::Join(join) => is_subquery_named(&join.left, name) || is_subquery_named(&join.right, name),
         TableRefKind::Query(query) => {
-            // A column of that name would be meant instead.
+            // A column of the same name takes precedence over the alias.
             let hidden = match &query.body {
                 Body::Select(select) => select.targets.iter().any(|target| match (&target.alias, &target.expr.kind) {
                     (Some(alias), _) => *alias.text == *name,

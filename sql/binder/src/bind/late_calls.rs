@@ -1,5 +1,5 @@
-//! Calls with an effect in the select list of a sorted query: they are made when the rows have their order, and for those rows alone
-//! that LIMIT lets through, as PostgreSQL does it.
+//! Postponed calls in the select list of a sorted query. As in PostgreSQL, calls with side effects are evaluated after
+//! the sort, and only for the rows that pass LIMIT.
 //!
 //! ```text
 //! SELECT nextval('s'), p FROM t ORDER BY p LIMIT 3
@@ -12,11 +12,11 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 use super::Binder;
 use crate::tree::{Body, Distinct, Expr, OutputColumn, Query, RelId, Subquery, Target};
 
-/// Volatile functions without an effect: nobody sees when they are called.
+/// Volatile functions whose evaluation order is not observable.
 const PURE: &[&str] = &["random", "gen_random_uuid", "uuid_generate_v4", "clock_timestamp", "timeofday"];
 
 impl Binder<'_> {
-    /// The query with such calls around it.
+    /// Moves order-sensitive calls into an enclosing query, if the query has any that can be moved.
     pub(super) fn with_late_calls(&mut self, query: Query) -> Result<Query, SqlError> {
         if query.order_by.is_empty() || !query.locking.is_empty() || !self.flags.volatile {
             return Ok(query);
@@ -69,7 +69,8 @@ impl Binder<'_> {
     }
 }
 
-/// Could anybody tell when it is computed? That is so for more calls than [have an effect](super::effects): `currval` sees those of others.
+/// Returns whether the time at which an expression is evaluated is observable. This covers more calls than those with
+/// [side effects](crate::bind::routine::effects): `currval` observes `nextval`.
 pub(super) fn shows_its_time(expr: &Expr) -> bool {
     expr.any(|part| match part {
         Expr::Call { function, .. } => function.volatility == Volatility::Volatile && !PURE.contains(&function.name),
@@ -77,7 +78,8 @@ pub(super) fn shows_its_time(expr: &Expr) -> bool {
     })
 }
 
-/// The expression over the columns behind `visible` of `rel`, which shall be `needed`.
+/// Rewrites an expression over the columns of `rel` from position `visible` on. Appends the inputs that those columns
+/// must provide to `needed`.
 pub(super) fn over(expr: Expr, rel: RelId, visible: usize, needed: &mut Vec<Expr>) -> Result<Expr, SqlError> {
     let is_input = matches!(
         expr,

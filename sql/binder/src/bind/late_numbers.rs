@@ -1,11 +1,12 @@
-//! `INSERT INTO t SELECT nextval('s'), a FROM ... ORDER BY b`: numbers are drawn as the rows are written, in their order, like a column's
-//! default. So the query itself has nothing to do with sequences and may run on either back end.
+//! Postponed `nextval` in `INSERT INTO t SELECT nextval('s'), a FROM ... ORDER BY b`. The call is evaluated as each row
+//! is written, like a column default. The query then uses no sequence and can run on either executor.
 
 use cairn_sql_types::kernel::Function;
 
 use crate::tree::{Body, Distinct, Expr, Query};
 
-/// Takes the targets that draw a number out of the query: (position, expression), the last one first. One target stays in any case.
+/// Removes the targets that call `nextval` and returns them with their positions, last first. At least one target
+/// remains.
 pub(super) fn take(query: &mut Query) -> Vec<(usize, Expr)> {
     let Body::Select(select) = &mut query.body else { return Vec::new() };
     if select.distinct != Distinct::No || select.from.is_empty() {
@@ -24,7 +25,7 @@ pub(super) fn take(query: &mut Query) -> Vec<(usize, Expr)> {
     taken
 }
 
-/// Does it call `nextval`, and is it made of constants otherwise?
+/// Returns whether an expression calls `nextval` and otherwise consists of constants, parameters and calls.
 fn draws_number(expr: &Expr) -> bool {
     let draws = |function: &Function| function.name == "nextval";
     let simple = |part: &Expr| {

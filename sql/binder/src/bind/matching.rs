@@ -1,5 +1,5 @@
-//! LIKE, ILIKE and SIMILAR TO: operators over patterns; other escape characters go through `like_escape` and
-//! `similar_to_escape`, as in PostgreSQL.
+//! LIKE, ILIKE and SIMILAR TO. As in PostgreSQL, they become operators, and `like_escape` or `similar_to_escape`
+//! converts the pattern.
 
 use cairn_sql_types::SqlError;
 

@@ -73,7 +73,7 @@ impl Binder<'_> {
         Ok(Merge { table, rel, alias, with, source, on, clauses, checks })
     }
 
-    /// Puts the source's columns in sight, and the table's where a row of it was found.
+    /// Sets the scope of a WHEN clause: the source's columns, and the target's if the clause is for matched rows.
     fn see(&mut self, target: &ScopeItem, sources: &[ScopeItem], matched: bool) {
         let level = self.level();
         let (seen, hidden) = if matched { (Some(target), None) } else { (None, Some(target)) };
@@ -98,7 +98,8 @@ impl Binder<'_> {
         Ok(MergeClause { matched: syntax.matched, condition, action })
     }
 
-    /// Leaves calls with an effect to the core.
+    /// Splits the values of an action into inputs that the query computes, and order-sensitive calls that the core
+    /// evaluates when it writes the row.
     fn merge_values(&mut self, values: Vec<(usize, Expr)>) -> Result<Values, SqlError> {
         let rel = self.new_rel();
         let (mut inputs, mut columns) = (Vec::with_capacity(values.len()), Vec::with_capacity(values.len()));
@@ -133,7 +134,7 @@ impl Binder<'_> {
     }
 }
 
-/// 42601 for a clause behind one of its kind that takes every row.
+/// Raises 42601 for a WHEN clause that follows an unconditional clause of the same kind.
 fn check_reachable(clauses: &[SyntaxClause]) -> Result<(), SqlError> {
     let unconditional = |at: usize, matched: bool| {
         clauses[..at].iter().any(|earlier| earlier.matched == matched && earlier.condition.is_none())

@@ -1,5 +1,5 @@
-//! The row of a FROM item that an outer join may miss. Where it is missing the row is NULL, which its columns do not tell from a row of
-//! NULLs:
+//! Whole-row references to the nullable side of an outer join. An unmatched row is NULL, but its columns look like a
+//! row of NULLs. The binder therefore tests a key column, or adds a presence column:
 //!
 //! ```text
 //! a LEFT JOIN b ... count(b)             CASE WHEN b.key IS NULL THEN NULL ELSE ROW(b.x, b.y) END      a table
@@ -19,13 +19,14 @@ use crate::tree::{Body, Distinct, Expr, FromItem, OutputColumn, Query, RelId, Su
 
 const BOOL: Type = Type::plain(TypeId::BOOL);
 
-/// These items stand on a side that an outer join may miss.
+/// Marks items as being on the nullable side of an outer join.
 pub(super) fn may_miss(items: &mut [ScopeItem]) {
     items.iter_mut().for_each(|item| item.missable = true);
 }
 
 impl Binder<'_> {
-    /// `row`, made of the columns of the FROM item that `parts` names; NULL where that item has no row.
+    /// Wraps `row`, the whole-row value of the FROM item named `parts`, so that it is NULL when the item has no
+    /// matching row.
     pub(super) fn or_missing(&mut self, parts: &[Name], row: Expr, pos: Pos) -> Result<Expr, SqlError> {
         let (level, item) = self.find_item(parts, pos)?;
         if !item.missable {
@@ -51,7 +52,7 @@ impl Binder<'_> {
         Ok(Expr::Case { branches: vec![(missing, Expr::Const(Datum::Null, ty))], otherwise: Box::new(row), ty })
     }
 
-    /// Gives the items that were asked for their rows the column that [`Self::or_missing`] reads.
+    /// Adds the presence column to each item for which [`null_if_unmatched`] requested one.
     pub(super) fn mark_rows(&mut self, from: &mut [FromItem]) {
         for item in from {
             if self.marked.is_empty() {
@@ -100,7 +101,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `item` becomes `(SELECT columns, true FROM item)`.
+    /// Replaces `item` with `(SELECT columns, true FROM item)` if it needs a presence column.
     fn mark_around(&mut self, item: &mut FromItem, rel: RelId, types: Vec<Type>, outer: Vec<(RelId, usize, Type)>) {
         if !self.marked.remove(&rel) {
             return;
@@ -131,7 +132,7 @@ impl Binder<'_> {
     }
 }
 
-/// Adds a last column that is true in every row. That changes neither what is distinct nor what a set operation finds equal.
+/// Appends a column that is true in every row. A constant does not affect DISTINCT or set operations.
 fn mark(query: &mut Query) {
     let at = query.columns.len();
     let shift = |target: &mut usize| *target += usize::from(*target >= at);

@@ -1,4 +1,20 @@
-//! Syntax to typed tree: names, types, coercions, and PostgreSQL's rules about what may stand where.
+//! Semantic analysis: turns a parsed statement into a typed tree, resolving names, types and coercions by PostgreSQL's
+//! rules.
+//!
+//! [`Binder`] holds the state that all of analysis shares, like PostgreSQL's `ParseState`. The work is done by
+//! functions that take the binder as their first argument, starting at [`bind_statement`]. Binding reads one catalog
+//! snapshot and never changes it.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`scope`], [`namespace`], [`types`], [`params`] | resolving columns, relations, types and parameters |
+//! | [`expr`] | expressions, calls and coercion |
+//! | [`from`], [`query`] | FROM items; SELECT, set operations and CTEs |
+//! | [`dml`], [`defaults`] | INSERT, UPDATE, DELETE and MERGE; stored defaults and checks |
+//! | [`routine`] | calls of user-defined functions |
+//! | [`ddl`], [`stored_text`], [`utility`] | DDL; the stored form of definitions; other commands |
+//! | [`authorize`], [`access`] | privileges that commands and queries need |
+//! | [`rewrite`] | when calls with side effects are evaluated |
 
 pub(crate) mod access;
 mod authorize;
@@ -92,7 +108,7 @@ pub(crate) use target::output_name;
 pub struct Binder<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) settings: &'a BindSettings,
-    /// For literals and constant folding.
+    /// Used to read literals and fold constants.
     pub(crate) context: &'a EvalContext<'a>,
     pub(crate) params: Params,
     pub(crate) levels: Vec<scope::Level>,
@@ -103,37 +119,39 @@ pub struct Binder<'a> {
     /// The text being bound.
     pub(crate) source: Arc<str>,
     pub(crate) place: Place,
-    /// Constants are computed; not while a definition is kept as text.
+    /// Whether constants are folded. Off while binding a definition that is stored as text.
     pub(crate) folding: bool,
-    /// The row proposed to INSERT ... ON CONFLICT DO UPDATE; in RETURNING its first column is `xmax`.
+    /// The row proposed by INSERT ... ON CONFLICT DO UPDATE. In RETURNING, its first column is `xmax`.
     pub(crate) conflicting: Option<RelId>,
-    /// A `ctid` has been met: conditions may be about one.
+    /// Whether `ctid` has been referenced, so that conditions may contain comparisons with it.
     pub(crate) addressed: bool,
-    /// Relations without a key whose rows an outer join may miss, and which were asked for them.
+    /// The nullable relations without a key that need a presence column for a whole-row reference.
     pub(crate) marked: BTreeSet<RelId>,
-    /// COLLATE clauses that were read, and where.
+    /// The collation and position of each COLLATE clause.
     collations: Vec<(u32, Pos)>,
-    /// ROW(...) around what is being bound.
+    /// The number of enclosing ROW constructors.
     pub(crate) row_depth: usize,
     next_rel: u32,
     next_cte: u32,
-    /// Views being expanded.
+    /// The views being expanded, to detect recursion.
     views: Vec<Oid>,
-    /// Within a function's text: the level of its parameters. Names lead no further out.
+    /// In a SQL function's body, the query level that holds its parameters. Outer levels are not visible.
     parameters: Option<usize>,
     /// The roles whose privileges apply to the text being bound.
     access: access::Access,
-    /// Table names and stars met while a view's text is bound: what to write instead.
+    /// While a view is being defined, the replacements that turn its text into the stored form: start, end and new
+    /// text.
     pub(crate) rewrites: Option<Vec<(Pos, Pos, String)>>,
-    /// Relations met while a view's text is bound.
+    /// While a view is being defined, the relations that it depends on.
     pub(crate) reads: Vec<ViewRead>,
-    /// What names mean in the stored text that is being bound.
+    /// While a view is being expanded, the relations that its names referred to when it was defined.
     pub(crate) meaning: Option<Arc<[ViewRead]>>,
-    /// Variables of DO that names can mean.
+    /// The PL/pgSQL variables in scope.
     variables: Option<&'a Variables>,
 }
 
-/// Where an expression stands: decides whether aggregates, windows and sets are allowed, and how errors name the place.
+/// The clause that contains an expression, like PostgreSQL's `ParseExprKind`. It determines whether aggregates, window
+/// functions and set-returning functions are allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     Targets,
@@ -166,13 +184,13 @@ pub(crate) enum Place {
     TriggerCondition,
 }
 
-/// An error at a place in the text.
+/// Returns an error positioned at a byte offset in the text.
 pub(crate) fn at(state: SqlState, message: impl Into<String>, pos: Pos) -> SqlError {
     SqlError::new(state, message).at(pos + 1)
 }
 
 impl<'a> Binder<'a> {
-    /// A binder for statements with these parameters. `context` reads literals and folds constants.
+    /// Creates a binder for statements with these parameters. `context` reads literals and folds constants.
     pub fn new(
         catalog: &'a Catalog,
         settings: &'a BindSettings,
@@ -210,20 +228,20 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// Names can mean these variables, which are noted where they do.
+    /// Puts PL/pgSQL variables in scope. Each reference to one is recorded in `variables`.
     #[must_use]
     pub fn with_variables(self, variables: &'a Variables) -> Self {
         Self { variables: Some(variables), ..self }
     }
 
-    /// Takes no other parameters than those that were given: a simple query has none. 42P02 for others.
+    /// Rejects undeclared parameters with 42P02, as a simple query must.
     #[must_use]
     pub fn closed(mut self) -> Self {
         self.params.closed = true;
         self
     }
 
-    /// A binder for a text whose literals were lifted out.
+    /// Creates a binder for a statement whose literals were replaced with parameters.
     pub fn with_literals(
         catalog: &'a Catalog,
         settings: &'a BindSettings,
@@ -235,7 +253,7 @@ impl<'a> Binder<'a> {
 
     /// Binds one statement.
     ///
-    /// Errors are PostgreSQL's, with the position in characters of the whole text.
+    /// An error's position counts characters from the start of the whole query text, as in PostgreSQL.
     pub fn bind(&mut self, statement: &ParsedStatement) -> Result<Bound, SqlError> {
         self.stack = StackGuard::new();
         self.source = statement.source.clone();
@@ -293,7 +311,7 @@ impl<'a> Binder<'a> {
         CteId(self.next_cte - 1)
     }
 
-    /// Notes that a table is read or written.
+    /// Records that the statement reads or writes a table.
     pub(crate) fn touch(&mut self, table: Oid, write: bool) {
         match self.tables.iter_mut().find(|known| known.table == table) {
             Some(known) => known.write |= write,
@@ -313,12 +331,12 @@ impl<'a> Binder<'a> {
         self.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
     }
 
-    /// A WARNING.
+    /// Queues a WARNING for the client.
     pub(crate) fn warning(&mut self, message: impl Into<String>) {
         self.notices.push(Notice::new(SqlState::WARNING, message));
     }
 
-    /// Binds something that will be kept as text, as it is written.
+    /// Runs `bind` without constant folding, for a definition that is stored as text.
     pub(crate) fn as_written<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         let outer = std::mem::replace(&mut self.folding, false);
         let result = bind(self);
@@ -326,7 +344,7 @@ impl<'a> Binder<'a> {
         result
     }
 
-    /// Binds something in another place.
+    /// Runs `bind` for expressions in the given clause.
     pub(crate) fn in_place<T>(&mut self, place: Place, bind: impl FnOnce(&mut Self) -> T) -> T {
         let outer = std::mem::replace(&mut self.place, place);
         let result = bind(self);
@@ -335,7 +353,7 @@ impl<'a> Binder<'a> {
     }
 }
 
-/// What a statement returns.
+/// Returns a statement's result columns, or `None` if it returns no rows.
 fn columns_of(statement: &Statement) -> Option<Vec<OutputColumn>> {
     let returned = |columns: &Vec<OutputColumn>| (!columns.is_empty()).then(|| columns.clone());
     match statement {
@@ -348,7 +366,7 @@ fn columns_of(statement: &Statement) -> Option<Vec<OutputColumn>> {
     }
 }
 
-/// SHOW and EXPLAIN return rows; FETCH and EXECUTE return what their cursor or statement does, which the session knows.
+/// Returns the result columns of SHOW and EXPLAIN. The session determines those of FETCH and EXECUTE.
 fn utility_columns(utility: &Utility) -> Option<Vec<OutputColumn>> {
     use cairn_sql_types::TypeId;
     let text = |name: &str, ty| OutputColumn { name: name.into(), ty: cairn_sql_types::Type::plain(ty), source: None };
@@ -361,7 +379,7 @@ fn utility_columns(utility: &Utility) -> Option<Vec<OutputColumn>> {
     })
 }
 
-/// Levenshtein distance in characters, for hints.
+/// Returns the Levenshtein distance in characters.
 pub(crate) fn edit_distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();
@@ -377,7 +395,7 @@ pub(crate) fn edit_distance(left: &str, right: &str) -> usize {
     row[right.len()]
 }
 
-/// A type as messages show it.
+/// Returns a type's name for messages.
 pub(crate) fn type_name(id: cairn_sql_types::TypeId) -> String {
     id.sql_name()
 }

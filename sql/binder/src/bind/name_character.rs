@@ -7,7 +7,8 @@ use crate::syntax::ast::Subscript as Syntax;
 use crate::tree::Expr;
 
 impl Binder<'_> {
-    /// A character of a name; `None`: the value is no name, or the subscripts are not one index.
+    /// Binds a subscript of a `name`, which PostgreSQL treats as an array of bytes starting at 0. pg_dump uses
+    /// `typname[0]` to recognize array types. Returns `None` for other types and for slices.
     pub(super) fn name_character(&mut self, value: &Expr, subscripts: &[Syntax]) -> Result<Option<Expr>, SqlError> {
         let [Syntax::Index(index)] = subscripts else { return Ok(None) };
         if value.ty().id != TypeId::NAME {
@@ -20,7 +21,7 @@ impl Binder<'_> {
                 functions::by_oid(oid).ok_or_else(|| SqlError::internal("a function of names is missing"))?;
             Ok::<_, SqlError>(Expr::Call { function, args, ty: Type::plain(ty) })
         };
-        // int4pl, substr: those count from 1.
+        // `substr(value, int4pl(index, 1), 1)`, because `substr` counts from 1.
         let place = call(177, vec![index, number(1)], TypeId::INT4)?;
         call(877, vec![value.clone(), place, number(1)], TypeId::CHAR).map(Some)
     }

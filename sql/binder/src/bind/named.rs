@@ -1,4 +1,4 @@
-//! `f(a => 1)`: a call with named arguments becomes one with all arguments in their order.
+//! Named arguments of built-in functions. A call such as `f(a => 1)` is rewritten in positional notation.
 
 use cairn_sql_types::functions::{self, Missing, Parameters};
 use cairn_sql_types::{SqlError, SqlState};
@@ -8,7 +8,7 @@ use crate::syntax::ast::{Argument, Call, Expr, ExprKind};
 use crate::syntax::token::Pos;
 
 impl Binder<'_> {
-    /// The same call without names. 42883 where no function has these parameters.
+    /// Returns the call in positional notation. Raises 42883 if no overload has these parameters.
     pub(super) fn positional_call(&mut self, call: &Call, name: &str, pos: Pos) -> Result<Call, SqlError> {
         let mut names: Vec<&str> = Vec::new();
         for arg in &call.args {
@@ -26,7 +26,7 @@ impl Binder<'_> {
             }
         }
         let known = functions::by_name(name).iter().filter_map(|function| functions::parameters(function.oid));
-        // Of several overloads the one that takes the fewest arguments leaves the least to defaults.
+        // Prefer the overload with the fewest parameters, which needs the fewest defaults.
         let best = known.filter_map(|parameters| arranged(call, parameters, pos)).min_by_key(Vec::len);
         match best {
             Some(args) => Ok(Call { args, ..call.clone() }),
@@ -34,7 +34,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `function make_interval(day => integer) does not exist`
+    /// Returns an error such as `function make_interval(day => integer) does not exist`.
     fn no_such_call(&mut self, call: &Call, name: &str, pos: Pos) -> Result<SqlError, SqlError> {
         let mut shown = Vec::with_capacity(call.args.len());
         for arg in &call.args {
@@ -50,7 +50,7 @@ impl Binder<'_> {
     }
 }
 
-/// The arguments in the order of these parameters; `None` when they do not fit.
+/// Returns the arguments in parameter order, with defaults filled in, or `None` if they do not match.
 fn arranged(call: &Call, parameters: Parameters, pos: Pos) -> Option<Vec<Argument>> {
     let mut places: Vec<Option<Expr>> = vec![None; parameters.names.len()];
     for (at, arg) in call.args.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Relations and schemas by name.
+//! Schema and relation lookup, and the search path. PostgreSQL's counterpart is `namespace.c`.
 
 use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_catalog::schema::{Oid, Relation, Table};
@@ -9,7 +9,7 @@ use super::{Binder, at};
 use crate::syntax::ast::ObjectName;
 
 impl Binder<'_> {
-    /// Schemas to search for a relation, pg_catalog first unless the path names it.
+    /// Returns the effective search path. `pg_temp` and `pg_catalog` come first unless the setting lists them.
     pub(crate) fn search_path(&self) -> Vec<Oid> {
         let listed: Vec<&str> = self
             .settings
@@ -17,7 +17,7 @@ impl Binder<'_> {
             .iter()
             .map(|name| if name == "$user" { self.current_user_name() } else { name.as_str() })
             .collect();
-        // What is in a schema that one may not use is not found.
+        // Schemas without the USAGE privilege are skipped.
         let usable = |schema: &Oid| self.check_schema(*schema, Privileges::USAGE).is_ok();
         let temporary = if listed.contains(&"pg_temp") { None } else { Some("pg_temp") };
         let implicit = if listed.contains(&"pg_catalog") { None } else { Some("pg_catalog") };
@@ -30,7 +30,7 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// The schema of this name; `pg_temp` is the session's own.
+    /// Looks up a schema. `pg_temp` is the session's temporary schema.
     pub(crate) fn schema_named(&self, name: &str) -> Option<Oid> {
         match name {
             "pg_temp" => self.catalog.schema_by_oid(self.settings.temporary).map(|schema| schema.oid),
@@ -38,7 +38,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The schema where new relations go. 3F000 where the path names none that exists.
+    /// Returns the schema in which an object is created, and requires CREATE on it. Raises 3F000 if the search path has
+    /// no existing schema.
     pub(crate) fn creation_schema(&self, name: &ObjectName) -> Result<Oid, SqlError> {
         let schema = match self.named_schema(name)? {
             Some(schema) => schema,
@@ -50,7 +51,7 @@ impl Binder<'_> {
         Ok(schema)
     }
 
-    /// The first schema that the search path names and that exists: where new objects go.
+    /// Returns the default schema for new objects: the first one in the `search_path` setting that exists.
     pub(crate) fn first_schema(&self) -> Option<Oid> {
         if self.settings.search_path.first().is_some_and(|first| first == "pg_temp") {
             return Some(self.settings.temporary);
@@ -60,7 +61,7 @@ impl Binder<'_> {
         path.find(|oid| *oid != self.settings.temporary && (is_named || *oid != Oid::PG_CATALOG))
     }
 
-    /// The schema a qualified name names. 3F000 when it does not exist.
+    /// Resolves the schema of a qualified name, and requires USAGE on it. Raises 3F000 if it does not exist.
     pub(super) fn named_schema(&self, name: &ObjectName) -> Result<Option<Oid>, SqlError> {
         let schema = match name.parts.as_slice() {
             [_] | [] => return Ok(None),
@@ -80,7 +81,7 @@ impl Binder<'_> {
         Ok(Some(found.oid))
     }
 
-    /// The relation of this name, if it exists. A schema that does not exist counts as no relation.
+    /// Looks up a relation. Returns `None` if it or its schema does not exist.
     pub(crate) fn find_relation(&self, name: &ObjectName) -> Result<Option<&Relation>, SqlError> {
         if name.parts.len() > 1 {
             return match self.named_schema(name) {
@@ -93,12 +94,12 @@ impl Binder<'_> {
         Ok(self.search_path().into_iter().find_map(|schema| self.catalog.relation(schema, name.last())))
     }
 
-    /// The relation of this name. 42P01 `relation "t" does not exist`.
+    /// Resolves a relation, or raises 42P01 `relation "t" does not exist`.
     pub(crate) fn relation(&self, name: &ObjectName) -> Result<&Relation, SqlError> {
         self.find_relation(name)?.ok_or_else(|| missing_relation(name))
     }
 
-    /// The table of this name. 42809 when it is something else.
+    /// Resolves a table. Raises 42809 for another kind of relation.
     pub(crate) fn table(&self, name: &ObjectName) -> Result<Arc<Table>, SqlError> {
         match self.relation(name)? {
             Relation::Table(table) => Ok(table.clone()),
@@ -108,7 +109,7 @@ impl Binder<'_> {
     }
 }
 
-/// 42P01; 0A000 for a system relation that PostgreSQL has and Cairn has not.
+/// Returns 42P01, or 0A000 for a PostgreSQL system relation that Cairn does not implement.
 pub(crate) fn missing_relation(name: &ObjectName) -> SqlError {
     let schema = name.parts.iter().rev().nth(1).map(|schema| &*schema.text);
     if cairn_sql_catalog::system::is_unsupported(schema, name.last()) {
@@ -117,7 +118,7 @@ pub(crate) fn missing_relation(name: &ObjectName) -> SqlError {
     at(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.display()), name.pos())
 }
 
-/// 42809 `"x" is not a table`
+/// Returns 42809 `"x" is not a table`.
 pub(crate) fn not_a(kind: &str, name: &ObjectName) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not a {kind}", name.last()))
 }

@@ -1,7 +1,8 @@
-//! Operands that are written once and looked at several times: of a simple CASE, of NULLIF, and before ANY or ALL of an array.
+//! Operands that are written once but compared several times: those of a simple CASE, of NULLIF, and of ANY or ALL over
+//! an array.
 //!
-//! Most are copied to wherever they are needed, so that planners see plain comparisons. A volatile one would have another value in each place:
-//! it becomes the value of an [`Expr::Once`].
+//! Most are copied into each comparison, so that the planners see plain conditions. A volatile operand must be
+//! evaluated only once, so it becomes the value of an [`Expr::Once`].
 
 use cairn_sql_types::SqlError;
 
@@ -11,7 +12,7 @@ use super::collation::column_type;
 use crate::tree::Expr;
 
 impl Binder<'_> {
-    /// Binds an operand, and then the expression that may copy it.
+    /// Binds an operand, and then the expression that uses it.
     pub(super) fn with_operand(
         &mut self,
         operand: impl FnOnce(&mut Self) -> Result<Placed, SqlError>,
@@ -26,7 +27,7 @@ impl Binder<'_> {
             operand => return body(self, operand),
         };
         let body = body(self, Placed { expr: Expr::Operand(column_type(&value)), pos })?;
-        // What stands beside a set is taken out of its expression.
+        // Set-returning calls are later extracted from their expression, which would separate them from the operand.
         match [&value, &body].iter().any(|expr| expr.returns_set()) {
             true => body.with_copies_of(&value),
             false => Ok(Expr::Once { ty: body.ty(), value: Box::new(value), body: Box::new(body) }),

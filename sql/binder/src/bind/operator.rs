@@ -1,4 +1,4 @@
-//! Operators, comparisons of rows, BETWEEN, IN lists, ANY and ALL over arrays.
+//! Operators, row comparisons, IS DISTINCT FROM, BETWEEN, IN lists, and ANY or ALL over arrays.
 
 use crate::bind::type_name;
 use cairn_sql_types::kernel::Function;
@@ -25,7 +25,7 @@ impl Binder<'_> {
     }
 
     pub(crate) fn binary(&mut self, op: &OperatorName, left: &Syntax, right: &Syntax) -> Result<Expr, SqlError> {
-        // Left-deep chains (`a || b || c || ...`) are bound from their beginning, without a level of recursion each.
+        // Bind a left-deep chain (`a || b || c || ...`) iteratively, so that its length does not consume stack.
         let (mut chain, mut first) = (vec![(op, right)], left);
         while let ExprKind::Binary(op, left, right) = &first.kind {
             chain.push((op, right));
@@ -57,7 +57,7 @@ impl Binder<'_> {
         self.operator(&op.symbol, left, right, op.pos)
     }
 
-    /// `left symbol right`, overload chosen, operands coerced.
+    /// Builds `left symbol right`: resolves the operator and coerces its operands.
     pub(crate) fn operator(&mut self, symbol: &str, left: Placed, right: Placed, pos: Pos) -> Result<Expr, SqlError> {
         let resolved = self.operator_for(symbol, Some(left.ty()), right.ty()).map_err(|error| error.at(pos + 1))?;
         // `OPERATOR(s.=)` binds more tightly than `=`, so it would split a right operand such as `a || b`.
@@ -82,7 +82,7 @@ impl Binder<'_> {
         Ok(self.call_or_constant(function, vec![left, right], ty))
     }
 
-    /// `(a, b) op (c, d)` written out, NULLs as PostgreSQL treats them.
+    /// Expands `(a, b) op (c, d)` into comparisons of fields, with PostgreSQL's NULL semantics.
     pub(crate) fn compare_rows(
         &mut self,
         op: &OperatorName,
@@ -124,7 +124,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Resolves `=` for two types and coerces both sides: for constructs that keep the kernel.
+    /// Resolves `=` and coerces both operands, for constructs that store the comparison function separately.
     pub(crate) fn equality(
         &mut self,
         left: Placed,
@@ -161,7 +161,7 @@ impl Binder<'_> {
         }
         let left = self.expr(left)?;
         let right = self.expr(right)?;
-        // A NULL literal on either side makes it a NULL test.
+        // With a NULL literal on either side, this is a null test.
         if super::fold::is_null_constant(&right.expr) {
             let arg = self.determined(left)?;
             return Ok(Expr::IsNull { arg: Box::new(arg), negated: !negated });
@@ -174,7 +174,7 @@ impl Binder<'_> {
         Ok(Expr::Distinct { equal, left: Box::new(left), right: Box::new(right), negated })
     }
 
-    /// `arg >= low AND arg <= high`, and what SYMMETRIC and NOT make of it.
+    /// Expands BETWEEN to `arg >= low AND arg <= high`, or to its SYMMETRIC or negated form.
     pub(crate) fn between(&mut self, between: &Between, pos: Pos) -> Result<Expr, SqlError> {
         let rows =
             [&between.arg, &between.low, &between.high].iter().any(|expr| matches!(expr.kind, ExprKind::Row { .. }));
@@ -211,7 +211,7 @@ impl Binder<'_> {
             return self.operator(&op.symbol, arg, item, pos);
         }
         let types: Vec<TypeId> = std::iter::once(arg.ty()).chain(items.iter().map(Placed::ty)).collect();
-        // A list is written as an array, and there is no array of arrays.
+        // An IN list is deparsed as an array, and there are no arrays of arrays.
         let Some(common) = common_type("IN", &types).ok().filter(|common| !common.nests()) else {
             let tests = items.into_iter().map(|item| self.operator(&op.symbol, arg.clone(), item, pos));
             let tests = tests.collect::<Result<Vec<_>, _>>()?;
@@ -221,7 +221,8 @@ impl Binder<'_> {
         let arg = self.coerce(arg, resolved.left.unwrap_or(resolved.right))?;
         let list = items.into_iter().map(|item| {
             let pos = item.pos;
-            // `oid::regclass IN ('t', 'u')`: literals are read as the common type, though the operator compares oids.
+            // In `oid::regclass IN ('t', 'u')`, literals are read as the common type although the operator compares
+            // OIDs.
             let item = match item.ty() {
                 TypeId::UNKNOWN => Placed { expr: self.coerce(item, common)?, pos },
                 _ => item,
@@ -233,7 +234,7 @@ impl Binder<'_> {
         Ok(Expr::InList { arg: Box::new(arg), list, equal: resolved.operator.function, negated })
     }
 
-    /// `left op ANY|ALL (array or query)`
+    /// Binds `left op ANY|ALL (array or subquery)`.
     pub(crate) fn quantified(&mut self, quantified: &Quantified) -> Result<Expr, SqlError> {
         check_schema(self.catalog, &quantified.op)?;
         let array = match &quantified.right {
@@ -288,7 +289,7 @@ fn is_operator_call(expr: &Expr) -> bool {
     cairn_sql_types::operators::all().any(|operator| operator.function.oid == function.oid)
 }
 
-/// Operators live in pg_catalog only.
+/// Checks the schema of `OPERATOR(s.op)`. Operators exist only in `pg_catalog` and in the schemas of extensions.
 pub(crate) fn check_schema(catalog: &cairn_sql_catalog::Catalog, op: &OperatorName) -> Result<(), SqlError> {
     let in_extension =
         |schema: &str| catalog.schema(schema).is_some_and(|schema| has_operator_in(catalog, &op.symbol, schema.oid));

@@ -1,4 +1,4 @@
-//! ORDER BY and DISTINCT ON over a select list: by position, by output name, by expression.
+//! ORDER BY and DISTINCT ON keys, which refer to the select list by output name, position or expression.
 
 use crate::bind::type_name;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
@@ -26,7 +26,7 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// The target that an item names; a hidden one is added where none does.
+    /// Returns the select-list entry for a key. Adds a hidden entry if none matches.
     pub(crate) fn sort_target(
         &mut self,
         syntax: &Syntax,
@@ -42,7 +42,7 @@ impl Binder<'_> {
         self.expression_target(syntax, targets)
     }
 
-    /// An output name.
+    /// Returns the select-list entry that a key refers to by output name.
     pub(crate) fn named_target(
         &self,
         syntax: &Syntax,
@@ -68,7 +68,7 @@ impl Binder<'_> {
         Ok(found)
     }
 
-    /// An expression over the input columns; an equal target serves.
+    /// Binds a key over the input columns. Returns an equal select-list entry, or adds a hidden one.
     pub(crate) fn expression_target(
         &mut self,
         syntax: &Syntax,
@@ -82,7 +82,7 @@ impl Binder<'_> {
         Ok(targets.len() - 1)
     }
 
-    /// ORDER BY over a set operation or VALUES: output names and positions only.
+    /// Binds the ORDER BY of a set operation or VALUES, which allows only output names and positions.
     pub(crate) fn order_by_outputs(
         &mut self,
         syntax: &[SortBy],
@@ -99,20 +99,20 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// 42883 for a type without an order.
+    /// Raises 42883 for a type without an ordering operator, and checks the collation.
     pub(crate) fn check_sortable(&self, expr: &Expr, pos: Pos) -> Result<(), SqlError> {
         check_type_sortable(expr.ty().id, pos)?;
         self.check_one_collation(expr, "string comparison", pos)
     }
 
-    /// 42883 for a type without equality.
+    /// Raises 42883 for a type without an equality operator, and checks the collation.
     pub(crate) fn check_groupable(&self, expr: &Expr, pos: Pos) -> Result<(), SqlError> {
         check_type_groupable(expr.ty().id, pos)?;
         self.check_one_collation(expr, "string hashing", pos)
     }
 }
 
-/// `ORDER BY 2`
+/// Returns the select-list entry that a key refers to by position, as in `ORDER BY 2`.
 pub(crate) fn position_target(
     syntax: &Syntax,
     targets: &[WorkTarget],

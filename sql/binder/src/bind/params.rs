@@ -1,4 +1,5 @@
-//! Parameters: declared, or inferred from their first use, as PostgreSQL's `parse_param.c` does.
+//! Statement parameters. A parameter's type is declared, or inferred from its first use as in PostgreSQL's
+//! `parse_param.c`.
 
 use crate::bind::type_name;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
@@ -7,14 +8,14 @@ use super::at;
 use crate::settings::Parameter;
 use crate::syntax::token::Pos;
 
-/// The highest parameter number (the protocol counts with 16 bits).
+/// The highest parameter number. The protocol counts parameters in 16 bits.
 const PARAMS_MAX: u32 = 65535;
 
-/// What is known about parameters so far.
+/// The parameters and their types, as far as they are known.
 pub(crate) struct Params {
     specs: Vec<Parameter>,
     types: Vec<Option<Type>>,
-    /// There are no others than those that were given.
+    /// Whether a reference to an undeclared parameter is an error.
     pub(crate) closed: bool,
 }
 
@@ -28,7 +29,7 @@ impl Params {
         Self { specs, types, closed: false }
     }
 
-    /// Position (from 0) and type so far of `$number`.
+    /// Records a reference to `$number`. Returns its zero-based index and its type so far.
     pub(crate) fn reference(&mut self, number: u32, pos: Pos) -> Result<(usize, Type), SqlError> {
         let missing = self.closed && number as usize > self.types.len();
         if number == 0 || number > PARAMS_MAX || missing {
@@ -42,17 +43,17 @@ impl Params {
         Ok((index, self.types[index].unwrap_or(Type::plain(TypeId::UNKNOWN))))
     }
 
-    /// How many parameters there are so far.
+    /// Returns the number of parameters so far.
     pub(crate) fn count(&self) -> usize {
         self.types.len()
     }
 
-    /// Is it a lifted literal?
+    /// Returns whether the parameter replaces a literal of the original text.
     pub(crate) fn is_lifted(&self, index: usize) -> bool {
         matches!(self.specs.get(index), Some(Parameter::Lifted(_)))
     }
 
-    /// Gives an unknown parameter its type.
+    /// Sets the type of an untyped parameter. Raises 42P08 if it already has a different one.
     pub(crate) fn resolve(&mut self, index: usize, ty: TypeId, pos: Pos) -> Result<(), SqlError> {
         match self.types[index] {
             Some(known) if known.id != ty => {
@@ -70,7 +71,7 @@ impl Params {
         }
     }
 
-    /// All types. 42P18 for one whose type nothing determined.
+    /// Returns all parameter types. Raises 42P18 if one could not be inferred.
     pub(crate) fn finish(&self) -> Result<Vec<Type>, SqlError> {
         let all = self.types.iter().zip(&self.specs).enumerate();
         all.map(|(index, (ty, spec))| match (ty, spec) {

@@ -1,6 +1,8 @@
-//! Assignment to a part of a column: `SET a[2] = 7`, `SET j['k']['l'] = '1'`, `SET address.city = 'x'`, `INSERT INTO t (a[1])`.
+//! Assignment to subscripts and fields: `SET a[2] = 7`, `SET j['k']['l'] = '1'`, `SET address.city = 'x'`, `INSERT INTO
+//! t (a[1])`. PostgreSQL's counterpart is `transformAssignmentIndirection`.
 //!
-//! The column gets the value that it had with one part changed. Several parts of one column change it together.
+//! The column is assigned its old value with one part replaced. Several assignments to one column nest into a single
+//! expression.
 
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::functions::{array, json};
@@ -15,22 +17,22 @@ use crate::stack::too_deep;
 use crate::syntax::ast::{Expr as Syntax, ExprKind, Name, Part, Subscript, TargetColumn};
 use crate::tree::{Expr, Query, Subquery, Subscript as TreeSubscript, Target};
 
-/// How large the value of one column may grow from its parts. Each one contains those before it.
+/// The maximum number of nodes in one column's expression. Each assignment contains the earlier ones.
 const NODES_MAX: usize = 20_000;
 
-/// How many parts of one column a statement may change.
+/// The maximum number of assignments to parts of one column in a statement.
 const PARTS_MAX: usize = 1000;
 
-/// The values of a row's columns, of which some are put together from parts.
+/// The values assigned to a row's columns so far.
 #[derive(Default)]
 pub(super) struct Assigned {
     pub(super) values: Vec<(usize, Expr)>,
-    /// Columns of which parts are assigned, and how many.
+    /// The columns that are assigned in parts, with the number of assignments to each.
     parts: Vec<(usize, usize)>,
 }
 
 impl Assigned {
-    /// Adds the value of a whole column. `false`: it has one already.
+    /// Assigns a whole column. Returns `false` if it was already assigned.
     pub(super) fn whole(&mut self, column: usize, value: Expr) -> bool {
         let new = self.values.iter().all(|(own, _)| *own != column);
         self.values.push((column, value));
@@ -39,7 +41,7 @@ impl Assigned {
 }
 
 impl Binder<'_> {
-    /// Adds one part of a column to `assigned`. `before` gives the column's old value.
+    /// Assigns a part of a column. `before` supplies the column's old value.
     pub(super) fn assign_part(
         &mut self,
         table: &Table,
@@ -80,7 +82,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The value of `SET part = value`; DEFAULT is only for whole columns.
+    /// Binds the value of an assignment. DEFAULT is rejected, because the caller handles it for whole columns.
     pub(super) fn part_value(
         &mut self,
         target: &TargetColumn,
@@ -97,14 +99,14 @@ impl Binder<'_> {
         self.in_place(place, |this| this.expr(value))
     }
 
-    /// The column of the row that is updated.
+    /// Returns a column of the row being updated.
     pub(super) fn old_value(&mut self, table: &Table, index: usize) -> Result<Expr, SqlError> {
         let name = &table.columns[index].name;
         let found = self.level().items.first().and_then(|item| item.columns.iter().find(|own| own.name == *name));
         found.map(|column| column.expr.clone()).ok_or_else(|| SqlError::internal("the updated table is in scope"))
     }
 
-    /// `whole` with one part replaced. `name` is the column, or the field, that `whole` is the value of.
+    /// Returns `whole` with one part replaced. `name` is the column or field that `whole` belongs to.
     fn with_part(&mut self, whole: Expr, name: &Name, parts: &[Part], value: Placed) -> Result<Expr, SqlError> {
         match parts {
             [Part::Field(field), rest @ ..] => self.with_field(whole, name, field, rest, value),
@@ -126,7 +128,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The row with one field replaced; the other fields of a NULL row are NULL.
+    /// Returns the row with one field replaced. If the row is NULL, its other fields become NULL.
     fn with_field(
         &mut self,
         row: Expr,
@@ -179,7 +181,7 @@ impl Binder<'_> {
         Ok(Expr::Row(values, ty))
     }
 
-    /// The jsonb value with something else at a path.
+    /// Returns the `jsonb` value with the member at a path replaced.
     fn with_member(
         &mut self,
         whole: Expr,
@@ -191,7 +193,7 @@ impl Binder<'_> {
         let ty = Type::plain(TypeId::JSONB);
         let (path, array) = self.json_path(subscripts.iter().copied(), name.pos)?;
         if !rest.is_empty() {
-            // Fields of a jsonb value: says why not.
+            // A `jsonb` value has no fields, so this call raises the appropriate error.
             return self.with_part(Expr::Const(Datum::Null, ty), name, rest, value);
         }
         let value = self.fitted(value, ty, name, subscripted(name))?;
@@ -199,7 +201,7 @@ impl Binder<'_> {
         Ok(call(&json::SET_PART, vec![whole, path, value, array], ty))
     }
 
-    /// The array with another element, or with others from here to there.
+    /// Returns the array with an element or a slice replaced.
     fn with_element(
         &mut self,
         whole: Expr,
@@ -243,7 +245,7 @@ impl Binder<'_> {
             let value = self.fitted(value, element, name, subscripted(name))?;
             return Ok(call(&array::SET_ELEMENT, vec![whole, integers(indexes)?, value], ty));
         }
-        // Fields of the same element are changed together.
+        // Merge assignments to fields of the same element.
         let at = integers(indexes.clone())?;
         let (whole, inner) = match whole {
             Expr::Call { function, mut args, .. }
@@ -262,7 +264,7 @@ impl Binder<'_> {
         Ok(call(&array::SET_ELEMENT, vec![whole, at, inner], ty))
     }
 
-    /// The value as one of the part's type.
+    /// Coerces a value to the type of the part that it is assigned to.
     fn fitted(
         &mut self,
         value: Placed,
@@ -277,7 +279,7 @@ impl Binder<'_> {
         })
     }
 
-    /// `INSERT INTO t (a[1], b.x) SELECT ...`: one value for each column, put together over the query's.
+    /// Binds `INSERT INTO t (a[1], b.x) SELECT ...` by wrapping the query in one that assembles each column.
     pub(super) fn insert_parts_of_query(
         &mut self,
         table: &Table,
@@ -301,7 +303,7 @@ impl Binder<'_> {
         Ok((indexes, Query::around(Subquery { query, outer: Vec::new() }, rel, targets, columns)))
     }
 
-    /// One value of a new row, for a column or a part of it.
+    /// Assigns one value of a new row to a column or to a part of one.
     pub(super) fn insert_part(
         &mut self,
         table: &Table,
@@ -321,7 +323,7 @@ impl Binder<'_> {
     }
 }
 
-/// 42601
+/// Returns the 42601 error for multiple assignments to a column.
 pub(super) fn assigned_twice(table: &Table, column: usize) -> SqlError {
     let message = format!("multiple assignments to same column \"{}\"", table.columns[column].name);
     SqlError::new(SqlState::SYNTAX_ERROR, message)
@@ -337,7 +339,7 @@ fn call(function: &'static Function, args: Vec<Expr>, ty: Type) -> Expr {
     Expr::Call { function, args, ty }
 }
 
-/// An `int4[]`.
+/// Builds an `int4[]` from its elements.
 fn integers(elements: Vec<Expr>) -> Result<Expr, SqlError> {
     let ty = TypeId::INT4.array().ok_or_else(|| SqlError::internal("int4 has an array type"))?;
     Ok(Expr::Array { elements, ty: Type::plain(ty), nested: false })
@@ -348,11 +350,11 @@ fn slice_set(whole: Expr, bounds: Vec<TreeSubscript>, value: Expr, ty: Type) -> 
     let (mut lower, mut upper, mut given) = (Vec::new(), Vec::new(), 0);
     for (at, subscript) in bounds.into_iter().enumerate() {
         let (low, high) = match subscript {
-            // `[n]` among slices means `[1:n]`.
+            // Among slices, `[n]` means `[1:n]`.
             TreeSubscript::Index(index) => (Some(integer(1)), Some(index)),
             TreeSubscript::Slice(low, high) => (low, high),
         };
-        // More dimensions than an array can have are refused when it runs.
+        // Too many dimensions are rejected at execution.
         let bit = |given: bool, bit: usize| i32::from(given).checked_shl(bit as u32).unwrap_or(0);
         given |= bit(low.is_some(), 2 * at) | bit(high.is_some(), 2 * at + 1);
         lower.push(low.unwrap_or_else(|| integer(0)));

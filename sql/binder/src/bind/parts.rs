@@ -9,8 +9,8 @@ use super::Binder;
 use crate::tree::{BoundCheck, Expr, Insert, InsertSource, RelId};
 
 impl Binder<'_> {
-    /// What COPY FROM does with its lines: an INSERT into these columns, with the other columns' defaults and the checks. Its
-    /// source is empty: rows are handed in.
+    /// Binds the INSERT that COPY FROM performs on these columns, with the other columns' defaults and the table's
+    /// checks. Its source is empty, because the caller supplies the rows.
     pub fn table_insert(&mut self, table: &Arc<Table>, columns: &[usize]) -> Result<Insert, SqlError> {
         let rel = self.new_rel();
         let mut defaults = Vec::new();
@@ -32,13 +32,13 @@ impl Binder<'_> {
         })
     }
 
-    /// One CHECK constraint over the table as the relation that is returned with it.
+    /// Binds one CHECK constraint. Returns it with the relation that represents the table's row.
     pub fn table_check(&mut self, table: &Arc<Table>, check: &Check) -> Result<(RelId, BoundCheck), SqlError> {
         let rel = self.new_rel();
         Ok((rel, self.check(table, check, rel)?))
     }
 
-    /// A column's default, coerced to it; `None` means NULL.
+    /// Binds a column's default, coerced to the column's type. `None` means NULL.
     pub fn table_default(&mut self, table: &Table, column: usize) -> Result<Option<Expr>, SqlError> {
         self.column_default(table, column)
     }

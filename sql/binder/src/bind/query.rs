@@ -1,4 +1,7 @@
-//! Queries: WITH around a body, and what follows it.
+//! Queries: WITH, the body (SELECT, VALUES or a set operation), ORDER BY, LIMIT and locking.
+//!
+//! Each query is bound in its own level of the scope. A bound [`Subquery`] lists the columns of enclosing queries that
+//! it uses.
 
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -6,23 +9,23 @@ use super::{Binder, Place, at};
 use crate::syntax::ast::{Body as SyntaxBody, ExprKind, LockWait, Query as Syntax};
 use crate::tree::{Body, Expr, Query, Subquery};
 
-/// How a query is bound.
+/// Options for binding a query.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct QueryMode {
-    /// Literals without type in the select list stay unknown (the rows go into a table).
+    /// Untyped literals in the select list stay `unknown`, because an INSERT or a set operation determines their type.
     pub(crate) keep_unknown: bool,
 }
 
 impl Binder<'_> {
-    /// A query at the top or in a place where nothing outside is visible.
+    /// Binds a query that has no enclosing query.
     pub(crate) fn query(&mut self, syntax: &Syntax) -> Result<Query, SqlError> {
         Ok(self.subquery(syntax, QueryMode::default())?.query)
     }
 
-    /// A query in its own level, with the outer columns that it uses.
+    /// Binds a query in a new level. The result includes its outer references.
     pub(crate) fn subquery(&mut self, syntax: &Syntax, mode: QueryMode) -> Result<Subquery, SqlError> {
         if self.place == Place::Default {
-            // The opening parenthesis stands before it.
+            // Point at the opening parenthesis.
             let pos = syntax.pos.saturating_sub(1);
             return Err(at(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in DEFAULT expression", pos));
         }
@@ -33,7 +36,7 @@ impl Binder<'_> {
         let bound = self.in_new_level(|this| this.query_here(syntax, mode));
         self.place = place;
         let (query, outer) = bound?;
-        // A call that uses an outer row has to stay where it is.
+        // Calls are not postponed in a correlated subquery.
         let query = if outer.is_empty() { self.with_late_calls(query)? } else { query };
         Ok(Subquery { query, outer })
     }
@@ -56,7 +59,7 @@ impl Binder<'_> {
         Ok(query)
     }
 
-    /// LIMIT and OFFSET.
+    /// Binds LIMIT, OFFSET and WITH TIES.
     pub(crate) fn limits(&mut self, syntax: &Syntax, query: &mut Query) -> Result<(), SqlError> {
         if let Some(offset) = &syntax.offset {
             query.offset = Some(self.in_place(Place::Offset, |this| this.limit_value(offset, "OFFSET"))?);
@@ -93,7 +96,7 @@ impl Binder<'_> {
 }
 
 impl Query {
-    /// A query of only a body.
+    /// Builds a query from a body, without other clauses.
     pub fn of(body: Body, columns: Vec<crate::tree::OutputColumn>) -> Self {
         Query {
             with: Vec::new(),
@@ -109,7 +112,7 @@ impl Query {
 }
 
 impl Query {
-    /// `SELECT one column FROM (query)`
+    /// Builds `SELECT column FROM (subquery) rel`.
     pub(crate) fn project(
         subquery: Subquery,
         rel: crate::tree::RelId,
@@ -122,13 +125,13 @@ impl Query {
         query
     }
 
-    /// `SELECT an expression over rel FROM (query) rel`
+    /// Builds `SELECT expr FROM (subquery) rel`.
     pub(crate) fn computed(subquery: Subquery, rel: crate::tree::RelId, expr: Expr, name: std::sync::Arc<str>) -> Self {
         let column = crate::tree::OutputColumn { name, ty: expr.ty(), source: None };
         Self::around(subquery, rel, vec![crate::tree::Target { expr, hidden: false }], vec![column])
     }
 
-    /// `SELECT targets FROM from WHERE filter`
+    /// Builds `SELECT targets FROM from WHERE filter`.
     pub(crate) fn select(
         from: Vec<crate::tree::FromItem>,
         filter: Option<Expr>,
@@ -147,7 +150,7 @@ impl Query {
         Self::of(Body::Select(Box::new(select)), columns)
     }
 
-    /// `SELECT targets over rel FROM (query) rel`
+    /// Builds `SELECT targets FROM (subquery) rel`.
     pub(crate) fn around(
         subquery: Subquery,
         rel: crate::tree::RelId,

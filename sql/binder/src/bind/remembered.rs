@@ -1,4 +1,5 @@
-//! Stored queries: a view's text with what its names meant when it was written.
+//! View expansion. A view is stored as text, together with the OIDs and column positions that its names referred to.
+//! Later renames and new columns therefore do not affect it.
 //!
 //! ```text
 //!   CREATE VIEW v AS SELECT a FROM t     text   SELECT a FROM public.t
@@ -18,7 +19,7 @@ use crate::syntax::ast::{Alias, Name, ObjectName, Statement};
 use crate::tree::{FromItem, Query};
 
 impl Binder<'_> {
-    /// Notes a relation that a query to be stored names.
+    /// Records a relation that the view being defined depends on.
     pub(super) fn remember(&mut self, relation: &Relation, schema: &Arc<str>) {
         let (_, name, oid) = relation.identity();
         if self.reads.iter().any(|read| read.oid == oid) {
@@ -32,14 +33,14 @@ impl Binder<'_> {
         self.reads.push(ViewRead { schema: schema.clone(), name, oid, columns, by_key: false });
     }
 
-    /// What a name means in the stored text that is being bound.
+    /// Returns the relation that a name referred to when the view being expanded was defined.
     pub(super) fn remembered(&self, name: &ObjectName) -> Option<ViewRead> {
         let [.., schema, relation] = name.parts.as_slice() else { return None };
         let reads = self.meaning.as_ref()?;
         reads.iter().find(|read| *read.schema == *schema.text && *read.name == *relation.text).cloned()
     }
 
-    /// A relation under the names that a stored text knows.
+    /// Binds a relation under the relation and column names that the view's text uses.
     pub(super) fn remembered_item(
         &mut self,
         read: &ViewRead,
@@ -52,7 +53,7 @@ impl Binder<'_> {
         let own = Alias { name: Name { text: (&*read.name).into(), pos: name.pos() }, columns: Vec::new() };
         let (item, mut scope) = self.relation_item(&relation, name, Some(&own))?;
         if let Relation::Table(_) | Relation::View(_) = relation {
-            // Columns by their positions, in the order in which the text knew them.
+            // Match columns by position, and restore their old names and order.
             let position = |column: &super::scope::ScopeColumn| match (&relation, &column.source) {
                 (_, Some((_, number))) => usize::try_from(*number - 1).ok(),
                 _ => None,
@@ -80,7 +81,7 @@ impl Binder<'_> {
         Ok((item, scope))
     }
 
-    /// The query of a view, bound where nothing else is visible.
+    /// Binds a view's query, with no enclosing query visible.
     pub(crate) fn view_query(&mut self, view: &View) -> Result<Query, SqlError> {
         let (text, reads) = match &view.source {
             Some(source) => (&source.text, Some(source.reads.clone())),

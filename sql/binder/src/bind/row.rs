@@ -1,4 +1,4 @@
-//! Rows as values: ROW(...), a table's whole row, fields.
+//! Row values: ROW constructors, whole-row references and field selection.
 
 use cairn_sql_types::functions::{comparison, record};
 use cairn_sql_types::kernel::Function;
@@ -11,7 +11,7 @@ use crate::syntax::token::Pos;
 use crate::tree::Expr;
 
 impl Binder<'_> {
-    /// `ROW(a, t.*, b)`
+    /// Binds `ROW(a, t.*, b)`.
     pub(crate) fn row(&mut self, items: &[Syntax]) -> Result<Expr, SqlError> {
         let mut fields = Vec::with_capacity(items.len());
         for item in items {
@@ -22,7 +22,7 @@ impl Binder<'_> {
                 }
                 _ => {
                     let field = self.expr(item)?;
-                    // A literal takes the type of the field that it may become.
+                    // A literal stays untyped, so that a cast to a composite type can determine its type.
                     let literal = match &field.expr {
                         Expr::Const(_, ty) => ty.id == TypeId::UNKNOWN,
                         Expr::Param(index, ty) => ty.id == TypeId::UNKNOWN && self.params.is_lifted(*index),
@@ -35,7 +35,7 @@ impl Binder<'_> {
         Ok(Expr::Row(fields, Type::plain(TypeId::RECORD)))
     }
 
-    /// `t.*` where one value is wanted: the row.
+    /// Binds `t.*` as a single row value.
     pub(crate) fn whole_row(&mut self, parts: &[Name], pos: Pos) -> Result<Expr, SqlError> {
         if parts.is_empty() {
             return Err(at(SqlState::SYNTAX_ERROR, "row expansion via \"*\" is not supported here", pos));
@@ -52,7 +52,7 @@ impl Binder<'_> {
         if item.scalar_function
             && let [column] = item.columns.as_slice()
         {
-            // The row of a function that returns one plain value is that value.
+            // The whole row of a scalar function is its value.
             let found = super::scope::Found { level, column: column.clone() };
             self.note_use(&found, pos);
             return Ok(found.column.expr);
@@ -62,7 +62,7 @@ impl Binder<'_> {
         self.or_missing(parts, row, pos)
     }
 
-    /// A name that is no column may be a FROM item: its row, or the value of a function.
+    /// Binds a name as a whole-row reference. Returns `None` if no FROM item has this name.
     pub(crate) fn row_of_item(&mut self, name: &Name, pos: Pos) -> Result<Option<Expr>, SqlError> {
         let known = self
             .levels
@@ -74,7 +74,7 @@ impl Binder<'_> {
         self.whole_row(std::slice::from_ref(name), pos).map(Some)
     }
 
-    /// `(expr).field`: rows of FROM items and of functions with several columns have named fields.
+    /// Binds `(expr).field`.
     pub(crate) fn field(&mut self, arg: &Syntax, name: Option<&Name>, pos: Pos) -> Result<Expr, SqlError> {
         let Some(name) = name else {
             return Err(at(SqlState::SYNTAX_ERROR, "row expansion via \"*\" is not supported here", pos));
@@ -109,7 +109,7 @@ impl Binder<'_> {
             return Ok(Expr::Call { function: &record::FIELD, args: vec![arg, place], ty });
         }
         if let Expr::Row(mut fields, _) = arg {
-            // The fields of ROW(...) are called f1, f2, ...
+            // The fields of `ROW(...)` are named `f1`, `f2` and so on.
             let number: Option<usize> = name.text.strip_prefix('f').and_then(|digits| digits.parse().ok());
             if let Some(at) = number.filter(|number| (1..=fields.len()).contains(number)) {
                 return Ok(fields.swap_remove(at - 1));
@@ -119,7 +119,8 @@ impl Binder<'_> {
         Err(at(SqlState::UNDEFINED_COLUMN, message, pos))
     }
 
-    /// The comparison of two rows; `None`: it is another one. Rows keep their types, which know those of their columns.
+    /// Returns the function that compares two rows, or `None` if the operands are not rows. Such operands are not
+    /// coerced to `record`, because their own types describe their columns.
     pub(super) fn compared_rows(
         &self,
         function: &'static Function,
@@ -136,7 +137,7 @@ impl Binder<'_> {
         Ok(Some(if dissimilar { comparison::of_dissimilar(function) } else { function }))
     }
 
-    /// The types of a row's columns, as far as the statement tells.
+    /// Returns the types of a row's columns, if they are known during binding.
     fn column_types(&self, row: &Expr) -> Result<Option<Vec<TypeId>>, SqlError> {
         match row {
             Expr::Row(fields, ty) if ty.id == TypeId::RECORD => {

@@ -1,7 +1,8 @@
-//! Names in scope: the levels of nested queries and what each level's FROM offers.
+//! Column name resolution. Each nested query has a level that lists its FROM items and CTEs. A name is resolved from
+//! the innermost level outwards, and each level that it crosses records an outer reference.
 //!
 //! ```text
-//! levels:  [ outer query ][ subquery ][ subquery of it ]   <- names are sought from the right
+//! levels:  [ outer query ][ subquery ][ nested subquery ]   <- searched from the right
 //! level:   items of FROM, each with columns; WITH names; aggregates and windows found so far
 //! ```
 
@@ -17,66 +18,66 @@ use crate::syntax::token::Pos;
 use crate::tree::{AggregateCall, CteId, Expr, RelId, WindowCall};
 use cairn_sql_types::Type;
 
-/// A column that FROM offers.
+/// A column of a FROM item.
 #[derive(Clone, Debug)]
 pub(crate) struct ScopeColumn {
     pub(crate) name: Arc<str>,
-    /// What the name stands for: a column, or COALESCE of both sides of a FULL JOIN USING.
+    /// The column's value. For a merged column of a FULL JOIN, this is a COALESCE.
     pub(crate) expr: Expr,
-    /// The table column behind it.
+    /// The relation and attribute number that it comes from.
     pub(crate) source: Option<(Oid, i16)>,
 }
 
-/// An item of FROM as names see it.
+/// A FROM item for name resolution, like PostgreSQL's `ParseNamespaceItem`.
 #[derive(Clone, Debug)]
 pub(crate) struct ScopeItem {
-    /// Alias or table name.
+    /// The alias, or the relation's name.
     pub(crate) name: Option<Arc<str>>,
-    /// Schema of a table without alias, for `schema.table.column`.
+    /// The schema of a relation without an alias, for `schema.table.column`.
     pub(crate) schema: Option<Arc<str>>,
-    /// The table's own name where an alias hides it, for hints.
+    /// The relation's name if an alias hides it, for hints.
     pub(crate) original: Option<Arc<str>>,
     pub(crate) columns: Vec<ScopeColumn>,
-    /// `name.column` finds it.
+    /// Whether qualified references (`name.column`) can use this item.
     pub(crate) qualified: bool,
-    /// `column` finds its columns.
+    /// Whether unqualified references can use its columns.
     pub(crate) unqualified: bool,
     /// The base relation, for system columns and locking.
     pub(crate) rel: Option<RelId>,
-    /// Its base table.
+    /// The OID of its table or system relation.
     pub(crate) table: Option<Oid>,
-    /// A function in FROM with one column: its alias names that column, too.
+    /// Whether it is a scalar function, whose alias also names its only column.
     pub(crate) scalar_function: bool,
-    /// An outer join may have no row of it: then its row as a value is NULL.
+    /// Whether it is on the nullable side of an outer join, where its whole-row value can be NULL.
     pub(crate) missable: bool,
 }
 
-/// A WITH item in scope.
+/// A CTE in scope.
 #[derive(Clone, Debug)]
 pub(crate) struct ScopeCte {
     pub(crate) name: Arc<str>,
     pub(crate) id: CteId,
     pub(crate) columns: Vec<(Arc<str>, Type)>,
-    /// Its own query is being bound: only a recursive term may read it.
+    /// Whether it can be referenced at this point.
     pub(crate) open: Open,
-    /// Was it read from inside itself?
+    /// The number of references from its own recursive term.
     pub(crate) self_references: usize,
-    /// How often it was read at all.
+    /// The total number of references.
     pub(crate) references: usize,
-    /// Columns from outside of the query with the WITH.
+    /// The columns of enclosing queries that it uses.
     pub(crate) outer: Vec<OuterColumn>,
 }
 
-/// State of a WITH item while its query is bound.
+/// Whether and how a CTE can be referenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Open {
-    /// Bound.
+    /// It is completely bound.
     Closed,
-    /// In its recursive term.
+    /// Its recursive term is being bound, and may refer to it once.
     Recursive,
-    /// In its non-recursive term, or it can't be recursive.
+    /// Its non-recursive term is being bound.
     Refused,
-    /// It writes and returns nothing.
+    /// It modifies data and has no RETURNING clause.
     Silent,
 }
 
@@ -87,33 +88,33 @@ pub(crate) type OuterColumn = (RelId, usize, Type);
 #[derive(Debug, Default)]
 pub(crate) struct Level {
     pub(crate) items: Vec<ScopeItem>,
-    /// Items of the same FROM that may not be seen from here (no LATERAL, or the wrong kind of join).
+    /// FROM items that exist but are not visible, as without LATERAL. They are used for hints.
     pub(crate) hidden: Vec<ScopeItem>,
     pub(crate) ctes: Vec<ScopeCte>,
-    /// WITH items that are not bound yet.
+    /// The names of the CTEs that are not bound yet.
     pub(crate) later_ctes: Vec<Box<str>>,
-    /// Columns of enclosing levels in use.
+    /// The columns of enclosing levels that this level uses.
     pub(crate) outer: Vec<OuterColumn>,
     pub(crate) aggregates: Vec<AggregateCall>,
     pub(crate) windows: Vec<WindowCall>,
-    /// Named windows: as written.
+    /// The definitions in the WINDOW clause.
     pub(crate) window_names: Vec<(Name, crate::syntax::ast::WindowSpec)>,
-    /// GROUPING calls seen: their arguments, replaced when the keys are known.
+    /// The arguments of each GROUPING call, to be matched with the keys later.
     pub(crate) groupings: Vec<(Vec<Expr>, Pos)>,
-    /// Columns read outside aggregates: where, for 42803.
+    /// The position of each reference to a column of this level, for error messages.
     pub(crate) uses: Vec<(RelId, usize, Pos)>,
-    /// Depth of aggregate arguments being bound.
+    /// Whether an aggregate's arguments are being bound.
     pub(crate) in_aggregate: bool,
     pub(crate) in_window: bool,
-    /// The aggregates as columns of a relation, for subqueries that use them.
+    /// The relation through which subqueries refer to this level's aggregates.
     pub(crate) aggregate_rel: Option<RelId>,
-    /// Where the subquery stands that is being bound.
+    /// The clause of this level that contains the subquery being bound.
     pub(crate) place: Option<super::Place>,
-    /// The conditional expression being bound (`CASE`, `COALESCE`): it may not return sets.
+    /// The enclosing `CASE` or `COALESCE`, in which set-returning functions are not allowed.
     pub(crate) conditional: Option<&'static str>,
 }
 
-/// Where a name was found.
+/// A resolved column and the level that it belongs to.
 pub(crate) struct Found {
     pub(crate) level: usize,
     pub(crate) column: ScopeColumn,
@@ -149,12 +150,12 @@ impl Binder<'_> {
         Ok((result?, level.outer))
     }
 
-    /// The outermost level that names can lead to.
+    /// Returns the outermost level in which names are resolved.
     pub(super) fn floor(&self) -> usize {
         self.parameters.unwrap_or_default()
     }
 
-    /// Runs `bind` where no enclosing query is visible: view texts, defaults, checks.
+    /// Runs `bind` with no enclosing query visible, as for views, defaults and checks.
     pub(crate) fn isolated<T>(&mut self, bind: impl FnOnce(&mut Self) -> Result<T, SqlError>) -> Result<T, SqlError> {
         self.stack.check()?;
         let (levels, parameters) = (std::mem::take(&mut self.levels), self.parameters.take());
@@ -163,7 +164,7 @@ impl Binder<'_> {
         result
     }
 
-    /// An expression for a name, with outer references recorded.
+    /// Binds a column or variable name and records outer references.
     pub(crate) fn column_ref(&mut self, parts: &[Name], pos: Pos) -> Result<Expr, SqlError> {
         if parts.len() > 4 {
             let message = format!("improper qualified name (too many dotted names): {}", display(parts));
@@ -182,7 +183,7 @@ impl Binder<'_> {
         Ok(found.column.expr)
     }
 
-    /// The variable of DO that a name means. 42702 where it could be a column as well.
+    /// Resolves a name as a PL/pgSQL variable. Raises 42702 if it also matches a column.
     fn variable(&mut self, parts: &[Name], pos: Pos) -> Result<Option<Expr>, SqlError> {
         let Some(variables) = self.variables else { return Ok(None) };
         let Some((at, ty)) = variables.find(parts) else { return Ok(None) };
@@ -197,7 +198,7 @@ impl Binder<'_> {
         Ok(Some(Expr::Param(at, ty)))
     }
 
-    /// Records a column of an enclosing level in every level between, and where it was used.
+    /// Records the position of a column reference, and adds it as an outer reference to every level that it crosses.
     pub(crate) fn note_use(&mut self, found: &Found, pos: Pos) {
         let columns = found.column.expr.columns();
         for level in &mut self.levels[found.level + 1..] {
@@ -211,7 +212,7 @@ impl Binder<'_> {
         level.uses.extend(columns.iter().map(|(rel, column, _)| (*rel, *column, pos)));
     }
 
-    /// Seeks `column`.
+    /// Looks up an unqualified column name.
     pub(crate) fn find_unqualified(&self, name: &str, pos: Pos) -> Result<Option<Found>, SqlError> {
         for (at_level, level) in self.levels.iter().enumerate().skip(self.floor()).rev() {
             let mut found: Option<&ScopeColumn> = None;
@@ -230,7 +231,7 @@ impl Binder<'_> {
         Ok(None)
     }
 
-    /// Seeks `table.column`, `schema.table.column`, `database.schema.table.column`.
+    /// Looks up `table.column`, `schema.table.column` or `database.schema.table.column`.
     fn find_qualified(&self, parts: &[Name], pos: Pos) -> Result<Option<Found>, SqlError> {
         let (column, qualifier) = parts.split_last().expect("a qualified name has parts");
         let (level, item) = self.find_item(qualifier, pos)?;
@@ -241,7 +242,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The FROM item that a qualifier names.
+    /// Resolves a qualifier to a FROM item and its level.
     pub(crate) fn find_item(&self, qualifier: &[Name], pos: Pos) -> Result<(usize, &ScopeItem), SqlError> {
         let (schema, name) = match qualifier {
             [name] => (None, &*name.text),
@@ -269,7 +270,7 @@ impl Binder<'_> {
         Err(self.missing_item(schema, name, pos))
     }
 
-    /// 42P01 for a qualifier that nothing in FROM answers to.
+    /// Returns the 42P01 error for a qualifier that matches no visible FROM item.
     fn missing_item(&self, schema: Option<&str>, name: &str, pos: Pos) -> SqlError {
         let mut all = self.levels.iter().flat_map(|level| level.items.iter().chain(&level.hidden));
         if all.clone().any(|item| item.answers_to(schema, name)) {
@@ -287,7 +288,7 @@ impl Binder<'_> {
         at(SqlState::UNDEFINED_TABLE, format!("missing FROM-clause entry for table \"{name}\""), pos)
     }
 
-    /// 42703, with PostgreSQL's hints.
+    /// Returns the error for an unknown column, with PostgreSQL's hints.
     fn unknown_column(&self, parts: &[Name], pos: Pos) -> SqlError {
         if let [name] = parts
             && matches!(&*name.text, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
@@ -326,7 +327,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The only column whose name is nearly this one.
+    /// Returns the column with the most similar name, if there is a single close match.
     fn similar_column(&self, parts: &[Name]) -> Option<String> {
         let (name, qualifier) = parts.split_last()?;
         let qualifier = qualifier.last().map(|part| &*part.text);
@@ -352,7 +353,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Only the current database can be named.
+    /// Raises 0A000 for a reference to another database.
     pub(crate) fn check_database(&self, name: &Name, shown: &str) -> Result<(), SqlError> {
         if *name.text == *self.settings.database {
             return Ok(());

@@ -1,4 +1,4 @@
-//! SEARCH and CYCLE of a recursive WITH item, written out as PostgreSQL defines them.
+//! The SEARCH and CYCLE clauses of a recursive CTE, expanded as PostgreSQL defines them.
 //!
 //! ```text
 //! WITH RECURSIVE t AS (base UNION ALL step) SEARCH DEPTH FIRST BY a SET seq CYCLE b SET mark USING path
@@ -17,7 +17,7 @@ use crate::syntax::ast::{
 };
 use crate::syntax::token::Pos;
 
-/// The item without its clauses; `columns` are its own.
+/// Returns the CTE with its SEARCH and CYCLE clauses expanded. `columns` are its column names without the added ones.
 pub(super) fn written_out(item: &Cte, columns: &[&str]) -> Result<Cte, SqlError> {
     let Body::SetOperation { kind: SetKind::Union, all, left, right } = &item.query.body else {
         return Err(SqlError::internal("a recursive query is a UNION"));
@@ -45,7 +45,7 @@ struct Rewriter<'a> {
     pos: Pos,
 }
 
-/// The derived table around each term.
+/// The alias of the subquery that wraps each term.
 const TERM: &str = "*TERM*";
 
 impl Rewriter<'_> {
@@ -115,7 +115,7 @@ impl Rewriter<'_> {
         OperatorName { schema: None, symbol: symbol.into(), pos: self.pos }
     }
 
-    /// `ROW(columns)` of the term, behind `first`.
+    /// Builds `ROW(first, columns)` from the term's columns.
     fn row(&self, first: Option<Expr>, by: &[Name]) -> Expr {
         let columns = by.iter().map(|name| self.column(TERM, &name.text));
         self.expr(ExprKind::Row { items: first.into_iter().chain(columns).collect(), explicit: true })
@@ -130,7 +130,7 @@ impl Rewriter<'_> {
         self.expr(ExprKind::Binary(self.operator("||"), left, Box::new(self.array(self.row(None, by)))))
     }
 
-    /// The columns that the clauses add.
+    /// Returns the names of the columns that the clauses add.
     fn added(&self) -> Vec<Name> {
         let search = self.item.search.iter().map(|search| search.set.clone());
         let cycle = self.item.cycle.iter().flat_map(|cycle| [cycle.mark.clone(), cycle.path.clone()]);
@@ -184,7 +184,7 @@ impl Rewriter<'_> {
         self.expr(ExprKind::Call(Box::new(Call::of(ObjectName { parts: vec![self.name(name)] }, args))))
     }
 
-    /// `SELECT x.columns, values FROM (term) x`; `carried` are further columns of the term.
+    /// Builds `SELECT x.columns, values FROM (term) x`. `carried` names additional output columns of the term.
     fn wrapped(&self, term: Query, carried: &[Name], values: &[Expr]) -> Query {
         let columns = self.columns.iter().map(|name| self.name(name)).chain(carried.iter().cloned()).collect();
         let from = TableRef {
@@ -219,7 +219,7 @@ impl Rewriter<'_> {
         }
     }
 
-    /// The step carries the item's added columns along and leaves out rows that closed a cycle.
+    /// Rewrites the recursive term to pass the added columns through and to skip rows that closed a cycle.
     fn step(&self, mut step: Query) -> Result<Query, SqlError> {
         let Body::Select(select) = &mut step.body else {
             let message = "with a SEARCH or CYCLE clause, the right side of the UNION must be a SELECT";
@@ -248,7 +248,7 @@ impl Rewriter<'_> {
     }
 }
 
-/// What the item is called in a FROM item, if it is read there.
+/// Returns the name or alias under which a FROM item refers to the CTE, if it does.
 fn called(table: &TableRef, item: &str) -> Option<String> {
     match &table.kind {
         TableRefKind::Table(name) if name.parts.len() == 1 && name.last() == item => {

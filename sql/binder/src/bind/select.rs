@@ -1,4 +1,4 @@
-//! SELECT: its clauses in the order in which PostgreSQL looks at them, which decides the first error.
+//! SELECT. The clauses are bound in the same order as in PostgreSQL, so that the same error is reported first.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::syntax::ast::{Distinct as SyntaxDistinct, Query as Syntax, Select as 
 use crate::syntax::token::Pos;
 use crate::tree::{Body, Distinct, Expr, Grouping, OutputColumn, Query, Select, Target};
 
-/// A target while its SELECT is bound.
+/// A select-list entry while its SELECT is being bound.
 #[derive(Clone, Debug)]
 pub(crate) struct WorkTarget {
     pub(crate) expr: Expr,
@@ -103,7 +103,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The first ORDER BY items must be the DISTINCT ON items, in any order.
+    /// Requires that the leading ORDER BY keys are the DISTINCT ON keys, in any order.
     fn check_distinct_order(
         &self,
         keys: &[usize],
@@ -134,7 +134,7 @@ impl Binder<'_> {
     }
 }
 
-/// The visible targets as columns.
+/// Returns the output columns for the entries that are not hidden.
 pub(crate) fn output_columns(targets: &[WorkTarget]) -> Vec<OutputColumn> {
     let visible = targets.iter().filter(|target| !target.hidden);
     visible

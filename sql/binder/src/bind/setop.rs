@@ -1,4 +1,4 @@
-//! UNION, INTERSECT, EXCEPT: both sides brought to common types.
+//! UNION, INTERSECT and EXCEPT. Both operands are coerced to common column types.
 
 use cairn_sql_types::resolve::common_type;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
@@ -42,7 +42,7 @@ impl Binder<'_> {
         Ok(query)
     }
 
-    /// `a UNION b UNION c ...` as a tree that is no higher than it must be: thousands are no matter.
+    /// Binds `a UNION b UNION c ...` as a balanced tree, so that thousands of terms do not overflow the stack.
     fn union_of_many(&mut self, all: bool, terms: &[&QuerySyntax]) -> Result<Query, SqlError> {
         let mut queries: Vec<Query> = Vec::with_capacity(terms.len());
         let mut types: Vec<Type> = Vec::new();
@@ -83,7 +83,7 @@ impl Binder<'_> {
         queries.pop().ok_or_else(|| SqlError::internal("a union has terms"))
     }
 
-    /// One side in its own level; its outer references pass through this level.
+    /// Binds one operand in its own level. Its outer references propagate to the current level.
     fn side(&mut self, syntax: &QuerySyntax, mode: QueryMode) -> Result<Query, SqlError> {
         if let Some(lock) = syntax.locking.first() {
             let pos = lock.of.first().map(crate::syntax::ast::ObjectName::pos);
@@ -94,7 +94,7 @@ impl Binder<'_> {
         Ok(self.subquery(syntax, mode)?.query)
     }
 
-    /// Both sides with the same number of columns of the same types.
+    /// Coerces both operands to common column types. They must have the same number of columns.
     pub(crate) fn matched(
         &mut self,
         kind: SetKind,
@@ -114,7 +114,7 @@ impl Binder<'_> {
         Ok((left, right))
     }
 
-    /// How columns are ordered that have values of both sides. 42P21 where that is not known, but must be.
+    /// Merges the collations of both operands' columns. Raises 42P21 for a conflict, except in UNION ALL.
     fn common_orders(
         &mut self,
         all: bool,
@@ -141,7 +141,8 @@ impl Binder<'_> {
         })
     }
 
-    /// A query whose visible columns went through `coerce`: in place where that changes nothing else, else in a query around it.
+    /// Applies `coerce` to a query's output columns. Does so in place unless that could affect sorting or DISTINCT, and
+    /// otherwise in an enclosing query.
     pub(crate) fn coerce_columns(
         &mut self,
         mut query: Query,
@@ -190,7 +191,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `SELECT coerced columns FROM (query)`
+    /// Builds `SELECT coerced columns FROM (query)`.
     fn wrap(
         &mut self,
         query: Query,
@@ -216,7 +217,7 @@ fn word(kind: SetKind) -> &'static str {
     }
 }
 
-/// The types of the columns so far and those of one more query as one.
+/// Returns the common types of the columns so far and those of the next operand.
 fn common_types(
     kind: SetKind,
     all: bool,
@@ -249,21 +250,21 @@ fn orders_of(query: &Query) -> Vec<Order> {
     (0..query.columns.len()).map(|index| order_of_column(query, index)).collect()
 }
 
-/// What is known of the columns of a set operation is kept with its first query.
+/// Stores the result types and collations in the first operand, from which the set operation takes its columns.
 fn set_types(first: &mut Query, types: &[Type], orders: Vec<Order>) {
     for ((column, ty), order) in first.columns.iter_mut().zip(types).zip(orders) {
         column.ty = if is_collatable(ty.id) { ty.collated(order.into()) } else { *ty };
     }
 }
 
-/// Two queries with the same types of columns; the first has the names.
+/// Combines two operands with equal column types. The left one supplies the column names.
 fn combined(kind: SetKind, all: bool, left: Query, right: Query) -> Query {
     let column = |column: &OutputColumn| OutputColumn { name: column.name.clone(), ty: column.ty, source: None };
     let columns = left.columns.iter().map(column).collect();
     Query::of(Body::SetOperation { kind, all, left: Box::new(left), right: Box::new(right) }, columns)
 }
 
-/// The terms of `a UNION b UNION c ...`, all with ALL or all without.
+/// Returns the terms of a chain `a UNION b UNION c ...` in which all operators agree on ALL.
 fn run_of_unions<'q>(all: bool, left: &'q QuerySyntax, right: &'q QuerySyntax) -> Vec<&'q QuerySyntax> {
     use crate::syntax::ast::Body as SyntaxBody;
     let (mut terms, mut first) = (vec![right], left);
@@ -283,7 +284,7 @@ fn run_of_unions<'q>(all: bool, left: &'q QuerySyntax, right: &'q QuerySyntax) -
     terms
 }
 
-/// Where the leftmost SELECT of a query has its n-th target.
+/// Returns the position of a target of the query's leftmost SELECT.
 pub(crate) fn target_pos(syntax: &QuerySyntax, index: usize) -> u32 {
     use crate::syntax::ast::Body as SyntaxBody;
     match &syntax.body {
@@ -293,7 +294,7 @@ pub(crate) fn target_pos(syntax: &QuerySyntax, index: usize) -> u32 {
     }
 }
 
-/// How many targets the leftmost SELECT of a query has.
+/// Returns the number of targets of the query's leftmost SELECT.
 fn columns_written(syntax: &QuerySyntax) -> usize {
     use crate::syntax::ast::Body as SyntaxBody;
     match &syntax.body {

@@ -1,7 +1,8 @@
-//! A STRICT function in SQL answers NULL where an argument is NULL.
+//! Inlining of STRICT SQL functions, which return NULL if any argument is NULL.
 //!
-//! Asking computes the argument, and the body computes it again. An argument with an effect becomes the value of an [`Expr::Once`]. Where that
-//! cannot be, it is not asked if the answer is known, or changes nothing.
+//! The null test evaluates an argument, and the body evaluates it again. An argument with a side effect therefore
+//! becomes the value of an [`Expr::Once`]. If that is not possible, its test is omitted when it cannot be NULL or the
+//! body is NULL whenever it is.
 
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{Datum, SqlError, TypeId};
@@ -12,7 +13,8 @@ use super::effects::{Effect, Effects};
 use crate::tree::Expr;
 
 impl Binder<'_> {
-    /// A call that computes its only argument with an effect first. `None`: it has no such argument, or a body that cannot share a value.
+    /// Inlines a call so that its one argument with a side effect is evaluated once, first. Returns `None` unless there
+    /// is exactly one such argument and the body can share its value.
     pub(super) fn with_effect_once(
         &mut self,
         args: &[Expr],
@@ -28,7 +30,7 @@ impl Binder<'_> {
         let operand = Expr::Operand(column_type(&args[at]));
         let value = std::mem::replace(&mut args[at], operand);
         let body = body(self, args)?;
-        // These are computed apart, or have an operand of their own.
+        // These are evaluated separately from the enclosing expression, or have their own operand.
         let is_apart = |part: &Expr| match part {
             Expr::Call { function, .. } => function.volatility == Volatility::Volatile,
             part => part.is_subquery() || matches!(part, Expr::Once { .. }),
@@ -37,7 +39,7 @@ impl Binder<'_> {
         Ok(shares.then(|| Expr::Once { ty: body.ty(), value: Box::new(value), body: Box::new(body) }))
     }
 
-    /// The body of a function, in which these arguments stand already, or NULL.
+    /// Wraps an inlined body so that it yields NULL if one of `args` is NULL.
     pub(super) fn unless_null(&self, args: Vec<Expr>, body: Expr) -> Result<Expr, SqlError> {
         let nothing = Expr::Const(Datum::Null, body.ty());
         if has_null(&args) {
@@ -65,12 +67,13 @@ impl Binder<'_> {
     }
 }
 
-/// Beside a constant NULL, PostgreSQL does not compute the other arguments either.
+/// Returns whether an argument is a NULL constant. In that case PostgreSQL does not evaluate the other arguments
+/// either.
 fn has_null(args: &[Expr]) -> bool {
     args.iter().any(|arg| matches!(arg, Expr::Const(Datum::Null, _)))
 }
 
-/// Values, the next number of a sequence, and arithmetic over them.
+/// Returns whether an expression consists only of non-null constants, `nextval` and integer arithmetic.
 fn is_never_null(expr: &Expr) -> bool {
     let is_whole = |ty: TypeId| matches!(ty, TypeId::INT2 | TypeId::INT4 | TypeId::INT8);
     match expr {
@@ -86,7 +89,7 @@ fn is_never_null(expr: &Expr) -> bool {
     }
 }
 
-/// Does `whole` compute `part` in any case, and is NULL where that is?
+/// Returns whether `whole` always evaluates `part` and is NULL whenever `part` is.
 fn is_null_with(whole: &Expr, part: &Expr) -> bool {
     whole.is_same(part)
         || match whole {

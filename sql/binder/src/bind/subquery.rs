@@ -1,4 +1,4 @@
-//! Subqueries in expressions: EXISTS, scalar, ARRAY(...), IN, ANY and ALL.
+//! Subqueries in expressions, which PostgreSQL calls sublinks: EXISTS, scalar, ARRAY(...), IN, ANY and ALL.
 
 use cairn_sql_types::functions::record;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
@@ -38,7 +38,7 @@ impl Binder<'_> {
         Ok(Expr::ArraySubquery(Box::new(subquery), ty))
     }
 
-    /// `arg \[NOT\] IN (query)`
+    /// Binds `arg [NOT] IN (query)`.
     pub(crate) fn in_query(
         &mut self,
         arg: &Syntax,
@@ -51,7 +51,7 @@ impl Binder<'_> {
         self.rows_against_query(&op, arg, query, negated)
     }
 
-    /// `left op ANY|ALL (query)`
+    /// Binds `left op ANY|ALL (query)`.
     pub(crate) fn quantified_query(&mut self, quantified: &Quantified, query: &QuerySyntax) -> Result<Expr, SqlError> {
         self.rows_against_query(&quantified.op, &quantified.left, query, quantified.all)
     }
@@ -101,8 +101,8 @@ impl Binder<'_> {
         Ok(Expr::QuantifiedSubquery { subquery: Box::new(subquery), test: Box::new(test), all })
     }
 
-    /// `(a, b) op (SELECT c, d ...)`: the subquery's only row, NULL where there is none, is the one element of an array that
-    /// the row is compared with.
+    /// Binds `(a, b) op (SELECT c, d ...)` as ANY over an array with one element: the subquery's row, or NULL if it has
+    /// none.
     pub(crate) fn row_and_query(
         &mut self,
         op: &OperatorName,
@@ -137,7 +137,7 @@ impl Binder<'_> {
     }
 }
 
-/// `IN (query)` looks its operand up in a hash table, if the query is the same for every row; that is what PostgreSQL needs a collation for.
+/// Changes a 42P22 error to mention string hashing, because PostgreSQL hashes an uncorrelated `IN (query)`.
 fn hashed(mut error: SqlError, op: &OperatorName, subquery: &Subquery) -> SqlError {
     if error.state() == SqlState::of(b"42P22") && matches!(&*op.symbol, "=" | "<>") && subquery.outer.is_empty() {
         error.fields_mut().message = super::collation::undetermined("string hashing").fields().message.clone();

@@ -1,4 +1,4 @@
-//! `ctid`, `xmin` and the other columns that PostgreSQL's storage gives every table.
+//! System columns (`ctid`, `xmin`, `tableoid` and others). They are not stored, but computed from the row.
 //!
 //! ```text
 //! ctid                  row_address(table, key)
@@ -18,11 +18,12 @@ use crate::syntax::ast::Name;
 use crate::syntax::token::Pos;
 use crate::tree::{Expr, ROW_ID_COLUMN, RelId};
 
-/// `tideq`
+/// The OID of `tideq`.
 const TIDEQ: u32 = 1292;
 
 impl Binder<'_> {
-    /// Does a system column's name stand for one here (no user column hides it)?
+    /// Returns whether a name refers to a system column, which requires a table in scope and no user column of that
+    /// name.
     pub(super) fn is_system_reference(&self, parts: &[Name]) -> Result<bool, SqlError> {
         let (name, qualifier) = parts.split_last().expect("a column has a name");
         if qualifier.is_empty() {
@@ -33,8 +34,8 @@ impl Binder<'_> {
         Ok(item.table.is_some() && !item.columns.iter().any(|column| *column.name == *name.text))
     }
 
-    /// `tableoid` is a constant per table. `xmax` is 0 for every row that can be seen, but for one that ON CONFLICT has updated:
-    /// `RETURNING xmax = 0` tells new rows from old ones.
+    /// Binds a system column. `tableoid` is a constant. `xmax` is 0, except for a row that ON CONFLICT has updated, so
+    /// that `RETURNING xmax = 0` distinguishes inserted rows from updated ones.
     pub(super) fn system_column(&mut self, parts: &[Name], name: &Name, pos: Pos) -> Result<Expr, SqlError> {
         self.flags.numbers_tables |= &*name.text == "tableoid";
         let (_, qualifier) = parts.split_last().expect("a column has a name");
@@ -80,7 +81,7 @@ impl Binder<'_> {
         self.catalog.table(oid).ok_or_else(|| SqlError::unsupported("ctid and xmin of a system relation"))
     }
 
-    /// A condition whose comparisons of a `ctid` are ones of the table's key.
+    /// Rewrites equality tests on `ctid` as tests on the table's key, which can use an index.
     pub(super) fn by_key(&self, condition: Expr) -> Result<Expr, SqlError> {
         match condition {
             Expr::And(args) => Ok(Expr::And(args.into_iter().map(|arg| self.by_key(arg)).collect::<Result<_, _>>()?)),
@@ -123,7 +124,8 @@ fn address(table: &Table, rel: RelId) -> Expr {
     Expr::Call { function: &row_address::ADDRESS, args, ty: Type::plain(TypeId::TID) }
 }
 
-/// The hidden row id is a column here, so that a subquery can say that it uses one from outside.
+/// Returns the key columns of a table's row. The hidden row id is represented as a column, so that a subquery can list
+/// it as an outer reference.
 pub(super) fn key_columns(table: &Table, rel: RelId) -> Vec<Expr> {
     match &table.key {
         TableKey::RowId => vec![Expr::Column(rel, ROW_ID_COLUMN, ROW_ID_TYPE)],
@@ -131,14 +133,15 @@ pub(super) fn key_columns(table: &Table, rel: RelId) -> Vec<Expr> {
     }
 }
 
-/// The key comes first: it tells a row of NULLs from none.
+/// Builds `xmin` as a hash of the row. The first argument is a key column, which distinguishes a row of NULLs from an
+/// unmatched row of an outer join.
 fn version(table: &Table, rel: RelId) -> Expr {
     let mut args: Vec<Expr> = key_columns(table, rel).into_iter().take(1).collect();
     args.extend(table.live_columns().map(|(at, column)| Expr::Column(rel, at, column.ty)));
     Expr::Call { function: &row_address::VERSION, args, ty: Type::plain(TypeId::XID) }
 }
 
-/// The table and the key columns that a `ctid` was made of.
+/// If the expression is a `ctid`, returns the table OID and the key columns that it is computed from.
 fn key_behind(expr: &Expr) -> Option<(&Expr, &[Expr])> {
     match expr {
         Expr::Call { function, args, .. } if std::ptr::eq(*function, &raw const row_address::ADDRESS) => {
@@ -154,7 +157,7 @@ fn key_at(table: Expr, address: Expr, at: usize, ty: Type) -> Expr {
     Expr::Call { function: &row_address::KEY, args, ty }
 }
 
-/// `left = right`, of one type.
+/// Builds `left = right` for operands of the same type.
 pub(crate) fn equality(left: Expr, right: Expr) -> Result<Expr, SqlError> {
     let resolved = resolve::operator("=", Some(left.ty().id), right.ty().id)?;
     let relabel = |arg: Expr, to: TypeId| match arg.ty().id == to {
@@ -165,7 +168,8 @@ pub(crate) fn equality(left: Expr, right: Expr) -> Result<Expr, SqlError> {
     Ok(Expr::Call { function: resolved.operator.function, args, ty: Type::plain(TypeId::BOOL) })
 }
 
-/// `xmin::text::bigint` asks which rows are newer than others. A hash does not know.
+/// Raises 0A000 for a cast of `xmin` to a number, as in `xmin::text::bigint`. Such queries compare the ages of rows,
+/// which a hash cannot provide.
 pub(super) fn check_age(value: &Expr, to: TypeId) -> Result<(), SqlError> {
     if !matches!(to, TypeId::INT4 | TypeId::INT8 | TypeId::NUMERIC | TypeId::FLOAT8) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Select lists: `*`, names of output columns.
+//! Select lists: `*` expansion and output column names. PostgreSQL's counterpart is `parse_target.c`.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::syntax::ast::{Expr as Syntax, ExprKind, Name, Target as SyntaxTarget}
 use crate::syntax::token::Pos;
 use crate::tree::Expr;
 
-/// A column of `*`: name, value, table column.
+/// A column of `*`: its name, its value, and the relation and attribute number that it comes from.
 pub(crate) type StarColumn = (Arc<str>, Expr, Option<(Oid, i16)>);
 
 /// A column of a FROM item, with the item's name.
@@ -47,7 +47,7 @@ impl Binder<'_> {
         Ok(targets)
     }
 
-    /// The columns of `*`, `t.*` or `(t).*`.
+    /// Expands `*`, `t.*` or `(t).*`. Returns `None` for other targets.
     fn star_target(&mut self, target: &SyntaxTarget) -> Result<Option<Vec<StarColumn>>, SqlError> {
         match &target.expr.kind {
             ExprKind::Star(parts) => self.star_columns(parts, target.expr.pos).map(Some),
@@ -68,7 +68,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Does this name a column (and not an item of FROM)?
+    /// Returns whether a name refers to a column rather than to a FROM item.
     fn is_column(&self, parts: &[Name]) -> bool {
         match parts {
             [name] => matches!(self.find_unqualified(&name.text, name.pos), Ok(Some(_))),
@@ -79,7 +79,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The columns that a star stands for, marked as used.
+    /// Expands `*` or `t.*`, and records the use of each column.
     pub(crate) fn star_columns(&mut self, parts: &[Name], pos: Pos) -> Result<Vec<StarColumn>, SqlError> {
         if let Some(variables) = self.variables
             && let Some(fields) = variables.fields(parts)
@@ -115,7 +115,7 @@ impl Binder<'_> {
         Ok(stars)
     }
 
-    /// In a view's text a star is written out, so that columns added later do not appear in it.
+    /// In the text of a view, replaces `*` with its columns, so that columns added later do not appear.
     fn rewrite_star(&mut self, parts: &[Name], columns: &[Offered], pos: Pos) {
         let Some(rewrites) = &mut self.rewrites else { return };
         let rest = self.source.get(pos as usize..).unwrap_or_default();
@@ -129,7 +129,7 @@ impl Binder<'_> {
         rewrites.push((pos, pos + length as u32 + 1, list));
     }
 
-    /// The table column that an expression is, for RowDescription.
+    /// Returns the relation and attribute number of a plain column reference, for RowDescription.
     fn source_of(&self, expr: &Expr) -> Option<(Oid, i16)> {
         let Expr::Column(rel, column, _) = expr else { return None };
         let mut columns = self.levels.iter().flat_map(|level| &level.items).flat_map(|item| &item.columns);
@@ -139,12 +139,12 @@ impl Binder<'_> {
     }
 }
 
-/// PostgreSQL's `FigureColname`.
+/// Returns the default name of an output column, like PostgreSQL's `FigureColname`.
 pub(crate) fn output_name(syntax: &Syntax) -> String {
     guess(syntax).map_or_else(|| "?column?".to_owned(), |(name, _)| name)
 }
 
-/// A name and whether it is a strong guess (a weak one loses to a type's name).
+/// Returns a column name and whether it is strong. The type name of an enclosing cast replaces a weak name.
 fn guess(syntax: &Syntax) -> Option<(String, bool)> {
     let strong = |name: &str| Some((name.to_owned(), true));
     match &syntax.kind {
@@ -175,7 +175,7 @@ fn guess(syntax: &Syntax) -> Option<(String, bool)> {
                 let target = select.targets.first()?;
                 match &target.alias {
                     Some(alias) => strong(&alias.text),
-                    // The subquery's column has been named already, be it `?column?`.
+                    // The subquery's column name counts as strong, even if it is `?column?`.
                     None => strong(&output_name(&target.expr)),
                 }
             }

@@ -1,4 +1,4 @@
-//! INSERT, UPDATE and DELETE through a view that shows rows of one table.
+//! Automatically updatable views. INSERT, UPDATE and DELETE on a simple view are rewritten to its base table.
 //!
 //! ```text
 //!   view v   SELECT a AS x, b + 1 AS y FROM t WHERE a > 0
@@ -18,38 +18,39 @@ use super::scope::{ScopeColumn, ScopeItem};
 use crate::syntax::ast::{Alias, Body as SyntaxBody, Name, ObjectName, Statement, TableRefKind};
 use crate::tree::{Body, BoundCheck, Distinct, Expr, FromItem, Query, RelId};
 
-/// What a statement writes to.
+/// The target of a data-modifying statement.
 pub(super) struct Written {
-    /// The table.
+    /// The base table.
     pub(super) table: Arc<Table>,
-    /// The row that is changed.
+    /// The relation that represents the changed row.
     pub(super) rel: RelId,
-    /// The table as the statement names its columns: with the names of the view, the others out of sight.
+    /// The base table with the view's column names and defaults. Columns that the view does not expose are marked
+    /// dropped.
     pub(super) names: Arc<Table>,
-    /// The view it goes through.
+    /// The view that the statement names, if any.
     pub(super) view: Option<Through>,
 }
 
-/// A view that rows can be written through.
+/// An updatable view, expressed over its base table.
 pub(super) struct Through {
     name: Arc<str>,
     schema: Oid,
     columns: Vec<ViewColumn>,
-    /// Which rows it shows.
+    /// The combined WHERE conditions of the view and of the views below it.
     filter: Option<Expr>,
-    /// WITH CHECK OPTION.
+    /// The conditions of WITH CHECK OPTION.
     pub(super) checks: Vec<BoundCheck>,
 }
 
 struct ViewColumn {
     name: Arc<str>,
-    /// Over the table's row.
+    /// The column's expression over the base table's row.
     value: Expr,
     source: (Oid, i16),
 }
 
 impl ViewColumn {
-    /// The table's column that it shows, if it is one.
+    /// Returns the base table's column if this is a plain column reference.
     fn plain(&self) -> Option<usize> {
         match self.value {
             Expr::Column(_, column, _) => Some(column),
@@ -59,7 +60,8 @@ impl ViewColumn {
 }
 
 impl Binder<'_> {
-    /// The table that a statement changes, by itself or through a view. `verb` is for errors: `update`, `delete from`.
+    /// Resolves the target of a write, which is a table or an updatable view. `verb` is `insert into`, `update` or
+    /// `delete from`.
     pub(super) fn written(&mut self, name: &ObjectName, verb: &str) -> Result<Written, SqlError> {
         let relation = self.relation(name)?.clone();
         self.check_access(&relation, privilege_to(verb))?;
@@ -150,7 +152,7 @@ impl Binder<'_> {
         Ok((table, rel, Through { name: view.name.clone(), schema: view.schema, columns, filter, checks }))
     }
 
-    /// Which columns of a new view can be changed through it, or why none can.
+    /// Returns the updatable columns of a new view, or the reason why it is not updatable.
     pub(super) fn writable_columns(&self, query: Query, source: &ViewSource) -> Result<Vec<usize>, &'static str> {
         let (mut from, _, targets) = parts(query)?;
         let below = match from.pop().filter(|_| from.is_empty()) {
@@ -173,14 +175,14 @@ impl Binder<'_> {
         }
     }
 
-    /// The only relation that a view reads, if it is a view.
+    /// Returns the view that this view selects from, if that is its only relation.
     fn view_below(&self, view: &View) -> Option<Arc<View>> {
         self.view_read(view.source.as_ref()?)
     }
 
     fn view_read(&self, source: &ViewSource) -> Option<Arc<View>> {
         let [read] = &*source.reads else { return None };
-        // Behind a subquery the view's rows may be fewer, or others.
+        // A subquery in between could filter or change the rows.
         if !selects_from_name(&source.text) {
             return None;
         }
@@ -188,7 +190,7 @@ impl Binder<'_> {
     }
 }
 
-/// Is it `SELECT ... FROM name ...`, without a subquery or a function there?
+/// Returns whether a query's FROM clause is a single relation name.
 fn selects_from_name(text: &str) -> bool {
     let parsed = crate::parse::parse_statements(text).unwrap_or_default();
     let [located] = parsed.as_slice() else { return false };
@@ -201,7 +203,7 @@ fn selects_from_name(text: &str) -> bool {
     }
 }
 
-/// What a statement takes.
+/// Returns the privilege that a statement needs on its target.
 fn privilege_to(verb: &str) -> Privileges {
     match verb {
         "insert into" | "copy to" => Privileges::INSERT,
@@ -215,7 +217,7 @@ const NOT_SINGLE: &str = "Views that do not select from a single table or view a
 /// FROM, WHERE and the select list.
 type Parts = (Vec<FromItem>, Option<Expr>, Vec<Expr>);
 
-/// The parts of a query that shows rows as they are, or why it does not.
+/// Splits the query of an updatable view into its parts, or returns the reason why it is not updatable.
 fn parts(query: Query) -> Result<Parts, &'static str> {
     if !query.with.is_empty() {
         return Err("Views containing WITH are not automatically updatable.");
@@ -256,7 +258,7 @@ fn parts(query: Query) -> Result<Parts, &'static str> {
     Ok((select.from, select.filter, targets))
 }
 
-/// An expression over a view's columns as one over the table below.
+/// Rewrites an expression over a view's columns as one over its base table.
 fn replaced(expr: Expr, outer: RelId, through: &Through) -> Result<Expr, SqlError> {
     match expr {
         Expr::Column(rel, column, _) if rel == outer => Ok(through.columns[column].value.clone()),
@@ -275,7 +277,7 @@ fn conjunction(left: Option<Expr>, right: Option<Expr>) -> Option<Expr> {
 }
 
 impl Written {
-    /// What the statement's expressions see of the row.
+    /// Returns the scope item through which the statement's expressions see the target row.
     pub(super) fn scope(&self, binder: &Binder<'_>, alias: Option<&Alias>) -> Result<ScopeItem, SqlError> {
         let Some(view) = &self.view else { return binder.table_scope(&self.table, self.rel, alias) };
         let column = |column: &ViewColumn| ScopeColumn {
@@ -287,18 +289,19 @@ impl Written {
         binder.scope_item(self.rel, &view.name, Some(view.schema), columns, alias)
     }
 
-    /// The condition with that of the view.
+    /// Combines the statement's condition with the view's.
     pub(super) fn filter(&self, own: Option<Expr>) -> Option<Expr> {
         conjunction(self.view.as_ref().and_then(|view| view.filter.clone()), own)
     }
 
-    /// All columns, in the order of the view.
+    /// Returns the base columns for an INSERT without a column list: those of the view, up to its first computed
+    /// column. Returns `None` for a table.
     pub(super) fn all_columns(&self) -> Option<Vec<usize>> {
         let view = self.view.as_ref()?;
         Some(view.columns.iter().map_while(ViewColumn::plain).collect())
     }
 
-    /// 0A000 where an INSERT without a list of columns has a value for one that the view computes.
+    /// Raises 0A000 if an INSERT without a column list supplies a value for a computed column of the view.
     pub(super) fn check_width(&self, width: usize) -> Result<(), SqlError> {
         let computed =
             self.view.as_ref().and_then(|view| view.columns.iter().take(width).find(|own| own.plain().is_none()));
@@ -306,7 +309,7 @@ impl Written {
             .map_or(Ok(()), |column| self.check_column(&Name { text: (&*column.name).into(), pos: 0 }, "insert into"))
     }
 
-    /// A view's own default is a value that every new row is given, so it needs a column that takes one.
+    /// Checks that each view column with a default is writable, because every INSERT assigns it.
     fn check_defaults(&self, view: &View) -> Result<(), SqlError> {
         let Some(through) = &self.view else { return Ok(()) };
         for column in view.defaults.iter().filter_map(|(at, _)| through.columns.get(*at)) {
@@ -319,7 +322,7 @@ impl Written {
         Ok(())
     }
 
-    /// 0A000 for a column that the view computes. `verb`: `insert into`, `update`.
+    /// Raises 0A000 for an assignment to a computed column of the view. `verb` is `insert into` or `update`.
     pub(super) fn check_column(&self, name: &Name, verb: &str) -> Result<(), SqlError> {
         let Some(view) = &self.view else { return Ok(()) };
         let computed = view.columns.iter().find(|column| *column.name == *name.text && column.plain().is_none());

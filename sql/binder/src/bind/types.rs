@@ -1,11 +1,11 @@
-//! Type names to types.
+//! Type name resolution. PostgreSQL's counterpart is `parse_type.c`.
 
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::{Binder, at};
 use crate::syntax::ast::{Expr, ExprKind, TypeName};
 
-/// Types that stand for whatever a call gives.
+/// The supported polymorphic pseudo-types.
 const POLYMORPHIC: [TypeId; 8] = [
     TypeId::ANYELEMENT,
     TypeId::ANYARRAY,
@@ -18,7 +18,7 @@ const POLYMORPHIC: [TypeId; 8] = [
 ];
 
 impl Binder<'_> {
-    /// The type that was written. 42704 `type "x" does not exist`.
+    /// Resolves a type name with its modifiers, or raises 42704 `type "x" does not exist`.
     pub(crate) fn type_of(&mut self, name: &TypeName) -> Result<Type, SqlError> {
         if name.setof {
             return Err(SqlError::unsupported("SETOF").at(name.pos + 1));
@@ -43,7 +43,7 @@ impl Binder<'_> {
         Ok(ty)
     }
 
-    /// The type of a function's argument: it may be one that stands for others.
+    /// Resolves the type of a function's parameter or result, which may be polymorphic.
     pub(crate) fn type_of_argument(&mut self, name: &TypeName) -> Result<Type, SqlError> {
         let plain = name.dimensions == 0 && name.modifiers.is_empty();
         let found = POLYMORPHIC.into_iter().find(|ty| ty.internal_name().is_some_and(|own| *own == *name.name.last()));
@@ -90,13 +90,13 @@ impl Binder<'_> {
         match (found, last) {
             (Some(id), _) => Ok(id),
             (None, "tsvector" | "tsquery" | "gtsvector" | "cstring") => lacking(last),
-            // SERIAL is no type: only CREATE TABLE knows it.
+            // This includes `serial`, which only column definitions accept.
             _ => Err(unknown()),
         }
     }
 }
 
-/// Modifiers are integer constants.
+/// Reads a type modifier, which must be an integer constant.
 fn modifier_number(expr: &Expr) -> Result<i32, SqlError> {
     let number = match &expr.kind {
         ExprKind::Integer(digits) => digits.parse().ok(),
@@ -106,7 +106,7 @@ fn modifier_number(expr: &Expr) -> Result<i32, SqlError> {
     number.ok_or_else(|| at(SqlState::SYNTAX_ERROR, "type modifiers must be simple constants or identifiers", expr.pos))
 }
 
-/// The modifier of a type for its numbers in parentheses.
+/// Encodes the numbers in parentheses as a type modifier.
 fn modifier_of(id: TypeId, numbers: &[i32]) -> Result<i32, SqlError> {
     cairn_sql_types::type_name::type_modifier(id, numbers)
 }

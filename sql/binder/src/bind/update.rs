@@ -41,7 +41,7 @@ impl Binder<'_> {
         Ok(Update { table, rel, alias, with, from: others, filter, assignments, checks, returning, returning_columns })
     }
 
-    /// SET's values, coerced to their columns.
+    /// Binds a SET list, coercing each value to its column.
     pub(crate) fn assignments(&mut self, syntax: &[Assignment], table: &Table) -> Result<Vec<(usize, Expr)>, SqlError> {
         let mut assigned = Assigned::default();
         for assignment in syntax {
@@ -69,7 +69,7 @@ impl Binder<'_> {
         self.assign_target(table, target, placed, assigned)
     }
 
-    /// A value that is computed, to a column or a part of it.
+    /// Assigns a bound value to a column or to a part of one.
     fn assign_target(
         &mut self,
         table: &Table,
@@ -87,7 +87,7 @@ impl Binder<'_> {
         if assigned.whole(index, value) { Ok(()) } else { Err(assigned_twice(table, index)) }
     }
 
-    /// `(a, b) = (x, y)`, `(a, b) = ROW(x, y)`, `(a, b) = (SELECT x, y)`
+    /// Binds `(a, b) = (x, y)`, `(a, b) = ROW(x, y)` or `(a, b) = (SELECT x, y)`.
     fn row_assignment(
         &mut self,
         table: &Table,
@@ -136,7 +136,7 @@ impl Binder<'_> {
         }
     }
 
-    /// One column of a subquery as a scalar subquery.
+    /// Builds a scalar subquery that returns one column of `subquery`.
     fn column_of_query(&mut self, subquery: Subquery, position: usize) -> Expr {
         let rel = self.new_rel();
         let column = subquery.query.columns[position].clone();

@@ -1,4 +1,4 @@
-//! Users' types in expressions: names, casts to domains, rows as values of composite types.
+//! Domains and composite types in expressions: casts, domain checks and attribute selection.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ use crate::syntax::ast::{Call, ObjectName, TypeName};
 use crate::tree::{Expr, FromItem, OutputColumn, Query, RelId, Subquery, Target};
 
 impl Binder<'_> {
-    /// The user's type of this name; a stored definition calls it by its number. 3F000 for a schema that does not exist.
+    /// Looks up a user-defined type by name or, in a stored definition, by marked OID. Raises 3F000 if its schema does
+    /// not exist.
     pub(crate) fn find_user_type(&self, name: &ObjectName) -> Result<Option<TypeId>, SqlError> {
         match name.parts.as_slice() {
             [only] => {
@@ -25,7 +26,7 @@ impl Binder<'_> {
                     let ty = number.parse().ok().map(TypeId);
                     return Ok(ty.filter(|ty| self.catalog.has_named_type(*ty)));
                 }
-                // Built-in types come first, unless the path says otherwise.
+                // Built-in types take precedence, unless the search path lists `pg_catalog` after another schema.
                 let built_in = TypeId::by_internal_name(&only.text).is_some();
                 if built_in && !self.settings.search_path.iter().any(|schema| schema == "pg_catalog") {
                     return Ok(None);
@@ -38,7 +39,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A type in a view's text is called by its number, so that the view means the same after a rename.
+    /// In the text of a view, replaces a type's name with its marked OID, so that the view survives a rename.
     pub(crate) fn rewrite_type(&mut self, name: &TypeName, ty: TypeId) {
         let Some(rewrites) = &mut self.rewrites else { return };
         let Some(last) = name.name.parts.last() else { return };
@@ -58,7 +59,7 @@ impl Binder<'_> {
             }
             None => rest.find(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '$' | MARK)).unwrap_or(rest.len()),
         };
-        // An array type by its own name, `_mood`, has no number between marks.
+        // An array type that is written by its own name, such as `_mood`, is stored as its element type with `[]`.
         let shown = match ty.element() {
             Some(element) => format!("{}[]", marked(element)),
             None => marked(ty),
@@ -71,7 +72,8 @@ impl Binder<'_> {
         found.ok_or_else(|| SqlError::internal(format!("cache lookup failed for type {}", ty.0)))
     }
 
-    /// The type of the values behind a written type, and the domain (or array of one) if it is one.
+    /// Returns the base type of a domain or an array of one, and the domain type itself. Other types are returned
+    /// unchanged.
     pub(crate) fn base_type(&self, ty: Type) -> Result<(Type, Option<TypeId>), SqlError> {
         if !ty.id.is_domain() {
             return Ok((ty, None));
@@ -85,14 +87,14 @@ impl Binder<'_> {
         Ok((Type::new(array, domain.base.modifier), Some(ty.id)))
     }
 
-    /// A value that has a domain's base type, tested by the domain.
+    /// Wraps a value of a domain's base type in a check of the domain's constraints.
     pub(crate) fn checked(&mut self, value: Expr, domain: TypeId) -> Expr {
         let ty = self.declared_as(value.ty(), domain);
         let domain = Expr::Const(Datum::Oid(domain.0), Type::plain(TypeId::OID));
         self.call_or_constant(&domain::CHECKED, vec![value, domain], ty)
     }
 
-    /// The type of a value of this domain, whose text has the domain's own collation.
+    /// Returns the base type annotated with a domain and its collation.
     pub(crate) fn declared_as(&self, base: Type, domain: TypeId) -> Type {
         let ty = base.of_domain(Some(domain));
         let found = self.catalog.user_type(domain);
@@ -102,7 +104,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A value to a domain: to the base type first.
+    /// Coerces a value to a domain's base type and checks the domain's constraints.
     pub(crate) fn cast_to_domain(
         &mut self,
         arg: Placed,
@@ -115,7 +117,7 @@ impl Binder<'_> {
         Ok(value.map(|value| self.checked(value, domain)))
     }
 
-    /// `ROW(...)` to a composite type: field by field. `None`: no way, because its fields are not in sight.
+    /// Coerces `ROW(...)` to a composite type, field by field. Returns `None` if the value is not a ROW constructor.
     pub(crate) fn cast_to_composite(
         &mut self,
         arg: &Placed,
@@ -154,7 +156,7 @@ impl Binder<'_> {
         Ok(Some(Expr::Row(coerced, to)))
     }
 
-    /// `json_populate_recordset(base, json)`: `json_populate_record` of every element.
+    /// Binds `json_populate_recordset(base, json)` as `json_populate_record` of each array element.
     pub(crate) fn populate_recordset(&mut self, call: &Call, name: &str, pos: u32) -> Result<Expr, SqlError> {
         let [base, json, ..] = call.args.as_slice() else {
             let message = format!("function {name}() does not exist");
@@ -169,13 +171,13 @@ impl Binder<'_> {
         self.plain_call(call, record, vec![base, Placed { expr: element, pos }], pos)
     }
 
-    /// The type of a FROM item's whole row: that of its table, or `record`.
+    /// Returns the type of a FROM item's whole row: its table's row type, or `record`.
     pub(crate) fn row_type_of(&self, table: Option<Oid>) -> Type {
         let ty = table.and_then(|oid| self.catalog.table(oid)).map_or(TypeId::RECORD, |table| table.row_type());
         Type::plain(ty)
     }
 
-    /// `(row).name`, where the row has a composite type. 42703 for an attribute that it lacks.
+    /// Builds `(row).name` for a composite type. Raises 42703 if it has no such attribute.
     pub(crate) fn attribute(&mut self, row: Expr, name: &str, pos: u32) -> Result<Expr, SqlError> {
         let ty = row.ty().id;
         let found = self.user_type(ty)?;
@@ -187,7 +189,7 @@ impl Binder<'_> {
         Ok(attribute_of(row, index, &attributes[index]))
     }
 
-    /// The columns that `(row).*` stands for.
+    /// Expands `(row).*` for a composite type.
     pub(crate) fn attributes(&mut self, row: &Expr) -> Result<Vec<(Arc<str>, Expr)>, SqlError> {
         let found = self.user_type(row.ty().id)?;
         let attributes = found.attributes().unwrap_or_default().iter().enumerate();
@@ -195,7 +197,8 @@ impl Binder<'_> {
     }
 }
 
-/// `SELECT row FROM set`, where `row` is a call over one element of a set: a FROM item that gives one row a time.
+/// Builds the FROM item for an expression that contains a set-returning call: a subquery that evaluates the expression
+/// for each element of the set.
 pub(crate) fn rows_of_set(
     rel: RelId,
     inner: RelId,
@@ -215,7 +218,7 @@ pub(crate) fn rows_of_set(
     Ok(FromItem::Subquery { rel, subquery: Box::new(Subquery { query, outer }), lateral, alias: alias.clone() })
 }
 
-/// The expression with the set-returning call in it replaced by a column of `rel`.
+/// Replaces the set-returning call in an expression with a column of `rel`, and stores the call in `set`.
 fn take_set(expr: Expr, rel: RelId, set: &mut Option<Expr>) -> Result<Expr, SqlError> {
     match expr {
         Expr::SetCall { ty, .. } => {
@@ -226,14 +229,14 @@ fn take_set(expr: Expr, rel: RelId, set: &mut Option<Expr>) -> Result<Expr, SqlE
     }
 }
 
-/// One attribute of a row.
+/// Builds the expression that reads one attribute of a row.
 pub(crate) fn attribute_of(row: Expr, index: usize, attribute: &Attribute) -> Expr {
     let place = Expr::Const(Datum::Int4(index as i32), Type::plain(TypeId::INT4));
     let ty = attribute.ty.of_domain(attribute.domain);
     Expr::Call { function: &record::FIELD, args: vec![row, place], ty }
 }
 
-/// A parameter that was declared with a domain has the domain's base type.
+/// Replaces a parameter's declared domain type with the base type, annotated with the domain.
 pub(crate) fn without_domain(catalog: &Catalog, param: Parameter) -> Parameter {
     let Parameter::Declared(ty) = param else { return param };
     if !ty.id.is_domain() {
@@ -245,7 +248,7 @@ pub(crate) fn without_domain(catalog: &Catalog, param: Parameter) -> Parameter {
     base.map_or(param, |base| Parameter::Declared(Type::plain(base).of_domain(Some(ty.id))))
 }
 
-/// What a value for an attribute is cast to.
+/// Returns the declared type of an attribute, which may be a domain.
 pub(crate) fn attribute_type(attribute: &Attribute) -> Type {
     attribute.domain.map_or(attribute.ty, Type::plain)
 }

@@ -1,4 +1,4 @@
-//! Utility statements: names looked up, the rest passed on.
+//! Utility statements. Names and embedded queries are bound; everything else is passed on to the session.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ impl Binder<'_> {
                 for (name, columns) in tables {
                     let table = match self.relation(name).map_err(crate::position::without)? {
                         Relation::Table(table) => table.clone(),
-                        // The system's relations are computed: there is nothing to collect.
+                        // System relations are computed on demand, so there is nothing to do.
                         Relation::System(relation) if !relation.view => continue,
                         _ => {
                             let work = if *vacuum { "vacuum" } else { "analyze" };
@@ -102,7 +102,7 @@ impl Binder<'_> {
         Err(at(SqlState::SYNTAX_ERROR, "EXPLAIN takes only a query or a data-modifying statement", 0))
     }
 
-    /// The tables that are named, and those that named views read.
+    /// Returns the tables of LOCK TABLE: those named, and those that the named views read.
     fn tables_to_lock(&mut self, names: &[ObjectName]) -> Result<Vec<Arc<Table>>, SqlError> {
         let mut tables = Vec::new();
         for name in names {
@@ -139,7 +139,7 @@ impl Binder<'_> {
     }
 }
 
-/// A parameter's name as SHOW prints it in the row description.
+/// Returns a setting's name in the capitalization that SHOW uses for its column.
 pub(crate) fn shown_as(name: &str) -> &str {
     match name {
         "timezone" => "TimeZone",

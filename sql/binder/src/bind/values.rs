@@ -11,7 +11,7 @@ use crate::syntax::ast::{Expr as Syntax, Query as QuerySyntax};
 use crate::tree::{Body, Expr, OutputColumn, Query};
 
 impl Binder<'_> {
-    /// Columns are called column1, column2, ... and have common types.
+    /// Binds VALUES. Each column has the common type of its values, and is named `column1`, `column2` and so on.
     pub(crate) fn values_query(
         &mut self,
         syntax: &QuerySyntax,

@@ -112,7 +112,7 @@ impl Binder<'_> {
         }
     }
 
-    /// 42P20 `window "w" is already defined`
+    /// Raises 42P20 `window "w" is already defined`.
     pub(crate) fn check_window_names(&mut self) -> Result<(), SqlError> {
         let names = &self.level().window_names;
         for (index, (name, _)) in names.iter().enumerate() {
@@ -131,7 +131,7 @@ impl Binder<'_> {
             .ok_or_else(|| at(SqlState::UNDEFINED_OBJECT, format!("window \"{}\" does not exist", name.text), name.pos))
     }
 
-    /// The definition with everything that it takes from a named one.
+    /// Returns a window's definition, merged with that of the named window that it refers to.
     fn effective_window(&mut self, over: &Over) -> Result<WindowSpec, SqlError> {
         self.stack.check()?;
         let mut spec = match over {
@@ -218,7 +218,7 @@ impl Binder<'_> {
         })
     }
 
-    /// ROWS and GROUPS count rows (int8); RANGE measures in the sort column's own unit.
+    /// Binds a frame offset. It is a `bigint` for ROWS and GROUPS; for RANGE its type depends on the sort column.
     fn frame_offset(
         &mut self,
         offset: &crate::syntax::ast::Expr,
@@ -274,7 +274,7 @@ fn not_windowed(name: &str, pos: Pos) -> SqlError {
     at(SqlState::WRONG_OBJECT_TYPE, message, pos)
 }
 
-/// Bounds in the wrong order.
+/// Raises 42P20 if the frame's start and end are in an invalid order.
 fn check_frame(frame: &SyntaxFrame) -> Result<(), SqlError> {
     use SyntaxBound::{CurrentRow, Following, Preceding, UnboundedFollowing, UnboundedPreceding};
     let message = match (&frame.start, &frame.end) {

@@ -204,7 +204,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// What a subcommand of ALTER TABLE requires in addition to ownership of the relation.
+    /// Checks what a subcommand of ALTER TABLE requires in addition to ownership of the relation.
     fn authorize_alter_action(&mut self, relation: &Relation, action: &AlterAction) -> Checked {
         let object = self.relation_object(relation);
         let require = |this: &Self, change: Change<'_>| this.require(Some(&object), change);
@@ -414,7 +414,7 @@ fn authorize_routine_options(options: &RoutineOptions) -> Checked {
     }
 }
 
-/// Whether a constraint creates an index or a sequence in the table's schema.
+/// Returns whether a constraint creates an index or a sequence in the table's schema.
 fn creates_relation(constraint: &Constraint) -> bool {
     match constraint.kind {
         ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) => constraint.options.index.is_none(),

@@ -1,7 +1,8 @@
 //! The privileges that each kind of statement requires.
 //!
-//! [`Binder::statement`] calls [`Binder::authorize`] before it binds anything. Every `match` on a statement or a
-//! subcommand in this module is exhaustive, so a new command does not compile until its requirements are stated here.
+//! [`bind_statement`](super::bind_statement) calls [`authorize`] before it binds anything. Every `match` on a statement
+//! or a subcommand in this module is exhaustive, so a new command does not compile until its requirements are stated
+//! here.
 //!
 //! Two kinds of requirements are named here and checked where the necessary information exists:
 //! - Privileges on what a query reads, writes or calls depend on views and functions. See [`super::access`].

@@ -135,7 +135,7 @@ impl Binder<'_> {
         Ok(self.lookup(name)?.map(|relation| self.relation_object(&relation)))
     }
 
-    /// The relation that a column, constraint or trigger belongs to.
+    /// Looks up the relation that a column, constraint or trigger belongs to.
     pub(super) fn parent_relation(&self, name: &ObjectName) -> Result<Option<Object>, SqlError> {
         Ok(self.named_relation(name)?.map(|object| Object { kind: "relation", ..object }))
     }
@@ -171,7 +171,8 @@ impl Binder<'_> {
         Object { kind: "large object", name: number.to_string(), owner: OWNER, schema: None }
     }
 
-    /// An object that is neither a relation, a schema nor a type. Built-in objects belong to the bootstrap superuser.
+    /// Looks up an object that is not a relation, a schema or a type. Built-in objects belong to the bootstrap
+    /// superuser.
     pub(super) fn named_thing(&mut self, thing: &Thing) -> Result<Option<Object>, SqlError> {
         let (kind, name) = match thing {
             Thing::Named(kind, name) | Thing::Routine { kind, name, .. } | Thing::OfMethod { kind, name, .. } => {

@@ -1,4 +1,4 @@
-//! What ALTER says about owners, storage parameters and schemas; and ALTER of what is no table.
+//! ALTER of views, sequences, indexes and schemas, and SET SCHEMA of any relation.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::syntax::ast::{Name, ObjectName};
 use crate::syntax::ddl::{AlterAction, ObjectKind};
 
 impl Binder<'_> {
-    /// ALTER of a view, sequence or index.
+    /// Binds ALTER subcommands on a view, sequence or index.
     pub(super) fn alter_other(
         &mut self,
         relation: &Relation,
@@ -33,7 +33,7 @@ impl Binder<'_> {
                 AlterAction::Owner(owner) if kind == "sequences" => {
                     changed = self.hand_over(class::RELATION, relation.identity().2, owner, tag)?;
                 }
-                // An index is its table's owner's, and PostgreSQL says no more than that.
+                // An index always has its table's owner. PostgreSQL only warns.
                 AlterAction::Owner(owner) => {
                     self.role_of(owner)?;
                     let notice = format!("cannot change owner of index \"{}\"", name.last());
@@ -98,7 +98,7 @@ impl Binder<'_> {
         Ok(Ddl::AlterView { view: Arc::new(changed), tag })
     }
 
-    /// `ALTER SCHEMA s OWNER TO r`
+    /// Binds `ALTER SCHEMA s OWNER TO r`.
     pub(super) fn alter_schema(&mut self, name: &ObjectName, actions: &[AlterAction]) -> Result<Ddl, SqlError> {
         let schema = self.schema_named(name.last()).ok_or_else(|| missing_schema(name.last()))?;
         match actions {
@@ -107,7 +107,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `ALTER SCHEMA s RENAME TO t`
+    /// Binds `ALTER SCHEMA s RENAME TO t`.
     pub(super) fn rename_schema(&mut self, name: &ObjectName, to: &Name) -> Result<Ddl, SqlError> {
         let schema = self.schema_named(name.last()).ok_or_else(|| missing_schema(name.last()))?;
         self.check_writable_schema(schema)?;
@@ -123,7 +123,7 @@ impl Binder<'_> {
         Ok(Ddl::RenameSchema { schema, name: to.text.to_string() })
     }
 
-    /// `ALTER TABLE t SET SCHEMA s`
+    /// Binds `ALTER TABLE t SET SCHEMA s`.
     pub(super) fn set_schema(
         &mut self,
         kind: ObjectKind,

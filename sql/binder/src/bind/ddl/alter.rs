@@ -1,4 +1,5 @@
-//! ALTER TABLE. Actions are bound, and later carried out, in PostgreSQL's order of passes; each sees what those before it did.
+//! ALTER TABLE. Subcommands are bound, and later executed, in the order of PostgreSQL's passes. Each sees the effects
+//! of the earlier ones.
 
 use std::sync::Arc;
 
@@ -19,18 +20,18 @@ use crate::syntax::ast::{Name, ObjectName};
 use crate::syntax::ddl::{AlterAction, ColumnDefinition, Constraint, ConstraintKind, ObjectKind, TriggerName, Tuning};
 use crate::tree::RelId;
 
-/// The table while its actions are bound.
+/// The table's definition as the subcommands bound so far leave it.
 pub(super) struct Altered {
     pub(super) table: Arc<Table>,
     pub(super) columns: Vec<KeyColumn>,
     pub(super) not_null: Vec<bool>,
     pub(super) taken: Taken,
-    /// Its keys, those that the statement has added included.
+    /// The table's keys, including those that the statement adds.
     pub(super) keys: Keys,
-    /// The table's row as it was, for new values of retyped columns.
+    /// The relation that represents the old row in the new values of ALTER COLUMN TYPE.
     pub(super) rel: RelId,
     pub(super) retyped: Vec<NewType>,
-    /// Storage parameters as they are so far.
+    /// The storage parameters.
     pub(super) options: Vec<(String, String)>,
 }
 
@@ -48,7 +49,7 @@ impl Altered {
         }
     }
 
-    /// A constraint goes: its name, and that of its index, are free for those that are added.
+    /// Removes a constraint. Constraints added later can reuse its name and that of its index.
     fn without_constraint(&mut self, name: &str) {
         self.taken.constraints.retain(|known| known != name);
         if matches!(&self.table.key, TableKey::Primary { name: own, .. } if **own == *name) {
@@ -105,7 +106,7 @@ impl Binder<'_> {
         }
         let rel = self.new_rel();
         let mut altered = Altered::new(&table, rel);
-        // PostgreSQL's passes: what is dropped first, constraints last, whatever the order in the text.
+        // Sort the subcommands into passes: drops come first and constraints late, regardless of the written order.
         let mut passes: Vec<Vec<AlterAction>> = vec![Vec::new(); PASSES];
         for action in actions {
             passes[pass(action)].push(action.clone());
@@ -131,7 +132,7 @@ impl Binder<'_> {
         Ok(Ddl::AlterTable { table, actions: bound, tag })
     }
 
-    /// Binds an action; answers those that follow from it.
+    /// Binds a subcommand. Returns the subcommands that it implies, such as the constraints of a new column.
     fn alter_action(
         &mut self,
         altered: &mut Altered,
@@ -329,7 +330,7 @@ impl Binder<'_> {
         Ok(Vec::new())
     }
 
-    /// The error for a constraint that is missing, or of another kind.
+    /// Returns the error for a constraint that does not exist or is not of the `wanted` kind.
     fn other_constraint(&self, altered: &Altered, name: &Name, wanted: &str) -> SqlError {
         if !altered.taken.constraints.iter().any(|known| **known == *name.text) {
             return missing_constraint(&altered.table, name);
@@ -338,7 +339,7 @@ impl Binder<'_> {
         SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
     }
 
-    /// A key over columns of an existing table: errors name the table and no position.
+    /// Resolves the columns of a new key. As in PostgreSQL, errors carry no position.
     fn altered_key(&self, altered: &Altered, names: &[Name], what: &str) -> Result<Vec<usize>, SqlError> {
         for name in names.iter().filter(|_| what == "primary key") {
             existing(altered, name)?;
@@ -391,7 +392,7 @@ impl Binder<'_> {
     ) -> Result<(), SqlError> {
         let index = existing(altered, column)?;
         if !not_null {
-            // The key may have gone earlier in this statement.
+            // An earlier subcommand may have dropped the primary key.
             if altered.keys.all.iter().any(|key| key.primary && key.columns.contains(&index)) {
                 let message = format!("column \"{}\" is in a primary key", column.text);
                 return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
@@ -477,7 +478,7 @@ impl Binder<'_> {
 }
 
 impl Binder<'_> {
-    /// A key over these columns.
+    /// Adds a PRIMARY KEY or UNIQUE constraint on the columns in `key`.
     fn add_key(
         &mut self,
         altered: &mut Altered,
@@ -508,7 +509,7 @@ impl Binder<'_> {
     }
 }
 
-/// An action as error messages call it.
+/// Returns the name of a subcommand in error messages.
 fn action_words(action: &AlterAction) -> &'static str {
     match action {
         AlterAction::AddColumn { .. } => "ADD COLUMN",
@@ -558,7 +559,7 @@ fn action_words(action: &AlterAction) -> &'static str {
     }
 }
 
-/// PostgreSQL's passes over the actions of one ALTER TABLE (`AT_PASS_...` in tablecmds.c).
+/// The number of passes over the subcommands (`AT_PASS_...` in PostgreSQL's `tablecmds.c`).
 const PASSES: usize = 11;
 
 fn pass(action: &AlterAction) -> usize {
@@ -581,7 +582,7 @@ fn pass(action: &AlterAction) -> usize {
     }
 }
 
-/// What may be done to a materialized view.
+/// Returns whether a subcommand is allowed on a materialized view.
 fn fits_materialized(action: &AlterAction) -> bool {
     matches!(
         action,
@@ -597,14 +598,14 @@ fn fits_materialized(action: &AlterAction) -> bool {
     )
 }
 
-/// 42809 `ALTER action ... cannot be performed on relation "v"`
+/// Returns 42809 `ALTER action ... cannot be performed on relation "v"`.
 pub(super) fn unfit(action: &AlterAction, name: &ObjectName, kind: &str) -> SqlError {
     let action = action_words(action);
     let message = format!("ALTER action {action} cannot be performed on relation \"{}\"", name.last());
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).detail(format!("This operation is not supported for {kind}."))
 }
 
-/// Constraint names of a table.
+/// Returns the names of a table's constraints.
 fn constraint_names(table: &Table) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
     if let TableKey::Primary { name, .. } = &table.key {

@@ -1,4 +1,4 @@
-//! CREATE COLLATION and ALTER COLLATION. A collation can be made if it means what all text here has: the order of bytes.
+//! CREATE COLLATION and ALTER COLLATION. Only collations that use byte order can be created.
 
 use cairn_sql_catalog::collation::{Collation, DEFAULT};
 use cairn_sql_catalog::comment::class;
@@ -14,10 +14,10 @@ use crate::syntax::collation::{AlterCollation, CollationOption, CollationStateme
 
 const CREATE: &str = "CREATE COLLATION";
 const ALTER: &str = "ALTER COLLATION";
-/// `42P17`
+/// SQLSTATE 42P17.
 const INVALID: SqlState = SqlState::INVALID_OBJECT_DEFINITION;
 
-/// Options as given, one of each.
+/// The options as written. Each may appear once.
 #[derive(Default)]
 struct Given<'s> {
     from: Option<&'s CollationOption>,
@@ -65,7 +65,7 @@ impl Binder<'_> {
         Ok(Ddl::Collation(CollationDdl::Put { collation, tag: CREATE }))
     }
 
-    /// What the options say. Name and place are not known yet.
+    /// Builds a collation from its options. The caller sets the name and schema.
     fn collation_from(&mut self, options: &[CollationOption]) -> Result<Collation, SqlError> {
         let conflict = || SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options");
         let mut given = Given::default();

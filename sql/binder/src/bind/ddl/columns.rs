@@ -12,7 +12,7 @@ use crate::syntax::ddl::{ColumnDefinition, Constraint, ConstraintKind, SequenceO
 use crate::tree::Expr;
 
 impl Binder<'_> {
-    /// A column and those of its constraints that belong to the table.
+    /// Binds a column definition. Also returns those of its constraints that become table constraints.
     pub(crate) fn new_column(
         &mut self,
         schema: Oid,
@@ -109,7 +109,7 @@ impl Binder<'_> {
                 column.default = text.or_else(|| null_default(column.domain));
                 column.default_expr = expr;
             }
-            // The expression is bound when all columns are known.
+            // The expression is bound later, when all columns are known.
             ConstraintKind::Generated(_) => {
                 if column.generated {
                     return conflict("multiple generation clauses specified");
@@ -162,7 +162,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// A default as text and tree; DEFAULT NULL is no default.
+    /// Binds a DEFAULT clause. Returns its stored text and its expression, or neither for DEFAULT NULL.
     pub(crate) fn default_text(
         &mut self,
         value: &Syntax,
@@ -173,7 +173,7 @@ impl Binder<'_> {
             return Ok((None, None));
         }
         let expr = self.default_value(value, ty, column)?;
-        // The text has no cast to the column's type: that follows from the column.
+        // The stored text omits the cast to the column's type, which is added whenever the text is bound.
         let written = self.isolated(|this| {
             this.as_written(|this| {
                 this.in_place(Place::Default, |this| {
@@ -189,7 +189,7 @@ impl Binder<'_> {
         Ok((Some(text), Some(expr)))
     }
 
-    /// `nextval('t_a_seq'::regclass)`
+    /// Returns the default of a SERIAL column, such as `nextval('t_a_seq'::regclass)`.
     fn nextval_text(&self, schema: Oid, sequence: &str) -> String {
         let mut name = quote_ident(sequence);
         if schema != Oid::PUBLIC
@@ -200,7 +200,7 @@ impl Binder<'_> {
         format!("nextval('{}'::regclass)", name.replace('\'', "''"))
     }
 
-    /// The sequence of a SERIAL or identity column.
+    /// Defines the sequence of a SERIAL or identity column.
     pub(super) fn owned_sequence(
         &mut self,
         schema: Oid,
@@ -238,7 +238,7 @@ fn check_column_type(definition: &ColumnDefinition, ty: Type) -> Result<(), SqlE
     Ok(())
 }
 
-/// SERIAL and its kin are not types but abbreviations.
+/// Returns the integer type behind `smallserial`, `serial` or `bigserial`, which are not real types.
 pub(crate) fn serial_type(definition: &ColumnDefinition) -> Option<TypeId> {
     let name = &definition.ty.name;
     if name.parts.len() != 1 || definition.ty.dimensions > 0 || !definition.ty.modifiers.is_empty() {
@@ -252,14 +252,14 @@ pub(crate) fn serial_type(definition: &ColumnDefinition) -> Option<TypeId> {
     }
 }
 
-/// The position of a column among new ones. 42703 with the given words.
+/// Returns the position of a column among new ones, or raises 42703 `{what} "name" {missing}`.
 pub(crate) fn position(columns: &[NewColumn], name: &Name, what: &str, missing: &str) -> Result<usize, SqlError> {
     columns.iter().position(|column| *column.name == *name.text).ok_or_else(|| {
         SqlError::new(SqlState::UNDEFINED_COLUMN, format!("{what} \"{}\" {missing}", name.text)).at(name.pos + 1)
     })
 }
 
-/// What DEFAULT NULL is kept as: it hides the default of a domain.
+/// Returns the stored form of DEFAULT NULL. It is stored only for a column of a domain, whose default it overrides.
 pub(super) fn null_default(domain: Option<TypeId>) -> Option<String> {
     domain.map(|_| "NULL".to_owned())
 }

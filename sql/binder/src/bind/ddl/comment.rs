@@ -1,4 +1,4 @@
-//! COMMENT ON: which object is meant.
+//! COMMENT ON: resolves the object to its `pg_description` key.
 
 use cairn_sql_catalog::comment::{Subject, class};
 use cairn_sql_catalog::functions::constraint_by_name;
@@ -13,7 +13,8 @@ use crate::syntax::thing::{CommentOn, Thing};
 
 impl Binder<'_> {
     pub(super) fn comment(&mut self, on: &CommentOn, text: Option<&str>) -> Result<Ddl, SqlError> {
-        // Dumps name the database that they were made of; PostgreSQL only warns.
+        // A dump names the database that it was taken from. As in PostgreSQL, restoring it into another one is not an
+        // error.
         if let CommentOn::Thing(Thing::Named("database", name)) = on
             && name.last() != self.settings.database
         {
@@ -85,7 +86,7 @@ impl Binder<'_> {
         })
     }
 
-    /// `table.column`
+    /// Resolves `relation.column`, where the relation may be a composite type.
     fn column_subject(&mut self, name: &ObjectName) -> Result<Subject, SqlError> {
         let Some((column, relation_name)) = name.parts.split_last().filter(|(_, relation)| !relation.is_empty()) else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "column name must be qualified"));

@@ -21,7 +21,7 @@ use crate::syntax::ast::{Expr as Syntax, Name};
 use crate::syntax::ddl::{Constraint, ConstraintKind, Foreign};
 use crate::tree::Expr;
 
-/// A column as constraints see it: from the table being created or altered.
+/// A column of the table being created or altered, with the properties that constraints need.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyColumn {
     pub(crate) name: Arc<str>,
@@ -53,7 +53,7 @@ impl Binder<'_> {
         taken: &mut Taken,
     ) -> Result<(), SqlError> {
         let columns: Vec<KeyColumn> = table.columns.iter().map(KeyColumn::from).collect();
-        // Written names first: made-up ones must keep clear of them.
+        // Reserve explicit names first, so that generated names avoid them.
         for constraint in constraints {
             let Some(name) = &constraint.name else { continue };
             if taken.constraints.iter().any(|known| **known == *name.text) {
@@ -87,7 +87,7 @@ impl Binder<'_> {
                 }
                 ConstraintKind::Unique(names) => {
                     let key = self.key_columns(&columns, names, "unique", constraint.pos)?;
-                    // A second constraint over the same columns adds nothing, and PostgreSQL makes no second index.
+                    // PostgreSQL creates no second index for a duplicate unnamed constraint.
                     let repeated = |known: &Index| {
                         known.plain_columns().is_some_and(|known| known == key)
                             && known.deferral == constraint.attributes.deferral
@@ -115,7 +115,7 @@ impl Binder<'_> {
                 _ => return Err(SqlError::internal("a column constraint stays with its column")),
             }
         }
-        // Primary key and unique keys are known now, for references to the table itself.
+        // Foreign keys come last, because a self-reference needs the table's primary key and unique constraints.
         for constraint in constraints {
             if let ConstraintKind::Foreign(foreign) = &constraint.kind {
                 let own = OwnTable {
@@ -131,7 +131,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Positions of a key's columns. `what`: primary key or unique.
+    /// Returns the positions of a key's columns. `what` is `primary key` or `unique`.
     pub(crate) fn key_columns(
         &self,
         columns: &[KeyColumn],
@@ -157,7 +157,7 @@ impl Binder<'_> {
         Ok(key)
     }
 
-    /// The written name of a key, if free, or a made-up one.
+    /// Returns a key's explicit name, which must be free, or generates one.
     pub(crate) fn key_name(
         &self,
         schema: Oid,
@@ -180,7 +180,7 @@ impl Binder<'_> {
         })
     }
 
-    /// A check's name and text.
+    /// Binds a CHECK constraint to its name and stored text.
     pub(crate) fn new_check(
         &mut self,
         table: &str,
@@ -242,7 +242,8 @@ impl Binder<'_> {
         })
     }
 
-    /// A foreign key: both sides' columns, checked for number, types and uniqueness.
+    /// Binds a foreign key. Both sides must have the same number of columns, of comparable types, and the referenced
+    /// ones must be a key.
     pub(crate) fn new_foreign_key(
         &mut self,
         own: &OwnTable<'_>,
@@ -285,7 +286,7 @@ impl Binder<'_> {
         let target_name = target.as_ref().map_or(own.name, |table| &*table.name).to_owned();
         let (names, keys) = match &target {
             None => (columns.to_vec(), own.keys.clone()),
-            // The table itself, with what the statement has added to it.
+            // A self-reference sees the columns and keys that this statement adds.
             Some(table) if Some(table.oid) == own.oid => (columns.to_vec(), own.keys.clone()),
             Some(table) => (table.columns.iter().map(KeyColumn::from).collect(), Keys::of_table(table)),
         };
@@ -325,7 +326,7 @@ impl Binder<'_> {
     }
 }
 
-/// What goes with a session can't be needed by what stays.
+/// Raises 42P16 for a foreign key between a temporary and a permanent table.
 fn check_lifetimes(own: Oid, target: &Table) -> Result<(), SqlError> {
     let message = match (own.is_temporary_schema(), target.is_temporary()) {
         (true, false) => "constraints on temporary tables may reference only temporary tables",
@@ -335,7 +336,7 @@ fn check_lifetimes(own: Oid, target: &Table) -> Result<(), SqlError> {
     Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
 }
 
-/// The columns of ON DELETE SET NULL | SET DEFAULT (columns).
+/// Resolves the column list of ON DELETE SET NULL or SET DEFAULT.
 fn set_columns(foreign: &Foreign, columns: &[KeyColumn], referencing: &[usize]) -> Result<Vec<usize>, SqlError> {
     let column = |name: &Name| {
         let found = columns.iter().position(|column| !column.dropped && *column.name == *name.text);
@@ -360,30 +361,30 @@ fn set_columns(foreign: &Foreign, columns: &[KeyColumn], referencing: &[usize]) 
     Ok(set)
 }
 
-/// Where the first subquery of an expression is.
+/// Returns the position of the first subquery in an expression.
 pub(crate) fn first_query(syntax: &Syntax) -> u32 {
     let mut pos = None;
     crate::syntax::walk::queries(syntax, &mut |query| pos = pos.or(Some(query.pos)));
-    // The opening parenthesis stands before it.
+    // Point at the opening parenthesis.
     pos.map_or(syntax.pos, |pos| pos.saturating_sub(1))
 }
 
-/// The table whose constraints are bound, as its own foreign keys see it.
+/// The table on which a foreign key is defined.
 pub(crate) struct OwnTable<'a> {
-    /// `None`: it is being created.
+    /// `None` while the table is being created.
     pub(crate) oid: Option<Oid>,
     pub(crate) schema: Oid,
     pub(crate) name: &'a str,
     pub(crate) keys: Keys,
 }
 
-/// Keys that a foreign key may reference.
+/// The keys of a table that a foreign key may reference.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Keys {
     pub(crate) all: Vec<ReferencedKey>,
 }
 
-/// One of them.
+/// A primary key or a non-partial unique index on plain columns.
 #[derive(Clone, Debug)]
 pub(crate) struct ReferencedKey {
     pub(crate) columns: Vec<usize>,
@@ -392,7 +393,7 @@ pub(crate) struct ReferencedKey {
 }
 
 impl Keys {
-    /// The primary key that orders the rows, and unique indexes.
+    /// Collects the keys from the clustered primary key, if any, and the unique indexes.
     pub(crate) fn of<'i>(primary: Option<&Vec<usize>>, uniques: impl Iterator<Item = &'i Index>) -> Self {
         let mut keys = Keys::default();
         if let Some(columns) = primary {
@@ -402,7 +403,7 @@ impl Keys {
         keys
     }
 
-    /// Those of a table that exists.
+    /// Collects the keys of an existing table.
     pub(crate) fn of_table(table: &Table) -> Self {
         let primary = match &table.key {
             TableKey::Primary { columns, .. } => Some(columns),
@@ -425,7 +426,7 @@ impl Keys {
     }
 }
 
-/// The named columns, which must be a key, or the primary key.
+/// Resolves the referenced columns, which must form a non-deferrable key. The default is the primary key.
 fn referenced_columns(
     foreign: &Foreign,
     columns: &[KeyColumn],
@@ -466,7 +467,7 @@ fn referenced_columns(
 }
 
 fn check_comparable(constraint: &str, from: &KeyColumn, to: &KeyColumn) -> Result<(), SqlError> {
-    // A number must become the other one's type without loss: no numeric finds its way into an index of integers.
+    // The referencing type must cast implicitly to the referenced one: `numeric` cannot reference an integer column.
     let rank = |ty: TypeId| match ty {
         TypeId::INT2 | TypeId::INT4 | TypeId::INT8 => Some(0),
         TypeId::NUMERIC => Some(1),
@@ -490,10 +491,10 @@ fn check_comparable(constraint: &str, from: &KeyColumn, to: &KeyColumn) -> Resul
     )))
 }
 
-/// The widest key, as in PostgreSQL.
+/// The maximum number of columns in an index, as in PostgreSQL.
 const KEY_COLUMNS_MAX: usize = 32;
 
-/// 54011 for an index of more columns than there may be.
+/// Raises 54011 if an index has too many columns.
 pub(super) fn check_key_width(columns: usize) -> Result<(), SqlError> {
     if columns <= KEY_COLUMNS_MAX {
         return Ok(());
@@ -502,7 +503,7 @@ pub(super) fn check_key_width(columns: usize) -> Result<(), SqlError> {
     Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message))
 }
 
-/// 42704 for a type that has no order, 0A000 for one that Cairn cannot put into a key.
+/// Raises 42704 for a type without a default btree operator class, and 0A000 for one without a key encoding.
 pub(crate) fn check_indexable(ty: TypeId) -> Result<(), SqlError> {
     super::index::check_indexable(Method::Btree, ty, None)
 }

@@ -17,7 +17,7 @@ use crate::syntax::ast::{Body as SyntaxBody, Name, ObjectName, Query as QuerySyn
 use crate::syntax::ddl::{Constraint, CreateTable as Syntax, Distribution as SyntaxDistribution, Persistence};
 use crate::tree::Query;
 
-/// Storage parameters of PostgreSQL that are kept and shown, and change nothing here.
+/// PostgreSQL storage parameters that are stored and shown but have no effect.
 const INERT_OPTIONS: &[&str] = &[
     "fillfactor",
     "toast_tuple_target",
@@ -40,10 +40,10 @@ const INERT_OPTIONS: &[&str] = &[
     "vacuum_truncate",
 ];
 
-/// The widest table, as in PostgreSQL.
+/// The maximum number of columns in a table, as in PostgreSQL.
 const COLUMNS_MAX: usize = 1600;
 
-/// 54011 for a table of more columns than there may be, dropped ones included.
+/// Raises 54011 if a table has too many columns. Dropped columns count.
 pub(super) fn check_width(columns: usize) -> Result<(), SqlError> {
     if columns <= COLUMNS_MAX {
         return Ok(());
@@ -97,7 +97,7 @@ impl Binder<'_> {
         Ok(table)
     }
 
-    /// The table without columns: name, engine, tier, options.
+    /// Binds the parts of a table other than columns and constraints: name, persistence, engine, tier and options.
     fn table_shell(&mut self, syntax: &Syntax) -> Result<CreateTable, SqlError> {
         let schema = self.schema_for(&syntax.name, syntax.persistence == Persistence::Temporary)?;
         let kind = match (schema.is_temporary_schema(), syntax.on_commit) {
@@ -113,7 +113,8 @@ impl Binder<'_> {
         let name = syntax.name.last().to_owned();
         let exists = self.check_free(schema, &name, syntax.if_not_exists)?;
         let engine = self.engine(syntax.engine.as_ref())?;
-        // A default for all tables may have named one, which a temporary table does without.
+        // A temporary table is always local. Ignore a remote tier, which `default_table_access_method` may have
+        // supplied.
         let is_far = |name: &&Name| self.is_far(&name.text);
         let temporary = schema.is_temporary_schema();
         let tier = syntax.tier.as_ref().filter(|name| !(temporary && is_far(name)));
@@ -141,7 +142,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Where a new relation goes.
+    /// Returns the schema in which a new relation is created.
     pub(crate) fn schema_for(&self, name: &ObjectName, temporary: bool) -> Result<Oid, SqlError> {
         if !temporary {
             return self.creation_schema(name);
@@ -154,7 +155,7 @@ impl Binder<'_> {
         Ok(self.settings.temporary)
     }
 
-    /// Only the system's own schemas refuse.
+    /// Raises 42501 for `pg_catalog` and `information_schema`.
     pub(crate) fn check_writable_schema(&self, schema: Oid) -> Result<(), SqlError> {
         let name = match schema {
             Oid::PG_CATALOG => "pg_catalog",
@@ -164,7 +165,7 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for schema {name}")))
     }
 
-    /// 42P07, or (IF NOT EXISTS) a notice and `true`.
+    /// Returns whether the relation exists. If it does, raises 42P07, or sends a notice with IF NOT EXISTS.
     pub(crate) fn check_free(&mut self, schema: Oid, name: &str, if_not_exists: bool) -> Result<bool, SqlError> {
         if self.catalog.relation(schema, name).is_none() {
             return Ok(false);
@@ -177,8 +178,8 @@ impl Binder<'_> {
         Ok(true)
     }
 
-    /// USING, or the default engine. `heap` is PostgreSQL's own and means the default.
-    /// The engine of this name, or the session's usual one.
+    /// Resolves the engine that USING names, or the session's default engine. `heap`, PostgreSQL's access method, maps
+    /// to the engine in `BindSettings::heap_engine`.
     pub(super) fn engine(&self, named: Option<&Name>) -> Result<String, SqlError> {
         let (name, pos) = match named {
             Some(name) => (&*name.text, Some(name.pos)),
@@ -195,7 +196,7 @@ impl Binder<'_> {
         Err(pos.map_or(error.clone(), |pos| error.at(pos + 1)))
     }
 
-    /// 42704 where nobody knows this tier.
+    /// Resolves a tier for a table. Raises 42704 if it does not exist, and 55000 if it cannot store rows.
     pub(super) fn tier(&self, name: &Name) -> Result<String, SqlError> {
         let (own, far) = (&self.settings.tier, &self.settings.far_tiers);
         match far.iter().find(|tier| *tier.name == *name.text) {
@@ -223,7 +224,8 @@ impl Binder<'_> {
         Err(at(SqlState::UNDEFINED_OBJECT, message, name.pos).hint(format!("Known tiers: {}.", known.join(", "))))
     }
 
-    /// WITH (...) and OPTION (...): kept as given; those of PostgreSQL's storage get a notice, unknown ones are refused.
+    /// Validates WITH (...) and OPTION (...). Engine parameters are stored as written, PostgreSQL's are stored with a
+    /// notice, and others are rejected.
     pub(super) fn storage_parameters(
         &mut self,
         written: &[(Name, Option<String>)],
@@ -237,7 +239,7 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
             if key == "oids" {
-                // What old dumps say.
+                // Old dumps contain `oids = false`.
                 let no = |value: &String| matches!(value.to_lowercase().as_str(), "false" | "off" | "no" | "0");
                 if !value.as_ref().is_some_and(no) {
                     return Err(SqlError::new(
@@ -263,7 +265,7 @@ impl Binder<'_> {
         Ok(options)
     }
 
-    /// DISTRIBUTED BY, or the primary key.
+    /// Resolves DISTRIBUTED BY. The default distribution key is the primary key.
     fn distribution(&self, syntax: &Syntax, table: &CreateTable) -> Result<Distribution, SqlError> {
         let names = match &syntax.distribution {
             Some(SyntaxDistribution::Globally) => return Ok(Distribution::Globally),
@@ -299,7 +301,8 @@ impl Binder<'_> {
         Ok(Ddl::CreateTableAs { table, query: with_data.then(|| Box::new(bound)) })
     }
 
-    /// [`Self::with_default_storage`] for a table of a query's columns, the first of which have these names.
+    /// Calls [`with_default_storage`] for a table with a query's columns. `names` overrides the names of the first
+    /// columns.
     fn with_storage_for<'s>(
         &self,
         syntax: &'s Syntax,
@@ -310,7 +313,7 @@ impl Binder<'_> {
         self.with_default_storage(syntax, &names.iter().map(|name| &*name.text).chain(own).collect::<Vec<_>>())
     }
 
-    /// A table with the columns that a query returns.
+    /// Defines a table with the output columns of a query.
     pub(super) fn table_from_query(
         &mut self,
         syntax: &Syntax,
@@ -345,7 +348,7 @@ impl Binder<'_> {
         Ok(table)
     }
 
-    /// `SELECT ... INTO t` is CREATE TABLE AS.
+    /// Binds `SELECT ... INTO t` as CREATE TABLE AS. Returns `None` for a query without INTO.
     pub(crate) fn select_into(&mut self, query: &QuerySyntax) -> Result<Option<Ddl>, SqlError> {
         let SyntaxBody::Select(select) = &query.body else { return Ok(None) };
         let Some((name, persistence)) = &select.into else { return Ok(None) };
@@ -390,7 +393,7 @@ impl Binder<'_> {
     }
 }
 
-/// What a storage parameter can be.
+/// The valid values of a storage parameter.
 enum Values {
     Boolean,
     Integer(i64, i64),
@@ -417,7 +420,7 @@ fn values_of(parameter: &str) -> Values {
     }
 }
 
-/// 22023
+/// Raises 22023 for an invalid value of a storage parameter.
 fn check_parameter(name: &str, value: Option<&str>) -> Result<(), SqlError> {
     let text = value.unwrap_or("true");
     let refuse = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);

@@ -1,4 +1,4 @@
-//! The rules of domains: CREATE DOMAIN's clauses, ALTER DOMAIN's actions, and checks over VALUE.
+//! Domain constraints and defaults: the clauses of CREATE DOMAIN and the subcommands of ALTER DOMAIN.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl Binder<'_> {
         };
         let mut domain = plain_domain(base, parent);
         domain.collation = collation;
-        // The default of the domain below is taken over; its other rules stay with it.
+        // The default of the parent domain is copied. Its constraints are not; they apply through `parent`.
         if let Some(parent) = parent.filter(|parent| parent.element().is_none()) {
             domain.default = self.user_type(parent)?.domain().and_then(|parent| parent.default.clone());
         }
@@ -103,7 +103,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// A condition in which VALUE stands for `value`.
+    /// Binds a condition in which VALUE refers to `value`.
     fn over_value(&mut self, condition: &Syntax, value: Expr) -> Result<Expr, SqlError> {
         let column = ScopeColumn { name: "value".into(), expr: value, source: None };
         let scope = ScopeItem {
@@ -121,13 +121,13 @@ impl Binder<'_> {
         self.check_condition(condition, scope).map_err(crate::position::without)
     }
 
-    /// A domain's stored check as a condition over the first parameter, which has the domain's base type.
+    /// Binds a domain's stored CHECK constraint as a condition on `$1`, which has the domain's base type.
     pub fn domain_check(&mut self, domain: &Domain, check: &DomainCheck) -> Result<Expr, SqlError> {
         let syntax = crate::parse::parse_expression(&check.expression)?;
         self.over_value(&syntax, Expr::Param(0, domain.base))
     }
 
-    /// Changes the rules; `true`: they forbid more than before.
+    /// Applies an ALTER DOMAIN subcommand. Returns whether existing values must be validated.
     pub(super) fn alter_domain(
         &mut self,
         name: &str,
@@ -181,7 +181,7 @@ fn missing(constraint: &Name, domain: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
 }
 
-/// The rules of a domain and of those that it was made of, innermost first.
+/// Returns a domain and the domains that it is based on, starting with the one closest to the base type.
 pub fn rules_of(catalog: &cairn_sql_catalog::Catalog, domain: TypeId) -> Vec<Arc<UserType>> {
     let mut rules = Vec::new();
     let mut next = Some(domain);

@@ -1,4 +1,4 @@
-//! EXCLUDE: which operators it can have, and the index behind it.
+//! Exclusion constraints: the supported operators and the backing index.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::syntax::ast::ExprKind;
 use crate::syntax::ddl::{Constraint, Exclude};
 
 impl Binder<'_> {
-    /// The index of an EXCLUDE constraint over these columns of a table.
+    /// Defines the index of an EXCLUDE constraint.
     pub(super) fn new_exclusion(
         &mut self,
         (schema, name): (Oid, &str),
@@ -75,7 +75,7 @@ impl Binder<'_> {
         Ok(index)
     }
 
-    /// An operator must be its own commutator, and one that the index knows.
+    /// Requires an operator that is commutative and belongs to the index's operator family.
     fn check_operator(
         &self,
         method: Method,
@@ -116,7 +116,7 @@ impl Binder<'_> {
     }
 }
 
-/// The table as far as expressions over it need it: it may not be there yet.
+/// Builds a placeholder table for binding index expressions, because the real table may not exist yet.
 fn provisional(schema: Oid, name: &str, columns: &[KeyColumn]) -> Arc<Table> {
     let column = |column: &KeyColumn| Column {
         name: column.name.clone(),

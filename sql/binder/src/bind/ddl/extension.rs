@@ -1,4 +1,4 @@
-//! CREATE EXTENSION and DROP EXTENSION: which there are, and which are there.
+//! CREATE EXTENSION and DROP EXTENSION. Only built-in extensions are available.
 
 use cairn_sql_catalog::{Oid, extension};
 use cairn_sql_types::{SqlError, SqlState};

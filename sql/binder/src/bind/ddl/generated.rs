@@ -1,4 +1,4 @@
-//! GENERATED ALWAYS AS (...) STORED: expressions over the other columns of the row.
+//! Generated columns: `GENERATED ALWAYS AS (...) STORED`.
 
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Binds an expression where nothing but a table's columns is visible.
+    /// Binds an expression with only the given columns in scope.
     pub(super) fn over_columns(
         &mut self,
         table: &str,
@@ -106,7 +106,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The value of a generated column, over the table as the relation that is returned with it.
+    /// Binds the stored expression of a generated column. Returns it with the relation that represents the table's row.
     pub fn table_generated(&mut self, table: &Arc<Table>, column: usize) -> Result<(RelId, Expr), SqlError> {
         let definition = &table.columns[column];
         let text = definition.default.as_ref().ok_or_else(|| SqlError::internal("a generated column is computed"))?;
@@ -119,7 +119,7 @@ impl Binder<'_> {
         Ok((rel, value))
     }
 
-    /// `ALTER COLUMN c DROP EXPRESSION [IF EXISTS]`
+    /// Binds `ALTER COLUMN c DROP EXPRESSION [IF EXISTS]`.
     pub(super) fn drop_expression(
         &mut self,
         altered: &mut Altered,

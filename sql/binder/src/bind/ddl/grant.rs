@@ -88,7 +88,7 @@ impl Binder<'_> {
             let known = Privileges::named(&name.text).ok_or_else(|| {
                 SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{}\"", name.text))
             })?;
-            // GRANT ON TABLE may name a sequence and what sequences have.
+            // GRANT ON TABLE accepts sequences and their privileges.
             let all = if objects.iter().any(|own| own.kind == Kind::Sequence) {
                 kind.all().and(Kind::Sequence.all())
             } else {
@@ -130,8 +130,9 @@ impl Binder<'_> {
         }))
     }
 
-    /// Nobody has privileges on single columns. So there are none to revoke, and superusers need none; others cannot be given any. As
-    /// long as there are no others, PUBLIC means superusers, too: so dumps can be read.
+    /// Validates a column list in GRANT or REVOKE. Column privileges are not supported, so only statements without
+    /// effect are accepted: REVOKE, GRANT to a superuser, and GRANT to PUBLIC while no other role exists. This lets
+    /// dumps load.
     fn grant_on_columns(&self, grant: &Grant, columns: &[Name], objects: &[Granted]) -> Result<(), SqlError> {
         for object in objects {
             if let Some(Relation::Table(table)) = self.catalog.relation_by_oid(object.object) {
@@ -179,7 +180,7 @@ impl Binder<'_> {
         Ok((if wanted.is_some() { Kind::Sequence } else { Kind::Relation }, objects))
     }
 
-    /// Functions that users have defined.
+    /// Resolves the user-defined functions in a GRANT. They cannot be mixed with built-in ones.
     fn granted_routines(&mut self, things: &[Thing]) -> Result<Vec<Granted>, SqlError> {
         let mut objects = Vec::new();
         for thing in things {
@@ -200,7 +201,7 @@ impl Binder<'_> {
         schema.ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{}\"", name.text)).error)
     }
 
-    /// `ALL TABLES IN SCHEMA s`
+    /// Resolves `ALL TABLES IN SCHEMA s`, and likewise for sequences and functions.
     fn granted_in(&self, what: &str, schemas: &[Name]) -> Result<(Kind, Vec<Granted>), SqlError> {
         let kind = match what {
             "tables" => Kind::Relation,
@@ -226,7 +227,7 @@ impl Binder<'_> {
         Ok((kind, objects))
     }
 
-    /// Functions, languages and the like: there are only PostgreSQL's own, which everybody may use.
+    /// Binds GRANT or REVOKE on built-in functions, languages and similar objects, which every role may use.
     fn grant_built_in(&self, grant: &Grant) -> Result<Ddl, SqlError> {
         grant.roles.iter().try_for_each(|name| self.grantee(name).map(drop))?;
         if grant.revoke && !self.settings.shared.roles.is_empty() {
@@ -247,7 +248,7 @@ impl Binder<'_> {
         Ok(objects)
     }
 
-    /// The database of this name. The first database also has the name `postgres`, and `cairn` until it is renamed.
+    /// Looks up a database. The first database also has the name `postgres`, and `cairn` until it is renamed.
     pub(crate) fn database_named(&self, name: &str) -> Option<Oid> {
         let shared = &self.settings.shared;
         match shared.database(name) {
@@ -259,7 +260,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `ALTER DEFAULT PRIVILEGES`
+    /// Binds ALTER DEFAULT PRIVILEGES.
     fn default_grants(&mut self, grant: &Grant, kind: &str, of: &[Name], schemas: &[Name]) -> Result<Ddl, SqlError> {
         let kind = match kind {
             "tables" => Kind::Relation,
@@ -284,12 +285,12 @@ impl Binder<'_> {
         self.grant_change(grant, kind, Vec::new(), Some(all))
     }
 
-    /// To whom something is granted; 0: everybody.
+    /// Resolves a grantee. PUBLIC is OID 0.
     fn grantee(&self, name: &Name) -> Result<Oid, SqlError> {
         if &*name.text == "public" { Ok(Oid(0)) } else { self.role_of(name) }
     }
 
-    /// The role of a name, or of a word that means one. 42704 for others.
+    /// Resolves a role name, CURRENT_USER, CURRENT_ROLE or SESSION_USER. Raises 42704 if the role does not exist.
     pub(crate) fn role_of(&self, name: &Name) -> Result<Oid, SqlError> {
         match &*name.text {
             "current_user" | "current_role" => Ok(self.settings.identity.role),
@@ -300,13 +301,14 @@ impl Binder<'_> {
         }
     }
 
-    /// OWNER TO of an object. `tag`: the statement's.
+    /// Binds OWNER TO for any object. `tag` is the command tag.
     pub(super) fn hand_over(&self, class: Oid, object: Oid, owner: &Name, tag: &'static str) -> Result<Ddl, SqlError> {
         let owner = self.role_of(owner)?;
         Ok(Ddl::HandOver { class, object, owner, tag })
     }
 
-    /// `ALTER LARGE OBJECT n OWNER TO r`: they are not guarded between roles.
+    /// Binds `ALTER LARGE OBJECT n OWNER TO r`. Large objects record no owner, so only the bootstrap superuser is
+    /// accepted.
     pub(super) fn large_object_owner(&self, object: i64, owner: &Name) -> Result<Ddl, SqlError> {
         if self.role_of(owner)? != OWNER {
             return Err(SqlError::unsupported("ALTER LARGE OBJECT OWNER TO another role"));

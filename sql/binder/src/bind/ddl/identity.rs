@@ -1,4 +1,4 @@
-//! Identity columns of tables that exist.
+//! ALTER COLUMN subcommands for identity columns: ADD GENERATED, SET and DROP IDENTITY.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::syntax::ast::Name;
 use crate::syntax::ddl::SequenceOption;
 
 impl Binder<'_> {
-    /// The sequence behind an identity column.
+    /// Returns the sequence of an identity column.
     pub(crate) fn identity_sequence(&self, table: Oid, column: usize) -> Result<Arc<Sequence>, SqlError> {
         let owned = self.catalog.owned_sequences(table).iter().find(|(at, _)| *at == column);
         let sequence = owned.and_then(|(_, oid)| self.catalog.sequence(*oid));

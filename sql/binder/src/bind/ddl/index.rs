@@ -1,4 +1,4 @@
-//! CREATE INDEX: what it is over, its operator classes, its predicate, its name.
+//! CREATE INDEX: key columns and expressions, operator classes, the predicate and the name.
 
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ impl Binder<'_> {
         Method::named(name).filter(|method| self.catalog.has_extension(method.extension()))
     }
 
-    /// One column or expression of an index.
+    /// Binds one key column or expression of an index.
     pub(super) fn index_column(
         &mut self,
         table: &Arc<Table>,
@@ -125,7 +125,7 @@ impl Binder<'_> {
         }
         match table.column(&plain.text) {
             Some((column, _)) => Ok(IndexKey::Column(column)),
-            // The whole row by the table's name.
+            // The table's name is a whole-row reference.
             None if *plain.text == *table.name => Err(SqlError::unsupported("an index over whole rows")),
             None => {
                 let message = format!("column \"{}\" does not exist", plain.text);
@@ -149,7 +149,7 @@ impl Binder<'_> {
         Ok(IndexKey::Expression(Arc::new(expression)))
     }
 
-    /// An index with its expressions and predicate bound again, after columns of its table have changed their types.
+    /// Binds an index's expressions and predicate again after ALTER COLUMN TYPE.
     pub fn rebind_index(&mut self, table: &Arc<Table>, index: &Index) -> Result<Index, SqlError> {
         let parse = |text: &str| crate::parse::parse_expression(text);
         let mut index = index.clone();
@@ -171,7 +171,7 @@ impl Binder<'_> {
         Ok(index)
     }
 
-    /// WHERE of an index, as text.
+    /// Binds the predicate of a partial index and returns its stored text.
     pub(super) fn index_predicate(&mut self, table: &Arc<Table>, syntax: &Syntax) -> Result<Arc<str>, SqlError> {
         let rel = self.new_rel();
         let expr = self.over_row(table, rel, Place::IndexPredicate, |this| this.condition(syntax, "WHERE"))?;
@@ -179,13 +179,13 @@ impl Binder<'_> {
         Ok(self.deparse(&expr, &|_, column| Some(quote_ident(&table.columns[column].name)))?.into())
     }
 
-    /// An expression over the table's columns that will be kept as text.
+    /// Binds an expression on the table's columns for a stored definition.
     pub(super) fn over_table(&mut self, table: &Arc<Table>, syntax: &Syntax) -> Result<Expr, SqlError> {
         let rel = self.new_rel();
         self.over_row(table, rel, Place::IndexExpression, |this| this.value(syntax))
     }
 
-    /// Binds something over one row of a table that will be kept as text.
+    /// Runs `bind` for a stored definition, with only the table in scope and without constant folding.
     fn over_row<T>(
         &mut self,
         table: &Arc<Table>,
@@ -202,7 +202,7 @@ impl Binder<'_> {
         })
     }
 
-    /// INCLUDE (columns)
+    /// Resolves the columns of INCLUDE.
     pub(crate) fn included(&self, table: &Table, items: &[IndexItem]) -> Result<Vec<usize>, SqlError> {
         let column = |item: &IndexItem| {
             let ExprKind::Column(parts) = &item.expr.kind else {
@@ -217,7 +217,7 @@ impl Binder<'_> {
         items.iter().map(column).collect()
     }
 
-    /// An index's expression over `rel`, from its text.
+    /// Binds the stored text of an index expression. `rel` represents the table's row.
     pub fn bound_index_expression(
         &mut self,
         table: &Arc<Table>,
@@ -227,7 +227,7 @@ impl Binder<'_> {
         self.over_stored(table, rel, Place::IndexExpression, &expression.text, |this, syntax| this.value(syntax))
     }
 
-    /// An index's predicate over `rel`, from its text.
+    /// Binds the stored text of an index predicate. `rel` represents the table's row.
     pub fn bound_index_predicate(&mut self, table: &Arc<Table>, rel: RelId, text: &str) -> Result<Expr, SqlError> {
         self.over_stored(table, rel, Place::IndexPredicate, text, |this, syntax| this.condition(syntax, "WHERE"))
     }
@@ -249,13 +249,13 @@ impl Binder<'_> {
         bound.map_err(crate::position::without)
     }
 
-    /// A relation for an expression that is bound by itself.
+    /// Allocates a relation id for an expression that is bound outside a statement.
     pub fn fresh_relation(&mut self) -> RelId {
         self.new_rel()
     }
 }
 
-/// What an index method cannot do at all.
+/// Raises 0A000 if the access method lacks a feature that the statement uses.
 fn check_method(method: Method, syntax: &SyntaxIndex) -> Result<(), SqlError> {
     let missing = match method {
         Method::Btree => return Ok(()),
@@ -268,7 +268,7 @@ fn check_method(method: Method, syntax: &SyntaxIndex) -> Result<(), SqlError> {
     Err(SqlError::unsupported_message(message))
 }
 
-/// Subqueries and calls that may give another value tomorrow cannot be indexed.
+/// Rejects subqueries and non-immutable functions in an index expression or predicate.
 fn check_kept(expr: &Expr, syntax: &Syntax, what: &str) -> Result<(), SqlError> {
     let subquery = expr.any(|part| {
         matches!(
@@ -287,14 +287,14 @@ fn check_kept(expr: &Expr, syntax: &Syntax, what: &str) -> Result<(), SqlError> 
     Err(SqlError::new(SqlState::of(b"42P17"), message))
 }
 
-/// 42704
+/// Returns the 42704 error for an unknown operator class.
 pub(crate) fn no_such_class(name: &ObjectName, method: Method) -> SqlError {
     let message =
         format!("operator class \"{}\" does not exist for access method \"{}\"", name.display(), method.name());
     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
 }
 
-/// 42704
+/// Returns the 42704 error for a type without a default operator class.
 pub(crate) fn no_default_class(ty: TypeId, method: Method) -> SqlError {
     let message =
         format!("data type {} has no default operator class for access method \"{}\"", type_name(ty), method.name());
@@ -318,7 +318,7 @@ fn class_named(method: Method, name: &ObjectName, ty: TypeId) -> Result<&'static
     Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
 }
 
-/// 42704 for a type that the method has no operators for, 0A000 for one that Cairn cannot put into a key.
+/// Raises 42704 for a type without an operator class for the method, and 0A000 for one without a key encoding.
 pub(super) fn check_indexable(
     method: Method,
     ty: TypeId,

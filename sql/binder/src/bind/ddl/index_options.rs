@@ -1,4 +1,4 @@
-//! Storage parameters of indexes: PostgreSQL's, checked as there, kept and shown.
+//! Index storage parameters. They are validated as in PostgreSQL, stored and shown, but have no effect.
 
 use cairn_sql_catalog::schema::Method;
 use cairn_sql_types::{SqlError, SqlState};
@@ -6,15 +6,15 @@ use cairn_sql_types::{SqlError, SqlState};
 use crate::syntax::ast::Name;
 use crate::syntax::ddl::KeyOptions;
 
-/// What a parameter takes.
+/// The valid values of a parameter.
 enum Takes {
     Boolean,
-    /// From, to.
+    /// An inclusive range.
     Integer(i64, i64),
     Word(&'static [&'static str]),
 }
 
-/// `col1` to `col32`: how many bits a column sets.
+/// Returns whether the name is one of `col1` to `col32`, the bits per column of a bloom index.
 fn is_bloom_column(name: &str) -> bool {
     name.strip_prefix("col").is_some_and(|number| (1..=32).any(|own: u32| own.to_string() == number))
 }
@@ -34,7 +34,7 @@ fn takes(method: Method, name: &str) -> Option<Takes> {
     })
 }
 
-/// The parameters and the tablespace of a new index.
+/// Validates the tablespace and storage parameters of a new index, and returns the parameters.
 pub(super) fn checked(method: Method, options: &KeyOptions) -> Result<Vec<(String, String)>, SqlError> {
     if let Some(space) = &options.tablespace {
         check_tablespace(space)?;
@@ -42,7 +42,7 @@ pub(super) fn checked(method: Method, options: &KeyOptions) -> Result<Vec<(Strin
     with(method, Vec::new(), &options.storage)
 }
 
-/// There is one tablespace.
+/// Raises 42704 for any tablespace other than `pg_default`.
 pub(super) fn check_tablespace(name: &Name) -> Result<(), SqlError> {
     if &*name.text == "pg_default" {
         return Ok(());
@@ -50,7 +50,7 @@ pub(super) fn check_tablespace(name: &Name) -> Result<(), SqlError> {
     Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{}\" does not exist", name.text)))
 }
 
-/// The parameters `known` with those of `new` set.
+/// Validates the parameters in `new` and merges them into `known`.
 pub(super) fn with(
     method: Method,
     mut known: Vec<(String, String)>,

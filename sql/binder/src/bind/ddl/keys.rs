@@ -1,4 +1,4 @@
-//! PRIMARY KEY and UNIQUE: as the order of the rows, as an index of their own, or over an index that exists.
+//! PRIMARY KEY and UNIQUE constraints: as the table's clustered key, as a new index, or with USING INDEX.
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use crate::ddl::AlterTable;
 use crate::syntax::ast::{ExprKind, Name};
 use crate::syntax::ddl::{Constraint, ConstraintKind};
 
-/// A key that was asked for.
+/// The implementation of a new key.
 pub(super) enum NewKey {
-    /// A PRIMARY KEY that orders the rows: name and columns.
+    /// The name and columns of a primary key by which the rows are stored.
     Order(String, Vec<usize>),
-    /// Any other key.
+    /// A unique index. Deferrable primary keys and those with INCLUDE are indexes too.
     Index(Index),
 }
 
 impl Binder<'_> {
-    /// PRIMARY KEY or UNIQUE over these columns of a table.
+    /// Binds a PRIMARY KEY or UNIQUE constraint on the columns in `key`.
     pub(super) fn new_key(
         &mut self,
         (schema, table): (cairn_sql_catalog::Oid, &str),
@@ -55,7 +55,7 @@ impl Binder<'_> {
         }))
     }
 
-    /// ADD PRIMARY KEY | UNIQUE USING INDEX
+    /// Binds `ADD {PRIMARY KEY | UNIQUE} USING INDEX`.
     pub(super) fn key_using(
         &mut self,
         table: &Arc<Table>,
@@ -119,7 +119,7 @@ impl Binder<'_> {
     }
 }
 
-/// Does the foreign key's target wait with its own check? Then nothing can refer to it.
+/// Raises 55000 if the key that a foreign key references is deferrable.
 pub(super) fn check_immediate(deferral: Deferral, primary: bool, table: &str) -> Result<(), SqlError> {
     if !deferral.is_deferrable() {
         return Ok(());

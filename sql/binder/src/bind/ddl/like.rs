@@ -1,4 +1,4 @@
-//! `CREATE TABLE t (LIKE s INCLUDING ...)`: columns of another table, and what else is asked for.
+//! `CREATE TABLE t (LIKE s INCLUDING ...)`: copies the columns and selected properties of another relation.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::ddl::{CreateTable, NewColumn, TablePart};
 use crate::syntax::ddl::Like;
 
 impl NewColumn {
-    /// A column of which nothing is known but name and type.
+    /// Returns a nullable column without a default.
     pub(crate) fn plain(name: &str, ty: Type) -> Self {
         let collation = match ty.said.collation {
             Collated::Implicit(collation) | Collated::Explicit(collation) => Some(collation),
@@ -38,7 +38,7 @@ impl NewColumn {
     }
 }
 
-/// A table that was copied, with the new position of each of its columns.
+/// The source table of a LIKE clause, with the position of each of its columns in the new table.
 pub(super) struct Copied {
     source: Arc<Table>,
     positions: Vec<Option<usize>>,
@@ -46,7 +46,7 @@ pub(super) struct Copied {
 }
 
 impl Binder<'_> {
-    /// Adds the columns of LIKE's table. Constraints and indexes follow when all columns are there.
+    /// Copies the columns of a LIKE clause. Constraints and indexes are copied once all columns are known.
     pub(super) fn like_columns(
         &mut self,
         like: &Like,
@@ -110,7 +110,7 @@ impl Binder<'_> {
         Ok(Some(Copied { source, positions, like: like.clone() }))
     }
 
-    /// Checks, keys and indexes of a copied table.
+    /// Copies the CHECK constraints, statistics objects, keys and indexes that a LIKE clause includes.
     pub(super) fn like_constraints(
         &mut self,
         copied: &Copied,
@@ -166,7 +166,7 @@ impl Binder<'_> {
             let name = self.relation_name(table.schema, (&table.name, &label), kind, taken);
             let comment = self.comment_on(class::RELATION, index.oid, 0).filter(|_| like.include.comments);
             table.comments.extend(comment.map(|text| (TablePart::Index(name.clone()), text)));
-            // Expressions name their columns, which are called the same here.
+            // Stored expressions refer to columns by name, so they need no change.
             let columns = index.columns.iter().map(|column| {
                 let key = column.column().map(|column| at(column).map(IndexKey::Column)).transpose()?;
                 Ok(IndexColumn { key: key.unwrap_or_else(|| column.key.clone()), ..column.clone() })

@@ -1,29 +1,29 @@
-//! Names that nobody wrote: `t_pkey`, `t_a_key`, `t_a_b_idx`, `t_a_seq`, `t_a_check`, `t_a_fkey`; PostgreSQL's
-//! `makeObjectName` and `ChooseRelationName`.
+//! Generated names such as `t_pkey`, `t_a_key`, `t_a_b_idx`, `t_a_seq`, `t_a_check` and `t_a_fkey`. PostgreSQL's
+//! counterparts are `makeObjectName` and `ChooseRelationName`.
 
 use cairn_sql_catalog::schema::Oid;
 
 use crate::bind::Binder;
 use crate::parse::NAME_BYTES_MAX;
 
-/// Names given out in this statement, besides those that exist.
+/// The names that the current statement has used or freed.
 #[derive(Debug, Default)]
 pub(crate) struct Taken {
-    /// Relations of the schema.
+    /// New relations in the schema.
     pub(crate) relations: Vec<String>,
-    /// Constraints of the table.
+    /// Constraints of the table, existing and new.
     pub(crate) constraints: Vec<String>,
-    /// Relations that exist, and are dropped by the same statement.
+    /// Existing relations that the statement drops.
     pub(crate) freed: Vec<String>,
 }
 
 impl Binder<'_> {
-    /// Is there a relation of this name that stays?
+    /// Returns whether a relation of this name exists and is not dropped by the statement.
     pub(crate) fn is_taken(&self, schema: Oid, name: &str, taken: &Taken) -> bool {
         self.catalog.relation(schema, name).is_some() && !taken.freed.iter().any(|freed| freed == name)
     }
 
-    /// A free relation name in a schema.
+    /// Generates and reserves a relation name that is free in the schema.
     pub(crate) fn relation_name(&self, schema: Oid, parts: (&str, &str), label: &str, taken: &mut Taken) -> String {
         let name = first_free(parts, label, |name| {
             self.is_taken(schema, name, taken)
@@ -34,7 +34,7 @@ impl Binder<'_> {
     }
 }
 
-/// A free constraint name of a table.
+/// Generates and reserves a constraint name that is free in the table.
 pub(crate) fn constraint_name(parts: (&str, &str), label: &str, taken: &mut Taken) -> String {
     let name =
         first_free(parts, label, |name| taken.constraints.iter().chain(&taken.relations).any(|known| known == name));
@@ -50,7 +50,7 @@ fn first_free((table, columns): (&str, &str), label: &str, taken: impl Fn(&str) 
     (0..).map(numbered).find(|name| !taken(name)).unwrap_or_default()
 }
 
-/// `name1_name2_label`, the longer name cut until the whole fits.
+/// Returns `first_second_label`, truncating the longer of the two names until the result fits.
 fn object_name(first: &str, second: &str, label: &str) -> String {
     let overhead = 1 + label.len() + usize::from(!second.is_empty());
     let room = NAME_BYTES_MAX.saturating_sub(overhead);
@@ -70,7 +70,7 @@ fn cut(text: &str, length: usize) -> &str {
     &text[..end]
 }
 
-/// `a_b`, cut early where there are many columns.
+/// Joins column names with underscores, up to the maximum length of a name.
 pub(crate) fn joined<'a>(names: impl Iterator<Item = &'a str>) -> String {
     let mut joined = String::new();
     for name in names {

@@ -1,4 +1,4 @@
-//! REINDEX, CLUSTER, ALTER INDEX. There is nothing to sort, so for the last two names are checked and settings kept.
+//! REINDEX, CLUSTER and ALTER INDEX. CLUSTER does not reorder rows: it only records the index.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl Binder<'_> {
                 lasting.filter(|table| table.schema == schema.oid).map(all).collect()
             }
             ReindexWhat::Database | ReindexWhat::System => {
-                // The first database has several names.
+                // The first database also has the names `postgres` and `cairn`.
                 let is_first = self.catalog.home.database == FIRST_DATABASE;
                 let names_first =
                     matches!(name.last(), "postgres" | "cairn") && self.settings.shared.database(name.last()).is_none();
@@ -84,7 +84,7 @@ impl Binder<'_> {
         }
     }
 
-    /// ALTER INDEX SET, RESET
+    /// Binds ALTER INDEX with SET, RESET or SET TABLESPACE.
     pub(crate) fn alter_index(
         &mut self,
         name: &ObjectName,
@@ -133,7 +133,7 @@ impl Binder<'_> {
     }
 }
 
-/// The index of this name, if its order is one of all rows.
+/// Resolves the index of CLUSTER, which must be a non-partial btree or GiST index.
 pub(super) fn clusterable(table: &Table, name: &Name) -> Result<Oid, SqlError> {
     if let TableKey::Primary { oid, name: own, .. } = &table.key
         && **own == *name.text

@@ -1,4 +1,8 @@
-//! Data definition: names checked and made up as PostgreSQL does.
+//! Data definition commands, with one module for each command or part of one.
+//!
+//! The binder resolves names, validates definitions and generates missing names as PostgreSQL does. It does not change
+//! the catalog: the result is a [`Ddl`] that the session executes. Expressions in definitions are bound without
+//! constant folding and stored as text.
 
 mod accepted;
 mod alter;

@@ -1,4 +1,4 @@
-//! DROP, TRUNCATE, RENAME.
+//! DROP of relations and schemas, TRUNCATE, and RENAME of relations.
 
 use cairn_sql_catalog::schema::{Oid, Relation, Table};
 use cairn_sql_types::{SqlError, SqlState};
@@ -68,7 +68,7 @@ impl Binder<'_> {
         Ok(Ddl::Drop { kind: drop_kind, relations, missing, cascade, concurrently })
     }
 
-    /// The relation's identity, if it is of the kind that the statement names.
+    /// Returns the relation's OID if it is of the kind that DROP names and can be dropped directly.
     fn droppable(&mut self, relation: &Relation, kind: DropKind, name: &ObjectName) -> Result<Oid, SqlError> {
         match (relation, kind) {
             (Relation::Table(table), kind) if kind == kind_of(table) => {
@@ -181,7 +181,8 @@ impl Binder<'_> {
     }
 }
 
-/// Is the relation what ALTER calls it? ALTER TABLE and ALTER INDEX take (almost) anything, as in PostgreSQL.
+/// Raises 42809 unless the relation is of the kind that ALTER names. As in PostgreSQL, ALTER TABLE and ALTER INDEX
+/// accept other kinds.
 pub(super) fn check_kind(relation: &Relation, kind: ObjectKind, name: &ObjectName) -> Result<(), SqlError> {
     let materialized = matches!(relation, Relation::Table(table) if table.materialized().is_some());
     let (fits, word) = match kind {
@@ -196,12 +197,12 @@ pub(super) fn check_kind(relation: &Relation, kind: ObjectKind, name: &ObjectNam
     }
 }
 
-/// What drops a table.
+/// Returns the DROP command that applies to a table or materialized view.
 fn kind_of(table: &Table) -> DropKind {
     if table.materialized().is_some() { DropKind::Materialized } else { DropKind::Table }
 }
 
-/// 2BP01: an index that a constraint needs.
+/// Returns the 2BP01 error for dropping an index that backs a constraint.
 fn constraint_index(index: &str, table: &str) -> SqlError {
     let message = format!("cannot drop index {index} because constraint {index} on table {table} requires it");
     SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)

@@ -1,4 +1,5 @@
-//! ALTER COLUMN TYPE: new values from the row as it was, and what else has to fit the new type.
+//! ALTER COLUMN TYPE: computes new values from the old row, and revalidates the defaults, keys and constraints on the
+//! column.
 
 use cairn_sql_catalog::check_text;
 use cairn_sql_catalog::notes::ColumnNotes;
@@ -17,7 +18,8 @@ use crate::syntax::ddl::{Attributes, Constraint, ConstraintKind, KeyOptions, Seq
 use crate::tree::Expr;
 
 impl Binder<'_> {
-    /// One `ALTER COLUMN c TYPE t [USING expression]`: noted, because all of them are done at once.
+    /// Binds one `ALTER COLUMN c TYPE t [USING expression]` and queues it, because all type changes of a statement are
+    /// applied together.
     pub(super) fn set_type(
         &mut self,
         altered: &mut Altered,
@@ -76,7 +78,8 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// All new types of the statement, with the defaults, keys and constraints over them looked at.
+    /// Combines the queued type changes into one action, after checking the defaults, keys and constraints that they
+    /// affect.
     pub(super) fn retype(&mut self, altered: &mut Altered) -> Result<AlterTable, SqlError> {
         let columns = std::mem::take(&mut altered.retyped);
         let table = altered.table.clone();
@@ -125,7 +128,7 @@ impl Binder<'_> {
         Ok(AlterTable::SetTypes { rel: altered.rel, columns, checks, sequences })
     }
 
-    /// Can a default still be assigned to its column?
+    /// Checks that a default or generation expression can be assigned to the new type.
     fn check_default(&mut self, text: &str, ty: Type, generated: Option<&Altered>) -> Result<(), SqlError> {
         let syntax = crate::parse::parse_expression(text)?;
         match generated {
@@ -140,7 +143,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A constraint's text over the new types.
+    /// Binds a CHECK constraint against the new types and returns its new stored text.
     fn check_anew(&mut self, altered: &mut Altered, name: &str, text: &str) -> Result<String, SqlError> {
         let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
         let constraint = Constraint {
@@ -178,7 +181,7 @@ impl Binder<'_> {
     }
 }
 
-/// Does an expression hold a query?
+/// Returns whether an expression contains a subquery.
 pub(super) fn has_subquery(expr: &Expr) -> bool {
     expr.any(|part| {
         matches!(
@@ -188,7 +191,7 @@ pub(super) fn has_subquery(expr: &Expr) -> bool {
     })
 }
 
-/// The generated column that uses a column, if one does.
+/// Returns the name of a generated column that uses `column`, if any.
 pub(super) fn generated_from<'a>(altered: &'a Altered, column: &str) -> Option<&'a str> {
     let live = altered.columns.iter().zip(&altered.table.columns).filter(|(now, _)| now.generated && !now.dropped);
     let mut users = live.filter(|(_, column)| column.default.is_some());
@@ -196,7 +199,7 @@ pub(super) fn generated_from<'a>(altered: &'a Altered, column: &str) -> Option<&
     user.map(|(now, _)| &*now.name)
 }
 
-/// 42804, with the hint that fits.
+/// Returns the 42804 error for a missing assignment cast.
 fn no_cast(column: &Name, ty: Type, using: bool) -> SqlError {
     let shown = crate::bind::type_name(ty.id);
     let what = if using { "result of USING clause for column" } else { "column" };
@@ -211,7 +214,7 @@ fn no_cast(column: &Name, ty: Type, using: bool) -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, message).hint(hint)
 }
 
-/// Does a row's old field mean the same under the new type?
+/// Returns whether the stored values are valid for the new type without conversion.
 fn keeps_bytes(value: &Expr, (rel, column): (crate::tree::RelId, usize), from: Type, to: Type) -> bool {
     let plain = match value {
         Expr::Relabel(inner, _) => inner,

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP FUNCTION.
+//! CREATE FUNCTION and ALTER FUNCTION.
 
 use std::sync::Arc;
 
@@ -65,8 +65,8 @@ impl Binder<'_> {
         Ok(Ddl::Routine(RoutineDdl::Put { routine: Arc::new(routine), tag: "CREATE FUNCTION" }))
     }
 
-    /// A parameter's default in stored form, if it refers to user-defined types. Their names may change, and the search
-    /// path of a caller or of a restore need not have them.
+    /// Returns a parameter's default in stored form if it refers to user-defined types. Those types may be renamed, and
+    /// the search path of a caller or of a restore may not include them.
     fn stored_default(&mut self, text: &str, ty: TypeId) -> Option<String> {
         let syntax = crate::parse::parse_expression(text).ok().filter(|_| !is_polymorphic(ty))?;
         let (base, _) = self.base_type(Type::plain(ty)).ok()?;
@@ -114,7 +114,7 @@ impl Binder<'_> {
         Ok(parameters)
     }
 
-    /// What RETURNS says, or the parameters.
+    /// Determines the result type from RETURNS or from the output parameters.
     fn result_of(&mut self, syntax: &CreateRoutine, routine: &Routine) -> Result<TypeId, SqlError> {
         let outputs = routine.outputs();
         let of_outputs = match outputs.as_slice() {
@@ -153,13 +153,13 @@ impl Binder<'_> {
         }
     }
 
-    /// The body is bound once as a call would, with arguments of nothing.
+    /// Validates a function's body. A SQL body is bound with NULL arguments; a PL/pgSQL body is only parsed.
     fn check_routine(&mut self, routine: &Routine) -> Result<(), SqlError> {
         if routine.language == Language::Plpgsql {
             return parse_block(&routine.body).map(drop);
         }
         if routine.signature().into_iter().any(is_polymorphic) {
-            // What it says depends on the call.
+            // The types depend on the call, so only the syntax can be checked.
             return body_of(&routine.body, str::to_owned).map(drop);
         }
         let nothing = |ty: TypeId| Expr::Const(Datum::Null, Type::plain(ty));
@@ -174,7 +174,7 @@ impl Binder<'_> {
         if !declared.is_empty() {
             self.returned(&given, &declared, |at, ty| Expr::Column(crate::tree::RelId(0), at, ty))?;
         }
-        // The statement itself reads nothing.
+        // CREATE FUNCTION itself does not read the body's tables.
         self.tables.truncate(tables);
         self.flags = flags;
         Ok(())
@@ -277,7 +277,7 @@ fn check_plain(ty: TypeId, language: Language) -> Result<(), SqlError> {
     }
 }
 
-/// 42P13 for a result that no argument tells the type of.
+/// Raises 42P13 for a polymorphic result type that no argument determines.
 fn check_can_tell(routine: &Routine) -> Result<(), SqlError> {
     let given = routine.signature();
     let outputs = routine.outputs().into_iter().map(|own| TypeId(own.ty));
@@ -298,7 +298,7 @@ fn check_can_tell(routine: &Routine) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// 42P13 where OR REPLACE would change what callers rely on.
+/// Raises 42P13 if OR REPLACE changes the result type or a parameter name, or removes a default.
 fn check_replaces(before: &Routine, after: &Routine) -> Result<(), SqlError> {
     let columns = |own: &Routine| own.outputs().iter().map(|own| (own.name.clone(), own.ty)).collect::<Vec<_>>();
     if (before.result, before.set) != (after.result, after.set) || columns(before) != columns(after) {

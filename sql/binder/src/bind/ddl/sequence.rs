@@ -11,7 +11,7 @@ use crate::ddl::Ddl;
 use crate::syntax::ast::ObjectName;
 use crate::syntax::ddl::SequenceOption;
 
-/// A sequence with PostgreSQL's defaults for its type.
+/// Returns a sequence with PostgreSQL's default options for its type.
 pub(crate) fn fresh(schema: Oid, name: &str, ty: TypeId) -> Sequence {
     Sequence {
         oid: Oid(0),
@@ -77,7 +77,8 @@ impl Binder<'_> {
         Ok(Ddl::AlterSequence { sequence, restart })
     }
 
-    /// Applies options and checks the result; `new`: unset bounds follow type and direction. Also RESTART's value.
+    /// Applies options and validates the result. Also returns the value of RESTART. For a `new` sequence, unspecified
+    /// bounds follow from the type and the direction.
     pub(crate) fn with_options(
         &mut self,
         mut sequence: Sequence,
@@ -89,7 +90,7 @@ impl Binder<'_> {
         for option in options {
             self.apply_option(&mut sequence, option, new, &mut seen)?;
         }
-        // Bounds that were the old type's become the new one's.
+        // A bound that equals the old type's limit changes to the new type's limit.
         let (old_min, old_max) = bounds(old_ty);
         let (follows_min, follows_max) = (sequence.min == old_min, sequence.max == old_max);
         let (type_min, type_max) = bounds(sequence.ty);
@@ -206,7 +207,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// `OWNED BY table.column`
+    /// Resolves `OWNED BY table.column`.
     fn owner(&self, sequence: &Sequence, owner: Option<&ObjectName>) -> Result<Option<(Oid, usize)>, SqlError> {
         let Some(owner) = owner else { return Ok(None) };
         let Some((column, table)) = owner.parts.split_last().filter(|(_, table)| !table.is_empty()) else {
@@ -223,7 +224,7 @@ impl Binder<'_> {
     }
 }
 
-/// Options met so far.
+/// The options seen so far.
 #[derive(Default)]
 struct Seen {
     ty: bool,
@@ -237,7 +238,7 @@ struct Seen {
     owner: bool,
 }
 
-/// PostgreSQL's checks of a sequence's numbers.
+/// Validates a sequence's bounds, start value and restart value.
 fn check(sequence: &Sequence, restart: Option<i64>) -> Result<(), SqlError> {
     let (type_min, type_max) = bounds(sequence.ty);
     let ty = crate::bind::type_name(sequence.ty);

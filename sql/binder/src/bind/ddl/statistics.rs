@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP STATISTICS: definitions, checked and kept. Nothing is gathered.
+//! CREATE STATISTICS and ALTER STATISTICS. Definitions are validated and stored; no statistics are collected.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::syntax::ast::{Expr as Syntax, ExprKind, ObjectName};
 use crate::syntax::ddl::{AlterStatistics, CreateStatistics};
 use crate::tree::Expr;
 
-/// Most columns and expressions of one object.
+/// The maximum number of columns and expressions in a statistics object.
 const COLUMNS_MAX: usize = 8;
 
 impl Binder<'_> {
@@ -62,7 +62,7 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).detail(detail))
     }
 
-    /// Columns in their order in the table, and expressions as text.
+    /// Returns the column positions in ascending order, and the stored texts of the expressions.
     fn statistics_items(
         &mut self,
         table: &Arc<Table>,
@@ -141,7 +141,7 @@ impl Binder<'_> {
         Ok(Ddl::Statistics { changes: vec![change], tag: TAG })
     }
 
-    /// The object of this name along the search path, with its table.
+    /// Looks up a statistics object in the search path. Returns it with its table.
     pub(crate) fn find_statistics(&self, name: &ObjectName) -> Option<(Arc<Table>, Arc<Statistics>)> {
         let path = match name.parts.as_slice() {
             [.., schema, _] => self.schema_named(&schema.text).into_iter().collect(),
@@ -173,7 +173,7 @@ fn check_ordered(what: &str, ty: TypeId) -> Result<(), SqlError> {
     )))
 }
 
-/// The kinds' letters; one expression alone has none.
+/// Returns the `stxkind` letters. Statistics on a single expression have none.
 fn kinds(syntax: &CreateStatistics, columns: usize, expressions: usize) -> Result<String, SqlError> {
     if (columns, expressions) == (0, 1) {
         if !syntax.kinds.is_empty() {

@@ -1,7 +1,7 @@
-//! How a table is kept, as one text: `vinyl DISTRIBUTED BY (a) IN TIER hot`.
+//! Default storage clauses from `default_table_access_method`, such as `vinyl DISTRIBUTED BY (a) IN TIER hot`.
 //!
-//! A dump has one place for this, `default_table_access_method`, which other servers can do without. So the setting takes what
-//! may follow USING, and applies to tables that say nothing themselves.
+//! This setting is the only place where a dump can record a table's storage in a way that other servers can skip. It
+//! therefore accepts everything that may follow USING, and applies to tables without a USING clause.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use crate::syntax::ast::{Name, Statement};
 use crate::syntax::ddl::{CreateTable, Ddl, Distribution};
 
 impl Binder<'_> {
-    /// The statement with what the setting adds to it. `columns`: those that the statement does not define itself.
+    /// Returns the statement with the setting's clauses added. `columns` lists the columns that come from a query.
     pub(super) fn with_default_storage<'s>(
         &self,
         syntax: &'s CreateTable,
@@ -23,7 +23,7 @@ impl Binder<'_> {
         };
         let mut table = syntax.clone();
         table.engine = default.engine;
-        // Tables without its columns do without it.
+        // The default distribution key does not apply to a table that lacks its columns.
         let has = |name: &Name| {
             columns.contains(&&*name.text) || syntax.columns.iter().any(|column| column.name.text == name.text)
         };
@@ -41,7 +41,7 @@ impl Binder<'_> {
         Ok(Cow::Owned(table))
     }
 
-    /// What the setting says, if that is more than an engine.
+    /// Parses the setting. Returns `None` if it is only an engine name.
     pub(super) fn default_storage(&self) -> Result<Option<CreateTable>, SqlError> {
         let clauses = &self.settings.default_engine;
         if !clauses.contains(' ') {

@@ -1,4 +1,6 @@
-//! Objects that are no relations. Of most kinds nobody can make any: there are PostgreSQL's own, which stay, and those that do not exist.
+//! Lookup and DROP of objects other than relations, schemas and types. PostgreSQL's counterpart is `objectaddress.c`.
+//!
+//! Users cannot create most kinds of objects, so such a name is either built in or does not exist.
 
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::{Oid, Relation};
@@ -11,7 +13,7 @@ use crate::ddl::{CollationDdl, Ddl, RoutineDdl, StatisticsChange, TriggerChange}
 use crate::syntax::ast::{ObjectName, TypeName};
 use crate::syntax::thing::Thing;
 
-/// Something that does not exist: the error, and what IF EXISTS says instead (without `, skipping`).
+/// An object that does not exist: the error, and the notice for IF EXISTS (without `, skipping`).
 pub(crate) struct Missing {
     pub(super) error: SqlError,
     notice: String,
@@ -22,7 +24,7 @@ pub(super) fn missing(state: SqlState, what: String) -> Missing {
     Missing { error: SqlError::new(state, notice.clone()), notice }
 }
 
-/// PostgreSQL's own objects of a kind.
+/// Returns whether an access method, language or tablespace is built in.
 fn is_built_in(kind: &str, name: &str) -> bool {
     let known: &[&str] = match kind {
         "access method" => &["heap", "btree", "hash", "gist", "gin", "spgist", "brin", "memtx", "vinyl"],
@@ -34,7 +36,7 @@ fn is_built_in(kind: &str, name: &str) -> bool {
 }
 
 impl Binder<'_> {
-    /// `DROP FUNCTION f(int)`: of what can be named statistics and collations can go.
+    /// Binds DROP of functions, triggers, statistics objects and collations. Built-in objects cannot be dropped.
     pub(super) fn drop_things(
         &mut self,
         things: &[Thing],
@@ -81,7 +83,7 @@ impl Binder<'_> {
         Ok(if changes.is_empty() { Ddl::Accepted { tag } } else { Ddl::Statistics { changes, tag } })
     }
 
-    /// The object: its class and number, or what to say of it.
+    /// Looks up an object. Returns the OID of its catalog and its own OID, or the messages for a missing object.
     pub(crate) fn find_thing(&mut self, thing: &Thing) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
         if let Thing::Named(_, name)
         | Thing::Routine { name, .. }
@@ -160,7 +162,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The schema that a name names, if there is none.
+    /// Returns the schema of a qualified name if that schema does not exist.
     pub(super) fn missing_schema<'n>(&self, name: &'n ObjectName) -> Option<&'n str> {
         let [.., schema, _] = name.parts.as_slice() else { return None };
         self.catalog.schema(&schema.text).is_none().then_some(&*schema.text)
@@ -206,7 +208,8 @@ impl Binder<'_> {
         Err(missing)
     }
 
-    /// The number of a role. A dump that a `postgres` has made names that role, whatever the first one is called here.
+    /// Looks up a role. If no role is named `postgres`, that name means the bootstrap superuser, so that dumps from
+    /// PostgreSQL load.
     pub(crate) fn role(&self, name: &str) -> Option<Oid> {
         let found = self.context.host.reg_in(TypeId::REGROLE, &quote_ident(name)).ok().map(Oid);
         found.or_else(|| (name == "postgres").then_some(cairn_sql_catalog::functions::OWNER))
@@ -254,7 +257,7 @@ impl Binder<'_> {
         }
         let written: Vec<String> = args.unwrap_or_default().iter().map(written).collect();
         let notice = format!("{kind} {}({}) does not exist", name.display(), written.join(", "));
-        // PostgreSQL calls a routine that it does not find a function.
+        // PostgreSQL reports a missing routine as a missing function.
         let kind = if kind == "routine" { "function" } else { kind };
         let message = match args {
             None => format!("could not find a {kind} named \"{}\"", name.display()),
@@ -267,7 +270,7 @@ impl Binder<'_> {
         Ok(Err(Missing { error: SqlError::new(SqlState::UNDEFINED_FUNCTION, message), notice }))
     }
 
-    /// As `cannot drop ...` calls it.
+    /// Describes an object for `cannot drop ...`.
     fn described(&mut self, thing: &Thing) -> Result<String, SqlError> {
         Ok(match thing {
             Thing::Named(kind, name) => format!("{kind} {}", quote_ident(name.last())),
@@ -291,14 +294,14 @@ impl Binder<'_> {
     }
 }
 
-/// The number of a large object. Whether it exists is seen when the statement runs.
+/// Converts the number of a large object to an OID. Its existence is checked at execution.
 pub(super) fn large_object(number: i64) -> Result<Oid, SqlError> {
     u32::try_from(number)
         .map(Oid)
         .map_err(|_| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("large object {number} does not exist")))
 }
 
-/// Only a type that PostgreSQL does not know either is missing.
+/// Treats an undefined type or schema as a missing object. Other errors, such as an unsupported type, are raised.
 fn missing_type(error: SqlError) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
     let error = crate::position::without(error);
     match error.state() {
@@ -309,7 +312,7 @@ fn missing_type(error: SqlError) -> Result<Result<(Oid, Oid), Missing>, SqlError
     }
 }
 
-/// A type as it was written, with the schema where SQL's own words name it.
+/// Returns a type name as written. Types that SQL keywords name are qualified with `pg_catalog`.
 fn written(ty: &TypeName) -> String {
     let schema = if ty.system { "pg_catalog." } else { "" };
     let brackets = if ty.dimensions > 0 { "[]" } else { "" };

@@ -1,4 +1,4 @@
-//! ALTER TABLE SET TIER, and what tables of other clusters must keep to.
+//! Table placement: IN TIER, DISTRIBUTED BY and ALTER TABLE SET TIER.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl Binder<'_> {
         if table.exists || table.spread.is_some() || !asks_for_shards(syntax.distribution.as_ref()) {
             return Ok(());
         }
-        // A default for all tables is expected to meet some that it does not apply to.
+        // The default distribution applies to all tables, so send no notice for those that it does not suit.
         let default = self.default_storage()?.and_then(|default| default.distribution);
         if table.schema.is_temporary_schema() {
             if default.is_none() {
@@ -72,7 +72,7 @@ impl Binder<'_> {
         for column in &table.columns {
             self.check_travels(&column.name, column.domain.unwrap_or(column.ty.id))?;
         }
-        // Its rows are here, and all others get copies.
+        // A global table is stored on the primary replica set and replicated to the others.
         let Distribution::By(columns) = &table.distribution else { return Ok(()) };
         let types: Vec<TypeId> = columns.iter().map(|column| table.columns[*column].ty.id).collect();
         let is_spread = match syntax.distribution {
@@ -84,13 +84,14 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Is a table on one cluster of its tier only for want of a primary key? Dumps add these last.
+    /// Returns whether a table is on one replica set of its tier only because it has no primary key yet. Dumps add
+    /// primary keys last.
     pub(super) fn waits_for_key(&self, table: &Table) -> Result<bool, SqlError> {
         let by_key = |default: Syntax| matches!(default.distribution, Some(Written::ByPrimaryKey));
         Ok(!table.clusters.is_empty() && table.spread.is_none() && self.default_storage()?.is_some_and(by_key))
     }
 
-    /// 0A000 for a column that another cluster cannot have.
+    /// Raises 0A000 for a column whose type depends on a relation, which a remote replica set does not have.
     fn check_travels(&self, column: &str, ty: TypeId) -> Result<(), SqlError> {
         match self.catalog.needs_relation(ty) {
             true => Err(SqlError::unsupported(format!("column \"{column}\" with rows of a table, IN TIER of others,"))),
@@ -140,13 +141,13 @@ impl Binder<'_> {
         Ok(Ddl::SetTier(SetTier { table: table.clone(), tier: known, clusters, distribution, spread: shares }))
     }
 
-    /// Do other clusters keep this tier?
+    /// Returns whether the tier consists of remote replica sets.
     pub(super) fn is_far(&self, tier: &str) -> bool {
         self.settings.far_tiers.iter().any(|far| far.name == tier)
     }
 
-    /// The clusters that will have a table's rows, and which of them will have which. None: they will be here. `spread_by`: the types of the
-    /// columns that decide.
+    /// Returns the replica sets that store a table's rows and, for a sharded table, the bucket map. An empty list means
+    /// the primary replica set. `spread_by` has the types of the distribution key.
     pub(super) fn clusters_for(&self, tier: &str, spread_by: Option<&[TypeId]>) -> (Vec<Arc<str>>, Option<Spread>) {
         let Some(FarTier { clusters, .. }) = self.settings.far_tiers.iter().find(|far| far.name == tier) else {
             return (Vec::new(), None);
@@ -155,7 +156,8 @@ impl Binder<'_> {
             let one = clusters.iter().find(|(_, weight)| *weight > 0).or(clusters.first());
             return (one.map(|(cluster, _)| cluster.clone()).into_iter().collect(), None);
         };
-        // Rows with equal keys are on one cluster, whatever their tables: so joins and foreign keys find them there.
+        // Reuse the bucket map of the tier's other tables. Rows with equal keys are then colocated, so joins and
+        // foreign keys stay within one replica set.
         let others = || self.catalog.tables().filter(|table| table.tier.as_deref() == Some(tier));
         let is_alike = |table: &&Arc<Table>| match &table.distribution {
             Distribution::By(columns) => {

@@ -1,4 +1,4 @@
-//! Triggers: made, changed, removed.
+//! CREATE TRIGGER, ALTER TRIGGER, and ENABLE or DISABLE TRIGGER.
 
 use std::sync::Arc;
 
@@ -82,7 +82,7 @@ impl Binder<'_> {
         Ok(found.oid)
     }
 
-    /// WHEN as text: `(old.a IS DISTINCT FROM new.a)`
+    /// Binds WHEN and returns its stored text, such as `(old.a IS DISTINCT FROM new.a)`.
     fn trigger_condition(
         &mut self,
         table: &Arc<Table>,
@@ -129,7 +129,7 @@ impl Binder<'_> {
     }
 }
 
-/// ENABLE and DISABLE TRIGGER: the table's triggers as they are from now on.
+/// Returns the table's triggers after ENABLE or DISABLE TRIGGER. `letter` is the new value of `tgenabled`.
 pub(super) fn enabled(table: &Table, which: &TriggerName, letter: char) -> Result<Vec<Arc<Trigger>>, SqlError> {
     if let TriggerName::One(name) = which {
         existing(table, name)?;
@@ -148,7 +148,7 @@ fn existing<'t>(table: &'t Table, name: &Name) -> Result<&'t Arc<Trigger>, SqlEr
     })
 }
 
-/// 42P17 for a row that the trigger does not have.
+/// Raises 42P17 if WHEN refers to an OLD or NEW value that the trigger does not have.
 fn check_names(syntax: &CreateTrigger, row: &str, generated: bool, pos: u32) -> Result<(), SqlError> {
     let wrong = |message: &str| Err(at(INVALID, message.to_owned(), pos));
     if !syntax.row {

@@ -1,4 +1,5 @@
-//! What is said of columns and tables that changes nothing here: checked, kept and shown, so that a dump says it again.
+//! Column options (COLLATE, STORAGE, COMPRESSION, STATISTICS) and REPLICA IDENTITY. They are validated and stored so
+//! that dumps reproduce them, but do not change how rows are stored.
 
 use cairn_sql_catalog::notes::{ColumnNotes, ReplicaIdentity};
 use cairn_sql_catalog::schema::{Table, TableKey};
@@ -11,11 +12,11 @@ use crate::bind::{Binder, type_name};
 use crate::syntax::ast::Name;
 use crate::syntax::ddl::{ReplicaIdentity as Syntax, Tuning};
 
-/// Largest value of SET STATISTICS.
+/// The maximum value of SET STATISTICS.
 const TARGET_MAX: i64 = 10_000;
 
 impl Binder<'_> {
-    /// The number of a collation for values of a type. 42804 for a type that has none.
+    /// Resolves a collation for a type. Raises 42804 if the type is not collatable.
     pub(super) fn collation_number(&mut self, name: &[Name], ty: TypeId) -> Result<u32, SqlError> {
         let found = self.collation_named(name)?;
         if TypeInfo::of(ty).is_none_or(|info| info.collation == 0) {
@@ -25,13 +26,13 @@ impl Binder<'_> {
         Ok(found)
     }
 
-    /// The same for a column; `None`: it is the type's own.
+    /// Resolves a column's collation. Returns `None` if it is the type's default.
     pub(super) fn collation_of(&mut self, name: &[Name], ty: TypeId) -> Result<Option<u32>, SqlError> {
         let own = TypeInfo::of(ty).map_or(0, |info| info.collation);
         Ok(Some(self.collation_number(name, ty)?).filter(|number| *number != own))
     }
 
-    /// What is said of a column of this type after one thing more.
+    /// Applies one option to the options of a column of type `ty`.
     pub(super) fn tuned(
         &mut self,
         mut notes: ColumnNotes,
@@ -84,7 +85,7 @@ impl Binder<'_> {
         Ok(notes)
     }
 
-    /// SET STATISTICS; -1 stands for the default.
+    /// Validates SET STATISTICS. Returns `None` for -1, which means the default.
     pub(super) fn statistics_target(&mut self, target: i64) -> Result<Option<i32>, SqlError> {
         if target < -1 {
             let message = format!("statistics target {target} is too low");
@@ -98,7 +99,7 @@ impl Binder<'_> {
     }
 }
 
-/// `n_distinct = -0.5`
+/// Validates an attribute option such as `n_distinct = -0.5`.
 fn check_option(name: &str, value: &str) -> Result<(), SqlError> {
     let invalid = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
     if !matches!(name, "n_distinct" | "n_distinct_inherited") {
@@ -113,7 +114,7 @@ fn check_option(name: &str, value: &str) -> Result<(), SqlError> {
     Err(invalid(format!("value {value} out of bounds for option \"{name}\"")).detail(detail))
 }
 
-/// REPLICA IDENTITY: an index must tell all rows apart.
+/// Resolves REPLICA IDENTITY. Its index must be unique, immediate, non-partial and on NOT NULL columns.
 pub(super) fn replica_identity(altered: &Altered, syntax: &Syntax) -> Result<ReplicaIdentity, SqlError> {
     let name = match syntax {
         Syntax::Default => return Ok(ReplicaIdentity::Default),
@@ -155,7 +156,7 @@ pub(super) fn replica_identity(altered: &Altered, syntax: &Syntax) -> Result<Rep
     Ok(ReplicaIdentity::Index(index.oid.0))
 }
 
-/// Is the column in the index that REPLICA IDENTITY names?
+/// Returns whether the column belongs to the replica identity index.
 pub(super) fn identifies(table: &Table, column: usize) -> bool {
     let ReplicaIdentity::Index(oid) = table.replica_identity else { return false };
     let index = table.indexes.iter().find(|index| index.oid.0 == oid);

@@ -1,5 +1,5 @@
-//! CREATE TYPE, CREATE DOMAIN, and what renames, changes and drops them. The binder works out the whole new definition; whoever carries it
-//! out gives numbers to what is new.
+//! CREATE, ALTER and DROP of types and domains. The binder computes the complete new definition, and execution assigns
+//! OIDs to its new parts.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::ddl::{Ddl, TypeDdl};
 use crate::syntax::ast::{Name, ObjectName};
 use crate::syntax::user_types::{AlterAttribute, AlterType, AttributeDefinition, TypeStatement};
 
-/// Longest label, in bytes.
+/// The maximum length of an enum label, in bytes.
 const LABEL_BYTES_MAX: usize = 63;
 
 impl Binder<'_> {
@@ -50,7 +50,7 @@ impl Binder<'_> {
         })
     }
 
-    /// A type that is to be made. Its number is chosen when it is.
+    /// Defines a new type. Its OID is assigned at execution.
     fn new_type(&mut self, name: &ObjectName, kind: UserKind, form: Form) -> Result<UserType, SqlError> {
         let schema = self.creation_schema(name)?;
         self.check_writable_schema(schema)?;
@@ -59,10 +59,10 @@ impl Binder<'_> {
         Ok(UserType { id, schema: schema.0, name: name.last().into(), form })
     }
 
-    /// 42710 `type "t" already exists`
+    /// Raises 42710 `type "t" already exists`.
     fn check_free_type(&self, schema: Oid, name: &str) -> Result<(), SqlError> {
         match self.catalog.type_by_name(schema, name) {
-            // An array type makes room for a type of its name.
+            // An array type gives up its name to a new type.
             Some(taken) if taken.element().is_none() => {
                 Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("type \"{name}\" already exists")))
             }
@@ -156,7 +156,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The labels after ADD VALUE or RENAME VALUE; `None`: as before.
+    /// Returns the labels after ADD VALUE or RENAME VALUE, or `None` if they are unchanged.
     fn alter_labels(&mut self, labels: &Labels, action: &AlterType) -> Result<Option<Labels>, SqlError> {
         let known = |text: &str| labels.by_text(text).map(|label| label.rank);
         let missing = |text: &str| {
@@ -231,7 +231,7 @@ impl Binder<'_> {
                 attributes[at].name = Arc::from(&*to.text);
             }
             AlterType::Attributes(actions) => {
-                // Values keep the fields that they were written with.
+                // Stored values are not rewritten, so no column may use the type.
                 self.check_unused(ty)?;
                 for action in actions {
                     match action {
@@ -262,7 +262,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// 0A000 `cannot alter type "c" because column "t.x" uses it`
+    /// Raises 0A000 `cannot alter type "c" because column "t.x" uses it`.
     fn check_unused(&self, ty: &UserType) -> Result<(), SqlError> {
         let Some((table, column)) = self.catalog.holder_of(ty.id) else { return Ok(()) };
         let message =
@@ -274,7 +274,7 @@ impl Binder<'_> {
         ty.id.object().is_some_and(|object| self.catalog.relation_by_oid(Oid(object)).is_some())
     }
 
-    /// The type of this name; `None`: there is none. A schema that does not exist is an error.
+    /// Looks up a user-defined type. A missing schema is an error.
     fn existing_type(&self, name: &ObjectName) -> Result<Option<TypeId>, SqlError> {
         self.find_user_type(name).map_err(crate::position::without)
     }
@@ -368,7 +368,7 @@ fn new_labels(texts: &[Box<str>]) -> Result<Labels, SqlError> {
     Ok(Labels::new(labels))
 }
 
-/// A domain's rules, before any constraint.
+/// Returns a domain without constraints or a default.
 pub(super) fn plain_domain(base: cairn_sql_types::Type, parent: Option<TypeId>) -> Domain {
     Domain { base, parent, not_null: false, default: None, checks: Vec::new(), collation: 0 }
 }

@@ -1,4 +1,5 @@
-//! CREATE VIEW: the text is kept with table names qualified and stars written out, so that it means the same later.
+//! CREATE VIEW and materialized views. A view's text is stored with relation names qualified and `*` expanded, so that
+//! its meaning does not change later.
 
 use std::sync::Arc;
 
@@ -90,7 +91,8 @@ impl Binder<'_> {
         Ok(Ddl::CreateView { view, replaces })
     }
 
-    /// `CREATE RECURSIVE VIEW v (n) AS query` is `CREATE VIEW v (n) AS WITH RECURSIVE v (n) AS (query) SELECT n FROM v`.
+    /// Binds `CREATE RECURSIVE VIEW v (n) AS query` as `CREATE VIEW v (n) AS WITH RECURSIVE v (n) AS (query) SELECT n
+    /// FROM v`.
     fn create_recursive_view(&mut self, syntax: &Syntax) -> Result<Ddl, SqlError> {
         let (start, end) = syntax.text;
         let query = self.source.get(start as usize..end as usize).unwrap_or_default();
@@ -111,7 +113,7 @@ impl Binder<'_> {
         self.catalog.relation_by_oid(relation).is_some_and(|found| found.identity().0.is_temporary_schema())
     }
 
-    /// Binds a query that will be kept, with its text and what its names mean.
+    /// Binds a view's query. Also returns its stored text and the relations that it depends on.
     fn stored_query(&mut self, query: &QuerySyntax, text: Span) -> Result<(Query, ViewSource), SqlError> {
         let params = self.params.count();
         self.rewrites = Some(Vec::new());
@@ -125,7 +127,7 @@ impl Binder<'_> {
         Ok((bound, ViewSource { text, reads: std::mem::take(&mut self.reads).into() }))
     }
 
-    /// CREATE MATERIALIZED VIEW: a table that remembers its query.
+    /// Binds CREATE MATERIALIZED VIEW, which creates a table that stores its query.
     pub(crate) fn create_materialized(
         &mut self,
         syntax: &SyntaxTable,
@@ -165,11 +167,11 @@ impl Binder<'_> {
         Ok(Ddl::CreateTableAs { table, query: with_data.then(|| Box::new(bound)) })
     }
 
-    /// REFRESH MATERIALIZED VIEW
+    /// Binds REFRESH MATERIALIZED VIEW.
     pub(crate) fn refresh(&mut self, name: &ObjectName, concurrently: bool, with_data: bool) -> Result<Ddl, SqlError> {
         let table = self.table(name).map_err(crate::position::without)?;
         let Some(materialized) = table.materialized().cloned() else {
-            // Elsewhere such a thing is 42809.
+            // PostgreSQL raises 0A000 for this command, not the usual 42809.
             let message = format!("\"{}\" is not a materialized view", table.name);
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         };
@@ -199,7 +201,7 @@ impl Binder<'_> {
         Ok(Ddl::Refresh { table, query })
     }
 
-    /// A stored text that names its relations, with what they are.
+    /// Resolves the relations that a view's stored text refers to.
     pub fn view_source(&mut self, text: &Arc<str>) -> Result<ViewSource, SqlError> {
         let parsed = crate::parse::parse_statements(text)?;
         let [located] = parsed.as_slice() else { return Err(SqlError::internal("a view is one query")) };
@@ -211,19 +213,19 @@ impl Binder<'_> {
         Ok(ViewSource { text: text.clone(), ..source })
     }
 
-    /// Can a view's query still be bound?
+    /// Checks that a view's query can still be bound.
     pub fn check_view(&mut self, view: &View) -> Result<(), SqlError> {
         self.unchecked(|this| this.view_query(view)).map(drop)
     }
 }
 
-/// The text with the names of the view's columns in it.
+/// Returns the view's text with its column names as output labels.
 fn shown_text(source: &ViewSource, columns: &[(Arc<str>, Type)]) -> Result<Arc<str>, SqlError> {
     let names: Vec<Arc<str>> = columns.iter().map(|(name, _)| name.clone()).collect();
     crate::labels::labelled(source.text.to_string(), &names).map(Arc::from)
 }
 
-/// `WITH (security_barrier, check_option = local)`
+/// Validates view options, as in `WITH (security_barrier, check_option = local)`.
 pub(super) fn view_options(written: &[(Name, Option<String>)]) -> Result<Vec<(String, String)>, SqlError> {
     let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     let mut options: Vec<(String, String)> = Vec::with_capacity(written.len());
@@ -253,7 +255,7 @@ pub(super) fn view_options(written: &[(Name, Option<String>)]) -> Result<Vec<(St
     Ok(options)
 }
 
-/// A replaced view keeps its columns and may add some.
+/// Checks CREATE OR REPLACE VIEW, which must keep the existing columns and may append new ones.
 fn check_replacement(old: &View, new: &View) -> Result<(), SqlError> {
     let refuse = |message: String| Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     if new.columns.len() < old.columns.len() {
@@ -276,7 +278,7 @@ fn check_replacement(old: &View, new: &View) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// The text with its rewrites applied.
+/// Returns a span of `source` with the replacements applied.
 fn rewritten(source: &str, (start, end): Span, mut rewrites: Vec<(u32, u32, String)>) -> String {
     rewrites.sort();
     rewrites.dedup();

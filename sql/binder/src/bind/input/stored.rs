@@ -1,5 +1,6 @@
-//! Constants, operators and functions in stored SQL. A stored text must mean the same in every session, whatever its
-//! search path, time zone and date style. See [`cairn_sql_catalog::functions::stored_text`] for how it is shown.
+//! Constants, types, operators and functions in stored SQL. A stored text must have the same meaning in every session,
+//! regardless of its search path, time zone and date style. See [`cairn_sql_catalog::functions::stored_text`] for how
+//! it is shown.
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::functions::stored_text::extension_tag;
@@ -13,8 +14,8 @@ use crate::bind::Binder;
 use crate::syntax::token::Pos;
 
 impl Binder<'_> {
-    /// The text of a constant in the default formats. Enum labels are written as their ranks, also inside arrays and
-    /// rows, so that they survive a rename.
+    /// Returns the text of a constant in the default formats. Enum labels are written as their ranks, also inside
+    /// arrays and rows, so that they survive a rename.
     pub(crate) fn stored_literal(&self, value: &Datum, ty: Type) -> String {
         let time_zone = self.context.settings.time_zone;
         let settings = &EvalSettings { time_zone, ..EvalSettings::default() };
@@ -31,7 +32,7 @@ impl Binder<'_> {
         }
         let written = quoted(text);
         let rest = self.source.get(pos as usize..).unwrap_or_default();
-        // A literal in another notation, such as E'...', stays as it is.
+        // A literal in another notation, such as E'...', is left unchanged.
         let Some(after) = rest.strip_prefix(&written).filter(|after| !after.trim_start().starts_with('\'')) else {
             return;
         };
@@ -43,7 +44,7 @@ impl Binder<'_> {
             _ => None,
         };
         let Some(stored) = stored.filter(|stored| stored != text) else { return };
-        // Labels inside an array or a row are shown with the help of the constant's type.
+        // Showing the labels inside an array or a row requires the constant's type.
         let needs_type = stored.contains(MARK) && !stored.starts_with(MARK) && !after.starts_with("::");
         let cast = if needs_type { format!("::{}", ty.name()) } else { String::new() };
         if let Some(rewrites) = &mut self.rewrites {
