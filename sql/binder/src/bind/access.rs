@@ -22,7 +22,8 @@ use cairn_sql_catalog::schema::{Oid, Relation, View};
 use cairn_sql_catalog::system::activity::shows_sessions;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-use super::Binder;
+use super::namespace::resolve_relation;
+use super::{Binder, type_name};
 use crate::syntax::ast::ObjectName;
 use crate::tree::{Body, FromItem, RelId};
 
@@ -52,13 +53,13 @@ struct Scope {
 static SUPERUSER: LazyLock<Identity> = LazyLock::new(Identity::default);
 
 /// Returns a 42501 error.
-pub(crate) fn insufficient(message: impl Into<String>) -> SqlError {
+pub(super) fn insufficient_privilege(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
 }
 
 /// Returns 42501 `permission denied for table t`.
-pub(crate) fn denied(kind: &str, name: &str) -> SqlError {
-    insufficient(format!("permission denied for {kind} {name}"))
+pub(super) fn privilege_denied(kind: &str, name: &str) -> SqlError {
+    insufficient_privilege(format!("permission denied for {kind} {name}"))
 }
 
 /// Returns the kind of a relation, as messages name it.
@@ -80,12 +81,12 @@ fn is_security_invoker(view: &View) -> bool {
 
 impl Binder<'_> {
     /// Returns `current_user` for the text being bound.
-    pub(crate) fn current_user(&self) -> &Identity {
+    pub(super) fn current_user(&self) -> &Identity {
         self.access.scope.definer.as_ref().unwrap_or(&self.settings.identity)
     }
 
     /// Returns the name that replaces `$user` in the search path.
-    pub(crate) fn current_user_name(&self) -> &str {
+    pub(super) fn current_user_name(&self) -> &str {
         match self.definer().filter(|role| *role != self.settings.identity.role) {
             Some(role) => self.settings.shared.role_by_oid(role).map_or(&self.settings.owner, |role| &role.name),
             None => &self.settings.user,
@@ -93,12 +94,12 @@ impl Binder<'_> {
     }
 
     /// Returns the role that replaces the session's current user for the text being bound.
-    pub(crate) fn definer(&self) -> Option<Oid> {
+    pub(super) fn definer(&self) -> Option<Oid> {
         self.access.scope.definer.as_ref().map(|definer| definer.role)
     }
 
     /// Returns the role that needs privileges on the relations named in the text being bound.
-    pub(crate) fn asking(&self) -> &Identity {
+    pub(super) fn checked_role(&self) -> &Identity {
         match &self.access.scope {
             Scope { unchecked: true, .. } => &SUPERUSER,
             Scope { view_owner: Some(owner), .. } => owner,
@@ -106,7 +107,7 @@ impl Binder<'_> {
         }
     }
 
-    pub(crate) fn identity_of(&self, role: Oid) -> Identity {
+    pub(super) fn identity_of(&self, role: Oid) -> Identity {
         self.settings.shared.identity(role, self.catalog.home.database)
     }
 
@@ -121,11 +122,11 @@ impl Binder<'_> {
     /// it does not check their privileges.
     fn nested_scope(&self) -> Scope {
         let Scope { definer, unchecked, .. } = &self.access.scope;
-        Scope { definer: definer.clone(), unchecked: *unchecked || self.rewrites.is_some(), ..Scope::default() }
+        Scope { definer: definer.clone(), unchecked: *unchecked || self.view_edits.is_some(), ..Scope::default() }
     }
 
     /// Binds a view's query.
-    pub(crate) fn in_view<T>(&mut self, view: &View, bind: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn in_view<T>(&mut self, view: &View, bind: impl FnOnce(&mut Self) -> T) -> T {
         let owner = || self.identity_of(self.catalog.owner(class::RELATION, view.oid));
         // Temporary views record no owner.
         let view_owner = (!is_security_invoker(view) && !view.schema.is_temporary_schema()).then(owner);
@@ -133,153 +134,158 @@ impl Binder<'_> {
     }
 
     /// Binds a materialized view's query for REFRESH.
-    pub(crate) fn in_materialized_view<T>(&mut self, view: Oid, bind: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn in_materialized_view<T>(&mut self, view: Oid, bind: impl FnOnce(&mut Self) -> T) -> T {
         let definer = Some(self.identity_of(self.catalog.owner(class::RELATION, view)));
         self.in_scope(Scope { definer, in_view: true, ..self.nested_scope() }, bind)
     }
 
     /// Binds a function's body. `definer` is the owner of a SECURITY DEFINER function.
-    pub(crate) fn in_function<T>(&mut self, definer: Option<Oid>, bind: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn in_function<T>(&mut self, definer: Option<Oid>, bind: impl FnOnce(&mut Self) -> T) -> T {
         let mut scope = self.nested_scope();
         scope.definer = definer.map(|role| self.identity_of(role)).or(scope.definer);
         self.in_scope(scope, bind)
     }
 
     /// Binds a definition that is validated but not executed.
-    pub(crate) fn unchecked<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn unchecked<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         self.in_scope(Scope { unchecked: true, ..Scope::default() }, bind)
     }
+}
 
-    /// Requires all of these privileges on a relation.
-    pub(crate) fn check_access(&self, relation: &Relation, wanted: Privileges) -> Result<(), SqlError> {
-        let who = self.asking();
-        if who.superuser || self.rewrites.is_some() {
-            return Ok(());
-        }
-        let (_, name, oid) = relation.identity();
-        let kind = if matches!(relation, Relation::Sequence(_)) { Kind::Sequence } else { Kind::Relation };
-        match self.catalog.may(who, kind, oid, wanted) {
-            true => Ok(()),
-            false => Err(denied(relation_kind(relation), &name)),
-        }
+/// Requires all of these privileges on a relation.
+pub(super) fn check_access(binder: &Binder<'_>, relation: &Relation, wanted: Privileges) -> Result<(), SqlError> {
+    let role_identity = binder.checked_role();
+    if role_identity.superuser || binder.view_edits.is_some() {
+        return Ok(());
     }
-
-    /// Requires privileges on the target of a write and, if that is an updatable view, on its base relations.
-    pub(super) fn check_target(&mut self, relation: &Relation, wanted: Privileges) -> Result<(), SqlError> {
-        self.stack.check()?;
-        self.check_access(relation, wanted)?;
-        let Relation::View(view) = relation else { return Ok(()) };
-        // FROM is bound first, and an updatable view has one FROM item.
-        let base = view.source.as_ref().and_then(|source| self.catalog.relation_by_oid(source.reads.first()?.oid));
-        match base.cloned() {
-            Some(base) => self.in_view(view, |this| this.check_target(&base, wanted)),
-            None => Ok(()),
-        }
+    let (_, name, oid) = relation.identity();
+    let kind = if matches!(relation, Relation::Sequence(_)) { Kind::Sequence } else { Kind::Relation };
+    match binder.catalog.may(role_identity, kind, oid, wanted) {
+        true => Ok(()),
+        false => Err(privilege_denied(relation_kind(relation), &name)),
     }
+}
 
-    /// Requires SELECT on the target of a write that also reads it.
-    pub(super) fn check_reads(&self, name: &ObjectName) -> Result<(), SqlError> {
-        if self.asking().superuser {
-            return Ok(());
-        }
-        self.check_access(self.relation(name)?, Privileges::SELECT)
+/// Requires privileges on the target of a write and, if that is an updatable view, on its base relations.
+pub(super) fn check_target(binder: &mut Binder<'_>, relation: &Relation, wanted: Privileges) -> Result<(), SqlError> {
+    binder.stack.check()?;
+    check_access(binder, relation, wanted)?;
+    let Relation::View(view) = relation else { return Ok(()) };
+    // FROM is bound first, and an updatable view has one FROM item.
+    let base = view.source.as_ref().and_then(|source| binder.catalog.relation_by_oid(source.reads.first()?.oid));
+    match base.cloned() {
+        Some(base) => binder.in_view(view, |binder| check_target(binder, &base, wanted)),
+        None => Ok(()),
     }
+}
 
-    /// Records what later checks need to know about a relation in FROM.
-    pub(super) fn note_read(&mut self, relation: &Relation, item: &FromItem) {
-        match (relation, item) {
-            (Relation::System(system), _) if shows_sessions(system) => {
-                let reader = self.current_user().role;
-                self.access.activity_readers.push(reader);
+/// Requires SELECT on the target of a write that also reads it.
+pub(super) fn check_target_readable(binder: &Binder<'_>, name: &ObjectName) -> Result<(), SqlError> {
+    if binder.checked_role().superuser {
+        return Ok(());
+    }
+    check_access(binder, resolve_relation(binder, name)?, Privileges::SELECT)
+}
+
+/// Records what later checks need to know about a relation in FROM.
+pub(super) fn record_read(binder: &mut Binder<'_>, relation: &Relation, item: &FromItem) {
+    match (relation, item) {
+        (Relation::System(system), _) if shows_sessions(system) => {
+            let reader = binder.current_user().role;
+            binder.access.activity_readers.push(reader);
+        }
+        (_, FromItem::Table { rel, .. } | FromItem::Subquery { rel, .. }) => {
+            if let Err(error) = check_access(binder, relation, Privileges::UPDATE) {
+                binder.access.unlockable.push((*rel, error));
             }
-            (_, FromItem::Table { rel, .. } | FromItem::Subquery { rel, .. }) => {
-                if let Err(error) = self.check_access(relation, Privileges::UPDATE) {
-                    self.access.unlockable.push((*rel, error));
-                }
-            }
-            _ => {}
         }
+        _ => {}
     }
+}
 
-    /// Requires UPDATE on each relation that FOR UPDATE or FOR SHARE locks, including those in subqueries and views.
-    /// `only` lists the items that OF names; if it is empty, the clause applies to all items.
-    pub(super) fn check_lockable_item(&self, item: &FromItem, only: &[RelId]) -> Result<(), SqlError> {
-        let (rel, inner) = match item {
-            FromItem::Join { left, right, .. } => {
-                self.check_lockable_item(left, only)?;
-                return self.check_lockable_item(right, only);
-            }
-            FromItem::Table { rel, .. } => (rel, &[][..]),
-            FromItem::Subquery { rel, subquery, .. } => match &subquery.query.body {
-                Body::Select(select) => (rel, &select.from[..]),
-                _ => (rel, &[][..]),
-            },
-            _ => return Ok(()),
-        };
-        if !only.is_empty() && !only.contains(rel) {
-            return Ok(());
+/// Requires UPDATE on each relation that FOR UPDATE or FOR SHARE locks, including those in subqueries and views.
+/// `only` lists the items that OF names; if it is empty, the clause applies to all items.
+pub(super) fn check_lockable_item(binder: &Binder<'_>, item: &FromItem, only: &[RelId]) -> Result<(), SqlError> {
+    let (rel, inner) = match item {
+        FromItem::Join { left, right, .. } => {
+            check_lockable_item(binder, left, only)?;
+            return check_lockable_item(binder, right, only);
         }
-        if let Some((_, error)) = self.access.unlockable.iter().find(|(unlockable, _)| unlockable == rel) {
-            return Err(error.clone());
-        }
-        inner.iter().try_for_each(|item| self.check_lockable_item(item, &[]))
+        FromItem::Table { rel, .. } => (rel, &[][..]),
+        FromItem::Subquery { rel, subquery, .. } => match &subquery.query.body {
+            Body::Select(select) => (rel, &select.from[..]),
+            _ => (rel, &[][..]),
+        },
+        _ => return Ok(()),
+    };
+    if !only.is_empty() && !only.contains(rel) {
+        return Ok(());
     }
+    if let Some((_, error)) = binder.access.unlockable.iter().find(|(unlockable, _)| unlockable == rel) {
+        return Err(error.clone());
+    }
+    inner.iter().try_for_each(|item| check_lockable_item(binder, item, &[]))
+}
 
-    /// Returns the role whose privileges decide what `pg_stat_activity` shows, if all references agree on one that is
-    /// not the session's current user.
-    pub(super) fn activity_reader(&self) -> Option<Oid> {
-        let (first, rest) = self.access.activity_readers.split_first()?;
-        (*first != self.settings.identity.role && rest.iter().all(|other| other == first)).then_some(*first)
-    }
+/// Returns the role whose privileges decide what `pg_stat_activity` shows, if all references agree on one that is
+/// not the session's current user.
+pub(super) fn activity_reader(binder: &Binder<'_>) -> Option<Oid> {
+    let (first, rest) = binder.access.activity_readers.split_first()?;
+    (*first != binder.settings.identity.role && rest.iter().all(|other| other == first)).then_some(*first)
+}
 
-    /// Requires the privileges to call a user-defined function.
-    pub(crate) fn check_execute(&self, routine: &Routine, name: &str) -> Result<(), SqlError> {
-        if !self.access.scope.in_view {
-            self.check_schema(Oid(routine.schema), Privileges::USAGE)?;
-        }
-        let executed = !self.access.scope.unchecked && self.rewrites.is_none();
-        match executed && !self.catalog.may(self.current_user(), Kind::Function, routine.oid(), Privileges::EXECUTE) {
-            true => Err(denied("function", name)),
-            false => Ok(()),
-        }
+/// Requires the privileges to call a user-defined function.
+pub(super) fn check_execute(binder: &Binder<'_>, routine: &Routine, name: &str) -> Result<(), SqlError> {
+    if !binder.access.scope.in_view {
+        check_schema(binder, Oid(routine.schema), Privileges::USAGE)?;
     }
+    let executed = !binder.access.scope.unchecked && binder.view_edits.is_none();
+    match executed && !binder.catalog.may(binder.current_user(), Kind::Function, routine.oid(), Privileges::EXECUTE) {
+        true => Err(privilege_denied("function", name)),
+        false => Ok(()),
+    }
+}
 
-    /// Requires a privilege on a schema.
-    pub(crate) fn check_schema(&self, schema: Oid, wanted: Privileges) -> Result<(), SqlError> {
-        self.check_schema_for(self.asking(), schema, wanted)
-    }
+/// Requires a privilege on a schema.
+pub(super) fn check_schema(binder: &Binder<'_>, schema: Oid, wanted: Privileges) -> Result<(), SqlError> {
+    check_schema_for(binder, binder.checked_role(), schema, wanted)
+}
 
-    /// Requires that a given role has a privilege on a schema.
-    pub(crate) fn check_schema_for(&self, who: &Identity, schema: Oid, wanted: Privileges) -> Result<(), SqlError> {
-        if self.catalog.may(who, Kind::Schema, schema, wanted) {
-            return Ok(());
-        }
-        let name = self.catalog.schema_by_oid(schema).map(|schema| schema.name.clone()).unwrap_or_default();
-        Err(denied("schema", &name))
+/// Requires that a given role has a privilege on a schema.
+pub(super) fn check_schema_for(
+    binder: &Binder<'_>,
+    role_identity: &Identity,
+    schema: Oid,
+    wanted: Privileges,
+) -> Result<(), SqlError> {
+    if binder.catalog.may(role_identity, Kind::Schema, schema, wanted) {
+        return Ok(());
     }
+    let name = binder.catalog.schema_by_oid(schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    Err(privilege_denied("schema", &name))
+}
 
-    /// Requires USAGE on a type that a new object depends on.
-    pub(crate) fn check_type_usage(&self, ty: Type) -> Result<(), SqlError> {
-        let ty = ty.said.domain.unwrap_or(ty.id);
-        let ty = ty.element().filter(|element| element.is_users()).unwrap_or(ty);
-        if !ty.is_users() || self.catalog.may(self.asking(), Kind::Type, Oid(ty.0), Privileges::USAGE) {
-            return Ok(());
-        }
-        Err(denied("type", &self.visible_type_name(ty)))
+/// Requires USAGE on a type that a new object depends on.
+pub(super) fn check_type_usage(binder: &Binder<'_>, ty: Type) -> Result<(), SqlError> {
+    let ty = ty.said.domain.unwrap_or(ty.id);
+    let ty = ty.element().filter(|element| element.is_users()).unwrap_or(ty);
+    if !ty.is_users() || binder.catalog.may(binder.checked_role(), Kind::Type, Oid(ty.0), Privileges::USAGE) {
+        return Ok(());
     }
+    Err(privilege_denied("type", &visible_type_name(binder, ty)))
+}
 
-    /// Returns a type's name, qualified with its schema unless the search path finds it.
-    pub(crate) fn visible_type_name(&self, ty: TypeId) -> String {
-        self.catalog.type_name(ty, &self.search_path()).unwrap_or_else(|| super::type_name(ty))
-    }
+/// Returns a type's name, qualified with its schema unless the search path finds it.
+pub(super) fn visible_type_name(binder: &Binder<'_>, ty: TypeId) -> String {
+    binder.catalog.type_name(ty, &binder.search_path()).unwrap_or_else(|| type_name(ty))
+}
 
-    /// Requires membership in the predefined role that grants access to server files.
-    pub(crate) fn check_files(&self, role: Oid, what: &str) -> Result<(), SqlError> {
-        if self.asking().has(role) {
-            return Ok(());
-        }
-        let name = if what.contains("from") { "pg_read_server_files" } else { "pg_write_server_files" };
-        Err(insufficient(format!("must be superuser or have privileges of the {name} role to {what}"))
-            .hint("Anyone can COPY to stdout or from stdin. psql's \\copy command also works for anyone."))
+/// Requires membership in the predefined role that grants access to server files.
+pub(super) fn check_file_access(binder: &Binder<'_>, role: Oid, what: &str) -> Result<(), SqlError> {
+    if binder.checked_role().has(role) {
+        return Ok(());
     }
+    let name = if what.contains("from") { "pg_read_server_files" } else { "pg_write_server_files" };
+    Err(insufficient_privilege(format!("must be superuser or have privileges of the {name} role to {what}"))
+        .hint("Anyone can COPY to stdout or from stdin. psql's \\copy command also works for anyone."))
 }

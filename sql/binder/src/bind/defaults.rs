@@ -8,133 +8,189 @@ use cairn_sql_catalog::schema::{Check, Oid, Table};
 use cairn_sql_types::resolve::{Callable, FunctionMatch, function};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
-use super::coerce::Placed;
+use super::ddl::identity::identity_sequence;
+use super::expr::coerce::{LocatedExpr, coerce_for_assignment, try_coerce};
+use super::expr::user_types::add_domain_check;
+use super::expr::{bind_condition, bind_expr};
+use super::from::table_scope;
 use super::scope::ScopeItem;
-use super::{Binder, Place};
-use crate::syntax::ast::Expr as Syntax;
-use crate::tree::{BoundCheck, Expr, RelId};
+use super::types::get_user_type;
+use super::{Binder, Clause, type_name};
+use crate::syntax::ast;
+use crate::tree::{BoundCheck, Expr, Insert, InsertSource, RelId};
 
-impl Binder<'_> {
-    /// Binds a column's default, coerced to the column's type. `None` means NULL.
-    pub(crate) fn column_default(&mut self, table: &Table, column: usize) -> Result<Option<Expr>, SqlError> {
-        let definition = &table.columns[column];
-        if definition.generated {
-            // A generated column is computed later, from the row's other values.
-            return Ok(None);
-        }
-        if let Some(text) = &definition.default {
-            let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
-            let bound = self.default_value(&syntax, definition.ty, &definition.name);
-            return bound.map(Some).map_err(crate::position::without);
-        }
-        if definition.identity.is_none() {
-            return self.domain_default(definition.domain, definition.ty, &definition.name);
-        }
-        let sequence = self.identity_sequence(table.oid, column)?.oid;
-        let next = self.next_value(sequence)?;
-        self.assign(Placed { expr: next, pos: 0 }, definition.ty, &definition.name).map(Some)
+/// Binds a column's default, coerced to the column's type. `None` means NULL.
+pub(super) fn column_default(binder: &mut Binder<'_>, table: &Table, column: usize) -> Result<Option<Expr>, SqlError> {
+    let definition = &table.columns[column];
+    if definition.generated {
+        // A generated column is computed later, from the row's other values.
+        return Ok(None);
     }
-
-    /// Binds the default that a column inherits from its domain.
-    pub(crate) fn domain_default(
-        &mut self,
-        domain: Option<TypeId>,
-        ty: Type,
-        column: &str,
-    ) -> Result<Option<Expr>, SqlError> {
-        let Some(domain) = domain.filter(|domain| domain.element().is_none()) else { return Ok(None) };
-        let found = self.user_type(domain)?;
-        let Some(text) = found.domain().and_then(|domain| domain.default.as_ref()) else { return Ok(None) };
+    if let Some(text) = &definition.default {
         let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
-        self.default_value(&syntax, ty, column).map(Some).map_err(crate::position::without)
+        let bound = bind_default(binder, &syntax, definition.ty, &definition.name);
+        return bound.map(Some).map_err(crate::position::without);
     }
+    if definition.identity.is_none() {
+        return domain_default(binder, definition.domain, definition.ty, &definition.name);
+    }
+    let sequence = identity_sequence(binder, table.oid, column)?.oid;
+    let next = next_value(binder, sequence)?;
+    coerce_for_assignment(binder, LocatedExpr { expr: next, pos: 0 }, definition.ty, &definition.name).map(Some)
+}
 
-    /// Returns checks that validate the domain columns of a new row. They are never false: a violated domain raises its
-    /// own error.
-    fn domain_checks(&mut self, table: &Table, rel: RelId) -> Vec<BoundCheck> {
-        let mut checks = Vec::new();
-        for (index, column) in table.live_columns() {
-            if let Some(domain) = column.domain {
-                let value = self.checked(Expr::Column(rel, index, column.ty), domain);
-                let seen = Expr::IsNull { arg: Box::new(value), negated: false };
-                let always = Expr::Const(Datum::Bool(true), Type::plain(TypeId::BOOL));
-                checks.push(BoundCheck { name: Arc::from(""), expr: Expr::Or(vec![seen, always]), view: false });
-            }
+/// Binds the default that a column inherits from its domain.
+pub(super) fn domain_default(
+    binder: &mut Binder<'_>,
+    domain: Option<TypeId>,
+    ty: Type,
+    column: &str,
+) -> Result<Option<Expr>, SqlError> {
+    let Some(domain) = domain.filter(|domain| domain.element().is_none()) else { return Ok(None) };
+    let found = get_user_type(binder, domain)?;
+    let Some(text) = found.domain().and_then(|domain| domain.default.as_ref()) else { return Ok(None) };
+    let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
+    bind_default(binder, &syntax, ty, column).map(Some).map_err(crate::position::without)
+}
+
+/// Returns checks that validate the domain columns of a new row. They are never false: a violated domain raises its
+/// own error.
+fn domain_checks(binder: &mut Binder<'_>, table: &Table, rel: RelId) -> Vec<BoundCheck> {
+    let mut checks = Vec::new();
+    for (index, column) in table.live_columns() {
+        if let Some(domain) = column.domain {
+            let value = add_domain_check(binder, Expr::Column(rel, index, column.ty), domain);
+            let seen = Expr::IsNull { arg: Box::new(value), negated: false };
+            let always = Expr::Const(Datum::Bool(true), Type::plain(TypeId::BOOL));
+            checks.push(BoundCheck { name: Arc::from(""), expr: Expr::Or(vec![seen, always]), view: false });
         }
-        checks
     }
+    checks
+}
 
-    /// Binds a default expression and coerces it to the column's type.
-    pub(crate) fn default_value(&mut self, syntax: &Syntax, ty: Type, column: &str) -> Result<Expr, SqlError> {
-        self.isolated(|this| {
-            this.in_place(Place::Default, |this| {
-                let placed = this.expr(syntax)?;
-                let from = placed.ty();
-                this.try_coerce(placed, ty, cairn_sql_types::kernel::CastContext::Assignment)?.ok_or_else(|| {
-                    let message = format!(
-                        "column \"{column}\" is of type {} but default expression is of type {}",
-                        crate::bind::type_name(ty.id),
-                        crate::bind::type_name(from)
-                    );
-                    SqlError::new(cairn_sql_types::SqlState::DATATYPE_MISMATCH, message)
-                        .hint("You will need to rewrite or cast the expression.")
-                })
+/// Binds a default expression and coerces it to the column's type.
+pub(super) fn bind_default(
+    binder: &mut Binder<'_>,
+    syntax: &ast::Expr,
+    ty: Type,
+    column: &str,
+) -> Result<Expr, SqlError> {
+    binder.isolated(|binder| {
+        binder.in_clause(Clause::Default, |binder| {
+            let placed = bind_expr(binder, syntax)?;
+            let from = placed.ty();
+            try_coerce(binder, placed, ty, cairn_sql_types::kernel::CastContext::Assignment)?.ok_or_else(|| {
+                let message = format!(
+                    "column \"{column}\" is of type {} but default expression is of type {}",
+                    type_name(ty.id),
+                    type_name(from)
+                );
+                SqlError::new(cairn_sql_types::SqlState::DATATYPE_MISMATCH, message)
+                    .hint("You will need to rewrite or cast the expression.")
             })
         })
-    }
+    })
+}
 
-    /// Builds `nextval(sequence)` for an identity column, which needs no privilege on its sequence.
-    fn next_value(&mut self, sequence: Oid) -> Result<Expr, SqlError> {
-        let resolved = match function("nextval", &[TypeId::REGCLASS], false)? {
-            FunctionMatch::Call(resolved) => resolved,
-            FunctionMatch::Cast(_) => return Err(SqlError::internal("nextval is a function")),
-        };
-        let Callable::Function(found) = resolved.callable else {
-            return Err(SqlError::internal("nextval is a function"));
-        };
-        let argument = Expr::Const(Datum::Oid(sequence.0), Type::plain(TypeId::REGCLASS));
-        self.note_volatility(found.volatility);
-        let role = (!self.settings.identity.superuser).then_some(cairn_sql_catalog::functions::OWNER);
-        Ok(crate::run_as::call(found, vec![argument], Type::plain(resolved.result), role))
-    }
+/// Builds `nextval(sequence)` for an identity column, which needs no privilege on its sequence.
+fn next_value(binder: &mut Binder<'_>, sequence: Oid) -> Result<Expr, SqlError> {
+    let resolved = match function("nextval", &[TypeId::REGCLASS], false)? {
+        FunctionMatch::Call(resolved) => resolved,
+        FunctionMatch::Cast(_) => return Err(SqlError::internal("nextval is a function")),
+    };
+    let Callable::Function(found) = resolved.callable else {
+        return Err(SqlError::internal("nextval is a function"));
+    };
+    let argument = Expr::Const(Datum::Oid(sequence.0), Type::plain(TypeId::REGCLASS));
+    binder.record_volatility(found.volatility);
+    let role = (!binder.settings.identity.superuser).then_some(cairn_sql_catalog::functions::OWNER);
+    Ok(crate::run_as::call(found, vec![argument], Type::plain(resolved.result), role))
+}
 
-    /// Binds a table's domain and CHECK constraints. `rel` represents the new row.
-    pub(crate) fn checks(&mut self, table: &Arc<Table>, rel: RelId) -> Result<Vec<BoundCheck>, SqlError> {
-        let mut checks = self.domain_checks(table, rel);
-        for check in &table.checks {
-            checks.push(self.check(table, check, rel)?);
+/// Binds a table's domain and CHECK constraints. `rel` represents the new row.
+pub(super) fn bind_checks(
+    binder: &mut Binder<'_>,
+    table: &Arc<Table>,
+    rel: RelId,
+) -> Result<Vec<BoundCheck>, SqlError> {
+    let mut checks = domain_checks(binder, table, rel);
+    for check in &table.checks {
+        checks.push(bind_check(binder, table, check, rel)?);
+    }
+    Ok(checks)
+}
+
+fn bind_check(binder: &mut Binder<'_>, table: &Arc<Table>, check: &Check, rel: RelId) -> Result<BoundCheck, SqlError> {
+    let syntax = crate::parse::parse_expression(&check.expression).map_err(crate::position::without)?;
+    let scope = unaliased_table_scope(binder, table, rel)?;
+    let expr = bind_check_condition(binder, &syntax, scope).map_err(crate::position::without)?;
+    Ok(BoundCheck { name: check.name.clone(), expr, view: false })
+}
+
+/// Returns the scope item of a table without an alias.
+pub(super) fn unaliased_table_scope(
+    binder: &Binder<'_>,
+    table: &Arc<Table>,
+    rel: RelId,
+) -> Result<ScopeItem, SqlError> {
+    table_scope(binder, table, rel, None)
+}
+
+/// Binds the condition of a CHECK constraint, with only `scope` visible.
+pub(super) fn bind_check_condition(
+    binder: &mut Binder<'_>,
+    syntax: &ast::Expr,
+    scope: ScopeItem,
+) -> Result<Expr, SqlError> {
+    bind_row_condition(binder, syntax, scope, Clause::Check, "CHECK")
+}
+
+/// Binds a condition with only `scope` visible. `clause_name` appears in type errors.
+pub(super) fn bind_row_condition(
+    binder: &mut Binder<'_>,
+    syntax: &ast::Expr,
+    scope: ScopeItem,
+    clause: Clause,
+    clause_name: &'static str,
+) -> Result<Expr, SqlError> {
+    binder.isolated(|binder| {
+        binder.level().items = vec![scope];
+        binder.in_clause(clause, |binder| bind_condition(binder, syntax, clause_name))
+    })
+}
+
+impl Binder<'_> {
+    /// Binds the INSERT that COPY FROM performs on these columns, with the other columns' defaults and the table's
+    /// checks. Its source is empty, because the caller supplies the rows.
+    pub fn table_insert(&mut self, table: &Arc<Table>, columns: &[usize]) -> Result<Insert, SqlError> {
+        let rel = self.new_rel();
+        let mut defaults = Vec::new();
+        for (column, _) in table.live_columns().filter(|(column, _)| !columns.contains(column)) {
+            if let Some(default) = column_default(self, table, column)? {
+                defaults.push((column, default));
+            }
         }
-        Ok(checks)
-    }
-
-    pub(super) fn check(&mut self, table: &Arc<Table>, check: &Check, rel: RelId) -> Result<BoundCheck, SqlError> {
-        let syntax = crate::parse::parse_expression(&check.expression).map_err(crate::position::without)?;
-        let scope = self.own_scope(table, rel)?;
-        let expr = self.check_condition(&syntax, scope).map_err(crate::position::without)?;
-        Ok(BoundCheck { name: check.name.clone(), expr, view: false })
-    }
-
-    /// Returns the scope item of a table without an alias.
-    pub(crate) fn own_scope(&self, table: &Arc<Table>, rel: RelId) -> Result<ScopeItem, SqlError> {
-        self.table_scope(table, rel, None)
-    }
-
-    /// Binds the condition of a CHECK constraint, with only `scope` visible.
-    pub(crate) fn check_condition(&mut self, syntax: &Syntax, scope: ScopeItem) -> Result<Expr, SqlError> {
-        self.row_condition(syntax, scope, Place::Check, "CHECK")
-    }
-
-    /// Binds a condition with only `scope` visible. `clause_name` appears in type errors.
-    pub(crate) fn row_condition(
-        &mut self,
-        syntax: &Syntax,
-        scope: ScopeItem,
-        place: Place,
-        clause: &'static str,
-    ) -> Result<Expr, SqlError> {
-        self.isolated(|this| {
-            this.level().items = vec![scope];
-            this.in_place(place, |this| this.condition(syntax, clause))
+        Ok(Insert {
+            table: table.clone(),
+            rel,
+            source: InsertSource::Values(Vec::new()),
+            columns: columns.to_vec(),
+            defaults,
+            checks: bind_checks(self, table, rel)?,
+            on_conflict: None,
+            returning: Vec::new(),
+            returning_columns: Vec::new(),
         })
+    }
+
+    /// Binds one CHECK constraint. Returns it with the relation that represents the table's row.
+    pub fn table_check(&mut self, table: &Arc<Table>, check: &Check) -> Result<(RelId, BoundCheck), SqlError> {
+        let rel = self.new_rel();
+        Ok((rel, bind_check(self, table, check, rel)?))
+    }
+
+    /// Binds a column's default, coerced to the column's type. `None` means NULL.
+    pub fn table_default(&mut self, table: &Table, column: usize) -> Result<Option<Expr>, SqlError> {
+        column_default(self, table, column)
     }
 }

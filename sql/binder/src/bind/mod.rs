@@ -18,69 +18,20 @@
 
 pub(crate) mod access;
 mod authorize;
-mod call;
-mod case;
-mod changed;
-mod coerce;
-mod collation;
-mod conflict;
-mod copy;
-mod cte;
-mod current_row;
 mod ddl;
-mod declared;
 mod defaults;
-mod delete;
-mod direct;
-mod effects;
+mod dml;
 mod expr;
-mod extensions;
-mod file;
-mod fold;
 mod from;
-mod function;
-mod group;
-mod hand_down;
-mod hypothetical;
-mod immutable;
-pub(crate) mod inline;
-mod inner_calls;
-mod input;
-mod insert;
-mod join;
-mod json_row;
-mod late_calls;
-mod late_numbers;
-mod matching;
-mod merge;
-mod missing_rows;
-mod name_character;
-mod named;
-mod names;
-mod once;
-mod operator;
-mod order;
+mod namespace;
 mod params;
-mod part_assignment;
-mod parts;
 mod query;
-mod remembered;
-mod row;
+mod rewrite;
+mod routine;
 mod scope;
-mod search;
-mod select;
-mod setop;
-mod strict;
-mod subquery;
-mod system_columns;
-mod target;
-mod through_view;
+mod stored_text;
 mod types;
-mod update;
-mod user_types;
 mod utility;
-mod values;
-mod window;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -90,6 +41,18 @@ use cairn_sql_catalog::schema::{Oid, ViewRead};
 use cairn_sql_types::kernel::{EvalContext, Volatility};
 use cairn_sql_types::{SqlError, SqlState};
 
+use self::access::activity_reader;
+use self::authorize::authorize;
+use self::ddl::bind_ddl;
+use self::ddl::create_table::bind_select_into;
+use self::dml::delete::bind_delete;
+use self::dml::insert::bind_insert;
+use self::dml::merge::bind_merge;
+use self::dml::update::bind_update;
+use self::params::Params;
+use self::query::bind_query;
+use self::rewrite::inner_calls::place_inner_calls;
+use self::utility::bind_utility;
 use crate::ParsedStatement;
 use crate::notice::Notice;
 use crate::procedure::Variables;
@@ -99,53 +62,52 @@ use crate::syntax::ast;
 use crate::syntax::token::Pos;
 use crate::tree::{CteId, OutputColumn, RelId, Statement, Utility};
 
-pub use ddl::domain::rules_of;
-pub(crate) use params::Params;
-pub(crate) use system_columns::equality;
-pub(crate) use target::output_name;
+pub use self::ddl::domain::rules_of;
+pub(crate) use self::expr::system_columns::equality;
+pub(crate) use self::query::target::output_name;
 
-/// Binds statements against one catalog snapshot.
+/// Binds statements against one catalog snapshot, and holds the state of the statement being bound.
 pub struct Binder<'a> {
     pub(crate) catalog: &'a Catalog,
-    pub(crate) settings: &'a BindSettings,
+    settings: &'a BindSettings,
     /// Used to read literals and fold constants.
-    pub(crate) context: &'a EvalContext<'a>,
-    pub(crate) params: Params,
-    pub(crate) levels: Vec<scope::Level>,
-    pub(crate) tables: Vec<TableUse>,
-    pub(crate) flags: Flags,
-    pub(crate) notices: Vec<Notice>,
-    pub(crate) stack: StackGuard,
+    context: &'a EvalContext<'a>,
+    params: Params,
+    levels: Vec<scope::Level>,
+    tables: Vec<TableUse>,
+    flags: Flags,
+    notices: Vec<Notice>,
+    stack: StackGuard,
     /// The text being bound.
-    pub(crate) source: Arc<str>,
-    pub(crate) place: Place,
+    source: Arc<str>,
+    clause: Clause,
     /// Whether constants are folded. Off while binding a definition that is stored as text.
-    pub(crate) folding: bool,
+    folding: bool,
     /// The row proposed by INSERT ... ON CONFLICT DO UPDATE. In RETURNING, its first column is `xmax`.
-    pub(crate) conflicting: Option<RelId>,
+    conflict_rel: Option<RelId>,
     /// Whether `ctid` has been referenced, so that conditions may contain comparisons with it.
-    pub(crate) addressed: bool,
+    uses_ctid: bool,
     /// The nullable relations without a key that need a presence column for a whole-row reference.
-    pub(crate) marked: BTreeSet<RelId>,
+    presence_rels: BTreeSet<RelId>,
     /// The collation and position of each COLLATE clause.
     collations: Vec<(u32, Pos)>,
     /// The number of enclosing ROW constructors.
-    pub(crate) row_depth: usize,
+    row_depth: usize,
     next_rel: u32,
     next_cte: u32,
     /// The views being expanded, to detect recursion.
     views: Vec<Oid>,
     /// In a SQL function's body, the query level that holds its parameters. Outer levels are not visible.
-    parameters: Option<usize>,
+    parameter_level: Option<usize>,
     /// The roles whose privileges apply to the text being bound.
     access: access::Access,
     /// While a view is being defined, the replacements that turn its text into the stored form: start, end and new
     /// text.
-    pub(crate) rewrites: Option<Vec<(Pos, Pos, String)>>,
+    view_edits: Option<Vec<(Pos, Pos, String)>>,
     /// While a view is being defined, the relations that it depends on.
-    pub(crate) reads: Vec<ViewRead>,
+    view_reads: Vec<ViewRead>,
     /// While a view is being expanded, the relations that its names referred to when it was defined.
-    pub(crate) meaning: Option<Arc<[ViewRead]>>,
+    view_bindings: Option<Arc<[ViewRead]>>,
     /// The PL/pgSQL variables in scope.
     variables: Option<&'a Variables>,
 }
@@ -153,7 +115,7 @@ pub struct Binder<'a> {
 /// The clause that contains an expression, like PostgreSQL's `ParseExprKind`. It determines whether aggregates, window
 /// functions and set-returning functions are allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Clause {
     Targets,
     Where,
     Having,
@@ -185,7 +147,7 @@ pub(crate) enum Place {
 }
 
 /// Returns an error positioned at a byte offset in the text.
-pub(crate) fn at(state: SqlState, message: impl Into<String>, pos: Pos) -> SqlError {
+fn error_at(state: SqlState, message: impl Into<String>, pos: Pos) -> SqlError {
     SqlError::new(state, message).at(pos + 1)
 }
 
@@ -197,7 +159,7 @@ impl<'a> Binder<'a> {
         context: &'a EvalContext<'a>,
         params: Vec<Parameter>,
     ) -> Self {
-        let params = params.into_iter().map(|param| user_types::without_domain(catalog, param)).collect();
+        let params = params.into_iter().map(|param| types::without_domain(catalog, param)).collect();
         Self {
             catalog,
             settings,
@@ -209,21 +171,21 @@ impl<'a> Binder<'a> {
             notices: Vec::new(),
             stack: StackGuard::new(),
             source: Arc::from(""),
-            place: Place::Targets,
+            clause: Clause::Targets,
             folding: true,
-            conflicting: None,
-            addressed: false,
-            marked: BTreeSet::new(),
+            conflict_rel: None,
+            uses_ctid: false,
+            presence_rels: BTreeSet::new(),
             collations: Vec::new(),
             row_depth: 0,
             next_rel: 0,
             next_cte: 0,
             views: Vec::new(),
-            parameters: None,
+            parameter_level: None,
             access: access::Access::default(),
-            rewrites: None,
-            reads: Vec::new(),
-            meaning: None,
+            view_edits: None,
+            view_reads: Vec::new(),
+            view_bindings: None,
             variables: None,
         }
     }
@@ -258,18 +220,17 @@ impl<'a> Binder<'a> {
         self.stack = StackGuard::new();
         self.source = statement.source.clone();
         self.notices.extend(statement.notices.iter().cloned());
-        let mut tree = self
-            .statement(&statement.tree)
+        let mut tree = bind_statement(self, &statement.tree)
             .map_err(|error| crate::position::in_characters(error, &statement.source))?;
         if self.flags.on_core || self.flags.acts {
-            self.flags.staged = self.place_inner_calls(&mut tree);
+            self.flags.staged = place_inner_calls(self, &mut tree);
         }
         if self.flags.locking {
             self.flags.staged |= tree.lift_locking_queries();
         }
         let params = self.params.finish().map_err(|error| crate::position::in_characters(error, &statement.source))?;
-        let columns = columns_of(&tree);
-        self.flags.activity_reader = self.activity_reader();
+        let columns = result_columns(&tree);
+        self.flags.activity_reader = activity_reader(self);
         Ok(Bound {
             statement: tree,
             params,
@@ -280,46 +241,25 @@ impl<'a> Binder<'a> {
         })
     }
 
-    pub(crate) fn statement(&mut self, statement: &ast::Statement) -> Result<Statement, SqlError> {
-        self.authorize(statement)?;
-        Ok(match statement {
-            ast::Statement::Query(query) => {
-                if let Some(ddl) = self.select_into(query)? {
-                    return Ok(Statement::Ddl(Box::new(ddl)));
-                }
-                Statement::Query(Box::new(self.query(query)?))
-            }
-            ast::Statement::Insert(insert) => Statement::Insert(Box::new(self.insert(insert)?)),
-            ast::Statement::Update(update) => Statement::Update(Box::new(self.update(update)?)),
-            ast::Statement::Delete(delete) => Statement::Delete(Box::new(self.delete(delete)?)),
-            ast::Statement::Merge(merge) => Statement::Merge(Box::new(self.merge_statement(merge)?)),
-            ast::Statement::Ddl(ddl) => {
-                self.flags.read_only = false;
-                Statement::Ddl(Box::new(self.ddl(ddl)?))
-            }
-            ast::Statement::Utility(utility) => Statement::Utility(Box::new(self.utility(utility)?)),
-        })
-    }
-
-    pub(crate) fn new_rel(&mut self) -> RelId {
+    fn new_rel(&mut self) -> RelId {
         self.next_rel += 1;
         RelId(self.next_rel - 1)
     }
 
-    pub(crate) fn new_cte(&mut self) -> CteId {
+    fn new_cte(&mut self) -> CteId {
         self.next_cte += 1;
         CteId(self.next_cte - 1)
     }
 
     /// Records that the statement reads or writes a table.
-    pub(crate) fn touch(&mut self, table: Oid, write: bool) {
+    fn record_table_use(&mut self, table: Oid, write: bool) {
         match self.tables.iter_mut().find(|known| known.table == table) {
             Some(known) => known.write |= write,
             None => self.tables.push(TableUse { table, write, locked: false }),
         }
     }
 
-    pub(crate) fn note_volatility(&mut self, volatility: Volatility) {
+    fn record_volatility(&mut self, volatility: Volatility) {
         match volatility {
             Volatility::Immutable => {}
             Volatility::Stable => self.flags.stable = true,
@@ -327,17 +267,17 @@ impl<'a> Binder<'a> {
         }
     }
 
-    pub(crate) fn notice(&mut self, message: impl Into<String>) {
+    fn notice(&mut self, message: impl Into<String>) {
         self.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
     }
 
     /// Queues a WARNING for the client.
-    pub(crate) fn warning(&mut self, message: impl Into<String>) {
+    fn warning(&mut self, message: impl Into<String>) {
         self.notices.push(Notice::new(SqlState::WARNING, message));
     }
 
     /// Runs `bind` without constant folding, for a definition that is stored as text.
-    pub(crate) fn as_written<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+    fn without_folding<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         let outer = std::mem::replace(&mut self.folding, false);
         let result = bind(self);
         self.folding = outer;
@@ -345,16 +285,38 @@ impl<'a> Binder<'a> {
     }
 
     /// Runs `bind` for expressions in the given clause.
-    pub(crate) fn in_place<T>(&mut self, place: Place, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let outer = std::mem::replace(&mut self.place, place);
+    fn in_clause<T>(&mut self, clause: Clause, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = std::mem::replace(&mut self.clause, clause);
         let result = bind(self);
-        self.place = outer;
+        self.clause = outer;
         result
     }
 }
 
+/// Authorizes and binds a statement, which may be nested in EXPLAIN or in a CTE.
+fn bind_statement(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Statement, SqlError> {
+    authorize(binder, statement)?;
+    Ok(match statement {
+        ast::Statement::Query(query) => {
+            if let Some(ddl) = bind_select_into(binder, query)? {
+                return Ok(Statement::Ddl(Box::new(ddl)));
+            }
+            Statement::Query(Box::new(bind_query(binder, query)?))
+        }
+        ast::Statement::Insert(insert) => Statement::Insert(Box::new(bind_insert(binder, insert)?)),
+        ast::Statement::Update(update) => Statement::Update(Box::new(bind_update(binder, update)?)),
+        ast::Statement::Delete(delete) => Statement::Delete(Box::new(bind_delete(binder, delete)?)),
+        ast::Statement::Merge(merge) => Statement::Merge(Box::new(bind_merge(binder, merge)?)),
+        ast::Statement::Ddl(ddl) => {
+            binder.flags.read_only = false;
+            Statement::Ddl(Box::new(bind_ddl(binder, ddl)?))
+        }
+        ast::Statement::Utility(utility) => Statement::Utility(Box::new(bind_utility(binder, utility)?)),
+    })
+}
+
 /// Returns a statement's result columns, or `None` if it returns no rows.
-fn columns_of(statement: &Statement) -> Option<Vec<OutputColumn>> {
+fn result_columns(statement: &Statement) -> Option<Vec<OutputColumn>> {
     let returned = |columns: &Vec<OutputColumn>| (!columns.is_empty()).then(|| columns.clone());
     match statement {
         Statement::Query(query) => Some(query.columns.clone()),
@@ -371,7 +333,7 @@ fn utility_columns(utility: &Utility) -> Option<Vec<OutputColumn>> {
     use cairn_sql_types::TypeId;
     let text = |name: &str, ty| OutputColumn { name: name.into(), ty: cairn_sql_types::Type::plain(ty), source: None };
     Some(match utility {
-        Utility::Show(Some(name)) => vec![text(utility::shown_as(name), TypeId::TEXT)],
+        Utility::Show(Some(name)) => vec![text(utility::setting_column_name(name), TypeId::TEXT)],
         Utility::Show(None) => ["name", "setting", "description"].iter().map(|name| text(name, TypeId::TEXT)).collect(),
         Utility::Explain { format: crate::utility::ExplainFormat::Json, .. } => vec![text("QUERY PLAN", TypeId::JSON)],
         Utility::Explain { .. } => vec![text("QUERY PLAN", TypeId::TEXT)],
@@ -379,23 +341,41 @@ fn utility_columns(utility: &Utility) -> Option<Vec<OutputColumn>> {
     })
 }
 
-/// Returns the Levenshtein distance in characters.
-pub(crate) fn edit_distance(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in right.iter().enumerate() {
-            let replace = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = replace.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[right.len()]
+/// Returns a type's name for messages.
+fn type_name(id: cairn_sql_types::TypeId) -> String {
+    id.sql_name()
 }
 
-/// Returns a type's name for messages.
-pub(crate) fn type_name(id: cairn_sql_types::TypeId) -> String {
-    id.sql_name()
+/// Returns the name of a clause in error messages.
+fn clause_name(clause: Clause) -> &'static str {
+    match clause {
+        Clause::Targets => "SELECT",
+        Clause::Where => "WHERE",
+        Clause::Having => "HAVING",
+        Clause::GroupBy => "GROUP BY",
+        Clause::OrderBy => "ORDER BY",
+        Clause::DistinctOn => "DISTINCT ON",
+        Clause::JoinOn => "JOIN conditions",
+        Clause::FromFunction => "functions in FROM",
+        Clause::Values => "VALUES",
+        Clause::Limit => "LIMIT",
+        Clause::Offset => "OFFSET",
+        Clause::Filter => "FILTER",
+        Clause::AggregateArgument => "aggregate arguments",
+        Clause::WindowPartition => "window PARTITION BY",
+        Clause::WindowOrder => "window ORDER BY",
+        Clause::WindowFrame => "window frame offsets",
+        Clause::UpdateSet => "UPDATE",
+        Clause::MergeWhen => "MERGE WHEN conditions",
+        Clause::Returning => "RETURNING",
+        Clause::Check => "check constraints",
+        Clause::Generated => "column generation expressions",
+        Clause::Transform => "transform expressions",
+        Clause::IndexExpression => "index expressions",
+        Clause::TriggerCondition => "trigger WHEN conditions",
+        Clause::IndexPredicate => "index predicates",
+        Clause::Default => "DEFAULT expressions",
+        Clause::Execute => "EXECUTE parameters",
+        Clause::CopyWhere => "COPY FROM WHERE conditions",
+    }
 }

@@ -1,10 +1,9 @@
 //! Statement parameters. A parameter's type is declared, or inferred from its first use as in PostgreSQL's
 //! `parse_param.c`.
 
-use crate::bind::type_name;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-use super::at;
+use super::{error_at, type_name};
 use crate::settings::Parameter;
 use crate::syntax::token::Pos;
 
@@ -33,7 +32,7 @@ impl Params {
     pub(crate) fn reference(&mut self, number: u32, pos: Pos) -> Result<(usize, Type), SqlError> {
         let missing = self.closed && number as usize > self.types.len();
         if number == 0 || number > PARAMS_MAX || missing {
-            return Err(at(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${number}"), pos));
+            return Err(error_at(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${number}"), pos));
         }
         let index = number as usize - 1;
         if index >= self.types.len() {
@@ -58,7 +57,7 @@ impl Params {
         match self.types[index] {
             Some(known) if known.id != ty => {
                 let message = format!("inconsistent types deduced for parameter ${}", index + 1);
-                Err(at(SqlState::of(b"42P08"), message, pos).detail(format!(
+                Err(error_at(SqlState::of(b"42P08"), message, pos).detail(format!(
                     "{} versus {}",
                     type_name(known.id),
                     type_name(ty)
@@ -77,13 +76,13 @@ impl Params {
         all.map(|(index, (ty, spec))| match (ty, spec) {
             (Some(ty), _) => Ok(*ty),
             (None, Parameter::Lifted(_)) => Ok(Type::plain(TypeId::TEXT)),
-            (None, _) => Err(undetermined(index)),
+            (None, _) => Err(indeterminate_parameter(index)),
         })
         .collect()
     }
 }
 
-pub(crate) fn undetermined(index: usize) -> SqlError {
+pub(super) fn indeterminate_parameter(index: usize) -> SqlError {
     let message = format!("could not determine data type of parameter ${}", index + 1);
     SqlError::new(SqlState::INDETERMINATE_DATATYPE, message)
 }

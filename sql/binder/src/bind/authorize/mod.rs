@@ -21,15 +21,17 @@ use cairn_sql_catalog::rights::{Kind, Privileges};
 use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_types::{SqlError, SqlState};
 
+use self::ddl::authorize_ddl;
+use self::object::{lookup_relation, owns_database, require_create};
 use super::Binder;
-use super::access::{denied, relation_kind};
+use super::access::{check_access, privilege_denied, relation_kind};
 use crate::syntax::ast::{Body, ObjectName, Statement};
 use crate::syntax::ddl::{Persistence, Utility};
 
 type Checked = Result<(), SqlError>;
 
 /// Keeps a lookup's 42501 error, such as missing USAGE on a schema, and treats any other error as "not found".
-fn resolved<T>(lookup: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
+fn ignore_not_found<T>(lookup: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
     match lookup {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.state() == SqlState::INSUFFICIENT_PRIVILEGE => Err(error),
@@ -37,90 +39,88 @@ fn resolved<T>(lookup: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
     }
 }
 
-impl Binder<'_> {
-    /// Fails with 42501 if the current user may not run the statement.
-    pub(super) fn authorize(&mut self, statement: &Statement) -> Checked {
-        match statement {
-            Statement::Query(query) => {
-                if let Body::Select(select) = &query.body
-                    && let Some((name, persistence)) = &select.into
-                {
-                    return self.require_create(name, *persistence == Persistence::Temporary);
+/// Fails with 42501 if the current user may not run the statement.
+pub(super) fn authorize(binder: &mut Binder<'_>, statement: &Statement) -> Checked {
+    match statement {
+        Statement::Query(query) => {
+            if let Body::Select(select) = &query.body
+                && let Some((name, persistence)) = &select.into
+            {
+                return require_create(binder, name, *persistence == Persistence::Temporary);
+            }
+            Ok(())
+        }
+        // Checked during name resolution.
+        Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => Ok(()),
+        Statement::Ddl(_) if binder.current_user().superuser => Ok(()),
+        Statement::Ddl(ddl) => authorize_ddl(binder, ddl),
+        Statement::Utility(utility) => authorize_utility(binder, utility),
+    }
+}
+
+fn authorize_utility(binder: &mut Binder<'_>, utility: &Utility) -> Checked {
+    match utility {
+        Utility::LockTable { tables, wanted, .. } => {
+            for name in tables {
+                if let Some(relation) = lookup_relation(binder, name)? {
+                    require_lock(binder, &relation, *wanted, &mut Vec::new())?;
                 }
-                Ok(())
             }
-            // Checked during name resolution.
-            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => Ok(()),
-            Statement::Ddl(_) if self.current_user().superuser => Ok(()),
-            Statement::Ddl(ddl) => self.authorize_ddl(ddl),
-            Statement::Utility(utility) => self.authorize_utility(utility),
+            Ok(())
         }
+        Utility::DeclareChanges { table, .. } => require_privilege(binder, table, Privileges::SELECT),
+        Utility::Vacuum { tables, vacuum } => {
+            tables.iter().try_for_each(|(name, _)| warn_unless_maintainer(binder, name, *vacuum))
+        }
+        // The table, the files and the query are checked during name resolution.
+        Utility::Copy(_) | Utility::Declare { .. } => Ok(()),
+        // The inner statement is authorized when it is bound.
+        Utility::Explain { .. } | Utility::Prepare { .. } | Utility::Execute { .. } => Ok(()),
+        // Checked by the session at execution.
+        Utility::Plain(_) => Ok(()),
+        // These affect only the session's own state.
+        Utility::Fetch { .. }
+        | Utility::Close(_)
+        | Utility::Savepoint(_)
+        | Utility::RollbackTo(_)
+        | Utility::Release(_)
+        | Utility::Deallocate(_)
+        | Utility::Discard(_)
+        | Utility::Begin { .. } => Ok(()),
     }
+}
 
-    fn authorize_utility(&mut self, utility: &Utility) -> Checked {
-        match utility {
-            Utility::LockTable { tables, wanted, .. } => {
-                for name in tables {
-                    if let Some(relation) = self.lookup(name)? {
-                        self.require_lock(&relation, *wanted, &mut Vec::new())?;
-                    }
-                }
-                Ok(())
-            }
-            Utility::DeclareChanges { table, .. } => self.require_privilege(table, Privileges::SELECT),
-            Utility::Vacuum { tables, vacuum } => {
-                tables.iter().try_for_each(|(name, _)| self.warn_unless_maintainer(name, *vacuum))
-            }
-            // The table, the files and the query are checked during name resolution.
-            Utility::Copy(_) | Utility::Declare { .. } => Ok(()),
-            // The inner statement is authorized when it is bound.
-            Utility::Explain { .. } | Utility::Prepare { .. } | Utility::Execute { .. } => Ok(()),
-            // Checked by the session at execution.
-            Utility::Plain(_) => Ok(()),
-            // These affect only the session's own state.
-            Utility::Fetch { .. }
-            | Utility::Close(_)
-            | Utility::Savepoint(_)
-            | Utility::RollbackTo(_)
-            | Utility::Release(_)
-            | Utility::Deallocate(_)
-            | Utility::Discard(_)
-            | Utility::Begin { .. } => Ok(()),
-        }
-    }
+fn require_privilege(binder: &Binder<'_>, name: &ObjectName, wanted: Privileges) -> Checked {
+    lookup_relation(binder, name)?.map_or(Ok(()), |relation| check_access(binder, &relation, wanted))
+}
 
-    fn require_privilege(&self, name: &ObjectName, wanted: Privileges) -> Checked {
-        self.lookup(name)?.map_or(Ok(()), |relation| self.check_access(&relation, wanted))
+/// LOCK TABLE requires any one of `wanted`. Locking a view also locks the relations that it reads.
+fn require_lock(binder: &mut Binder<'_>, relation: &Relation, wanted: Privileges, views: &mut Vec<Oid>) -> Checked {
+    let (_, name, oid) = relation.identity();
+    if binder.catalog.held(binder.checked_role(), Kind::Relation, oid, wanted).0.is_empty() {
+        return Err(privilege_denied(relation_kind(relation), &name));
     }
+    let Relation::View(view) = relation else { return Ok(()) };
+    if views.contains(&oid) {
+        return Ok(());
+    }
+    views.push(oid);
+    let catalog = binder.catalog;
+    let reads = view.source.iter().flat_map(|source| source.reads.iter());
+    for read in reads.filter_map(|read| catalog.relation_by_oid(read.oid)) {
+        if matches!(read, Relation::Table(_) | Relation::View(_)) {
+            binder.in_view(view, |binder| require_lock(binder, read, wanted, views))?;
+        }
+    }
+    Ok(())
+}
 
-    /// LOCK TABLE requires any one of `wanted`. Locking a view also locks the relations that it reads.
-    fn require_lock(&mut self, relation: &Relation, wanted: Privileges, views: &mut Vec<Oid>) -> Checked {
-        let (_, name, oid) = relation.identity();
-        if self.catalog.held(self.asking(), Kind::Relation, oid, wanted).0.is_empty() {
-            return Err(denied(relation_kind(relation), &name));
-        }
-        let Relation::View(view) = relation else { return Ok(()) };
-        if views.contains(&oid) {
-            return Ok(());
-        }
-        views.push(oid);
-        let catalog = self.catalog;
-        let reads = view.source.iter().flat_map(|source| source.reads.iter());
-        for read in reads.filter_map(|read| catalog.relation_by_oid(read.oid)) {
-            if matches!(read, Relation::Table(_) | Relation::View(_)) {
-                self.in_view(view, |this| this.require_lock(read, wanted, views))?;
-            }
-        }
-        Ok(())
+/// VACUUM and ANALYZE warn about another role's table instead of failing.
+fn warn_unless_maintainer(binder: &mut Binder<'_>, name: &ObjectName, vacuum: bool) -> Checked {
+    let Some(Relation::Table(table)) = lookup_relation(binder, name)? else { return Ok(()) };
+    if !binder.catalog.owns(binder.current_user(), class::RELATION, table.oid) && !owns_database(binder) {
+        let verb = if vacuum { "vacuum" } else { "analyze" };
+        binder.warning(format!("skipping \"{}\" --- only table or database owner can {verb} it", table.name));
     }
-
-    /// VACUUM and ANALYZE warn about another role's table instead of failing.
-    fn warn_unless_maintainer(&mut self, name: &ObjectName, vacuum: bool) -> Checked {
-        let Some(Relation::Table(table)) = self.lookup(name)? else { return Ok(()) };
-        if !self.catalog.owns(self.current_user(), class::RELATION, table.oid) && !self.owns_database() {
-            let verb = if vacuum { "vacuum" } else { "analyze" };
-            self.warning(format!("skipping \"{}\" --- only table or database owner can {verb} it", table.name));
-        }
-        Ok(())
-    }
+    Ok(())
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::bind::type_name;
 use cairn_sql_catalog::notes::ColumnNotes;
 use cairn_sql_catalog::rights::Privileges;
 use cairn_sql_catalog::schema::{
@@ -12,12 +11,19 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::resolve::operator;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-use super::keys::{NewKey, check_immediate};
-use super::made_names::{Taken, constraint_name, joined};
+use super::choose_name::{
+    UsedNames, choose_constraint_name, choose_relation_name, is_relation_name_used, join_column_names,
+};
+use super::exclusion::bind_exclusion_constraint;
+use super::index::check_indexable;
+use super::keys::{NewKey, bind_key, check_immediate};
+use crate::bind::access::check_access;
+use crate::bind::defaults::bind_check_condition;
+use crate::bind::namespace::{find_relation, resolve_table};
 use crate::bind::scope::{ScopeColumn, ScopeItem};
-use crate::bind::{Binder, at};
+use crate::bind::{Binder, error_at, type_name};
 use crate::ddl::{CreateTable, NewColumn, NewForeignKey};
-use crate::syntax::ast::{Expr as Syntax, Name};
+use crate::syntax::ast::{self, Name};
 use crate::syntax::ddl::{Constraint, ConstraintKind, Foreign};
 use crate::tree::Expr;
 
@@ -45,289 +51,290 @@ impl From<&Column> for KeyColumn {
     }
 }
 
-impl Binder<'_> {
-    pub(crate) fn table_constraints(
-        &mut self,
-        table: &mut CreateTable,
-        constraints: &[Constraint],
-        taken: &mut Taken,
-    ) -> Result<(), SqlError> {
-        let columns: Vec<KeyColumn> = table.columns.iter().map(KeyColumn::from).collect();
-        // Reserve explicit names first, so that generated names avoid them.
-        for constraint in constraints {
-            let Some(name) = &constraint.name else { continue };
-            if taken.constraints.iter().any(|known| **known == *name.text) {
-                let message = match constraint.kind {
-                    ConstraintKind::Check(_) => format!("check constraint \"{}\" already exists", name.text),
-                    _ => format!("constraint \"{}\" for relation \"{}\" already exists", name.text, table.name),
-                };
-                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
-            }
-            taken.constraints.push(name.text.to_string());
-        }
-        for constraint in constraints {
-            match &constraint.kind {
-                ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) if constraint.options.index.is_some() => {
-                    let message = "cannot use an existing index in CREATE TABLE";
-                    return Err(SqlError::unsupported_message(message).at(constraint.pos + 1));
-                }
-                ConstraintKind::PrimaryKey(names) => {
-                    if table.primary_key.is_some() || table.uniques.iter().any(|index| index.primary) {
-                        let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
-                        return Err(at(SqlState::INVALID_TABLE_DEFINITION, message, constraint.pos));
-                    }
-                    let key = self.key_columns(&columns, names, "primary key", constraint.pos)?;
-                    for index in &key {
-                        table.columns[*index].not_null = true;
-                    }
-                    match self.new_key((table.schema, &table.name), &columns, key, constraint, taken)? {
-                        NewKey::Order(name, key) => table.primary_key = Some((name, key)),
-                        NewKey::Index(index) => table.uniques.push(index),
-                    }
-                }
-                ConstraintKind::Unique(names) => {
-                    let key = self.key_columns(&columns, names, "unique", constraint.pos)?;
-                    // PostgreSQL creates no second index for a duplicate unnamed constraint.
-                    let repeated = |known: &Index| {
-                        known.plain_columns().is_some_and(|known| known == key)
-                            && known.deferral == constraint.attributes.deferral
-                            && known.nulls_equal == constraint.options.nulls_equal
-                    };
-                    if constraint.name.is_none() && table.uniques.iter().any(repeated) {
-                        continue;
-                    }
-                    if let NewKey::Index(index) =
-                        self.new_key((table.schema, &table.name), &columns, key, constraint, taken)?
-                    {
-                        table.uniques.push(index);
-                    }
-                }
-                ConstraintKind::Exclude(exclude) => {
-                    let own = (table.schema, table.name.clone());
-                    table.uniques.push(self.new_exclusion((own.0, &own.1), &columns, constraint, exclude, taken)?);
-                }
-                ConstraintKind::Check(expr) => {
-                    let check = self.new_check(&table.name, &columns, constraint, expr, taken)?;
-                    // A new table has no rows that could violate it.
-                    table.checks.push(Check { not_valid: false, ..check });
-                }
-                ConstraintKind::Foreign(_) => {}
-                _ => return Err(SqlError::internal("a column constraint stays with its column")),
-            }
-        }
-        // Foreign keys come last, because a self-reference needs the table's primary key and unique constraints.
-        for constraint in constraints {
-            if let ConstraintKind::Foreign(foreign) = &constraint.kind {
-                let own = OwnTable {
-                    oid: None,
-                    schema: table.schema,
-                    name: &table.name,
-                    keys: Keys::of(table.primary_key.as_ref().map(|(_, key)| key), table.uniques.iter()),
-                };
-                let key = self.new_foreign_key(&own, &columns, constraint, foreign, taken)?;
-                table.foreign_keys.push(NewForeignKey { not_valid: false, ..key });
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the positions of a key's columns. `what` is `primary key` or `unique`.
-    pub(crate) fn key_columns(
-        &self,
-        columns: &[KeyColumn],
-        names: &[Name],
-        what: &str,
-        pos: u32,
-    ) -> Result<Vec<usize>, SqlError> {
-        let mut key = Vec::with_capacity(names.len());
-        for name in names {
-            let index =
-                columns.iter().position(|column| !column.dropped && *column.name == *name.text).ok_or_else(|| {
-                    let message = format!("column \"{}\" named in key does not exist", name.text);
-                    at(SqlState::UNDEFINED_COLUMN, message, pos)
-                })?;
-            if key.contains(&index) {
-                let message = format!("column \"{}\" appears twice in {what} constraint", name.text);
-                return Err(at(SqlState::DUPLICATE_COLUMN, message, pos));
-            }
-            check_indexable(columns[index].ty.id)?;
-            key.push(index);
-        }
-        check_key_width(key.len())?;
-        Ok(key)
-    }
-
-    /// Returns a key's explicit name, which must be free, or generates one.
-    pub(crate) fn key_name(
-        &self,
-        schema: Oid,
-        table: &str,
-        constraint: &Constraint,
-        columns: Option<&str>,
-        taken: &mut Taken,
-    ) -> Result<String, SqlError> {
-        if let Some(name) = &constraint.name {
-            if self.is_taken(schema, &name.text, taken) || taken.relations.iter().any(|known| **known == *name.text) {
-                let message = format!("relation \"{}\" already exists", name.text);
-                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-            }
-            taken.relations.push(name.text.to_string());
-            return Ok(name.text.to_string());
-        }
-        Ok(match columns {
-            None => self.relation_name(schema, (table, ""), "pkey", taken),
-            Some(columns) => self.relation_name(schema, (table, columns), "key", taken),
-        })
-    }
-
-    /// Binds a CHECK constraint to its name and stored text.
-    pub(crate) fn new_check(
-        &mut self,
-        table: &str,
-        columns: &[KeyColumn],
-        constraint: &Constraint,
-        syntax: &Syntax,
-        taken: &mut Taken,
-    ) -> Result<Check, SqlError> {
-        let rel = self.new_rel();
-        let scope = ScopeItem {
-            name: Some(Arc::from(table)),
-            schema: None,
-            original: None,
-            columns: columns
-                .iter()
-                .enumerate()
-                .filter(|(_, column)| !column.dropped)
-                .map(|(index, column)| ScopeColumn {
-                    name: column.name.clone(),
-                    expr: Expr::Column(rel, index, column.ty),
-                    source: None,
-                })
-                .collect(),
-            qualified: true,
-            unqualified: true,
-            rel: Some(rel),
-            table: None,
-            scalar_function: false,
-            missable: false,
-        };
-        let expr = self.as_written(|this| this.check_condition(syntax, scope))?;
-        if expr.any(|part| {
-            matches!(
-                part,
-                Expr::Scalar(..) | Expr::ArraySubquery(..) | Expr::Exists { .. } | Expr::QuantifiedSubquery { .. }
-            )
-        }) {
-            return Err(at(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cannot use subquery in check constraint",
-                first_query(syntax),
-            ));
-        }
-        let text = self.deparse(&expr, &|_, column| columns.get(column).map(|column| quote_ident(&column.name)))?;
-        let mut used: Vec<usize> = expr.columns().into_iter().map(|(_, column, _)| column).collect();
-        used.sort_unstable();
-        used.dedup();
-        let name = match (&constraint.name, used.as_slice()) {
-            (Some(name), _) => name.text.to_string(),
-            (None, [only]) => constraint_name((table, &columns[*only].name), "check", taken),
-            (None, _) => constraint_name((table, ""), "check", taken),
-        };
-        Ok(Check {
-            name: name.into(),
-            expression: text.into(),
-            not_valid: constraint.attributes.not_valid,
-            no_inherit: constraint.attributes.no_inherit,
-            ..Check::default()
-        })
-    }
-
-    /// Binds a foreign key. Both sides must have the same number of columns, of comparable types, and the referenced
-    /// ones must be a key.
-    pub(crate) fn new_foreign_key(
-        &mut self,
-        own: &OwnTable<'_>,
-        columns: &[KeyColumn],
-        constraint: &Constraint,
-        foreign: &Foreign,
-        taken: &mut Taken,
-    ) -> Result<NewForeignKey, SqlError> {
-        let mut referencing = Vec::with_capacity(foreign.columns.len());
-        for name in &foreign.columns {
-            let index = columns.iter().position(|column| !column.dropped && *column.name == *name.text);
-            referencing.push(index.ok_or_else(|| {
-                let message = format!("column \"{}\" referenced in foreign key constraint does not exist", name.text);
-                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-            })?);
-        }
-        if referencing.iter().any(|index| columns[*index].generated) {
-            let refused = |action| match action {
-                ForeignAction::SetNull => Some("SET NULL"),
-                ForeignAction::SetDefault => Some("SET DEFAULT"),
-                _ => None,
+pub(super) fn bind_table_constraints(
+    binder: &mut Binder<'_>,
+    table: &mut CreateTable,
+    constraints: &[Constraint],
+    used_names: &mut UsedNames,
+) -> Result<(), SqlError> {
+    let columns: Vec<KeyColumn> = table.columns.iter().map(KeyColumn::from).collect();
+    // Reserve explicit names first, so that generated names avoid them.
+    for constraint in constraints {
+        let Some(name) = &constraint.name else { continue };
+        if used_names.constraints.iter().any(|known| **known == *name.text) {
+            let message = match constraint.kind {
+                ConstraintKind::Check(_) => format!("check constraint \"{}\" already exists", name.text),
+                _ => format!("constraint \"{}\" for relation \"{}\" already exists", name.text, table.name),
             };
-            let cascade = (foreign.on_update == ForeignAction::Cascade).then_some("CASCADE");
-            let clause = match (refused(foreign.on_update).or(cascade), refused(foreign.on_delete)) {
-                (Some(_), _) => Some("ON UPDATE"),
-                (None, Some(_)) => Some("ON DELETE"),
-                (None, None) => None,
-            };
-            if let Some(clause) = clause {
-                let message = format!("invalid {clause} action for foreign key constraint containing generated column");
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
-        let to_itself = match self.find_relation(&foreign.target)? {
-            None => foreign.target.last() == own.name,
-            Some(found) => own.oid == Some(found.identity().2),
-        };
-        let target =
-            if to_itself { None } else { Some(self.table(&foreign.target).map_err(crate::position::without)?) };
-        let target_name = target.as_ref().map_or(own.name, |table| &*table.name).to_owned();
-        let (names, keys) = match &target {
-            None => (columns.to_vec(), own.keys.clone()),
-            // A self-reference sees the columns and keys that this statement adds.
-            Some(table) if Some(table.oid) == own.oid => (columns.to_vec(), own.keys.clone()),
-            Some(table) => (table.columns.iter().map(KeyColumn::from).collect(), Keys::of_table(table)),
-        };
-        if let Some(table) = &target {
-            self.check_access(&Relation::Table(table.clone()), Privileges::REFERENCES)?;
-            check_lifetimes(own.schema, table)?;
-        }
-        let target_columns = referenced_columns(foreign, &names, &keys, &target_name)?;
-        let set_on_delete = set_columns(foreign, columns, &referencing)?;
-        if target_columns.len() != referencing.len() {
-            let message = "number of referencing and referenced columns for foreign key disagree";
-            return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
-        }
-        let label = joined(foreign.columns.iter().map(|name| &*name.text));
-        let name = match &constraint.name {
-            Some(name) => name.text.to_string(),
-            None => constraint_name((own.name, &label), "fkey", taken),
-        };
-        for (from, to) in referencing.iter().zip(&target_columns) {
-            check_comparable(&name, &columns[*from], &names[*to])?;
-        }
-        if let Some(table) = &target {
-            self.touch(table.oid, false);
-        }
-        Ok(NewForeignKey {
-            name,
-            columns: referencing,
-            target,
-            target_columns,
-            on_delete: foreign.on_delete,
-            on_update: foreign.on_update,
-            set_on_delete,
-            match_full: foreign.match_full,
-            deferral: constraint.attributes.deferral,
-            not_valid: constraint.attributes.not_valid,
-        })
+        used_names.constraints.push(name.text.to_string());
     }
+    for constraint in constraints {
+        match &constraint.kind {
+            ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) if constraint.options.index.is_some() => {
+                let message = "cannot use an existing index in CREATE TABLE";
+                return Err(SqlError::unsupported_message(message).at(constraint.pos + 1));
+            }
+            ConstraintKind::PrimaryKey(names) => {
+                if table.primary_key.is_some() || table.uniques.iter().any(|index| index.primary) {
+                    let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
+                    return Err(error_at(SqlState::INVALID_TABLE_DEFINITION, message, constraint.pos));
+                }
+                let key = key_columns(&columns, names, "primary key", constraint.pos)?;
+                for index in &key {
+                    table.columns[*index].not_null = true;
+                }
+                match bind_key(binder, (table.schema, &table.name), &columns, key, constraint, used_names)? {
+                    NewKey::Clustered(name, key) => table.primary_key = Some((name, key)),
+                    NewKey::Index(index) => table.uniques.push(index),
+                }
+            }
+            ConstraintKind::Unique(names) => {
+                let key = key_columns(&columns, names, "unique", constraint.pos)?;
+                // PostgreSQL creates no second index for a duplicate unnamed constraint.
+                let repeated = |known: &Index| {
+                    known.plain_columns().is_some_and(|known| known == key)
+                        && known.deferral == constraint.attributes.deferral
+                        && known.nulls_equal == constraint.options.nulls_equal
+                };
+                if constraint.name.is_none() && table.uniques.iter().any(repeated) {
+                    continue;
+                }
+                if let NewKey::Index(index) =
+                    bind_key(binder, (table.schema, &table.name), &columns, key, constraint, used_names)?
+                {
+                    table.uniques.push(index);
+                }
+            }
+            ConstraintKind::Exclude(exclude) => {
+                let own = (table.schema, table.name.clone());
+                table.uniques.push(bind_exclusion_constraint(
+                    binder,
+                    (own.0, &own.1),
+                    &columns,
+                    constraint,
+                    exclude,
+                    used_names,
+                )?);
+            }
+            ConstraintKind::Check(expr) => {
+                let check = bind_check_constraint(binder, &table.name, &columns, constraint, expr, used_names)?;
+                // A new table has no rows that could violate it.
+                table.checks.push(Check { not_valid: false, ..check });
+            }
+            ConstraintKind::Foreign(_) => {}
+            _ => return Err(SqlError::internal("a column constraint stays with its column")),
+        }
+    }
+    // Foreign keys come last, because a self-reference needs the table's primary key and unique constraints.
+    for constraint in constraints {
+        if let ConstraintKind::Foreign(foreign) = &constraint.kind {
+            let own = ReferencingTable {
+                oid: None,
+                schema: table.schema,
+                name: &table.name,
+                keys: Keys::of(table.primary_key.as_ref().map(|(_, key)| key), table.uniques.iter()),
+            };
+            let key = bind_foreign_key(binder, &own, &columns, constraint, foreign, used_names)?;
+            table.foreign_keys.push(NewForeignKey { not_valid: false, ..key });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the positions of a key's columns. `what` is `primary key` or `unique`.
+pub(super) fn key_columns(columns: &[KeyColumn], names: &[Name], what: &str, pos: u32) -> Result<Vec<usize>, SqlError> {
+    let mut key = Vec::with_capacity(names.len());
+    for name in names {
+        let index =
+            columns.iter().position(|column| !column.dropped && *column.name == *name.text).ok_or_else(|| {
+                let message = format!("column \"{}\" named in key does not exist", name.text);
+                error_at(SqlState::UNDEFINED_COLUMN, message, pos)
+            })?;
+        if key.contains(&index) {
+            let message = format!("column \"{}\" appears twice in {what} constraint", name.text);
+            return Err(error_at(SqlState::DUPLICATE_COLUMN, message, pos));
+        }
+        check_btree_indexable(columns[index].ty.id)?;
+        key.push(index);
+    }
+    check_key_width(key.len())?;
+    Ok(key)
+}
+
+/// Returns a key's explicit name, which must be free, or generates one.
+pub(super) fn choose_key_name(
+    binder: &Binder<'_>,
+    schema: Oid,
+    table: &str,
+    constraint: &Constraint,
+    columns: Option<&str>,
+    used_names: &mut UsedNames,
+) -> Result<String, SqlError> {
+    if let Some(name) = &constraint.name {
+        if is_relation_name_used(binder, schema, &name.text, used_names)
+            || used_names.relations.iter().any(|known| **known == *name.text)
+        {
+            let message = format!("relation \"{}\" already exists", name.text);
+            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+        }
+        used_names.relations.push(name.text.to_string());
+        return Ok(name.text.to_string());
+    }
+    Ok(match columns {
+        None => choose_relation_name(binder, schema, (table, ""), "pkey", used_names),
+        Some(columns) => choose_relation_name(binder, schema, (table, columns), "key", used_names),
+    })
+}
+
+/// Binds a CHECK constraint to its name and stored text.
+pub(super) fn bind_check_constraint(
+    binder: &mut Binder<'_>,
+    table: &str,
+    columns: &[KeyColumn],
+    constraint: &Constraint,
+    syntax: &ast::Expr,
+    used_names: &mut UsedNames,
+) -> Result<Check, SqlError> {
+    let rel = binder.new_rel();
+    let scope = ScopeItem {
+        name: Some(Arc::from(table)),
+        schema: None,
+        original: None,
+        columns: columns
+            .iter()
+            .enumerate()
+            .filter(|(_, column)| !column.dropped)
+            .map(|(index, column)| ScopeColumn {
+                name: column.name.clone(),
+                expr: Expr::Column(rel, index, column.ty),
+                source: None,
+            })
+            .collect(),
+        qualified: true,
+        unqualified: true,
+        rel: Some(rel),
+        table: None,
+        scalar_function: false,
+        nullable: false,
+    };
+    let expr = binder.without_folding(|binder| bind_check_condition(binder, syntax, scope))?;
+    if expr.any(|part| {
+        matches!(
+            part,
+            Expr::Scalar(..) | Expr::ArraySubquery(..) | Expr::Exists { .. } | Expr::QuantifiedSubquery { .. }
+        )
+    }) {
+        return Err(error_at(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot use subquery in check constraint",
+            first_subquery_pos(syntax),
+        ));
+    }
+    let text = binder.deparse(&expr, &|_, column| columns.get(column).map(|column| quote_ident(&column.name)))?;
+    let mut used: Vec<usize> = expr.columns().into_iter().map(|(_, column, _)| column).collect();
+    used.sort_unstable();
+    used.dedup();
+    let name = match (&constraint.name, used.as_slice()) {
+        (Some(name), _) => name.text.to_string(),
+        (None, [only]) => choose_constraint_name((table, &columns[*only].name), "check", used_names),
+        (None, _) => choose_constraint_name((table, ""), "check", used_names),
+    };
+    Ok(Check {
+        name: name.into(),
+        expression: text.into(),
+        not_valid: constraint.attributes.not_valid,
+        no_inherit: constraint.attributes.no_inherit,
+        ..Check::default()
+    })
+}
+
+/// Binds a foreign key. Both sides must have the same number of columns, of comparable types, and the referenced
+/// ones must be a key.
+pub(super) fn bind_foreign_key(
+    binder: &mut Binder<'_>,
+    own: &ReferencingTable<'_>,
+    columns: &[KeyColumn],
+    constraint: &Constraint,
+    foreign: &Foreign,
+    used_names: &mut UsedNames,
+) -> Result<NewForeignKey, SqlError> {
+    let mut referencing = Vec::with_capacity(foreign.columns.len());
+    for name in &foreign.columns {
+        let index = columns.iter().position(|column| !column.dropped && *column.name == *name.text);
+        referencing.push(index.ok_or_else(|| {
+            let message = format!("column \"{}\" referenced in foreign key constraint does not exist", name.text);
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })?);
+    }
+    if referencing.iter().any(|index| columns[*index].generated) {
+        let refused = |action| match action {
+            ForeignAction::SetNull => Some("SET NULL"),
+            ForeignAction::SetDefault => Some("SET DEFAULT"),
+            _ => None,
+        };
+        let cascade = (foreign.on_update == ForeignAction::Cascade).then_some("CASCADE");
+        let clause = match (refused(foreign.on_update).or(cascade), refused(foreign.on_delete)) {
+            (Some(_), _) => Some("ON UPDATE"),
+            (None, Some(_)) => Some("ON DELETE"),
+            (None, None) => None,
+        };
+        if let Some(clause) = clause {
+            let message = format!("invalid {clause} action for foreign key constraint containing generated column");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+    }
+    let to_itself = match find_relation(binder, &foreign.target)? {
+        None => foreign.target.last() == own.name,
+        Some(found) => own.oid == Some(found.identity().2),
+    };
+    let target =
+        if to_itself { None } else { Some(resolve_table(binder, &foreign.target).map_err(crate::position::without)?) };
+    let target_name = target.as_ref().map_or(own.name, |table| &*table.name).to_owned();
+    let (names, keys) = match &target {
+        None => (columns.to_vec(), own.keys.clone()),
+        // A self-reference sees the columns and keys that this statement adds.
+        Some(table) if Some(table.oid) == own.oid => (columns.to_vec(), own.keys.clone()),
+        Some(table) => (table.columns.iter().map(KeyColumn::from).collect(), Keys::of_table(table)),
+    };
+    if let Some(table) = &target {
+        check_access(binder, &Relation::Table(table.clone()), Privileges::REFERENCES)?;
+        check_persistence(own.schema, table)?;
+    }
+    let target_columns = referenced_columns(foreign, &names, &keys, &target_name)?;
+    let set_on_delete = set_columns(foreign, columns, &referencing)?;
+    if target_columns.len() != referencing.len() {
+        let message = "number of referencing and referenced columns for foreign key disagree";
+        return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
+    }
+    let label = join_column_names(foreign.columns.iter().map(|name| &*name.text));
+    let name = match &constraint.name {
+        Some(name) => name.text.to_string(),
+        None => choose_constraint_name((own.name, &label), "fkey", used_names),
+    };
+    for (from, to) in referencing.iter().zip(&target_columns) {
+        check_comparable(&name, &columns[*from], &names[*to])?;
+    }
+    if let Some(table) = &target {
+        binder.record_table_use(table.oid, false);
+    }
+    Ok(NewForeignKey {
+        name,
+        columns: referencing,
+        target,
+        target_columns,
+        on_delete: foreign.on_delete,
+        on_update: foreign.on_update,
+        set_on_delete,
+        match_full: foreign.match_full,
+        deferral: constraint.attributes.deferral,
+        not_valid: constraint.attributes.not_valid,
+    })
 }
 
 /// Raises 42P16 for a foreign key between a temporary and a permanent table.
-fn check_lifetimes(own: Oid, target: &Table) -> Result<(), SqlError> {
+fn check_persistence(own: Oid, target: &Table) -> Result<(), SqlError> {
     let message = match (own.is_temporary_schema(), target.is_temporary()) {
         (true, false) => "constraints on temporary tables may reference only temporary tables",
         (false, true) => "constraints on permanent tables may reference only permanent tables",
@@ -362,7 +369,7 @@ fn set_columns(foreign: &Foreign, columns: &[KeyColumn], referencing: &[usize]) 
 }
 
 /// Returns the position of the first subquery in an expression.
-pub(crate) fn first_query(syntax: &Syntax) -> u32 {
+pub(crate) fn first_subquery_pos(syntax: &ast::Expr) -> u32 {
     let mut pos = None;
     crate::syntax::walk::queries(syntax, &mut |query| pos = pos.or(Some(query.pos)));
     // Point at the opening parenthesis.
@@ -370,7 +377,7 @@ pub(crate) fn first_query(syntax: &Syntax) -> u32 {
 }
 
 /// The table on which a foreign key is defined.
-pub(crate) struct OwnTable<'a> {
+pub(crate) struct ReferencingTable<'a> {
     /// `None` while the table is being created.
     pub(crate) oid: Option<Oid>,
     pub(crate) schema: Oid,
@@ -504,6 +511,6 @@ pub(super) fn check_key_width(columns: usize) -> Result<(), SqlError> {
 }
 
 /// Raises 42704 for a type without a default btree operator class, and 0A000 for one without a key encoding.
-pub(crate) fn check_indexable(ty: TypeId) -> Result<(), SqlError> {
-    super::index::check_indexable(Method::Btree, ty, None)
+pub(super) fn check_btree_indexable(ty: TypeId) -> Result<(), SqlError> {
+    check_indexable(Method::Btree, ty, None)
 }

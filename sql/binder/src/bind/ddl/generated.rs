@@ -7,105 +7,106 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::CastContext;
 use cairn_sql_types::{SqlError, SqlState};
 
-use super::alter::{Altered, existing};
-use super::constraints::{KeyColumn, first_query};
-use super::retype::has_subquery;
-use crate::bind::coerce::Placed;
-use crate::bind::immutable::is_immutable;
+use super::alter_column_type::has_subquery;
+use super::alter_table::{AlterTableState, existing_column};
+use super::constraints::{KeyColumn, first_subquery_pos};
+use crate::bind::expr::bind_expr;
+use crate::bind::expr::coerce::{LocatedExpr, coerce_for_assignment, try_coerce};
+use crate::bind::expr::immutable::is_immutable;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
-use crate::bind::{Binder, Place, at};
+use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::ddl::{AlterTable, NewColumn};
-use crate::syntax::ast::{Expr as Syntax, Name};
+use crate::syntax::ast::{self, Name};
 use crate::syntax::ddl::{ColumnDefinition, ConstraintKind};
 use crate::tree::{Expr, RelId};
 
+/// Binds the generation expression of a new column, if it has one, over all columns of its table.
+pub(super) fn bind_generation_expression(
+    binder: &mut Binder<'_>,
+    table: &str,
+    columns: &[KeyColumn],
+    definition: &ColumnDefinition,
+    column: &mut NewColumn,
+) -> Result<(), SqlError> {
+    let syntax = definition.constraints.iter().find_map(|constraint| match &constraint.kind {
+        ConstraintKind::Generated(syntax) => Some(syntax),
+        _ => None,
+    });
+    let Some(syntax) = syntax else { return Ok(()) };
+    let rel = binder.new_rel();
+    let flags = std::mem::take(&mut binder.flags);
+    let bound =
+        binder.without_folding(|binder| bind_over_columns(binder, table, columns, rel, Clause::Generated, syntax));
+    binder.flags = flags;
+    let bound = bound?;
+    if has_subquery(&bound.expr) {
+        let message = "cannot use subquery in column generation expression";
+        return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, first_subquery_pos(syntax)));
+    }
+    if !is_immutable(&bound.expr) {
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
+    }
+    let text = binder.deparse(&bound.expr, &|_, column| columns.get(column).map(|column| quote_ident(&column.name)))?;
+    let from = bound.ty();
+    let value = try_coerce(binder, bound, column.ty, CastContext::Assignment)?;
+    let value = value.ok_or_else(|| {
+        let message = format!(
+            "column \"{}\" is of type {} but default expression is of type {}",
+            column.name,
+            type_name(column.ty.id),
+            type_name(from)
+        );
+        SqlError::new(SqlState::DATATYPE_MISMATCH, message).hint("You will need to rewrite or cast the expression.")
+    })?;
+    column.default = Some(text);
+    column.default_expr = Some(value);
+    column.rel = Some(rel);
+    Ok(())
+}
+
+/// Binds an expression with only the given columns in scope.
+pub(super) fn bind_over_columns(
+    binder: &mut Binder<'_>,
+    table: &str,
+    columns: &[KeyColumn],
+    rel: RelId,
+    clause: Clause,
+    syntax: &ast::Expr,
+) -> Result<LocatedExpr, SqlError> {
+    let live = columns.iter().enumerate().filter(|(_, column)| !column.dropped);
+    let scope = ScopeItem {
+        name: Some(Arc::from(table)),
+        schema: None,
+        original: None,
+        columns: live
+            .map(|(index, column)| ScopeColumn {
+                name: column.name.clone(),
+                expr: Expr::Column(rel, index, column.ty),
+                source: None,
+            })
+            .collect(),
+        qualified: true,
+        unqualified: true,
+        rel: Some(rel),
+        table: None,
+        scalar_function: false,
+        nullable: false,
+    };
+    binder.isolated(|binder| {
+        binder.level().items = vec![scope];
+        let bound = binder.in_clause(clause, |binder| bind_expr(binder, syntax))?;
+        let generated = binder.level().uses.iter().find(|(_, column, _)| columns[*column].generated).copied();
+        if let Some((_, column, pos)) = generated.filter(|_| clause == Clause::Generated) {
+            let name = &columns[column].name;
+            let message = format!("cannot use generated column \"{name}\" in column generation expression");
+            return Err(error_at(SqlState::INVALID_OBJECT_DEFINITION, message, pos)
+                .detail("A generated column cannot reference another generated column."));
+        }
+        Ok(bound)
+    })
+}
+
 impl Binder<'_> {
-    /// Binds the generation expression of a new column, if it has one, over all columns of its table.
-    pub(super) fn generation(
-        &mut self,
-        table: &str,
-        columns: &[KeyColumn],
-        definition: &ColumnDefinition,
-        column: &mut NewColumn,
-    ) -> Result<(), SqlError> {
-        let syntax = definition.constraints.iter().find_map(|constraint| match &constraint.kind {
-            ConstraintKind::Generated(syntax) => Some(syntax),
-            _ => None,
-        });
-        let Some(syntax) = syntax else { return Ok(()) };
-        let rel = self.new_rel();
-        let flags = std::mem::take(&mut self.flags);
-        let bound = self.as_written(|this| this.over_columns(table, columns, rel, Place::Generated, syntax));
-        self.flags = flags;
-        let bound = bound?;
-        if has_subquery(&bound.expr) {
-            let message = "cannot use subquery in column generation expression";
-            return Err(at(SqlState::FEATURE_NOT_SUPPORTED, message, first_query(syntax)));
-        }
-        if !is_immutable(&bound.expr) {
-            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
-        }
-        let text =
-            self.deparse(&bound.expr, &|_, column| columns.get(column).map(|column| quote_ident(&column.name)))?;
-        let from = bound.ty();
-        let value = self.try_coerce(bound, column.ty, CastContext::Assignment)?;
-        let value = value.ok_or_else(|| {
-            let message = format!(
-                "column \"{}\" is of type {} but default expression is of type {}",
-                column.name,
-                crate::bind::type_name(column.ty.id),
-                crate::bind::type_name(from)
-            );
-            SqlError::new(SqlState::DATATYPE_MISMATCH, message).hint("You will need to rewrite or cast the expression.")
-        })?;
-        column.default = Some(text);
-        column.default_expr = Some(value);
-        column.rel = Some(rel);
-        Ok(())
-    }
-
-    /// Binds an expression with only the given columns in scope.
-    pub(super) fn over_columns(
-        &mut self,
-        table: &str,
-        columns: &[KeyColumn],
-        rel: RelId,
-        place: Place,
-        syntax: &Syntax,
-    ) -> Result<Placed, SqlError> {
-        let live = columns.iter().enumerate().filter(|(_, column)| !column.dropped);
-        let scope = ScopeItem {
-            name: Some(Arc::from(table)),
-            schema: None,
-            original: None,
-            columns: live
-                .map(|(index, column)| ScopeColumn {
-                    name: column.name.clone(),
-                    expr: Expr::Column(rel, index, column.ty),
-                    source: None,
-                })
-                .collect(),
-            qualified: true,
-            unqualified: true,
-            rel: Some(rel),
-            table: None,
-            scalar_function: false,
-            missable: false,
-        };
-        self.isolated(|this| {
-            this.level().items = vec![scope];
-            let bound = this.in_place(place, |this| this.expr(syntax))?;
-            let generated = this.level().uses.iter().find(|(_, column, _)| columns[*column].generated).copied();
-            if let Some((_, column, pos)) = generated.filter(|_| place == Place::Generated) {
-                let name = &columns[column].name;
-                let message = format!("cannot use generated column \"{name}\" in column generation expression");
-                return Err(at(SqlState::INVALID_OBJECT_DEFINITION, message, pos)
-                    .detail("A generated column cannot reference another generated column."));
-            }
-            Ok(bound)
-        })
-    }
-
     /// Binds the stored expression of a generated column. Returns it with the relation that represents the table's row.
     pub fn table_generated(&mut self, table: &Arc<Table>, column: usize) -> Result<(RelId, Expr), SqlError> {
         let definition = &table.columns[column];
@@ -113,31 +114,30 @@ impl Binder<'_> {
         let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
         let rel = self.new_rel();
         let columns: Vec<KeyColumn> = table.columns.iter().map(KeyColumn::from).collect();
-        let bound = self.over_columns(&table.name, &columns, rel, Place::Generated, &syntax);
+        let bound = bind_over_columns(self, &table.name, &columns, rel, Clause::Generated, &syntax);
         let bound = bound.map_err(crate::position::without)?;
-        let value = self.assign(bound, definition.ty, &definition.name).map_err(crate::position::without)?;
+        let value =
+            coerce_for_assignment(self, bound, definition.ty, &definition.name).map_err(crate::position::without)?;
         Ok((rel, value))
     }
+}
 
-    /// Binds `ALTER COLUMN c DROP EXPRESSION [IF EXISTS]`.
-    pub(super) fn drop_expression(
-        &mut self,
-        altered: &mut Altered,
-        column: &Name,
-        if_exists: bool,
-    ) -> Result<Option<AlterTable>, SqlError> {
-        let index = existing(altered, column)?;
-        if std::mem::take(&mut altered.columns[index].generated) {
-            return Ok(Some(AlterTable::DropExpression { column: index }));
-        }
-        let message = format!(
-            "column \"{}\" of relation \"{}\" is not a stored generated column",
-            column.text, altered.table.name
-        );
-        if !if_exists {
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        }
-        self.notice(format!("{message}, skipping"));
-        Ok(None)
+/// Binds `ALTER COLUMN c DROP EXPRESSION [IF EXISTS]`.
+pub(super) fn drop_expression(
+    binder: &mut Binder<'_>,
+    altered: &mut AlterTableState,
+    column: &Name,
+    if_exists: bool,
+) -> Result<Option<AlterTable>, SqlError> {
+    let index = existing_column(altered, column)?;
+    if std::mem::take(&mut altered.columns[index].generated) {
+        return Ok(Some(AlterTable::DropExpression { column: index }));
     }
+    let message =
+        format!("column \"{}\" of relation \"{}\" is not a stored generated column", column.text, altered.table.name);
+    if !if_exists {
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    binder.notice(format!("{message}, skipping"));
+    Ok(None)
 }

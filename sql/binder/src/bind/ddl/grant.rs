@@ -7,312 +7,326 @@ use cairn_sql_catalog::schema::{Oid, Relation};
 use cairn_sql_catalog::shared::FIRST_DATABASE;
 use cairn_sql_types::{SqlError, SqlState};
 
-use super::thing::{large_object, missing};
+use super::object_address::{find_object, find_role, large_object_oid, missing};
 use crate::bind::Binder;
-use crate::bind::access::relation_kind;
-use crate::bind::insert::table_column;
+use crate::bind::access::{relation_kind, visible_type_name};
+use crate::bind::dml::table_column;
+use crate::bind::namespace::resolve_relation;
+use crate::bind::types::resolve_type;
 use crate::ddl::{Ddl, GrantChange, Granted};
 use crate::syntax::ast::{Name, ObjectName};
 use crate::syntax::thing::{Grant, GrantOn, Thing};
 
-impl Binder<'_> {
-    pub(super) fn grant(&mut self, grant: &Grant) -> Result<Ddl, SqlError> {
-        let (kind, objects) = match &grant.on {
-            GrantOn::Relations(names) => self.granted_relations(names, None)?,
-            GrantOn::Sequences(names) => self.granted_relations(names, Some("sequence"))?,
-            GrantOn::AllIn(kind, schemas) => self.granted_in(&kind.text, schemas)?,
-            GrantOn::Schemas(names) => {
-                let objects = names.iter().map(|name| {
-                    let schema = self.granted_schema(name)?;
-                    Ok(Granted { kind: Kind::Schema, object: schema, word: "schema", name: name.text.to_string() })
-                });
-                (Kind::Schema, objects.collect::<Result<_, SqlError>>()?)
+pub(super) fn bind_grant(binder: &mut Binder<'_>, grant: &Grant) -> Result<Ddl, SqlError> {
+    let (kind, objects) = match &grant.on {
+        GrantOn::Relations(names) => granted_relations(binder, names, None)?,
+        GrantOn::Sequences(names) => granted_relations(binder, names, Some("sequence"))?,
+        GrantOn::AllIn(kind, schemas) => granted_in_schemas(binder, &kind.text, schemas)?,
+        GrantOn::Schemas(names) => {
+            let objects = names.iter().map(|name| {
+                let schema = granted_schema(binder, name)?;
+                Ok(Granted { kind: Kind::Schema, object: schema, word: "schema", name: name.text.to_string() })
+            });
+            (Kind::Schema, objects.collect::<Result<_, SqlError>>()?)
+        }
+        GrantOn::Types(names) => {
+            let mut objects = Vec::new();
+            for name in names {
+                let ty = resolve_type(binder, name).map_err(crate::position::without)?.id;
+                let shown = visible_type_name(binder, ty);
+                if ty.element().is_some() {
+                    let error = SqlError::new(SqlState::of(b"0LP01"), "cannot set privileges of array types");
+                    return Err(error.hint("Set the privileges of the element type instead."));
+                }
+                objects.push(Granted { kind: Kind::Type, object: Oid(ty.0), word: "type", name: shown });
             }
-            GrantOn::Types(names) => {
-                let mut objects = Vec::new();
-                for name in names {
-                    let ty = self.type_of(name).map_err(crate::position::without)?.id;
-                    let shown = self.visible_type_name(ty);
-                    if ty.element().is_some() {
-                        let error = SqlError::new(SqlState::of(b"0LP01"), "cannot set privileges of array types");
-                        return Err(error.hint("Set the privileges of the element type instead."));
-                    }
-                    objects.push(Granted { kind: Kind::Type, object: Oid(ty.0), word: "type", name: shown });
-                }
-                (Kind::Type, objects)
+            (Kind::Type, objects)
+        }
+        GrantOn::Things(things) => {
+            let own = granted_routines(binder, things)?;
+            if !own.is_empty() {
+                return grant_change(binder, grant, Kind::Function, own, None);
             }
-            GrantOn::Things(things) => {
-                let own = self.granted_routines(things)?;
-                if !own.is_empty() {
-                    return self.grant_change(grant, Kind::Function, own, None);
-                }
-                if let [Thing::Named("database", _), ..] = things.as_slice() {
-                    let databases = self.granted_databases(things)?;
-                    return self.grant_change(grant, Kind::Database, databases, None);
-                }
-                for thing in things {
-                    self.find_thing(thing)?.map_err(|missing| missing.error)?;
-                }
-                return self.grant_built_in(grant);
+            if let [Thing::Named("database", _), ..] = things.as_slice() {
+                let databases = granted_databases(binder, things)?;
+                return grant_change(binder, grant, Kind::Database, databases, None);
             }
-            GrantOn::LargeObjects(numbers) => {
-                grant.roles.iter().try_for_each(|name| self.grantee(name).map(drop))?;
-                let objects = numbers.iter().map(|number| large_object(*number)).collect::<Result<_, _>>()?;
-                if !self.settings.shared.roles.is_empty() {
-                    return Err(SqlError::unsupported("GRANT and REVOKE on large objects between roles"));
-                }
-                return Ok(Ddl::LargeObjects { objects, tag: grant.tag });
+            for thing in things {
+                find_object(binder, thing)?.map_err(|missing| missing.error)?;
             }
-            GrantOn::Defaults { kind, of, schemas } => return self.default_grants(grant, kind, of, schemas),
+            return grant_built_in(binder, grant);
+        }
+        GrantOn::LargeObjects(numbers) => {
+            grant.roles.iter().try_for_each(|name| resolve_grantee(binder, name).map(drop))?;
+            let objects = numbers.iter().map(|number| large_object_oid(*number)).collect::<Result<_, _>>()?;
+            if !binder.settings.shared.roles.is_empty() {
+                return Err(SqlError::unsupported("GRANT and REVOKE on large objects between roles"));
+            }
+            return Ok(Ddl::LargeObjects { objects, tag: grant.tag });
+        }
+        GrantOn::Defaults { kind, of, schemas } => return alter_default_privileges(binder, grant, kind, of, schemas),
+    };
+    grant_change(binder, grant, kind, objects, None)
+}
+
+fn grant_change(
+    binder: &mut Binder<'_>,
+    grant: &Grant,
+    kind: Kind,
+    objects: Vec<Granted>,
+    defaults_of: Option<Vec<(Oid, Oid)>>,
+) -> Result<Ddl, SqlError> {
+    let mut privileges = Privileges::NONE;
+    for (name, columns) in &grant.privileges {
+        if !columns.is_empty() {
+            grant_on_columns(binder, grant, columns, &objects)?;
+            continue;
+        }
+        if &*name.text == "all" {
+            privileges = privileges.and(kind.all());
+            continue;
+        }
+        let known = Privileges::named(&name.text).ok_or_else(|| {
+            SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{}\"", name.text))
+        })?;
+        // GRANT ON TABLE accepts sequences and their privileges.
+        let all = if objects.iter().any(|own| own.kind == Kind::Sequence) {
+            kind.all().and(Kind::Sequence.all())
+        } else {
+            kind.all()
         };
-        self.grant_change(grant, kind, objects, None)
-    }
-
-    fn grant_change(
-        &mut self,
-        grant: &Grant,
-        kind: Kind,
-        objects: Vec<Granted>,
-        defaults_of: Option<Vec<(Oid, Oid)>>,
-    ) -> Result<Ddl, SqlError> {
-        let mut privileges = Privileges::NONE;
-        for (name, columns) in &grant.privileges {
-            if !columns.is_empty() {
-                self.grant_on_columns(grant, columns, &objects)?;
-                continue;
-            }
-            if &*name.text == "all" {
-                privileges = privileges.and(kind.all());
-                continue;
-            }
-            let known = Privileges::named(&name.text).ok_or_else(|| {
-                SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{}\"", name.text))
-            })?;
-            // GRANT ON TABLE accepts sequences and their privileges.
-            let all = if objects.iter().any(|own| own.kind == Kind::Sequence) {
-                kind.all().and(Kind::Sequence.all())
-            } else {
-                kind.all()
-            };
-            if known.within(all).is_empty() {
-                let message = format!("invalid privilege type {} for {}", name.text.to_uppercase(), kind.word());
-                return Err(SqlError::new(SqlState::of(b"0LP01"), message));
-            }
-            privileges = privileges.and(known);
-        }
-        let all = grant.privileges.iter().any(|(name, columns)| &*name.text == "all" && columns.is_empty());
-        let objects = if all || !privileges.is_empty() { objects } else { Vec::new() };
-        let mut grantees = Vec::with_capacity(grant.roles.len());
-        for name in &grant.roles {
-            let role = self.grantee(name)?;
-            if role == Oid(0) && grant.option && !grant.revoke {
-                let message = "grant options can only be granted to roles";
-                return Err(SqlError::new(SqlState::of(b"0LP01"), message));
-            }
-            grantees.push(role);
-        }
-        if let Some(by) = &grant.by
-            && self.role_of(by)? != self.settings.identity.role
-        {
-            return Err(SqlError::unsupported_message("grantor must be current user"));
-        }
-        Ok(Ddl::Grant(GrantChange {
-            revoke: grant.revoke,
-            option: grant.option,
-            cascade: grant.cascade,
-            kind,
-            privileges,
-            all,
-            objects,
-            defaults_of,
-            grantees,
-            tag: grant.tag,
-        }))
-    }
-
-    /// Validates a column list in GRANT or REVOKE. Column privileges are not supported, so only statements without
-    /// effect are accepted: REVOKE, GRANT to a superuser, and GRANT to PUBLIC while no other role exists. This lets
-    /// dumps load.
-    fn grant_on_columns(&self, grant: &Grant, columns: &[Name], objects: &[Granted]) -> Result<(), SqlError> {
-        for object in objects {
-            if let Some(Relation::Table(table)) = self.catalog.relation_by_oid(object.object) {
-                let known = columns.iter().try_for_each(|column| table_column(table, column).map(drop));
-                known.map_err(crate::position::without)?;
-            }
-        }
-        let shared = &self.settings.shared;
-        for name in &grant.roles {
-            let role = self.grantee(name)?;
-            let may_all = match role {
-                Oid(0) => shared.roles.is_empty(),
-                role => shared.identity(role, self.catalog.home.database).superuser,
-            };
-            if !grant.revoke && !may_all {
-                let column = columns.first().map_or(0, |column| column.pos);
-                let what = "privileges on columns for roles that are no superusers";
-                return Err(SqlError::unsupported(what).at(column + 1));
-            }
-        }
-        Ok(())
-    }
-
-    fn granted(&self, relation: &Relation) -> Granted {
-        let (_, name, object) = relation.identity();
-        let kind = if matches!(relation, Relation::Sequence(_)) { Kind::Sequence } else { Kind::Relation };
-        Granted { kind, object, word: relation_kind(relation), name: name.to_string() }
-    }
-
-    fn granted_relations(&self, names: &[ObjectName], wanted: Option<&str>) -> Result<(Kind, Vec<Granted>), SqlError> {
-        let mut objects = Vec::with_capacity(names.len());
-        for name in names {
-            let relation = self.relation(name).map_err(crate::position::without)?;
-            let own = self.granted(relation);
-            if own.word == "index" {
-                let message = format!("\"{}\" is an index", own.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-            if wanted.is_some_and(|wanted| wanted != own.word) {
-                let message = format!("\"{}\" is not a sequence", own.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-            objects.push(own);
-        }
-        Ok((if wanted.is_some() { Kind::Sequence } else { Kind::Relation }, objects))
-    }
-
-    /// Resolves the user-defined functions in a GRANT. They cannot be mixed with built-in ones.
-    fn granted_routines(&mut self, things: &[Thing]) -> Result<Vec<Granted>, SqlError> {
-        let mut objects = Vec::new();
-        for thing in things {
-            if let Ok((class::FUNCTION, object)) = self.find_thing(thing)?
-                && let Some(routine) = self.catalog.routine(object)
-            {
-                objects.push(Granted { kind: Kind::Function, object, word: "function", name: routine.name.clone() });
-            }
-        }
-        if !objects.is_empty() && objects.len() < things.len() {
-            return Err(SqlError::unsupported("GRANT on functions of users and of PostgreSQL at once"));
-        }
-        Ok(objects)
-    }
-
-    fn granted_schema(&self, name: &Name) -> Result<Oid, SqlError> {
-        let schema = self.catalog.schema(&name.text).map(|schema| schema.oid);
-        schema.ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{}\"", name.text)).error)
-    }
-
-    /// Resolves `ALL TABLES IN SCHEMA s`, and likewise for sequences and functions.
-    fn granted_in(&self, what: &str, schemas: &[Name]) -> Result<(Kind, Vec<Granted>), SqlError> {
-        let kind = match what {
-            "tables" => Kind::Relation,
-            "sequences" => Kind::Sequence,
-            _ => Kind::Function,
-        };
-        let mut objects = Vec::new();
-        for name in schemas {
-            let schema = self.granted_schema(name)?;
-            if kind == Kind::Function {
-                let all = self.catalog.routines().filter(|own| own.schema == schema.0);
-                objects.extend(all.map(|own| Granted {
-                    kind,
-                    object: own.oid(),
-                    word: "function",
-                    name: own.name.clone(),
-                }));
-            }
-            let all = self.catalog.relations_of(schema).map(|relation| self.granted(relation));
-            objects.extend(all.filter(|own| own.kind == kind));
-        }
-        objects.sort_by_key(|own| own.object);
-        Ok((kind, objects))
-    }
-
-    /// Binds GRANT or REVOKE on built-in functions, languages and similar objects, which every role may use.
-    fn grant_built_in(&self, grant: &Grant) -> Result<Ddl, SqlError> {
-        grant.roles.iter().try_for_each(|name| self.grantee(name).map(drop))?;
-        if grant.revoke && !self.settings.shared.roles.is_empty() {
-            return Err(SqlError::unsupported("REVOKE on what every database has"));
-        }
-        Ok(Ddl::Accepted { tag: grant.tag })
-    }
-
-    fn granted_databases(&self, things: &[Thing]) -> Result<Vec<Granted>, SqlError> {
-        let mut objects = Vec::with_capacity(things.len());
-        for thing in things {
-            let Thing::Named(_, name) = thing else { continue };
-            let name = name.last();
-            let unknown = || missing(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\"")).error;
-            let object = self.database_named(name).ok_or_else(unknown)?;
-            objects.push(Granted { kind: Kind::Database, object, word: "database", name: name.to_owned() });
-        }
-        Ok(objects)
-    }
-
-    /// Looks up a database. The first database also has the name `postgres`, and `cairn` until it is renamed.
-    pub(crate) fn database_named(&self, name: &str) -> Option<Oid> {
-        let shared = &self.settings.shared;
-        match shared.database(name) {
-            Some(database) => Some(database.oid()),
-            None if name == self.settings.database => Some(self.catalog.home.database),
-            None => {
-                (name == "postgres" || name == "cairn" && shared.name_of_first().is_none()).then_some(FIRST_DATABASE)
-            }
-        }
-    }
-
-    /// Binds ALTER DEFAULT PRIVILEGES.
-    fn default_grants(&mut self, grant: &Grant, kind: &str, of: &[Name], schemas: &[Name]) -> Result<Ddl, SqlError> {
-        let kind = match kind {
-            "tables" => Kind::Relation,
-            "sequences" => Kind::Sequence,
-            "types" => Kind::Type,
-            "schemas" => Kind::Schema,
-            _ => Kind::Function,
-        };
-        if kind == Kind::Schema && !schemas.is_empty() {
-            let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
+        if known.within(all).is_empty() {
+            let message = format!("invalid privilege type {} for {}", name.text.to_uppercase(), kind.word());
             return Err(SqlError::new(SqlState::of(b"0LP01"), message));
         }
-        let mut roles = of.iter().map(|name| self.role_of(name)).collect::<Result<Vec<_>, _>>()?;
-        if roles.is_empty() {
-            roles.push(self.settings.identity.role);
+        privileges = privileges.and(known);
+    }
+    let all = grant.privileges.iter().any(|(name, columns)| &*name.text == "all" && columns.is_empty());
+    let objects = if all || !privileges.is_empty() { objects } else { Vec::new() };
+    let mut grantees = Vec::with_capacity(grant.roles.len());
+    for name in &grant.roles {
+        let role = resolve_grantee(binder, name)?;
+        if role == Oid(0) && grant.option && !grant.revoke {
+            let message = "grant options can only be granted to roles";
+            return Err(SqlError::new(SqlState::of(b"0LP01"), message));
         }
-        let mut places = schemas.iter().map(|name| self.granted_schema(name)).collect::<Result<Vec<_>, _>>()?;
-        if places.is_empty() {
-            places.push(Oid(0));
+        grantees.push(role);
+    }
+    if let Some(by) = &grant.by
+        && resolve_role(binder, by)? != binder.settings.identity.role
+    {
+        return Err(SqlError::unsupported_message("grantor must be current user"));
+    }
+    Ok(Ddl::Grant(GrantChange {
+        revoke: grant.revoke,
+        option: grant.option,
+        cascade: grant.cascade,
+        kind,
+        privileges,
+        all,
+        objects,
+        defaults_of,
+        grantees,
+        tag: grant.tag,
+    }))
+}
+
+/// Validates a column list in GRANT or REVOKE. Column privileges are not supported, so only statements without
+/// effect are accepted: REVOKE, GRANT to a superuser, and GRANT to PUBLIC while no other role exists. This lets
+/// dumps load.
+fn grant_on_columns(binder: &Binder<'_>, grant: &Grant, columns: &[Name], objects: &[Granted]) -> Result<(), SqlError> {
+    for object in objects {
+        if let Some(Relation::Table(table)) = binder.catalog.relation_by_oid(object.object) {
+            let known = columns.iter().try_for_each(|column| table_column(table, column).map(drop));
+            known.map_err(crate::position::without)?;
         }
-        let all = roles.iter().flat_map(|role| places.iter().map(|schema| (*role, *schema))).collect();
-        self.grant_change(grant, kind, Vec::new(), Some(all))
     }
-
-    /// Resolves a grantee. PUBLIC is OID 0.
-    fn grantee(&self, name: &Name) -> Result<Oid, SqlError> {
-        if &*name.text == "public" { Ok(Oid(0)) } else { self.role_of(name) }
-    }
-
-    /// Resolves a role name, CURRENT_USER, CURRENT_ROLE or SESSION_USER. Raises 42704 if the role does not exist.
-    pub(crate) fn role_of(&self, name: &Name) -> Result<Oid, SqlError> {
-        match &*name.text {
-            "current_user" | "current_role" => Ok(self.settings.identity.role),
-            "session_user" => Ok(self.settings.login),
-            text => {
-                self.role(text).ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, format!("role \"{text}\"")).error)
-            }
+    let shared = &binder.settings.shared;
+    for name in &grant.roles {
+        let role = resolve_grantee(binder, name)?;
+        let may_all = match role {
+            Oid(0) => shared.roles.is_empty(),
+            role => shared.identity(role, binder.catalog.home.database).superuser,
+        };
+        if !grant.revoke && !may_all {
+            let column = columns.first().map_or(0, |column| column.pos);
+            let what = "privileges on columns for roles that are no superusers";
+            return Err(SqlError::unsupported(what).at(column + 1));
         }
     }
+    Ok(())
+}
 
-    /// Binds OWNER TO for any object. `tag` is the command tag.
-    pub(super) fn hand_over(&self, class: Oid, object: Oid, owner: &Name, tag: &'static str) -> Result<Ddl, SqlError> {
-        let owner = self.role_of(owner)?;
-        Ok(Ddl::HandOver { class, object, owner, tag })
-    }
+fn grant_object(relation: &Relation) -> Granted {
+    let (_, name, object) = relation.identity();
+    let kind = if matches!(relation, Relation::Sequence(_)) { Kind::Sequence } else { Kind::Relation };
+    Granted { kind, object, word: relation_kind(relation), name: name.to_string() }
+}
 
-    /// Binds `ALTER LARGE OBJECT n OWNER TO r`. Large objects record no owner, so only the bootstrap superuser is
-    /// accepted.
-    pub(super) fn large_object_owner(&self, object: i64, owner: &Name) -> Result<Ddl, SqlError> {
-        if self.role_of(owner)? != OWNER {
-            return Err(SqlError::unsupported("ALTER LARGE OBJECT OWNER TO another role"));
+fn granted_relations(
+    binder: &Binder<'_>,
+    names: &[ObjectName],
+    wanted: Option<&str>,
+) -> Result<(Kind, Vec<Granted>), SqlError> {
+    let mut objects = Vec::with_capacity(names.len());
+    for name in names {
+        let relation = resolve_relation(binder, name).map_err(crate::position::without)?;
+        let own = grant_object(relation);
+        if own.word == "index" {
+            let message = format!("\"{}\" is an index", own.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
-        Ok(Ddl::LargeObjects { objects: vec![large_object(object)?], tag: "ALTER LARGE OBJECT" })
+        if wanted.is_some_and(|wanted| wanted != own.word) {
+            let message = format!("\"{}\" is not a sequence", own.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        objects.push(own);
     }
+    Ok((if wanted.is_some() { Kind::Sequence } else { Kind::Relation }, objects))
+}
+
+/// Resolves the user-defined functions in a GRANT. They cannot be mixed with built-in ones.
+fn granted_routines(binder: &mut Binder<'_>, things: &[Thing]) -> Result<Vec<Granted>, SqlError> {
+    let mut objects = Vec::new();
+    for thing in things {
+        if let Ok((class::FUNCTION, object)) = find_object(binder, thing)?
+            && let Some(routine) = binder.catalog.routine(object)
+        {
+            objects.push(Granted { kind: Kind::Function, object, word: "function", name: routine.name.clone() });
+        }
+    }
+    if !objects.is_empty() && objects.len() < things.len() {
+        return Err(SqlError::unsupported("GRANT on functions of users and of PostgreSQL at once"));
+    }
+    Ok(objects)
+}
+
+fn granted_schema(binder: &Binder<'_>, name: &Name) -> Result<Oid, SqlError> {
+    let schema = binder.catalog.schema(&name.text).map(|schema| schema.oid);
+    schema.ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{}\"", name.text)).error)
+}
+
+/// Resolves `ALL TABLES IN SCHEMA s`, and likewise for sequences and functions.
+fn granted_in_schemas(binder: &Binder<'_>, what: &str, schemas: &[Name]) -> Result<(Kind, Vec<Granted>), SqlError> {
+    let kind = match what {
+        "tables" => Kind::Relation,
+        "sequences" => Kind::Sequence,
+        _ => Kind::Function,
+    };
+    let mut objects = Vec::new();
+    for name in schemas {
+        let schema = granted_schema(binder, name)?;
+        if kind == Kind::Function {
+            let all = binder.catalog.routines().filter(|own| own.schema == schema.0);
+            objects.extend(all.map(|own| Granted {
+                kind,
+                object: own.oid(),
+                word: "function",
+                name: own.name.clone(),
+            }));
+        }
+        let all = binder.catalog.relations_of(schema).map(|relation| grant_object(relation));
+        objects.extend(all.filter(|own| own.kind == kind));
+    }
+    objects.sort_by_key(|own| own.object);
+    Ok((kind, objects))
+}
+
+/// Binds GRANT or REVOKE on built-in functions, languages and similar objects, which every role may use.
+fn grant_built_in(binder: &Binder<'_>, grant: &Grant) -> Result<Ddl, SqlError> {
+    grant.roles.iter().try_for_each(|name| resolve_grantee(binder, name).map(drop))?;
+    if grant.revoke && !binder.settings.shared.roles.is_empty() {
+        return Err(SqlError::unsupported("REVOKE on what every database has"));
+    }
+    Ok(Ddl::Accepted { tag: grant.tag })
+}
+
+fn granted_databases(binder: &Binder<'_>, things: &[Thing]) -> Result<Vec<Granted>, SqlError> {
+    let mut objects = Vec::with_capacity(things.len());
+    for thing in things {
+        let Thing::Named(_, name) = thing else { continue };
+        let name = name.last();
+        let unknown = || missing(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\"")).error;
+        let object = find_database(binder, name).ok_or_else(unknown)?;
+        objects.push(Granted { kind: Kind::Database, object, word: "database", name: name.to_owned() });
+    }
+    Ok(objects)
+}
+
+/// Looks up a database. The first database also has the name `postgres`, and `cairn` until it is renamed.
+pub(crate) fn find_database(binder: &Binder<'_>, name: &str) -> Option<Oid> {
+    let shared = &binder.settings.shared;
+    match shared.database(name) {
+        Some(database) => Some(database.oid()),
+        None if name == binder.settings.database => Some(binder.catalog.home.database),
+        None => (name == "postgres" || name == "cairn" && shared.name_of_first().is_none()).then_some(FIRST_DATABASE),
+    }
+}
+
+/// Binds ALTER DEFAULT PRIVILEGES.
+fn alter_default_privileges(
+    binder: &mut Binder<'_>,
+    grant: &Grant,
+    kind: &str,
+    of: &[Name],
+    schemas: &[Name],
+) -> Result<Ddl, SqlError> {
+    let kind = match kind {
+        "tables" => Kind::Relation,
+        "sequences" => Kind::Sequence,
+        "types" => Kind::Type,
+        "schemas" => Kind::Schema,
+        _ => Kind::Function,
+    };
+    if kind == Kind::Schema && !schemas.is_empty() {
+        let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
+        return Err(SqlError::new(SqlState::of(b"0LP01"), message));
+    }
+    let mut roles = of.iter().map(|name| resolve_role(binder, name)).collect::<Result<Vec<_>, _>>()?;
+    if roles.is_empty() {
+        roles.push(binder.settings.identity.role);
+    }
+    let mut places = schemas.iter().map(|name| granted_schema(binder, name)).collect::<Result<Vec<_>, _>>()?;
+    if places.is_empty() {
+        places.push(Oid(0));
+    }
+    let all = roles.iter().flat_map(|role| places.iter().map(|schema| (*role, *schema))).collect();
+    grant_change(binder, grant, kind, Vec::new(), Some(all))
+}
+
+/// Resolves a grantee. PUBLIC is OID 0.
+fn resolve_grantee(binder: &Binder<'_>, name: &Name) -> Result<Oid, SqlError> {
+    if &*name.text == "public" { Ok(Oid(0)) } else { resolve_role(binder, name) }
+}
+
+/// Resolves a role name, CURRENT_USER, CURRENT_ROLE or SESSION_USER. Raises 42704 if the role does not exist.
+pub(crate) fn resolve_role(binder: &Binder<'_>, name: &Name) -> Result<Oid, SqlError> {
+    match &*name.text {
+        "current_user" | "current_role" => Ok(binder.settings.identity.role),
+        "session_user" => Ok(binder.settings.login),
+        text => {
+            find_role(binder, text).ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, format!("role \"{text}\"")).error)
+        }
+    }
+}
+
+/// Binds OWNER TO for any object. `tag` is the command tag.
+pub(super) fn alter_owner(
+    binder: &Binder<'_>,
+    class: Oid,
+    object: Oid,
+    owner: &Name,
+    tag: &'static str,
+) -> Result<Ddl, SqlError> {
+    let owner = resolve_role(binder, owner)?;
+    Ok(Ddl::HandOver { class, object, owner, tag })
+}
+
+/// Binds `ALTER LARGE OBJECT n OWNER TO r`. Large objects record no owner, so only the bootstrap superuser is
+/// accepted.
+pub(super) fn alter_large_object_owner(binder: &Binder<'_>, object: i64, owner: &Name) -> Result<Ddl, SqlError> {
+    if resolve_role(binder, owner)? != OWNER {
+        return Err(SqlError::unsupported("ALTER LARGE OBJECT OWNER TO another role"));
+    }
+    Ok(Ddl::LargeObjects { objects: vec![large_object_oid(object)?], tag: "ALTER LARGE OBJECT" })
 }

@@ -7,7 +7,7 @@ use crate::syntax::ast::Name;
 use crate::syntax::ddl::KeyOptions;
 
 /// The valid values of a parameter.
-enum Takes {
+enum OptionType {
     Boolean,
     /// An inclusive range.
     Integer(i64, i64),
@@ -19,27 +19,27 @@ fn is_bloom_column(name: &str) -> bool {
     name.strip_prefix("col").is_some_and(|number| (1..=32).any(|own: u32| own.to_string() == number))
 }
 
-fn takes(method: Method, name: &str) -> Option<Takes> {
+fn option_type(method: Method, name: &str) -> Option<OptionType> {
     Some(match (method, name) {
-        (Method::Btree | Method::Hash | Method::Gist | Method::Spgist, "fillfactor") => Takes::Integer(10, 100),
+        (Method::Btree | Method::Hash | Method::Gist | Method::Spgist, "fillfactor") => OptionType::Integer(10, 100),
         (Method::Btree, "deduplicate_items") | (Method::Gin, "fastupdate") | (Method::Brin, "autosummarize") => {
-            Takes::Boolean
+            OptionType::Boolean
         }
-        (Method::Gin, "gin_pending_list_limit") => Takes::Integer(64, i64::from(i32::MAX)),
-        (Method::Brin, "pages_per_range") => Takes::Integer(1, 131_072),
-        (Method::Bloom, "length") => Takes::Integer(1, 4096),
-        (Method::Bloom, name) if is_bloom_column(name) => Takes::Integer(1, 4095),
-        (Method::Gist, "buffering") => Takes::Word(&["on", "off", "auto"]),
+        (Method::Gin, "gin_pending_list_limit") => OptionType::Integer(64, i64::from(i32::MAX)),
+        (Method::Brin, "pages_per_range") => OptionType::Integer(1, 131_072),
+        (Method::Bloom, "length") => OptionType::Integer(1, 4096),
+        (Method::Bloom, name) if is_bloom_column(name) => OptionType::Integer(1, 4095),
+        (Method::Gist, "buffering") => OptionType::Word(&["on", "off", "auto"]),
         _ => return None,
     })
 }
 
 /// Validates the tablespace and storage parameters of a new index, and returns the parameters.
-pub(super) fn checked(method: Method, options: &KeyOptions) -> Result<Vec<(String, String)>, SqlError> {
+pub(super) fn bind_index_options(method: Method, options: &KeyOptions) -> Result<Vec<(String, String)>, SqlError> {
     if let Some(space) = &options.tablespace {
         check_tablespace(space)?;
     }
-    with(method, Vec::new(), &options.storage)
+    merge_index_options(method, Vec::new(), &options.storage)
 }
 
 /// Raises 42704 for any tablespace other than `pg_default`.
@@ -51,7 +51,7 @@ pub(super) fn check_tablespace(name: &Name) -> Result<(), SqlError> {
 }
 
 /// Validates the parameters in `new` and merges them into `known`.
-pub(super) fn with(
+pub(super) fn merge_index_options(
     method: Method,
     mut known: Vec<(String, String)>,
     new: &[(Name, Option<String>)],
@@ -59,16 +59,18 @@ pub(super) fn with(
     let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     for (at, (name, value)) in new.iter().enumerate() {
         let name = name.text.to_lowercase();
-        let Some(takes) = takes(method, &name) else { return invalid(format!("unrecognized parameter \"{name}\"")) };
+        let Some(takes) = option_type(method, &name) else {
+            return invalid(format!("unrecognized parameter \"{name}\""));
+        };
         if new[..at].iter().any(|(other, _)| other.text.to_lowercase() == name) {
             return invalid(format!("parameter \"{name}\" specified more than once"));
         }
         let value = value.as_deref().unwrap_or("true");
         match takes {
-            Takes::Boolean if !is_boolean(value) => {
+            OptionType::Boolean if !is_boolean(value) => {
                 return invalid(format!("invalid value for boolean option \"{name}\": {value}"));
             }
-            Takes::Integer(least, most) => match value.parse::<i64>() {
+            OptionType::Integer(least, most) => match value.parse::<i64>() {
                 Err(_) => return invalid(format!("invalid value for integer option \"{name}\": {value}")),
                 Ok(number) if !(least..=most).contains(&number) => {
                     let message = format!("value {value} out of bounds for option \"{name}\"");
@@ -77,14 +79,14 @@ pub(super) fn with(
                 }
                 Ok(_) => {}
             },
-            Takes::Word(words) if !words.contains(&value) => {
+            OptionType::Word(words) if !words.contains(&value) => {
                 return Err(SqlError::new(
                     SqlState::INVALID_PARAMETER_VALUE,
                     format!("invalid value for enum option \"{name}\": {value}"),
                 )
                 .detail("Valid values are \"on\", \"off\", and \"auto\"."));
             }
-            Takes::Boolean | Takes::Word(_) => {}
+            OptionType::Boolean | OptionType::Word(_) => {}
         }
         known.retain(|(own, _)| *own != name);
         known.push((name, value.to_owned()));

@@ -7,134 +7,134 @@ use cairn_sql_catalog::schema::{Method, Relation, Table, TableKey};
 use cairn_sql_catalog::shared::FIRST_DATABASE;
 use cairn_sql_types::{SqlError, SqlState};
 
+use super::index_options::{check_tablespace, merge_index_options};
 use crate::bind::Binder;
-use crate::bind::names::missing_relation;
+use crate::bind::namespace::{find_relation, missing_relation, system_catalog_denied};
 use crate::ddl::{Ddl, Indexes};
 use crate::syntax::ast::{Name, ObjectName};
 use crate::syntax::ddl::{AlterIndex, Reindex, ReindexWhat};
 
-impl Binder<'_> {
-    pub(crate) fn reindex(&mut self, syntax: &Reindex) -> Result<Ddl, SqlError> {
-        let name = &syntax.name;
-        let wrong = |what: &str| {
-            let message = format!("\"{}\" is not {what}", name.last());
-            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
-        };
-        let mut alone = syntax.concurrently.then_some("REINDEX CONCURRENTLY");
-        let all = |table: &Arc<Table>| Indexes { table: table.clone(), only: None };
-        let lasting = self.catalog.tables().filter(|table| !table.is_temporary());
-        let mut tables = match syntax.what {
-            ReindexWhat::Index => match self.maintained(name)? {
-                Relation::Index(table, index) => vec![Indexes { table: table.clone(), only: Some(index.oid) }],
-                Relation::PrimaryKey(_) => Vec::new(),
-                _ => return wrong("an index"),
-            },
-            ReindexWhat::Table => match self.maintained(name)? {
-                Relation::Table(table) => vec![all(table)],
-                Relation::System(_) => Vec::new(),
-                _ => return wrong("a table or materialized view"),
-            },
-            ReindexWhat::Schema => {
-                let Some(schema) = self.catalog.schema(name.last()) else {
-                    let message = format!("schema \"{}\" does not exist", name.last());
-                    return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
-                };
-                alone = Some("REINDEX SCHEMA");
-                lasting.filter(|table| table.schema == schema.oid).map(all).collect()
-            }
-            ReindexWhat::Database | ReindexWhat::System => {
-                // The first database also has the names `postgres` and `cairn`.
-                let is_first = self.catalog.home.database == FIRST_DATABASE;
-                let names_first =
-                    matches!(name.last(), "postgres" | "cairn") && self.settings.shared.database(name.last()).is_none();
-                if name.last() != self.settings.database && !(is_first && names_first) {
-                    return Err(SqlError::unsupported_message("can only reindex the currently open database"));
-                }
-                let is_system = matches!(syntax.what, ReindexWhat::System);
-                alone = Some(if is_system { "REINDEX SYSTEM" } else { "REINDEX DATABASE" });
-                lasting.filter(|_| !is_system).map(all).collect()
-            }
-        };
-        tables.retain(|one| one.table.schema != Oid::PG_CATALOG && !one.table.indexes.is_empty());
-        tables.sort_by_key(|one| one.table.oid);
-        Ok(Ddl::Reindex { tables, alone })
-    }
-
-    pub(crate) fn cluster(&mut self, table: Option<&ObjectName>, index: Option<&Name>) -> Result<Ddl, SqlError> {
-        let Some(name) = table else { return Ok(Ddl::Maintained { tag: "CLUSTER", alone: Some("CLUSTER") }) };
-        let table = match self.maintained(name)? {
-            Relation::Table(table) => table.clone(),
-            Relation::System(relation) => return Err(crate::bind::names::permission_denied(relation.name)),
-            _ => {
-                let message = format!("\"{}\" is not a table or materialized view", name.last());
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-        };
-        match index {
-            Some(index) => {
-                self.touch(table.oid, true);
-                let index = clusterable(&table, index)?;
-                Ok(Ddl::Cluster { table, index })
-            }
-            None if table.clustered_on.is_some() => Ok(Ddl::Maintained { tag: "CLUSTER", alone: None }),
-            None => {
-                let message = format!("there is no previously clustered index for table \"{}\"", table.name);
-                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
-            }
+pub(super) fn bind_reindex(binder: &mut Binder<'_>, syntax: &Reindex) -> Result<Ddl, SqlError> {
+    let name = &syntax.name;
+    let wrong = |what: &str| {
+        let message = format!("\"{}\" is not {what}", name.last());
+        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+    };
+    let mut alone = syntax.concurrently.then_some("REINDEX CONCURRENTLY");
+    let all = |table: &Arc<Table>| Indexes { table: table.clone(), only: None };
+    let lasting = binder.catalog.tables().filter(|table| !table.is_temporary());
+    let mut tables = match syntax.what {
+        ReindexWhat::Index => match maintenance_target(binder, name)? {
+            Relation::Index(table, index) => vec![Indexes { table: table.clone(), only: Some(index.oid) }],
+            Relation::PrimaryKey(_) => Vec::new(),
+            _ => return wrong("an index"),
+        },
+        ReindexWhat::Table => match maintenance_target(binder, name)? {
+            Relation::Table(table) => vec![all(table)],
+            Relation::System(_) => Vec::new(),
+            _ => return wrong("a table or materialized view"),
+        },
+        ReindexWhat::Schema => {
+            let Some(schema) = binder.catalog.schema(name.last()) else {
+                let message = format!("schema \"{}\" does not exist", name.last());
+                return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
+            };
+            alone = Some("REINDEX SCHEMA");
+            lasting.filter(|table| table.schema == schema.oid).map(all).collect()
         }
-    }
-
-    /// Binds ALTER INDEX with SET, RESET or SET TABLESPACE.
-    pub(crate) fn alter_index(
-        &mut self,
-        name: &ObjectName,
-        if_exists: bool,
-        action: &AlterIndex,
-    ) -> Result<Ddl, SqlError> {
-        if if_exists && self.find_relation(name)?.is_none() {
-            let notice = format!("relation \"{}\" does not exist, skipping", name.last());
-            let notice = crate::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
-            return Ok(Ddl::Nothing { notice, tag: "ALTER INDEX" });
+        ReindexWhat::Database | ReindexWhat::System => {
+            // The first database also has the names `postgres` and `cairn`.
+            let is_first = binder.catalog.home.database == FIRST_DATABASE;
+            let names_first =
+                matches!(name.last(), "postgres" | "cairn") && binder.settings.shared.database(name.last()).is_none();
+            if name.last() != binder.settings.database && !(is_first && names_first) {
+                return Err(SqlError::unsupported_message("can only reindex the currently open database"));
+            }
+            let is_system = matches!(syntax.what, ReindexWhat::System);
+            alone = Some(if is_system { "REINDEX SYSTEM" } else { "REINDEX DATABASE" });
+            lasting.filter(|_| !is_system).map(all).collect()
         }
-        let (table, index) = match self.maintained(name)? {
-            Relation::Index(table, index) => (table.clone(), Some(index.clone())),
-            Relation::PrimaryKey(table) => (table.clone(), None),
-            _ => {
-                let message = format!("\"{}\" is not an index", name.last());
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-        };
-        let method = index.as_ref().map_or(Method::Btree, |index| index.method);
-        let known = index.as_ref().map(|index| index.options.clone()).unwrap_or_default();
-        let options = match action {
-            AlterIndex::Tablespace(space) => {
-                super::index_options::check_tablespace(space)?;
-                return Ok(Ddl::Maintained { tag: "ALTER INDEX", alone: None });
-            }
-            AlterIndex::Set(new) => super::index_options::with(method, known, new)?,
-            AlterIndex::Reset(names) => {
-                let gone = |own: &str| names.iter().any(|(name, _)| name.text.to_lowercase() == own);
-                known.into_iter().filter(|(own, _)| !gone(own)).collect()
-            }
-        };
-        let Some(index) = index else {
-            self.notice(format!(
-                "storage parameters of primary key \"{}\" have no effect and are not kept",
-                name.last()
-            ));
-            return Ok(Ddl::Maintained { tag: "ALTER INDEX", alone: None });
-        };
-        self.touch(table.oid, true);
-        Ok(Ddl::SetIndexOptions { table, index: index.oid, options })
-    }
+    };
+    tables.retain(|one| one.table.schema != Oid::PG_CATALOG && !one.table.indexes.is_empty());
+    tables.sort_by_key(|one| one.table.oid);
+    Ok(Ddl::Reindex { tables, alone })
+}
 
-    fn maintained(&self, name: &ObjectName) -> Result<&Relation, SqlError> {
-        self.find_relation(name)?.ok_or_else(|| crate::position::without(missing_relation(name)))
+pub(super) fn bind_cluster(
+    binder: &mut Binder<'_>,
+    table: Option<&ObjectName>,
+    index: Option<&Name>,
+) -> Result<Ddl, SqlError> {
+    let Some(name) = table else { return Ok(Ddl::Maintained { tag: "CLUSTER", alone: Some("CLUSTER") }) };
+    let table = match maintenance_target(binder, name)? {
+        Relation::Table(table) => table.clone(),
+        Relation::System(relation) => return Err(system_catalog_denied(relation.name)),
+        _ => {
+            let message = format!("\"{}\" is not a table or materialized view", name.last());
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+    };
+    match index {
+        Some(index) => {
+            binder.record_table_use(table.oid, true);
+            let index = clusterable_index(&table, index)?;
+            Ok(Ddl::Cluster { table, index })
+        }
+        None if table.clustered_on.is_some() => Ok(Ddl::Maintained { tag: "CLUSTER", alone: None }),
+        None => {
+            let message = format!("there is no previously clustered index for table \"{}\"", table.name);
+            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+        }
     }
 }
 
+/// Binds ALTER INDEX with SET, RESET or SET TABLESPACE.
+pub(super) fn alter_index(
+    binder: &mut Binder<'_>,
+    name: &ObjectName,
+    if_exists: bool,
+    action: &AlterIndex,
+) -> Result<Ddl, SqlError> {
+    if if_exists && find_relation(binder, name)?.is_none() {
+        let notice = format!("relation \"{}\" does not exist, skipping", name.last());
+        let notice = crate::Notice::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+        return Ok(Ddl::Nothing { notice, tag: "ALTER INDEX" });
+    }
+    let (table, index) = match maintenance_target(binder, name)? {
+        Relation::Index(table, index) => (table.clone(), Some(index.clone())),
+        Relation::PrimaryKey(table) => (table.clone(), None),
+        _ => {
+            let message = format!("\"{}\" is not an index", name.last());
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+    };
+    let method = index.as_ref().map_or(Method::Btree, |index| index.method);
+    let known = index.as_ref().map(|index| index.options.clone()).unwrap_or_default();
+    let options = match action {
+        AlterIndex::Tablespace(space) => {
+            check_tablespace(space)?;
+            return Ok(Ddl::Maintained { tag: "ALTER INDEX", alone: None });
+        }
+        AlterIndex::Set(new) => merge_index_options(method, known, new)?,
+        AlterIndex::Reset(names) => {
+            let gone = |own: &str| names.iter().any(|(name, _)| name.text.to_lowercase() == own);
+            known.into_iter().filter(|(own, _)| !gone(own)).collect()
+        }
+    };
+    let Some(index) = index else {
+        binder.notice(format!("storage parameters of primary key \"{}\" have no effect and are not kept", name.last()));
+        return Ok(Ddl::Maintained { tag: "ALTER INDEX", alone: None });
+    };
+    binder.record_table_use(table.oid, true);
+    Ok(Ddl::SetIndexOptions { table, index: index.oid, options })
+}
+
+fn maintenance_target<'b>(binder: &'b Binder<'_>, name: &ObjectName) -> Result<&'b Relation, SqlError> {
+    find_relation(binder, name)?.ok_or_else(|| crate::position::without(missing_relation(name)))
+}
+
 /// Resolves the index of CLUSTER, which must be a non-partial btree or GiST index.
-pub(super) fn clusterable(table: &Table, name: &Name) -> Result<Oid, SqlError> {
+pub(super) fn clusterable_index(table: &Table, name: &Name) -> Result<Oid, SqlError> {
     if let TableKey::Primary { oid, name: own, .. } = &table.key
         && **own == *name.text
     {

@@ -4,100 +4,115 @@
 //! the catalog: the result is a [`Ddl`] that the session executes. Expressions in definitions are bound without
 //! constant folding and stored as text.
 
-mod accepted;
-mod alter;
+mod alter_column_type;
+mod alter_object;
+mod alter_table;
+mod choose_name;
 mod collation;
-mod columns;
+mod column_options;
+pub(super) mod columns;
 mod comment;
-mod constraints;
-mod create;
-pub(crate) mod domain;
+pub(super) mod constraints;
+pub(super) mod create_table;
+mod default_storage;
+pub(super) mod domain;
+mod drop;
 mod exclusion;
 mod extension;
 mod generated;
-mod grant;
-mod identity;
-mod index;
+pub(super) mod grant;
+pub(super) mod identity;
+pub(super) mod index;
 mod index_options;
 mod keys;
 mod like;
-mod made_names;
 mod maintenance;
-mod remove;
-mod retype;
+pub(super) mod object_address;
+mod placement;
 mod routine;
 mod sequence;
-mod statistics;
-mod storage;
-mod thing;
-mod tier;
+pub(super) mod statistics;
 mod trigger;
-mod tuning;
 mod user_types;
 mod view;
 
-pub(crate) use columns::serial_type;
-pub(crate) use constraints::first_query;
-pub(crate) use index::{no_default_class, no_such_class};
-
 use cairn_sql_types::SqlError;
 
+use self::alter_object::set_schema;
+use self::alter_table::alter_table;
+use self::collation::bind_collation_statement;
+use self::comment::bind_comment;
+use self::create_table::{create_schema, create_table, create_table_as};
+use self::drop::{bind_truncate, drop_relations, rename_relation};
+use self::extension::{create_extension, drop_extensions};
+use self::grant::{alter_large_object_owner, bind_grant};
+use self::index::create_index;
+use self::maintenance::{alter_index, bind_cluster, bind_reindex};
+use self::object_address::drop_objects;
+use self::routine::{alter_function, create_function};
+use self::sequence::{alter_sequence, create_sequence};
+use self::statistics::{alter_statistics, create_statistics};
+use self::trigger::{create_trigger, rename_trigger};
+use self::user_types::bind_type_statement;
+use self::view::{create_materialized_view, create_view, refresh_materialized_view};
 use super::Binder;
 use crate::ddl::Ddl;
-use crate::syntax::ddl::Ddl as Syntax;
+use crate::syntax::ddl::Ddl as DdlSyntax;
 
-impl Binder<'_> {
-    pub(crate) fn ddl(&mut self, syntax: &Syntax) -> Result<Ddl, SqlError> {
-        match syntax {
-            Syntax::CreateTable(table) => Ok(Ddl::CreateTable(self.create_table(table)?)),
-            Syntax::CreateTableAs { table, columns, query, with_data } => {
-                self.create_table_as(table, columns, query, *with_data)
-            }
-            Syntax::CreateSchema { name, if_not_exists, owner } => {
-                self.create_schema(name.as_ref(), *if_not_exists, owner.as_ref())
-            }
-            Syntax::CreateExtension { name, if_not_exists, schema } => {
-                self.create_extension(name, *if_not_exists, schema.as_ref())
-            }
-            Syntax::DropExtensions { names, if_exists, cascade } => self.drop_extensions(names, *if_exists, *cascade),
-            Syntax::CreateIndex(index) => self.create_index(index),
-            Syntax::CreateStatistics(statistics) => self.create_statistics(statistics),
-            Syntax::CreateTrigger(trigger) => self.create_trigger(trigger),
-            Syntax::RenameTrigger { name, table, to } => self.rename_trigger(name, table, to),
-            Syntax::AlterStatistics { name, if_exists, action } => self.alter_statistics(name, *if_exists, action),
-            Syntax::CreateSequence { name, if_not_exists, temporary, options } => {
-                self.create_sequence(name, *if_not_exists, *temporary, options)
-            }
-            Syntax::AlterSequence { name, if_exists, options } => self.alter_sequence(name, *if_exists, options),
-            Syntax::CreateView(view) => self.create_view(view),
-            Syntax::CreateMaterialized { table, columns, query, text, with_data } => {
-                self.create_materialized(table, columns, query, *text, *with_data)
-            }
-            Syntax::Refresh { name, concurrently, with_data } => self.refresh(name, *concurrently, *with_data),
-            Syntax::AlterTable { kind, name, if_exists, actions } => self.alter_table(*kind, name, *if_exists, actions),
-            Syntax::SetSchema { kind, name, if_exists, to } => self.set_schema(*kind, name, *if_exists, to),
-            Syntax::Rename { kind, name, if_exists, to } => self.rename(*kind, name, *if_exists, to),
-            Syntax::Drop { kind, names, if_exists, cascade, concurrently } => {
-                self.drop_objects(*kind, names, *if_exists, *cascade, *concurrently)
-            }
-            Syntax::AlterIndex { name, if_exists, action } => self.alter_index(name, *if_exists, action),
-            Syntax::Reindex(reindex) => self.reindex(reindex),
-            Syntax::Cluster { table, index } => self.cluster(table.as_ref(), index.as_ref()),
-            Syntax::Truncate { tables, restart_identity, cascade } => {
-                self.truncate(tables, *restart_identity, *cascade)
-            }
-            Syntax::DropThings { things, if_exists, cascade, tag } => {
-                self.drop_things(things, *if_exists, *cascade, tag)
-            }
-            Syntax::Comment { on, text } => self.comment(on, text.as_deref()),
-            Syntax::CreateRoutine(routine) => self.create_function(routine),
-            Syntax::AlterRoutine { kind, name, args, action } => {
-                self.alter_function(kind, name, args.as_deref(), action)
-            }
-            Syntax::Grant(grant) => self.grant(grant),
-            Syntax::LargeObjectOwner(object, owner) => self.large_object_owner(*object, owner),
-            Syntax::Type(statement) => self.type_statement(statement),
-            Syntax::Collation(statement) => self.collation_statement(statement),
+pub(super) fn bind_ddl(binder: &mut Binder<'_>, syntax: &DdlSyntax) -> Result<Ddl, SqlError> {
+    match syntax {
+        DdlSyntax::CreateTable(table) => Ok(Ddl::CreateTable(create_table(binder, table)?)),
+        DdlSyntax::CreateTableAs { table, columns, query, with_data } => {
+            create_table_as(binder, table, columns, query, *with_data)
         }
+        DdlSyntax::CreateSchema { name, if_not_exists, owner } => {
+            create_schema(binder, name.as_ref(), *if_not_exists, owner.as_ref())
+        }
+        DdlSyntax::CreateExtension { name, if_not_exists, schema } => {
+            create_extension(binder, name, *if_not_exists, schema.as_ref())
+        }
+        DdlSyntax::DropExtensions { names, if_exists, cascade } => drop_extensions(binder, names, *if_exists, *cascade),
+        DdlSyntax::CreateIndex(index) => create_index(binder, index),
+        DdlSyntax::CreateStatistics(statistics) => create_statistics(binder, statistics),
+        DdlSyntax::CreateTrigger(trigger) => create_trigger(binder, trigger),
+        DdlSyntax::RenameTrigger { name, table, to } => rename_trigger(binder, name, table, to),
+        DdlSyntax::AlterStatistics { name, if_exists, action } => alter_statistics(binder, name, *if_exists, action),
+        DdlSyntax::CreateSequence { name, if_not_exists, temporary, options } => {
+            create_sequence(binder, name, *if_not_exists, *temporary, options)
+        }
+        DdlSyntax::AlterSequence { name, if_exists, options } => alter_sequence(binder, name, *if_exists, options),
+        DdlSyntax::CreateView(view) => create_view(binder, view),
+        DdlSyntax::CreateMaterialized { table, columns, query, text, with_data } => {
+            create_materialized_view(binder, table, columns, query, *text, *with_data)
+        }
+        DdlSyntax::Refresh { name, concurrently, with_data } => {
+            refresh_materialized_view(binder, name, *concurrently, *with_data)
+        }
+        DdlSyntax::AlterTable { kind, name, if_exists, actions } => {
+            alter_table(binder, *kind, name, *if_exists, actions)
+        }
+        DdlSyntax::SetSchema { kind, name, if_exists, to } => set_schema(binder, *kind, name, *if_exists, to),
+        DdlSyntax::Rename { kind, name, if_exists, to } => rename_relation(binder, *kind, name, *if_exists, to),
+        DdlSyntax::Drop { kind, names, if_exists, cascade, concurrently } => {
+            drop_relations(binder, *kind, names, *if_exists, *cascade, *concurrently)
+        }
+        DdlSyntax::AlterIndex { name, if_exists, action } => alter_index(binder, name, *if_exists, action),
+        DdlSyntax::Reindex(reindex) => bind_reindex(binder, reindex),
+        DdlSyntax::Cluster { table, index } => bind_cluster(binder, table.as_ref(), index.as_ref()),
+        DdlSyntax::Truncate { tables, restart_identity, cascade } => {
+            bind_truncate(binder, tables, *restart_identity, *cascade)
+        }
+        DdlSyntax::DropThings { things, if_exists, cascade, tag } => {
+            drop_objects(binder, things, *if_exists, *cascade, tag)
+        }
+        DdlSyntax::Comment { on, text } => bind_comment(binder, on, text.as_deref()),
+        DdlSyntax::CreateRoutine(routine) => create_function(binder, routine),
+        DdlSyntax::AlterRoutine { kind, name, args, action } => {
+            alter_function(binder, kind, name, args.as_deref(), action)
+        }
+        DdlSyntax::Grant(grant) => bind_grant(binder, grant),
+        DdlSyntax::LargeObjectOwner(object, owner) => alter_large_object_owner(binder, *object, owner),
+        DdlSyntax::Type(statement) => bind_type_statement(binder, statement),
+        DdlSyntax::Collation(statement) => bind_collation_statement(binder, statement),
     }
 }

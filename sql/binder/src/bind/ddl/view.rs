@@ -3,204 +3,215 @@
 
 use std::sync::Arc;
 
-use crate::bind::type_name;
 use cairn_sql_catalog::schema::{Materialized, Oid, Relation, TableKind, View, ViewSource};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, Type};
 
-use crate::bind::Binder;
-use crate::bind::collation::undetermined;
-use crate::bind::names::not_a;
+use super::create_table::{check_writable_schema, relation_creation_schema, table_from_query};
+use super::placement::is_remote_tier;
+use crate::bind::access::check_type_usage;
+use crate::bind::dml::updatable_view::writable_columns;
+use crate::bind::expr::collation::indeterminate_collation;
+use crate::bind::from::view::bind_view_query;
+use crate::bind::namespace::{resolve_table, wrong_relation_kind};
+use crate::bind::query::bind_query;
+use crate::bind::{Binder, type_name};
 use crate::ddl::Ddl;
-use crate::syntax::ast::{Body, Name, ObjectName, Query as QuerySyntax, Statement};
-use crate::syntax::ddl::{CreateTable as SyntaxTable, CreateView as Syntax, Span};
+use crate::syntax::ast::{self, Body, Name, ObjectName, Statement};
+use crate::syntax::ddl::{CreateTable as CreateTableSyntax, CreateView as CreateViewSyntax, Span};
 use crate::tree::Query;
 
-impl Binder<'_> {
-    pub(crate) fn create_view(&mut self, syntax: &Syntax) -> Result<Ddl, SqlError> {
-        if syntax.recursive {
-            return self.create_recursive_view(syntax).map_err(crate::position::without);
+pub(super) fn create_view(binder: &mut Binder<'_>, syntax: &CreateViewSyntax) -> Result<Ddl, SqlError> {
+    if syntax.recursive {
+        return create_recursive_view(binder, syntax).map_err(crate::position::without);
+    }
+    let CreateViewSyntax { name, columns: names, or_replace, query, text, .. } = syntax;
+    if matches!(&query.body, Body::Select(select) if select.into.is_some()) {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "views must not contain SELECT INTO"));
+    }
+    let mut schema = relation_creation_schema(binder, name, syntax.temporary)?;
+    check_writable_schema(schema)?;
+    let (bound, source) = bind_stored_query(binder, query, *text)?;
+    if source.reads.iter().any(|read| is_temporary(binder, read.oid)) && !schema.is_temporary_schema() {
+        schema = binder.settings.temporary;
+        binder.notice(format!("view \"{}\" will be a temporary view", name.last()));
+        if name.parts.len() > 1 {
+            let message = "cannot create temporary relation in non-temporary schema";
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        let Syntax { name, columns: names, or_replace, query, text, .. } = syntax;
-        if matches!(&query.body, Body::Select(select) if select.into.is_some()) {
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "views must not contain SELECT INTO"));
+    }
+    if names.len() > bound.columns.len() {
+        let message = "CREATE VIEW specifies more column names than columns";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    let mut columns: Vec<(Arc<str>, Type)> = Vec::with_capacity(bound.columns.len());
+    for (index, column) in bound.columns.iter().enumerate() {
+        let name: Arc<str> = names.get(index).map_or_else(|| column.name.clone(), |name| Arc::from(&*name.text));
+        if columns.iter().any(|(known, _)| *known == name) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        let mut schema = self.schema_for(name, syntax.temporary)?;
-        self.check_writable_schema(schema)?;
-        let (bound, source) = self.stored_query(query, *text)?;
-        if source.reads.iter().any(|read| self.is_temporary(read.oid)) && !schema.is_temporary_schema() {
-            schema = self.settings.temporary;
-            self.notice(format!("view \"{}\" will be a temporary view", name.last()));
-            if name.parts.len() > 1 {
-                let message = "cannot create temporary relation in non-temporary schema";
-                return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-            }
+        if column.ty.said.collation == Collated::Unknown {
+            return Err(indeterminate_collation(&format!("view column \"{name}\"")));
         }
-        if names.len() > bound.columns.len() {
-            let message = "CREATE VIEW specifies more column names than columns";
+        check_type_usage(binder, column.ty)?;
+        columns.push((name, column.ty));
+    }
+    let mut options = view_options(&syntax.options)?;
+    if let Some(check) = syntax.check {
+        options.push(("check_option".to_owned(), check.to_owned()));
+    }
+    let writable = writable_columns(binder, bound, &source);
+    if let Err(why) = writable
+        && options.iter().any(|(name, _)| name == "check_option")
+    {
+        let message = "WITH CHECK OPTION is supported only on automatically updatable views";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).hint(why));
+    }
+    let view = View {
+        oid: Oid(0),
+        schema,
+        name: Arc::from(name.last()),
+        query: display_text(&source, &columns)?,
+        columns,
+        source: Some(source),
+        options,
+        defaults: Vec::new(),
+        writable: writable.ok(),
+    };
+    let replaces = match binder.catalog.relation(schema, name.last()) {
+        None => None,
+        Some(Relation::View(old)) if *or_replace => {
+            check_replacement(old, &view)?;
+            Some(old.oid)
+        }
+        Some(_) if *or_replace => return Err(wrong_relation_kind("view", name)),
+        Some(_) => {
+            let message = format!("relation \"{}\" already exists", name.last());
+            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+        }
+    };
+    Ok(Ddl::CreateView { view, replaces })
+}
+
+/// Binds `CREATE RECURSIVE VIEW v (n) AS query` as `CREATE VIEW v (n) AS WITH RECURSIVE v (n) AS (query) SELECT n
+/// FROM v`.
+fn create_recursive_view(binder: &mut Binder<'_>, syntax: &CreateViewSyntax) -> Result<Ddl, SqlError> {
+    let (start, end) = syntax.text;
+    let query = binder.source.get(start as usize..end as usize).unwrap_or_default();
+    let columns: Vec<String> = syntax.columns.iter().map(|name| quote_ident(&name.text)).collect();
+    let (name, columns) = (quote_ident(syntax.name.last()), columns.join(", "));
+    let text = format!("WITH RECURSIVE {name} ({columns}) AS ({query}) SELECT {columns} FROM {name}");
+    let parsed = crate::parse::parse_statements(&text)?;
+    let [located] = parsed.as_slice() else { return Err(SqlError::internal("a view is one query")) };
+    let Statement::Query(query) = &located.statement else {
+        return Err(SqlError::internal("a view is a query"));
+    };
+    binder.source = Arc::from(text.as_str());
+    let text = (located.start, located.end);
+    create_view(binder, &CreateViewSyntax { query: query.clone(), text, recursive: false, ..syntax.clone() })
+}
+
+fn is_temporary(binder: &Binder<'_>, relation: Oid) -> bool {
+    binder.catalog.relation_by_oid(relation).is_some_and(|found| found.identity().0.is_temporary_schema())
+}
+
+/// Binds a view's query. Also returns its stored text and the relations that it depends on.
+fn bind_stored_query(binder: &mut Binder<'_>, query: &ast::Query, text: Span) -> Result<(Query, ViewSource), SqlError> {
+    let params = binder.params.count();
+    binder.view_edits = Some(Vec::new());
+    let bound = bind_query(binder, query);
+    let rewrites = binder.view_edits.take().unwrap_or_default();
+    let bound = bound?;
+    if binder.params.count() > params {
+        return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+    }
+    let text = Arc::from(apply_rewrites(&binder.source, text, rewrites));
+    Ok((bound, ViewSource { text, reads: std::mem::take(&mut binder.view_reads).into() }))
+}
+
+/// Binds CREATE MATERIALIZED VIEW, which creates a table that stores its query.
+pub(super) fn create_materialized_view(
+    binder: &mut Binder<'_>,
+    syntax: &CreateTableSyntax,
+    names: &[Name],
+    query: &ast::Query,
+    text: Span,
+    with_data: bool,
+) -> Result<Ddl, SqlError> {
+    let (mut bound, source) = bind_stored_query(binder, query, text)?;
+    if source.reads.iter().any(|read| is_temporary(binder, read.oid)) {
+        let message = "materialized views must not use temporary tables or views";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    if with_data {
+        // The definition was bound without privilege checks. The query that fills the view needs them.
+        let notices = binder.notices.len();
+        bound = bind_query(binder, query)?;
+        binder.notices.truncate(notices);
+    }
+    let mut table = table_from_query(binder, syntax, names, &bound)?;
+    if table.tier.take_if(|tier| is_remote_tier(binder, tier)).is_some() && syntax.tier.is_some() {
+        return Err(SqlError::unsupported("a materialized view IN TIER of others"));
+    }
+    let columns: Vec<_> = table.columns.iter().map(|column| (Arc::from(column.name.as_str()), column.ty)).collect();
+    let view = View {
+        oid: Oid(0),
+        schema: table.schema,
+        name: table.name.as_str().into(),
+        query: display_text(&source, &columns)?,
+        columns,
+        source: Some(source),
+        options: Vec::new(),
+        defaults: Vec::new(),
+        writable: None,
+    };
+    table.kind = TableKind::Materialized(Arc::new(Materialized { view: Arc::new(view), populated: with_data }));
+    Ok(Ddl::CreateTableAs { table, query: with_data.then(|| Box::new(bound)) })
+}
+
+/// Binds REFRESH MATERIALIZED VIEW.
+pub(super) fn refresh_materialized_view(
+    binder: &mut Binder<'_>,
+    name: &ObjectName,
+    concurrently: bool,
+    with_data: bool,
+) -> Result<Ddl, SqlError> {
+    let table = resolve_table(binder, name).map_err(crate::position::without)?;
+    let Some(materialized) = table.materialized().cloned() else {
+        // PostgreSQL raises 0A000 for this command, not the usual 42809.
+        let message = format!("\"{}\" is not a materialized view", table.name);
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    };
+    if concurrently {
+        if !with_data {
+            let message = "REFRESH options CONCURRENTLY and WITH NO DATA cannot be used together";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let mut columns: Vec<(Arc<str>, Type)> = Vec::with_capacity(bound.columns.len());
-        for (index, column) in bound.columns.iter().enumerate() {
-            let name: Arc<str> = names.get(index).map_or_else(|| column.name.clone(), |name| Arc::from(&*name.text));
-            if columns.iter().any(|(known, _)| *known == name) {
-                let message = format!("column \"{name}\" specified more than once");
-                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
-            }
-            if column.ty.said.collation == Collated::Unknown {
-                return Err(undetermined(&format!("view column \"{name}\"")));
-            }
-            self.check_type_usage(column.ty)?;
-            columns.push((name, column.ty));
-        }
-        let mut options = view_options(&syntax.options)?;
-        if let Some(check) = syntax.check {
-            options.push(("check_option".to_owned(), check.to_owned()));
-        }
-        let writable = self.writable_columns(bound, &source);
-        if let Err(why) = writable
-            && options.iter().any(|(name, _)| name == "check_option")
-        {
-            let message = "WITH CHECK OPTION is supported only on automatically updatable views";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).hint(why));
-        }
-        let view = View {
-            oid: Oid(0),
-            schema,
-            name: Arc::from(name.last()),
-            query: shown_text(&source, &columns)?,
-            columns,
-            source: Some(source),
-            options,
-            defaults: Vec::new(),
-            writable: writable.ok(),
-        };
-        let replaces = match self.catalog.relation(schema, name.last()) {
-            None => None,
-            Some(Relation::View(old)) if *or_replace => {
-                check_replacement(old, &view)?;
-                Some(old.oid)
-            }
-            Some(_) if *or_replace => return Err(not_a("view", name)),
-            Some(_) => {
-                let message = format!("relation \"{}\" already exists", name.last());
-                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-            }
-        };
-        Ok(Ddl::CreateView { view, replaces })
-    }
-
-    /// Binds `CREATE RECURSIVE VIEW v (n) AS query` as `CREATE VIEW v (n) AS WITH RECURSIVE v (n) AS (query) SELECT n
-    /// FROM v`.
-    fn create_recursive_view(&mut self, syntax: &Syntax) -> Result<Ddl, SqlError> {
-        let (start, end) = syntax.text;
-        let query = self.source.get(start as usize..end as usize).unwrap_or_default();
-        let columns: Vec<String> = syntax.columns.iter().map(|name| quote_ident(&name.text)).collect();
-        let (name, columns) = (quote_ident(syntax.name.last()), columns.join(", "));
-        let text = format!("WITH RECURSIVE {name} ({columns}) AS ({query}) SELECT {columns} FROM {name}");
-        let parsed = crate::parse::parse_statements(&text)?;
-        let [located] = parsed.as_slice() else { return Err(SqlError::internal("a view is one query")) };
-        let Statement::Query(query) = &located.statement else {
-            return Err(SqlError::internal("a view is a query"));
-        };
-        self.source = Arc::from(text.as_str());
-        let text = (located.start, located.end);
-        self.create_view(&Syntax { query: query.clone(), text, recursive: false, ..syntax.clone() })
-    }
-
-    fn is_temporary(&self, relation: Oid) -> bool {
-        self.catalog.relation_by_oid(relation).is_some_and(|found| found.identity().0.is_temporary_schema())
-    }
-
-    /// Binds a view's query. Also returns its stored text and the relations that it depends on.
-    fn stored_query(&mut self, query: &QuerySyntax, text: Span) -> Result<(Query, ViewSource), SqlError> {
-        let params = self.params.count();
-        self.rewrites = Some(Vec::new());
-        let bound = self.query(query);
-        let rewrites = self.rewrites.take().unwrap_or_default();
-        let bound = bound?;
-        if self.params.count() > params {
-            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
-        }
-        let text = Arc::from(rewritten(&self.source, text, rewrites));
-        Ok((bound, ViewSource { text, reads: std::mem::take(&mut self.reads).into() }))
-    }
-
-    /// Binds CREATE MATERIALIZED VIEW, which creates a table that stores its query.
-    pub(crate) fn create_materialized(
-        &mut self,
-        syntax: &SyntaxTable,
-        names: &[Name],
-        query: &QuerySyntax,
-        text: Span,
-        with_data: bool,
-    ) -> Result<Ddl, SqlError> {
-        let (mut bound, source) = self.stored_query(query, text)?;
-        if source.reads.iter().any(|read| self.is_temporary(read.oid)) {
-            let message = "materialized views must not use temporary tables or views";
+        if !materialized.populated {
+            let message = "CONCURRENTLY cannot be used when the materialized view is not populated";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        if with_data {
-            // The definition was bound without privilege checks. The query that fills the view needs them.
-            let notices = self.notices.len();
-            bound = self.query(query)?;
-            self.notices.truncate(notices);
+        if !table.indexes.iter().any(|index| index.unique) {
+            let schema = binder.catalog.schema_by_oid(table.schema).map(|schema| schema.name.clone());
+            let shown = format!("{}.{}", schema.unwrap_or_default(), table.name);
+            let message = format!("cannot refresh materialized view \"{shown}\" concurrently");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."));
         }
-        let mut table = self.table_from_query(syntax, names, &bound)?;
-        if table.tier.take_if(|tier| self.is_far(tier)).is_some() && syntax.tier.is_some() {
-            return Err(SqlError::unsupported("a materialized view IN TIER of others"));
-        }
-        let columns: Vec<_> = table.columns.iter().map(|column| (Arc::from(column.name.as_str()), column.ty)).collect();
-        let view = View {
-            oid: Oid(0),
-            schema: table.schema,
-            name: table.name.as_str().into(),
-            query: shown_text(&source, &columns)?,
-            columns,
-            source: Some(source),
-            options: Vec::new(),
-            defaults: Vec::new(),
-            writable: None,
-        };
-        table.kind = TableKind::Materialized(Arc::new(Materialized { view: Arc::new(view), populated: with_data }));
-        Ok(Ddl::CreateTableAs { table, query: with_data.then(|| Box::new(bound)) })
     }
+    binder.record_table_use(table.oid, true);
+    let query = match with_data {
+        true => Some(Box::new(
+            binder.in_materialized_view(table.oid, |binder| bind_view_query(binder, &materialized.view))?,
+        )),
+        false => None,
+    };
+    Ok(Ddl::Refresh { table, query })
+}
 
-    /// Binds REFRESH MATERIALIZED VIEW.
-    pub(crate) fn refresh(&mut self, name: &ObjectName, concurrently: bool, with_data: bool) -> Result<Ddl, SqlError> {
-        let table = self.table(name).map_err(crate::position::without)?;
-        let Some(materialized) = table.materialized().cloned() else {
-            // PostgreSQL raises 0A000 for this command, not the usual 42809.
-            let message = format!("\"{}\" is not a materialized view", table.name);
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-        };
-        if concurrently {
-            if !with_data {
-                let message = "REFRESH options CONCURRENTLY and WITH NO DATA cannot be used together";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
-            if !materialized.populated {
-                let message = "CONCURRENTLY cannot be used when the materialized view is not populated";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-            if !table.indexes.iter().any(|index| index.unique) {
-                let schema = self.catalog.schema_by_oid(table.schema).map(|schema| schema.name.clone());
-                let shown = format!("{}.{}", schema.unwrap_or_default(), table.name);
-                let message = format!("cannot refresh materialized view \"{shown}\" concurrently");
-                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(
-                    "Create a unique index with no WHERE clause on one or more columns of the materialized view.",
-                ));
-            }
-        }
-        self.touch(table.oid, true);
-        let query = match with_data {
-            true => Some(Box::new(self.in_materialized_view(table.oid, |this| this.view_query(&materialized.view))?)),
-            false => None,
-        };
-        Ok(Ddl::Refresh { table, query })
-    }
-
+impl Binder<'_> {
     /// Resolves the relations that a view's stored text refers to.
     pub fn view_source(&mut self, text: &Arc<str>) -> Result<ViewSource, SqlError> {
         let parsed = crate::parse::parse_statements(text)?;
@@ -209,18 +220,18 @@ impl Binder<'_> {
             return Err(SqlError::internal("a view is a query"));
         };
         self.source = text.clone();
-        let (_, source) = self.unchecked(|this| this.stored_query(query, (located.start, located.end)))?;
+        let (_, source) = self.unchecked(|binder| bind_stored_query(binder, query, (located.start, located.end)))?;
         Ok(ViewSource { text: text.clone(), ..source })
     }
 
     /// Checks that a view's query can still be bound.
     pub fn check_view(&mut self, view: &View) -> Result<(), SqlError> {
-        self.unchecked(|this| this.view_query(view)).map(drop)
+        self.unchecked(|binder| bind_view_query(binder, view)).map(drop)
     }
 }
 
 /// Returns the view's text with its column names as output labels.
-fn shown_text(source: &ViewSource, columns: &[(Arc<str>, Type)]) -> Result<Arc<str>, SqlError> {
+fn display_text(source: &ViewSource, columns: &[(Arc<str>, Type)]) -> Result<Arc<str>, SqlError> {
     let names: Vec<Arc<str>> = columns.iter().map(|(name, _)| name.clone()).collect();
     crate::labels::labelled(source.text.to_string(), &names).map(Arc::from)
 }
@@ -279,7 +290,7 @@ fn check_replacement(old: &View, new: &View) -> Result<(), SqlError> {
 }
 
 /// Returns a span of `source` with the replacements applied.
-fn rewritten(source: &str, (start, end): Span, mut rewrites: Vec<(u32, u32, String)>) -> String {
+fn apply_rewrites(source: &str, (start, end): Span, mut rewrites: Vec<(u32, u32, String)>) -> String {
     rewrites.sort();
     rewrites.dedup();
     let mut text = String::new();

@@ -1,0 +1,324 @@
+//! Lookup and DROP of objects other than relations, schemas and types. PostgreSQL's counterpart is `objectaddress.c`.
+//!
+//! Users cannot create most kinds of objects, so such a name is either built in or does not exist.
+
+use cairn_sql_catalog::comment::class;
+use cairn_sql_catalog::schema::{Oid, Relation};
+use cairn_sql_types::functions::{self, quote_ident};
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId, aggregates};
+
+use super::statistics::find_statistics;
+use crate::bind::expr::call::is_builtin_in_schema;
+use crate::bind::namespace::{find_relation, find_schema, missing_relation};
+use crate::bind::routine::find_routines;
+use crate::bind::types::{resolve_argument_type, resolve_type};
+use crate::bind::{Binder, type_name};
+use crate::ddl::{CollationDdl, Ddl, RoutineDdl, StatisticsChange, TriggerChange};
+use crate::syntax::ast::{ObjectName, TypeName};
+use crate::syntax::thing::Thing;
+
+/// An object that does not exist: the error, and the notice for IF EXISTS (without `, skipping`).
+pub(crate) struct Missing {
+    pub(super) error: SqlError,
+    notice: String,
+}
+
+pub(super) fn missing(state: SqlState, what: String) -> Missing {
+    let notice = format!("{what} does not exist");
+    Missing { error: SqlError::new(state, notice.clone()), notice }
+}
+
+/// Returns whether an access method, language or tablespace is built in.
+fn is_built_in(kind: &str, name: &str) -> bool {
+    let known: &[&str] = match kind {
+        "access method" => &["heap", "btree", "hash", "gist", "gin", "spgist", "brin", "memtx", "vinyl"],
+        "language" => &["internal", "c", "sql", "plpgsql"],
+        "tablespace" => &["pg_default", "pg_global"],
+        _ => &[],
+    };
+    known.contains(&name)
+}
+
+/// Binds DROP of functions, triggers, statistics objects and collations. Built-in objects cannot be dropped.
+pub(super) fn drop_objects(
+    binder: &mut Binder<'_>,
+    things: &[Thing],
+    if_exists: bool,
+    cascade: bool,
+    tag: &'static str,
+) -> Result<Ddl, SqlError> {
+    let (mut changes, mut collations, mut routines, mut triggers) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for thing in things {
+        if let Thing::Named("statistics object", name) = thing
+            && let Some((table, own)) = find_statistics(binder, name)
+        {
+            binder.record_table_use(table.oid, true);
+            changes.push(StatisticsChange { table, before: Some(Oid(own.oid)), after: None });
+            continue;
+        }
+        match find_object(binder, thing)? {
+            Ok((class::FUNCTION, oid)) if binder.catalog.routine(oid).is_some() => routines.push(oid),
+            Ok((class::TRIGGER, oid)) if let Some((table, own)) = binder.catalog.trigger(oid) => {
+                let (table, before) = (table.clone(), Some(own.oid()));
+                binder.record_table_use(table.oid, true);
+                triggers.push(TriggerChange { table, before, after: None });
+            }
+            Ok((class::COLLATION, oid)) if oid >= Oid::FIRST_USER => collations.push(oid),
+            Ok(_) => {
+                let message = format!(
+                    "cannot drop {} because it is required by the database system",
+                    describe_object(binder, thing)?
+                );
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+            }
+            Err(missing) if if_exists => binder.notice(format!("{}, skipping", missing.notice)),
+            Err(missing) => return Err(missing.error),
+        }
+    }
+    if !triggers.is_empty() {
+        return Ok(Ddl::Triggers { changes: triggers, tag });
+    }
+    if !routines.is_empty() {
+        return Ok(Ddl::Routine(RoutineDdl::Drop { routines, cascade, tag }));
+    }
+    if !collations.is_empty() {
+        return Ok(Ddl::Collation(CollationDdl::Drop { collations, cascade }));
+    }
+    Ok(if changes.is_empty() { Ddl::Accepted { tag } } else { Ddl::Statistics { changes, tag } })
+}
+
+/// Looks up an object. Returns the OID of its catalog and its own OID, or the messages for a missing object.
+pub(crate) fn find_object(binder: &mut Binder<'_>, thing: &Thing) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
+    if let Thing::Named(_, name)
+    | Thing::Routine { name, .. }
+    | Thing::OfMethod { name, .. }
+    | Thing::On { table: name, .. } = thing
+        && let Some(schema) = missing_schema(binder, name)
+    {
+        return Ok(Err(missing(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\""))));
+    }
+    let undefined = SqlState::UNDEFINED_OBJECT;
+    Ok(match thing {
+        Thing::Named(kind, name) => return Ok(find_named(binder, kind, name)),
+        Thing::Routine { kind, name, args } => return find_routine(binder, kind, name, args.as_deref()),
+        Thing::On { kind, name, table } => match find_relation(binder, table)? {
+            None => Err(Missing {
+                error: crate::position::without(missing_relation(table)),
+                notice: format!("relation \"{}\" does not exist", table.display()),
+            }),
+            Some(Relation::Table(table))
+                if *kind == "trigger"
+                    && let Some(own) = table.triggers.iter().find(|own| *own.name == *name.text) =>
+            {
+                Ok((class::TRIGGER, own.oid()))
+            }
+            Some(_) => {
+                let of = |word| format!("{kind} \"{}\" for {word} \"{}\" does not exist", name.text, table.last());
+                let word = if *kind == "rule" { "relation" } else { "table" };
+                Err(Missing { error: SqlError::new(undefined, of(word)), notice: of("relation") })
+            }
+        },
+        Thing::Cast(from, to) => {
+            let (source, target) = match (resolve_type(binder, from), resolve_type(binder, to)) {
+                (Ok(source), Ok(target)) => (source.id, target.id),
+                (Err(error), _) | (_, Err(error)) => return missing_type(error),
+            };
+            if cairn_sql_types::casts::all().any(|cast| cast.from == source && cast.to == target) {
+                return Ok(Ok((Oid(2605), Oid(0))));
+            }
+            let shown = |ty: TypeId| type_name(ty);
+            let message = format!("cast from type {} to type {} does not exist", shown(source), shown(target));
+            let notice =
+                format!("cast from type {} to type {} does not exist", type_as_written(from), type_as_written(to));
+            Err(Missing { error: SqlError::new(undefined, message), notice })
+        }
+        Thing::Operator(symbol, operands) => {
+            let mut types = Vec::new();
+            for operand in operands {
+                types.push(operand.as_ref().map(|ty| resolve_type(binder, ty).map(|ty| ty.id)).transpose()?);
+            }
+            let found = cairn_sql_types::operators::all()
+                .find(|own| own.name == &**symbol && [own.left, Some(own.right)] == [types[0], types[1]]);
+            if let Some(found) = found {
+                return Ok(Ok((Oid(2617), Oid(found.oid))));
+            }
+            let shown: Vec<String> = types.into_iter().flatten().map(type_name).collect();
+            Err(missing(SqlState::UNDEFINED_FUNCTION, format!("operator {symbol}({})", shown.join(", "))))
+        }
+        Thing::OfMethod { method, .. } if !is_built_in("access method", &method.text) => {
+            let what = format!("access method \"{}\"", method.text);
+            return Err(missing(undefined, what).error);
+        }
+        Thing::OfMethod { kind, name, method } => {
+            let what = format!("{kind} \"{}\" does not exist for access method \"{}\"", name.last(), method.text);
+            Err(Missing { error: SqlError::new(undefined, what.clone()), notice: what })
+        }
+        Thing::Transform(ty, language) => {
+            let shown = resolve_type(binder, ty).map(|ty| type_name(ty.id))?;
+            let message = match is_built_in("language", &language.text) {
+                true => format!("transform for type {shown} language \"{}\" does not exist", language.text),
+                false => format!("language \"{}\" does not exist", language.text),
+            };
+            let notice =
+                format!("transform for type {} language \"{}\" does not exist", type_as_written(ty), language.text);
+            Err(Missing { error: SqlError::new(undefined, message), notice })
+        }
+        Thing::Mapping(server) => Err(missing(undefined, format!("server \"{}\"", server.text))),
+    })
+}
+
+/// Returns the schema of a qualified name if that schema does not exist.
+pub(super) fn missing_schema<'n>(binder: &Binder<'_>, name: &'n ObjectName) -> Option<&'n str> {
+    let [.., schema, _] = name.parts.as_slice() else { return None };
+    binder.catalog.schema(&schema.text).is_none().then_some(&*schema.text)
+}
+
+fn find_named(binder: &Binder<'_>, kind: &str, name: &ObjectName) -> Result<(Oid, Oid), Missing> {
+    let text = name.last();
+    match kind {
+        "role" => match find_role(binder, text) {
+            Some(oid) => return Ok((class::ROLE, oid)),
+            None => return Err(missing(SqlState::UNDEFINED_OBJECT, format!("role \"{text}\""))),
+        },
+        "database" if text == binder.settings.database => return Ok((class::DATABASE, binder.catalog.home.database)),
+        "database" => return Err(missing(SqlState::INVALID_CATALOG_NAME, format!("database \"{text}\""))),
+        "extension" => {
+            let found = binder.catalog.extensions().find(|extension| *extension.name == *text);
+            let missing = || missing(SqlState::UNDEFINED_OBJECT, format!("extension \"{text}\""));
+            return found.map(|extension| (Oid(3079), extension.oid)).ok_or_else(missing);
+        }
+        "statistics object" => {
+            if let Some((_, own)) = find_statistics(binder, name) {
+                return Ok((class::STATISTICS, Oid(own.oid)));
+            }
+        }
+        "collation" => {
+            let path = match name.parts.as_slice() {
+                [.., schema, _] => find_schema(binder, &schema.text).into_iter().collect(),
+                _ => binder.search_path(),
+            };
+            let found = path.into_iter().find_map(|schema| binder.catalog.collation_named(schema, text));
+            if let Some(found) = found {
+                return Ok((class::COLLATION, Oid(found.oid)));
+            }
+        }
+        _ if is_built_in(kind, text) => return Ok((Oid(0), Oid(0))),
+        _ => {}
+    }
+    let mut missing = missing(SqlState::UNDEFINED_OBJECT, format!("{kind} \"{text}\""));
+    if kind == "collation" {
+        let message = format!("collation \"{text}\" for encoding \"UTF8\" does not exist");
+        missing.error = SqlError::new(SqlState::UNDEFINED_OBJECT, message);
+    }
+    Err(missing)
+}
+
+/// Looks up a role. If no role is named `postgres`, that name means the bootstrap superuser, so that dumps from
+/// PostgreSQL load.
+pub(crate) fn find_role(binder: &Binder<'_>, name: &str) -> Option<Oid> {
+    let found = binder.context.host.reg_in(TypeId::REGROLE, &quote_ident(name)).ok().map(Oid);
+    found.or_else(|| (name == "postgres").then_some(cairn_sql_catalog::functions::OWNER))
+}
+
+pub(super) fn find_routine(
+    binder: &mut Binder<'_>,
+    kind: &str,
+    name: &ObjectName,
+    args: Option<&[TypeName]>,
+) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
+    let mut types: Vec<TypeId> = Vec::new();
+    for arg in args.unwrap_or_default() {
+        match resolve_argument_type(binder, arg) {
+            Ok(Type { id, .. }) => types.push(id),
+            Err(error) => return missing_type(error),
+        }
+    }
+    let text = name.last();
+    let of_users = matches!(kind, "function" | "routine");
+    let own: Vec<_> = { find_routines(binder, name).into_iter() }
+        .filter(|own| of_users && (args.is_none() || own.signature() == types))
+        .collect();
+    match own.as_slice() {
+        [] => {}
+        [only] => return Ok(Ok((class::FUNCTION, only.oid()))),
+        _ => {
+            let message = format!("{kind} name \"{}\" is not unique", name.display());
+            return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
+                .hint(format!("Specify the argument list to select the {kind} unambiguously.")));
+        }
+    }
+    let scalars = functions::by_name(text).iter().filter(|_| kind != "aggregate" && kind != "procedure");
+    let scalars = scalars.map(|own| (own.oid, own.args));
+    let sums = aggregates::by_name(text).iter().filter(|_| matches!(kind, "aggregate" | "routine" | "function"));
+    let is_there = match name.parts.as_slice() {
+        [.., schema, _] => {
+            binder.catalog.schema(&schema.text).is_some_and(|schema| is_builtin_in_schema(binder, text, schema.oid))
+        }
+        _ => true,
+    };
+    let mut found = scalars.chain(sums.map(|own| (own.oid, own.args))).filter(|_| is_there);
+    if let Some((oid, _)) = found.find(|(_, own)| args.is_none() || **own == *types) {
+        return Ok(Ok((class::FUNCTION, Oid(oid))));
+    }
+    let written: Vec<String> = args.unwrap_or_default().iter().map(type_as_written).collect();
+    let notice = format!("{kind} {}({}) does not exist", name.display(), written.join(", "));
+    // PostgreSQL reports a missing routine as a missing function.
+    let kind = if kind == "routine" { "function" } else { kind };
+    let message = match args {
+        None => format!("could not find a {kind} named \"{}\"", name.display()),
+        Some([]) if kind == "aggregate" => format!("aggregate {}(*) does not exist", name.display()),
+        Some(_) => {
+            let shown: Vec<String> = types.into_iter().map(type_name).collect();
+            format!("{kind} {}({}) does not exist", name.display(), shown.join(", "))
+        }
+    };
+    Ok(Err(Missing { error: SqlError::new(SqlState::UNDEFINED_FUNCTION, message), notice }))
+}
+
+/// Describes an object for `cannot drop ...`.
+fn describe_object(binder: &mut Binder<'_>, thing: &Thing) -> Result<String, SqlError> {
+    Ok(match thing {
+        Thing::Named(kind, name) => format!("{kind} {}", quote_ident(name.last())),
+        Thing::Routine { name, args, .. } => {
+            let mut types = Vec::new();
+            for arg in args.iter().flatten() {
+                types.push(type_name(resolve_type(binder, arg)?.id));
+            }
+            format!("function {}({})", quote_ident(name.last()), types.join(", "))
+        }
+        Thing::Cast(from, to) => {
+            let from = type_name(resolve_type(binder, from)?.id);
+            format!("cast from {from} to {}", type_name(resolve_type(binder, to)?.id))
+        }
+        Thing::Operator(symbol, _) => format!("operator {symbol}"),
+        Thing::On { kind, name, .. } => format!("{kind} {}", name.text),
+        Thing::OfMethod { kind, name, .. } => format!("{kind} {}", name.last()),
+        Thing::Transform(..) => "transform".to_owned(),
+        Thing::Mapping(_) => "user mapping".to_owned(),
+    })
+}
+
+/// Converts the number of a large object to an OID. Its existence is checked at execution.
+pub(super) fn large_object_oid(number: i64) -> Result<Oid, SqlError> {
+    u32::try_from(number)
+        .map(Oid)
+        .map_err(|_| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("large object {number} does not exist")))
+}
+
+/// Treats an undefined type or schema as a missing object. Other errors, such as an unsupported type, are raised.
+fn missing_type(error: SqlError) -> Result<Result<(Oid, Oid), Missing>, SqlError> {
+    let error = crate::position::without(error);
+    match error.state() {
+        SqlState::UNDEFINED_OBJECT | SqlState::INVALID_SCHEMA_NAME => {
+            Ok(Err(Missing { notice: error.fields().message.clone(), error }))
+        }
+        _ => Err(error),
+    }
+}
+
+/// Returns a type name as written. Types that SQL keywords name are qualified with `pg_catalog`.
+fn type_as_written(ty: &TypeName) -> String {
+    let schema = if ty.system { "pg_catalog." } else { "" };
+    let brackets = if ty.dimensions > 0 { "[]" } else { "" };
+    format!("{schema}{}{brackets}", ty.name.display())
+}

@@ -1,0 +1,215 @@
+//! Table placement: IN TIER, DISTRIBUTED BY and ALTER TABLE SET TIER.
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::schema::{Distribution, Oid, Table};
+use cairn_sql_catalog::spread::{Shares, Spread, can_spread_by};
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{SqlError, SqlState, TypeId};
+
+use super::create_table::resolve_tier;
+use super::default_storage::parse_default_storage;
+use crate::bind::{Binder, error_at};
+use crate::ddl::{CreateTable, Ddl, SetTier};
+use crate::settings::FarTier;
+use crate::syntax::ast::Name;
+use crate::syntax::ddl::{CreateTable as CreateTableSyntax, Distribution as DistributionSyntax};
+
+/// Chooses the replica sets for the rows of a new table.
+pub(super) fn place_table(
+    binder: &mut Binder<'_>,
+    syntax: &CreateTableSyntax,
+    table: &mut CreateTable,
+) -> Result<(), SqlError> {
+    choose_replica_sets(binder, syntax, table)?;
+    if table.exists || table.spread.is_some() || !asks_for_shards(syntax.distribution.as_ref()) {
+        return Ok(());
+    }
+    // The default distribution applies to all tables, so send no notice for those that it does not suit.
+    let default = parse_default_storage(binder)?.and_then(|default| default.distribution);
+    if table.schema.is_temporary_schema() {
+        if default.is_none() {
+            binder.notice(format!("DISTRIBUTED BY has no effect on temporary table \"{}\"", table.name));
+        }
+    } else if table.clusters.is_empty() || !matches!(default, Some(DistributionSyntax::ByPrimaryKey)) {
+        notice_unsharded(binder, table.schema, &table.name, table.tier.as_deref(), syntax.distribution.as_ref());
+    }
+    Ok(())
+}
+
+/// Sends the NOTICE for a `DISTRIBUTED BY` clause that leaves all rows on one replica set.
+fn notice_unsharded(
+    binder: &mut Binder<'_>,
+    schema: Oid,
+    table: &str,
+    tier: Option<&str>,
+    written: Option<&DistributionSyntax>,
+) {
+    let key = match written {
+        Some(DistributionSyntax::By(names)) => {
+            format!("({})", names.iter().map(|name| quote_ident(&name.text)).collect::<Vec<_>>().join(", "))
+        }
+        _ => "PRIMARY KEY".to_owned(),
+    };
+    let name = match binder.catalog.schema_by_oid(schema).filter(|_| schema != Oid::PUBLIC) {
+        Some(schema) => format!("{}.{}", quote_ident(&schema.name), quote_ident(table)),
+        None => quote_ident(table),
+    };
+    let alter = |tier: &str| format!("ALTER TABLE {name} SET TIER {} DISTRIBUTED BY {key}", quote_ident(tier));
+    let usable = binder.settings.far_tiers.iter().filter(|far| far.keeps_rows && !far.clusters.is_empty());
+    let largest = usable.rev().max_by_key(|far| far.clusters.len());
+    let remedy = match (tier.filter(|tier| is_remote_tier(binder, tier)), largest) {
+        (Some(tier), _) => format!(
+            "it has no primary key that can serve as the distribution key. Name the columns in DISTRIBUTED BY, \
+             or add such a key and run {}",
+            alter(tier)
+        ),
+        (None, Some(far)) => format!(
+            "it is not in a sharded tier. To shard it, create it with IN TIER {}, or run {}",
+            quote_ident(&far.name),
+            alter(&far.name)
+        ),
+        (None, None) => format!(
+            "the database has no sharded tier. To shard it, start the server with --shard-per-core (tier cores), \
+             or create a tier with \"cairn tier hot\" and start instances with --tier hot; then run {}",
+            alter("hot")
+        ),
+    };
+    binder.notice(format!("DISTRIBUTED BY does not shard table \"{table}\": {remedy}"));
+}
+
+fn choose_replica_sets(
+    binder: &Binder<'_>,
+    syntax: &CreateTableSyntax,
+    table: &mut CreateTable,
+) -> Result<(), SqlError> {
+    let Some(tier) = table.tier.as_deref().filter(|tier| is_remote_tier(binder, tier)) else { return Ok(()) };
+    for column in &table.columns {
+        check_remote_column_type(binder, &column.name, column.domain.unwrap_or(column.ty.id))?;
+    }
+    // A global table is stored on the primary replica set and replicated to the others.
+    let Distribution::By(columns) = &table.distribution else { return Ok(()) };
+    let types: Vec<TypeId> = columns.iter().map(|column| table.columns[*column].ty.id).collect();
+    let is_spread = match syntax.distribution {
+        Some(DistributionSyntax::ByPrimaryKey) => can_spread_by(columns, &table.uniques),
+        Some(DistributionSyntax::By(_)) => true,
+        Some(DistributionSyntax::Globally) | None => false,
+    };
+    (table.clusters, table.spread) = replica_sets_for(binder, tier, is_spread.then_some(&types));
+    Ok(())
+}
+
+/// Returns whether a table is on one replica set of its tier only because it has no primary key yet. Dumps add
+/// primary keys last.
+pub(super) fn is_sharded_once_keyed(binder: &Binder<'_>, table: &Table) -> Result<bool, SqlError> {
+    let by_key = |default: CreateTableSyntax| matches!(default.distribution, Some(DistributionSyntax::ByPrimaryKey));
+    Ok(!table.clusters.is_empty() && table.spread.is_none() && parse_default_storage(binder)?.is_some_and(by_key))
+}
+
+/// Raises 0A000 for a column whose type depends on a relation, which a remote replica set does not have.
+fn check_remote_column_type(binder: &Binder<'_>, column: &str, ty: TypeId) -> Result<(), SqlError> {
+    match binder.catalog.needs_relation(ty) {
+        true => Err(SqlError::unsupported(format!("column \"{column}\" with rows of a table, IN TIER of others,"))),
+        false => Ok(()),
+    }
+}
+
+pub(super) fn set_tier(
+    binder: &mut Binder<'_>,
+    table: &Arc<Table>,
+    tier: &Name,
+    distribution: Option<&DistributionSyntax>,
+) -> Result<Ddl, SqlError> {
+    if table.is_temporary() {
+        return Err(SqlError::unsupported("SET TIER of a temporary table"));
+    }
+    let known = resolve_tier(binder, tier)?;
+    for (_, column) in table.live_columns().filter(|_| is_remote_tier(binder, &known)) {
+        check_remote_column_type(binder, &column.name, column.declared().id)?;
+    }
+    let spread = match distribution {
+        None => table.spread.is_some().then(|| table.distribution.clone()),
+        Some(DistributionSyntax::Globally) => None,
+        Some(DistributionSyntax::ByPrimaryKey) => {
+            let key = table.primary_key();
+            can_spread_by(key, table.indexes.iter().map(|index| &**index)).then(|| Distribution::By(key.to_vec()))
+        }
+        Some(DistributionSyntax::By(names)) => Some(Distribution::By(distributed_by(table, names)?)),
+    };
+    let types = match &spread {
+        Some(Distribution::By(columns)) => {
+            Some(columns.iter().map(|column| table.columns[*column].ty.id).collect::<Vec<_>>())
+        }
+        _ => None,
+    };
+    let (clusters, shares) = match distribution {
+        Some(DistributionSyntax::Globally) => (Vec::new(), None),
+        _ => replica_sets_for(binder, &known, types.as_deref()),
+    };
+    if shares.is_none() && asks_for_shards(distribution) {
+        notice_unsharded(binder, table.schema, &table.name, Some(&known), distribution);
+    }
+    let distribution = match distribution {
+        Some(DistributionSyntax::Globally) => Distribution::Globally,
+        _ => spread.unwrap_or_else(|| table.distribution.clone()),
+    };
+    Ok(Ddl::SetTier(SetTier { table: table.clone(), tier: known, clusters, distribution, spread: shares }))
+}
+
+/// Returns whether the tier consists of remote replica sets.
+pub(super) fn is_remote_tier(binder: &Binder<'_>, tier: &str) -> bool {
+    binder.settings.far_tiers.iter().any(|far| far.name == tier)
+}
+
+/// Returns the replica sets that store a table's rows and, for a sharded table, the bucket map. An empty list means
+/// the primary replica set. `spread_by` has the types of the distribution key.
+fn replica_sets_for(binder: &Binder<'_>, tier: &str, spread_by: Option<&[TypeId]>) -> (Vec<Arc<str>>, Option<Spread>) {
+    let Some(FarTier { clusters, .. }) = binder.settings.far_tiers.iter().find(|far| far.name == tier) else {
+        return (Vec::new(), None);
+    };
+    let Some(types) = spread_by else {
+        let one = clusters.iter().find(|(_, weight)| *weight > 0).or(clusters.first());
+        return (one.map(|(cluster, _)| cluster.clone()).into_iter().collect(), None);
+    };
+    // Reuse the bucket map of the tier's other tables. Rows with equal keys are then colocated, so joins and
+    // foreign keys stay within one replica set.
+    let others = || binder.catalog.tables().filter(|table| table.tier.as_deref() == Some(tier));
+    let is_alike = |table: &&Arc<Table>| match &table.distribution {
+        Distribution::By(columns) => {
+            columns.iter().map(|column| table.columns[*column].ty.id).eq(types.iter().copied())
+        }
+        Distribution::Globally => false,
+    };
+    if let Some(other) = others().filter(|table| table.spread.is_some()).find(is_alike) {
+        return (other.clusters.clone(), other.spread.clone());
+    }
+    if let Some((other, spread)) = others().find_map(|table| Some((table, table.spread.as_ref()?))) {
+        let shares = spread.moving.as_ref().map_or(&spread.shares, |moving| &moving.shares);
+        return (other.clusters.clone(), Some(Spread::at_rest(shares.clone())));
+    }
+    let has_weight = clusters.iter().any(|(_, weight)| *weight > 0);
+    let used: Vec<&(Arc<str>, u32)> = clusters.iter().filter(|(_, weight)| *weight > 0 || !has_weight).collect();
+    let weights: Vec<u32> = used.iter().map(|(_, weight)| *weight).collect();
+    (used.iter().map(|(cluster, _)| cluster.clone()).collect(), Some(Spread::at_rest(Shares::new(&weights))))
+}
+
+fn asks_for_shards(written: Option<&DistributionSyntax>) -> bool {
+    matches!(written, Some(DistributionSyntax::By(_) | DistributionSyntax::ByPrimaryKey))
+}
+
+fn distributed_by(table: &Table, names: &[Name]) -> Result<Vec<usize>, SqlError> {
+    let mut columns = Vec::with_capacity(names.len());
+    for name in names {
+        let found = table.live_columns().find(|(_, column)| *column.name == *name.text);
+        let (column, _) = found.ok_or_else(|| {
+            let message = format!("column \"{}\" in DISTRIBUTED BY does not exist", name.text);
+            error_at(SqlState::UNDEFINED_COLUMN, message, name.pos)
+        })?;
+        if columns.contains(&column) {
+            let message = format!("column \"{}\" appears twice in DISTRIBUTED BY", name.text);
+            return Err(error_at(SqlState::DUPLICATE_COLUMN, message, name.pos));
+        }
+        columns.push(column);
+    }
+    Ok(columns)
+}

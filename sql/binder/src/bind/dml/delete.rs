@@ -1,0 +1,35 @@
+//! DELETE.
+
+use cairn_sql_types::SqlError;
+
+use super::bind_returning;
+use super::target_rows::{TargetRows, bind_target_rows};
+use crate::bind::Binder;
+use crate::bind::access::check_target_readable;
+use crate::bind::from::nullable_rows::add_presence_columns;
+use crate::bind::query::cte::bind_with;
+use crate::syntax::ast;
+use crate::tree::Delete;
+
+pub(crate) fn bind_delete(binder: &mut Binder<'_>, syntax: &ast::Delete) -> Result<Delete, SqlError> {
+    binder.flags.read_only = false;
+    Ok(binder.in_new_level(|binder| bind_delete_in_level(binder, syntax))?.0)
+}
+
+fn bind_delete_in_level(binder: &mut Binder<'_>, syntax: &ast::Delete) -> Result<Delete, SqlError> {
+    let with = bind_with(binder, syntax.with.as_ref())?;
+    let TargetRows { table, rel, alias, mut others, filter, .. } = bind_target_rows(
+        binder,
+        "delete from",
+        &syntax.table,
+        syntax.alias.as_ref(),
+        &syntax.using,
+        syntax.filter.as_ref(),
+    )?;
+    let (returning, returning_columns) = bind_returning(binder, &syntax.returning)?;
+    if syntax.filter.is_some() || !returning.is_empty() {
+        check_target_readable(binder, &syntax.table)?;
+    }
+    add_presence_columns(binder, &mut others);
+    Ok(Delete { table, rel, alias, with, using: others, filter, returning, returning_columns })
+}

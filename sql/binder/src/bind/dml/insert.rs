@@ -1,0 +1,309 @@
+//! INSERT.
+
+use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::schema::{Identity, Table};
+use cairn_sql_types::{Datum, SqlError, SqlState};
+
+use super::indirection::{Assignments, bind_assigned_value, insert_part, insert_parts_of_query};
+use super::on_conflict::bind_on_conflict;
+use super::updatable_view::resolve_write_target;
+use super::{bind_returning, table_column};
+use crate::bind::access::{check_target, check_target_readable};
+use crate::bind::defaults::{bind_checks, column_default};
+use crate::bind::expr::bind_expr;
+use crate::bind::expr::coerce::{LocatedExpr, coerce_for_assignment};
+use crate::bind::namespace::resolve_relation;
+use crate::bind::query::cte::bind_with;
+use crate::bind::query::setop::{coerce_columns, target_pos};
+use crate::bind::query::{QueryMode, bind_subquery};
+use crate::bind::rewrite::late_numbers::take_nextval_targets;
+use crate::bind::{Binder, Clause, error_at};
+use crate::syntax::ast::{self, ConflictTarget, ExprKind, TargetColumn};
+use crate::tree::{Cte, Expr, Insert, InsertSource, OnConflict};
+
+/// SQLSTATE 428C9.
+const GENERATED_ALWAYS: SqlState = SqlState::of(b"428C9");
+
+pub(crate) fn bind_insert(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result<Insert, SqlError> {
+    binder.flags.read_only = false;
+    Ok(binder.in_new_level(|binder| bind_insert_in_level(binder, syntax))?.0)
+}
+
+fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result<Insert, SqlError> {
+    let with = bind_with(binder, syntax.with.as_ref())?;
+    let written = resolve_write_target(binder, &syntax.table, "insert into")?;
+    let (table, rel) = (written.table.clone(), written.rel);
+    syntax.columns.iter().try_for_each(|target| written.check_column(&target.name, "insert into"))?;
+    let listed = match written.all_columns().filter(|_| syntax.columns.is_empty()) {
+        Some(columns) => columns,
+        None => insert_columns(&written.names, &syntax.columns)?,
+    };
+    let mut defaults = Vec::new();
+    let (columns, source) = match &syntax.source {
+        None => (Vec::new(), InsertSource::Values(vec![Vec::new()])),
+        Some(query) => {
+            let first = crate::syntax::walk::plain_values(query).and_then(|rows| rows.first());
+            if let Some(first) = first.filter(|_| syntax.columns.is_empty()) {
+                written.check_width(first.len())?;
+            }
+            bind_insert_source(binder, syntax, query, &written.names, listed, with, &mut defaults)?
+        }
+    };
+    // A view may expose one column twice.
+    let repeated = columns.iter().enumerate().find(|(at, column)| columns[..*at].contains(column));
+    if let Some((_, column)) = repeated.filter(|_| syntax.columns.is_empty()) {
+        let message = format!("multiple assignments to same column \"{}\"", table.columns[*column].name);
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    let given: Vec<usize> = columns.iter().copied().chain(defaults.iter().map(|(column, _)| *column)).collect();
+    defaults.extend(remaining_defaults(binder, &table, &written.names, &given)?);
+    let mut checks = bind_checks(binder, &table, rel)?;
+    let alias = syntax.alias.as_ref().map(|name| ast::Alias { name: name.clone(), columns: Vec::new() });
+    let scope = written.scope(binder, alias.as_ref())?;
+    let on_conflict = match &syntax.on_conflict {
+        Some(conflict) => Some(bind_on_conflict(binder, conflict, &written.names, &scope)?),
+        None => None,
+    };
+    checks.extend(written.view.into_iter().flat_map(|view| view.checks));
+    binder.level().items = vec![scope];
+    let outer = std::mem::replace(&mut binder.conflict_rel, on_conflict.as_ref().and_then(OnConflict::proposed));
+    let returned = bind_returning(binder, &syntax.returning);
+    binder.conflict_rel = outer;
+    let (returning, returning_columns) = returned?;
+    if on_conflict.as_ref().is_some_and(|conflict| conflict.proposed().is_some()) {
+        let target = resolve_relation(binder, &syntax.table)?.clone();
+        check_target(binder, &target, Privileges::UPDATE)?;
+    }
+    let has_arbiter = syntax.on_conflict.iter().any(|conflict| !matches!(conflict.target, ConflictTarget::Any));
+    if !returning.is_empty() || has_arbiter {
+        check_target_readable(binder, &syntax.table)?;
+    }
+    Ok(Insert { table, rel, source, columns, defaults, checks, on_conflict, returning, returning_columns })
+}
+
+/// Binds the defaults of the columns that are not in `columns`. `names` is the table as a view exposes it, with the
+/// view's own defaults.
+pub(super) fn remaining_defaults(
+    binder: &mut Binder<'_>,
+    table: &Table,
+    names: &Table,
+    columns: &[usize],
+) -> Result<Vec<(usize, Expr)>, SqlError> {
+    let mut defaults = Vec::new();
+    for (index, column) in table.columns.iter().enumerate() {
+        if !column.dropped
+            && !columns.contains(&index)
+            && let Some(default) =
+                column_default(binder, if names.columns[index].dropped { table } else { names }, index)?
+        {
+            defaults.push((index, default));
+        }
+    }
+    Ok(defaults)
+}
+
+/// Returns the positions of the listed columns, or of all columns if the list is empty.
+pub(super) fn insert_columns(table: &Table, targets: &[TargetColumn]) -> Result<Vec<usize>, SqlError> {
+    if targets.is_empty() {
+        return Ok((0..table.columns.len()).filter(|index| !table.columns[*index].dropped).collect());
+    }
+    let mut columns: Vec<usize> = Vec::with_capacity(targets.len());
+    for TargetColumn { name, parts } in targets {
+        let index = table_column(table, name)?;
+        let mut earlier = columns.iter().zip(targets).filter(|(own, _)| **own == index);
+        if earlier.any(|(_, other)| parts.is_empty() || other.parts.is_empty()) {
+            let message = format!("column \"{}\" specified more than once", name.text);
+            return Err(error_at(SqlState::DUPLICATE_COLUMN, message, name.pos));
+        }
+        columns.push(index);
+    }
+    Ok(columns)
+}
+
+pub(super) fn bind_insert_source(
+    binder: &mut Binder<'_>,
+    syntax: &ast::Insert,
+    query: &ast::Query,
+    table: &Table,
+    mut columns: Vec<usize>,
+    with: Vec<Cte>,
+    late: &mut Vec<(usize, Expr)>,
+) -> Result<(Vec<usize>, InsertSource), SqlError> {
+    let in_parts = syntax.columns.iter().any(|target| !target.parts.is_empty());
+    let selected = match crate::syntax::walk::plain_values(query).map(Vec::as_slice) {
+        Some([row]) if !in_parts && row.iter().any(crate::syntax::walk::calls_set) => {
+            check_value_count(syntax, query, &columns, row.len())?;
+            Some(as_select(query, row, &mut columns))
+        }
+        _ => None,
+    };
+    let query = selected.as_ref().unwrap_or(query);
+    if let Some(rows) = crate::syntax::walk::plain_values(query).filter(|_| with.is_empty()) {
+        let width = rows.first().map_or(0, Vec::len);
+        check_value_count(syntax, query, &columns, width)?;
+        if in_parts {
+            let (columns, rows) = bind_rows_with_indirection(binder, syntax, rows, table)?;
+            return Ok((columns, InsertSource::Values(rows)));
+        }
+        columns.truncate(width);
+        let rows = bind_insert_rows(binder, syntax, rows, table, &columns)?;
+        return Ok((columns, InsertSource::Values(rows)));
+    }
+    let subquery = bind_subquery(binder, query, QueryMode { keep_unknown: true })?;
+    let mut bound = subquery.query;
+    check_value_count(syntax, query, &columns, bound.columns.len())?;
+    columns.truncate(bound.columns.len());
+    if let Some(column) = columns.iter().find(|column| table.columns[**column].generated) {
+        return Err(generated_column(&table.columns[*column].name));
+    }
+    if let Some(column) = columns.iter().find(|column| table.columns[**column].identity == Some(Identity::Always))
+        && syntax.overriding != Some(true)
+    {
+        if syntax.overriding.is_none() {
+            return Err(generated_always(&table.columns[*column].name));
+        }
+        return Err(SqlError::unsupported("OVERRIDING USER VALUE with a query"));
+    }
+    if in_parts {
+        let (columns, mut bound) = insert_parts_of_query(binder, table, &syntax.columns, bound)?;
+        bound.with.splice(0..0, with);
+        return Ok((columns, InsertSource::Query(Box::new(bound))));
+    }
+    let mut targets: Vec<_> = columns.iter().enumerate().map(|(at, column)| (*column, target_pos(query, at))).collect();
+    for (at, expr) in take_nextval_targets(&mut bound) {
+        let (column, pos) = targets.remove(at);
+        let definition = &table.columns[column];
+        late.push((column, coerce_for_assignment(binder, LocatedExpr { expr, pos }, definition.ty, &definition.name)?));
+    }
+    columns = targets.iter().map(|(column, _)| *column).collect();
+    bound = coerce_columns(binder, bound, &mut |binder, index, expr| {
+        let (column, pos) = targets[index];
+        let column = &table.columns[column];
+        coerce_for_assignment(binder, LocatedExpr { expr, pos }, column.ty, &column.name)
+    })?;
+    bound.with.splice(0..0, with);
+    Ok((columns, InsertSource::Query(Box::new(bound))))
+}
+
+/// Binds the rows of VALUES, coercing each value to its column.
+fn bind_insert_rows(
+    binder: &mut Binder<'_>,
+    syntax: &ast::Insert,
+    rows: &[Vec<ast::Expr>],
+    table: &Table,
+    columns: &[usize],
+) -> Result<Vec<Vec<Expr>>, SqlError> {
+    let mut bound = Vec::with_capacity(rows.len());
+    for row in rows {
+        if row.len() != columns.len() {
+            let pos = row.first().map_or(0, |value| value.pos);
+            return Err(error_at(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length", pos));
+        }
+        let mut values = Vec::with_capacity(row.len());
+        for (value, column) in row.iter().zip(columns) {
+            values.push(bind_insert_value(binder, syntax, value, table, *column)?);
+        }
+        bound.push(values);
+    }
+    Ok(bound)
+}
+
+/// Binds the rows of VALUES when the column list has subscripts or fields. Also returns the distinct columns
+/// assigned.
+fn bind_rows_with_indirection(
+    binder: &mut Binder<'_>,
+    syntax: &ast::Insert,
+    rows: &[Vec<ast::Expr>],
+    table: &Table,
+) -> Result<(Vec<usize>, Vec<Vec<Expr>>), SqlError> {
+    let (mut columns, mut bound) = (Vec::new(), Vec::with_capacity(rows.len()));
+    for row in rows {
+        if row.len() != syntax.columns.len() {
+            let pos = row.first().map_or(0, |value| value.pos);
+            return Err(error_at(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length", pos));
+        }
+        let mut assigned = Assignments::default();
+        for (value, target) in row.iter().zip(&syntax.columns) {
+            if target.parts.is_empty() {
+                let column = table_column(table, &target.name)?;
+                assigned.whole(column, bind_insert_value(binder, syntax, value, table, column)?);
+            } else {
+                let value = bind_assigned_value(binder, target, value, Clause::Values)?;
+                insert_part(binder, table, target, value, &mut assigned)?;
+            }
+        }
+        let (own, values): (Vec<usize>, Vec<Expr>) = assigned.values.into_iter().unzip();
+        columns = own;
+        bound.push(values);
+    }
+    Ok((columns, bound))
+}
+
+fn bind_insert_value(
+    binder: &mut Binder<'_>,
+    syntax: &ast::Insert,
+    value: &ast::Expr,
+    table: &Table,
+    column: usize,
+) -> Result<Expr, SqlError> {
+    let definition = &table.columns[column];
+    let identity = definition.identity;
+    let ignored = identity.is_some() && syntax.overriding == Some(false);
+    if matches!(value.kind, ExprKind::Default) || ignored {
+        return default_or_null(binder, table, column);
+    }
+    if definition.generated {
+        return Err(generated_column(&definition.name));
+    }
+    if identity == Some(Identity::Always) && syntax.overriding != Some(true) {
+        return Err(generated_always(&definition.name));
+    }
+    let placed = binder.in_clause(Clause::Values, |binder| bind_expr(binder, value))?;
+    coerce_for_assignment(binder, placed, definition.ty, &definition.name)
+}
+
+/// Binds the keyword DEFAULT for a column.
+pub(super) fn default_or_null(binder: &mut Binder<'_>, table: &Table, column: usize) -> Result<Expr, SqlError> {
+    let null = Expr::Const(Datum::Null, table.columns[column].ty);
+    Ok(column_default(binder, table, column)?.unwrap_or(null))
+}
+
+/// Rewrites `VALUES (1, generate_series(1, 3), DEFAULT)` as `SELECT 1, generate_series(1, 3)` and removes the defaulted
+/// columns. As in PostgreSQL, a single row may contain set-returning calls.
+fn as_select(query: &ast::Query, row: &[ast::Expr], columns: &mut Vec<usize>) -> ast::Query {
+    columns.truncate(row.len());
+    let mut given = row.iter().map(|value| !matches!(value.kind, ExprKind::Default));
+    columns.retain(|_| given.next().unwrap_or(true));
+    let values = row.iter().filter(|value| !matches!(value.kind, ExprKind::Default));
+    let target = |value: &ast::Expr| ast::Target { expr: value.clone(), alias: None, label: Default::default() };
+    let select = ast::Select { targets: values.map(target).collect(), ..ast::Select::empty() };
+    ast::Query { body: ast::Body::Select(Box::new(select)), ..query.clone() }
+}
+
+pub(super) fn generated_column(column: &str) -> SqlError {
+    SqlError::new(GENERATED_ALWAYS, format!("cannot insert a non-DEFAULT value into column \"{column}\""))
+        .detail(format!("Column \"{column}\" is a generated column."))
+}
+
+fn generated_always(column: &str) -> SqlError {
+    SqlError::new(GENERATED_ALWAYS, format!("cannot insert a non-DEFAULT value into column \"{column}\""))
+        .detail(format!("Column \"{column}\" is an identity column defined as GENERATED ALWAYS."))
+        .hint("Use OVERRIDING SYSTEM VALUE to override.")
+}
+
+fn check_value_count(
+    syntax: &ast::Insert,
+    query: &ast::Query,
+    columns: &[usize],
+    width: usize,
+) -> Result<(), SqlError> {
+    if width > columns.len() {
+        let pos = target_pos(query, columns.len());
+        return Err(error_at(SqlState::SYNTAX_ERROR, "INSERT has more expressions than target columns", pos));
+    }
+    if !syntax.columns.is_empty() && width < columns.len() {
+        let pos = syntax.columns[width].name.pos;
+        return Err(error_at(SqlState::SYNTAX_ERROR, "INSERT has more target columns than expressions", pos));
+    }
+    Ok(())
+}

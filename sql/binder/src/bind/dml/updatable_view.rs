@@ -1,0 +1,345 @@
+//! Automatically updatable views. INSERT, UPDATE and DELETE on a simple view are rewritten to its base table.
+//!
+//! ```text
+//!   view v   SELECT a AS x, b + 1 AS y FROM t WHERE a > 0
+//!
+//!   UPDATE v SET x = 5 WHERE y = 2   ->   UPDATE t SET a = 5 WHERE a > 0 AND b + 1 = 2
+//! ```
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::schema::{Column, Oid, Relation, Table, View, ViewSource};
+use cairn_sql_types::{SqlError, SqlState};
+
+use super::insert::generated_column;
+use super::resolve_target_table;
+use crate::bind::Binder;
+use crate::bind::access::check_access;
+use crate::bind::from::view::bind_view_query;
+use crate::bind::from::{make_scope_item, table_scope};
+use crate::bind::namespace::resolve_relation;
+use crate::bind::scope::{ScopeColumn, ScopeItem};
+use crate::syntax::ast::{self, Alias, Name, ObjectName, Statement, TableRefKind};
+use crate::tree::{Body, BoundCheck, Distinct, Expr, FromItem, Query, RelId};
+
+/// The target of a data-modifying statement.
+pub(crate) struct WriteTarget {
+    /// The base table.
+    pub(crate) table: Arc<Table>,
+    /// The relation that represents the changed row.
+    pub(crate) rel: RelId,
+    /// The base table with the view's column names and defaults. Columns that the view does not expose are marked
+    /// dropped.
+    pub(crate) names: Arc<Table>,
+    /// The view that the statement names, if any.
+    pub(crate) view: Option<UpdatableView>,
+}
+
+/// An updatable view, expressed over its base table.
+pub(crate) struct UpdatableView {
+    name: Arc<str>,
+    schema: Oid,
+    columns: Vec<ViewColumn>,
+    /// The combined WHERE conditions of the view and of the views below it.
+    filter: Option<Expr>,
+    /// The conditions of WITH CHECK OPTION.
+    pub(crate) checks: Vec<BoundCheck>,
+}
+
+struct ViewColumn {
+    name: Arc<str>,
+    /// The column's expression over the base table's row.
+    value: Expr,
+    source: (Oid, i16),
+}
+
+impl ViewColumn {
+    /// Returns the base table's column if this is a plain column reference.
+    fn plain(&self) -> Option<usize> {
+        match self.value {
+            Expr::Column(_, column, _) => Some(column),
+            _ => None,
+        }
+    }
+}
+
+/// Resolves the target of a write, which is a table or an updatable view. `verb` is `insert into`, `update` or
+/// `delete from`.
+pub(super) fn resolve_write_target(
+    binder: &mut Binder<'_>,
+    name: &ObjectName,
+    verb: &str,
+) -> Result<WriteTarget, SqlError> {
+    let relation = resolve_relation(binder, name)?.clone();
+    check_access(binder, &relation, privilege_for_verb(verb))?;
+    let Relation::View(view) = &relation else {
+        let table = resolve_target_table(binder, name, verb)?;
+        return Ok(WriteTarget { names: table.clone(), table, rel: binder.new_rel(), view: None });
+    };
+    let view = view.clone();
+    let (table, rel, through) = binder.in_view(&view, |binder| expand_updatable_view(binder, &view, verb, false))?;
+    binder.record_table_use(table.oid, true);
+    binder.flags.through_view = true;
+    let mut names = (*table).clone();
+    names.name = view.name.clone();
+    for (at, column) in names.columns.iter_mut().enumerate() {
+        let shown = through.columns.iter().enumerate().find(|(_, column)| column.plain() == Some(at));
+        *column = match shown {
+            Some((position, shown)) => {
+                let default = view.default_of(position).or(column.default.as_ref()).cloned();
+                Column { name: shown.name.clone(), default, ..column.clone() }
+            }
+            None => Column { dropped: true, ..column.clone() },
+        };
+    }
+    let written = WriteTarget { table, rel, names: Arc::new(names), view: Some(through) };
+    if verb == "insert into" {
+        written.check_defaults(&view)?;
+    }
+    Ok(written)
+}
+
+fn expand_updatable_view(
+    binder: &mut Binder<'_>,
+    view: &Arc<View>,
+    verb: &str,
+    checked: bool,
+) -> Result<(Arc<Table>, RelId, UpdatableView), SqlError> {
+    let query = bind_view_query(binder, view)?;
+    let refuse = |why: &str| {
+        let hint = match verb {
+            "insert into" => {
+                "inserting into the view, provide an INSTEAD OF INSERT trigger or an unconditional ON INSERT"
+            }
+            "update" => "updating the view, provide an INSTEAD OF UPDATE trigger or an unconditional ON UPDATE",
+            _ => "deleting from the view, provide an INSTEAD OF DELETE trigger or an unconditional ON DELETE",
+        };
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("cannot {verb} view \"{}\"", view.name))
+            .detail(why)
+            .hint(format!("To enable {hint} DO INSTEAD rule."))
+    };
+    let (mut from, filter, targets) = select_parts(query).map_err(refuse)?;
+    let single = NOT_SINGLE;
+    let item = from.pop().filter(|_| from.is_empty()).ok_or_else(|| refuse(single))?;
+    let option = view.options.iter().find(|(name, _)| name == "check_option").map(|(_, value)| value.as_str());
+    let inner_checked = checked || option == Some("cascaded");
+    let (table, rel, inner) = match item {
+        FromItem::Table { rel, table, .. } => {
+            check_access(binder, &Relation::Table(table.clone()), privilege_for_verb(verb))?;
+            (table, rel, None)
+        }
+        FromItem::Subquery { rel, .. } => {
+            let below = view_below(binder, view).ok_or_else(|| refuse(single))?;
+            check_access(binder, &Relation::View(below.clone()), privilege_for_verb(verb))?;
+            let (table, below_rel, through) =
+                binder.in_view(&below, |binder| expand_updatable_view(binder, &below, verb, inner_checked))?;
+            (table, below_rel, Some((rel, through)))
+        }
+        _ => return Err(refuse(single)),
+    };
+    let moved = |expr: Expr| match &inner {
+        None => Ok(expr),
+        Some((outer, through)) => substitute_view_columns(expr, *outer, through),
+    };
+    let filter = filter.map(moved).transpose()?;
+    let mut columns = Vec::with_capacity(targets.len());
+    for (at, (value, (name, _))) in targets.into_iter().zip(&view.columns).enumerate() {
+        columns.push(ViewColumn { name: name.clone(), value: moved(value)?, source: (view.oid, at as i16 + 1) });
+    }
+    let (mut checks, below) = match inner {
+        None => (Vec::new(), None),
+        Some((_, through)) => (through.checks, through.filter),
+    };
+    if let Some(filter) = filter.as_ref().filter(|_| checked || option.is_some()) {
+        let arg = Box::new(filter.clone());
+        let expr = Expr::IsBool { arg, value: Some(true), negated: false };
+        checks.push(BoundCheck { name: view.name.clone(), expr, view: true });
+    }
+    let filter = conjunction(below, filter);
+    Ok((table, rel, UpdatableView { name: view.name.clone(), schema: view.schema, columns, filter, checks }))
+}
+
+/// Returns the updatable columns of a new view, or the reason why it is not updatable.
+pub(crate) fn writable_columns(
+    binder: &Binder<'_>,
+    query: Query,
+    source: &ViewSource,
+) -> Result<Vec<usize>, &'static str> {
+    let (mut from, _, targets) = select_parts(query)?;
+    let below = match from.pop().filter(|_| from.is_empty()) {
+        Some(FromItem::Table { table, .. }) if table.materialized().is_none() => None,
+        Some(FromItem::Subquery { .. }) => {
+            let view = view_read(binder, source).ok_or(NOT_SINGLE)?;
+            Some(view.writable.clone().ok_or(NOT_SINGLE)?)
+        }
+        _ => return Err(NOT_SINGLE),
+    };
+    let is_writable = |value: &Expr| match value {
+        Expr::Column(_, column, _) => below.as_ref().is_none_or(|below| below.contains(column)),
+        _ => false,
+    };
+    let writable = targets.iter().enumerate().filter(|(_, value)| is_writable(value)).map(|(at, _)| at);
+    let writable: Vec<usize> = writable.collect();
+    match writable.is_empty() {
+        true => Err("Views that have no updatable columns are not automatically updatable."),
+        false => Ok(writable),
+    }
+}
+
+/// Returns the view that this view selects from, if that is its only relation.
+fn view_below(binder: &Binder<'_>, view: &View) -> Option<Arc<View>> {
+    view_read(binder, view.source.as_ref()?)
+}
+
+fn view_read(binder: &Binder<'_>, source: &ViewSource) -> Option<Arc<View>> {
+    let [read] = &*source.reads else { return None };
+    // A subquery in between could filter or change the rows.
+    if !selects_from_name(&source.text) {
+        return None;
+    }
+    binder.catalog.view(read.oid).cloned()
+}
+
+/// Returns whether a query's FROM clause is a single relation name.
+fn selects_from_name(text: &str) -> bool {
+    let parsed = crate::parse::parse_statements(text).unwrap_or_default();
+    let [located] = parsed.as_slice() else { return false };
+    let Statement::Query(query) = &located.statement else { return false };
+    match &query.body {
+        ast::Body::Select(select) => {
+            matches!(select.from.as_slice(), [only] if matches!(only.kind, TableRefKind::Table(_)))
+        }
+        _ => false,
+    }
+}
+
+/// Returns the privilege that a statement needs on its target.
+fn privilege_for_verb(verb: &str) -> Privileges {
+    match verb {
+        "insert into" | "copy to" => Privileges::INSERT,
+        "delete from" => Privileges::DELETE,
+        _ => Privileges::UPDATE,
+    }
+}
+
+const NOT_SINGLE: &str = "Views that do not select from a single table or view are not automatically updatable.";
+
+/// FROM, WHERE and the select list.
+type SelectParts = (Vec<FromItem>, Option<Expr>, Vec<Expr>);
+
+/// Splits the query of an updatable view into its parts, or returns the reason why it is not updatable.
+fn select_parts(query: Query) -> Result<SelectParts, &'static str> {
+    if !query.with.is_empty() {
+        return Err("Views containing WITH are not automatically updatable.");
+    }
+    if query.limit.is_some() || query.offset.is_some() {
+        return Err("Views containing LIMIT or OFFSET are not automatically updatable.");
+    }
+    let select = match query.body {
+        Body::Select(select) => *select,
+        Body::SetOperation { .. } => {
+            return Err("Views containing UNION, INTERSECT, or EXCEPT are not automatically updatable.");
+        }
+        Body::Values(_) => {
+            return Err("Views that do not select from a single table or view are not automatically updatable.");
+        }
+    };
+    if !matches!(select.distinct, Distinct::No) {
+        return Err("Views containing DISTINCT are not automatically updatable.");
+    }
+    match &select.grouping {
+        Some(grouping) if grouping.keys.is_empty() && select.having.is_some() => {
+            return Err("Views containing HAVING are not automatically updatable.");
+        }
+        Some(grouping) if grouping.keys.is_empty() => {
+            return Err("Views that return aggregate functions are not automatically updatable.");
+        }
+        Some(_) => return Err("Views containing GROUP BY are not automatically updatable."),
+        None => {}
+    }
+    if !select.windows.is_empty() {
+        return Err("Views that return window functions are not automatically updatable.");
+    }
+    let visible = select.targets.into_iter().filter(|target| !target.hidden).map(|target| target.expr);
+    let targets: Vec<Expr> = visible.collect();
+    if targets.iter().any(|target| target.returns_set()) {
+        return Err("Views that return set-returning functions are not automatically updatable.");
+    }
+    Ok((select.from, select.filter, targets))
+}
+
+/// Rewrites an expression over a view's columns as one over its base table.
+fn substitute_view_columns(expr: Expr, outer: RelId, through: &UpdatableView) -> Result<Expr, SqlError> {
+    match expr {
+        Expr::Column(rel, column, _) if rel == outer => Ok(through.columns[column].value.clone()),
+        Expr::Scalar(..) | Expr::ArraySubquery(..) | Expr::Exists { .. } | Expr::QuantifiedSubquery { .. } => {
+            Err(SqlError::unsupported("writing through a view of a view with a subquery"))
+        }
+        other => other.map_children(&mut |child| substitute_view_columns(child, outer, through)),
+    }
+}
+
+fn conjunction(left: Option<Expr>, right: Option<Expr>) -> Option<Expr> {
+    match (left, right) {
+        (Some(left), Some(right)) => Some(Expr::And(vec![left, right])),
+        (left, right) => left.or(right),
+    }
+}
+
+impl WriteTarget {
+    /// Returns the scope item through which the statement's expressions see the target row.
+    pub(crate) fn scope(&self, binder: &Binder<'_>, alias: Option<&Alias>) -> Result<ScopeItem, SqlError> {
+        let Some(view) = &self.view else { return table_scope(binder, &self.table, self.rel, alias) };
+        let column = |column: &ViewColumn| ScopeColumn {
+            name: column.name.clone(),
+            expr: column.value.clone(),
+            source: Some(column.source),
+        };
+        let columns = view.columns.iter().map(column).collect();
+        make_scope_item(binder, self.rel, &view.name, Some(view.schema), columns, alias)
+    }
+
+    /// Combines the statement's condition with the view's.
+    pub(crate) fn filter(&self, own: Option<Expr>) -> Option<Expr> {
+        conjunction(self.view.as_ref().and_then(|view| view.filter.clone()), own)
+    }
+
+    /// Returns the base columns for an INSERT without a column list: those of the view, up to its first computed
+    /// column. Returns `None` for a table.
+    pub(crate) fn all_columns(&self) -> Option<Vec<usize>> {
+        let view = self.view.as_ref()?;
+        Some(view.columns.iter().map_while(ViewColumn::plain).collect())
+    }
+
+    /// Raises 0A000 if an INSERT without a column list supplies a value for a computed column of the view.
+    pub(crate) fn check_width(&self, width: usize) -> Result<(), SqlError> {
+        let computed =
+            self.view.as_ref().and_then(|view| view.columns.iter().take(width).find(|own| own.plain().is_none()));
+        computed
+            .map_or(Ok(()), |column| self.check_column(&Name { text: (&*column.name).into(), pos: 0 }, "insert into"))
+    }
+
+    /// Checks that each view column with a default is writable, because every INSERT assigns it.
+    fn check_defaults(&self, view: &View) -> Result<(), SqlError> {
+        let Some(through) = &self.view else { return Ok(()) };
+        for column in view.defaults.iter().filter_map(|(at, _)| through.columns.get(*at)) {
+            match column.plain() {
+                Some(at) if self.table.columns[at].generated => return Err(generated_column(&column.name)),
+                Some(_) => {}
+                None => self.check_column(&Name { text: column.name.as_ref().into(), pos: 0 }, "insert into")?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Raises 0A000 for an assignment to a computed column of the view. `verb` is `insert into` or `update`.
+    pub(crate) fn check_column(&self, name: &Name, verb: &str) -> Result<(), SqlError> {
+        let Some(view) = &self.view else { return Ok(()) };
+        let computed = view.columns.iter().find(|column| *column.name == *name.text && column.plain().is_none());
+        let Some(column) = computed else { return Ok(()) };
+        let message = format!("cannot {verb} column \"{}\" of view \"{}\"", column.name, view.name);
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .detail("View columns that are not columns of their base relation are not updatable."))
+    }
+}

@@ -1,0 +1,250 @@
+//! Aggregate calls. Each call is stored in the query level that evaluates it, and expressions refer to it by index.
+
+use cairn_sql_types::kernel::{Aggregate, Volatility};
+use cairn_sql_types::resolve::{Callable, FunctionMatch, ResolvedCall};
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId, aggregates};
+
+use super::call::{bind_call_arguments, coerce_arguments};
+use super::coerce::LocatedExpr;
+use super::collation::{
+    CollationState, check_collation_known, check_one_collation, expr_collation, function_collation_use, is_collatable,
+};
+use super::extensions::resolve_function;
+use super::result_domain::call_result_domain;
+use super::{bind_condition, bind_expr, bind_value};
+use crate::bind::query::order::check_sortable;
+use crate::bind::scope::ScopeItem;
+use crate::bind::{Binder, Clause, clause_name, error_at};
+use crate::syntax::ast::{Call, SortBy};
+use crate::syntax::token::Pos;
+use crate::tree::{AggregateCall, Expr, ExprSort, RelId};
+
+/// Returns whether a call refers to an aggregate. Some names, such as `rank`, are aggregates only with WITHIN GROUP
+/// and window functions otherwise.
+pub(super) fn is_aggregate_call(call: &Call, name: &str) -> bool {
+    call.within_group
+        || aggregates::by_name(name).iter().any(|aggregate| aggregate.ordered_set.is_none())
+        || cairn_sql_types::functions::by_name(name).is_empty()
+}
+
+/// Binds an aggregate call. If it uses only columns of enclosing queries, it belongs to the innermost of those.
+pub(super) fn bind_aggregate(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<Expr, SqlError> {
+    if binder.level().in_aggregate {
+        check_aggregate_allowed(binder.clause, pos)?;
+        return Err(error_at(SqlState::GROUPING_ERROR, "aggregate function calls cannot be nested", pos));
+    }
+    let outer: Vec<usize> = binder.levels.iter().map(|level| level.outer.len()).collect();
+    binder.level().in_aggregate = true;
+    let bound = binder.in_clause(Clause::AggregateArgument, |binder| bind_aggregate_parts(binder, call, name, pos));
+    binder.level().in_aggregate = false;
+    let (aggregate_call, ty) = bound?;
+    let here = binder.levels.len() - 1;
+    let owner = aggregate_level(binder, &aggregate_call);
+    let clause = if owner == here { Some(binder.clause) } else { binder.levels[owner].clause };
+    check_aggregate_allowed(clause.unwrap_or(binder.clause), pos)?;
+    let aggregates = &mut binder.levels[owner].aggregates;
+    let known = aggregates.iter().position(|other| same_aggregate(other, &aggregate_call));
+    let index = known.unwrap_or_else(|| {
+        aggregates.push(aggregate_call);
+        aggregates.len() - 1
+    });
+    if owner == here {
+        return Ok(Expr::Aggregate(index, ty));
+    }
+    // The queries in between depend on the aggregate's result, not on its input columns.
+    let rel = match binder.levels[owner].aggregate_rel {
+        Some(rel) => rel,
+        None => {
+            let rel = binder.new_rel();
+            binder.levels[owner].aggregate_rel = Some(rel);
+            rel
+        }
+    };
+    for (level, known) in binder.levels.iter_mut().zip(outer).skip(owner + 1) {
+        level.outer.truncate(known);
+        if !level.outer.contains(&(rel, index, ty)) {
+            level.outer.push((rel, index, ty));
+        }
+    }
+    Ok(Expr::Column(rel, index, ty))
+}
+
+/// Returns the innermost query level that supplies one of the aggregate's columns, or the current level if it uses
+/// none.
+fn aggregate_level(binder: &Binder<'_>, call: &AggregateCall) -> usize {
+    let here = binder.levels.len() - 1;
+    let mut rels: Vec<RelId> = call.args.iter().chain(&call.filter).flat_map(Expr::columns).map(|c| c.0).collect();
+    rels.dedup();
+    let owner = rels.into_iter().filter_map(|rel| level_of(binder, rel)).max().unwrap_or(here);
+    // In an inlined function body, arguments count as plain values even if they are columns of the calling query.
+    if binder.parameter_level.is_some_and(|level| owner <= level) { here } else { owner }
+}
+
+fn level_of(binder: &Binder<'_>, rel: RelId) -> Option<usize> {
+    let offers = |item: &ScopeItem| item.columns.iter().any(|column| column.expr.columns().iter().any(|c| c.0 == rel));
+    let by_name = binder.levels.iter().rposition(|level| level.items.iter().any(|item| item.rel == Some(rel)));
+    by_name.or_else(|| binder.levels.iter().rposition(|level| level.items.iter().any(offers)))
+}
+
+fn bind_aggregate_parts(
+    binder: &mut Binder<'_>,
+    call: &Call,
+    name: &str,
+    pos: Pos,
+) -> Result<(AggregateCall, Type), SqlError> {
+    let (mut args, rows) = bind_call_arguments(binder, call, name)?;
+    // As in PostgreSQL, `json_agg` of rows writes each object on its own line.
+    let name = if rows && name == "json_agg" { "cairn_json_agg_rows" } else { name };
+    if call.within_group {
+        for sort in &call.order_by {
+            let arg = bind_expr(binder, &sort.expr)?;
+            check_one_collation(binder, &arg.expr, "string comparison", sort.expr.pos)?;
+            args.push(arg);
+        }
+    }
+    let actual: Vec<Type> = args.iter().map(|arg| arg.expr.ty()).collect();
+    let (aggregate, resolved) = resolve_aggregate(binder, call, name, &args, pos)?;
+    let written: Vec<Expr> = match call.distinct && !call.order_by.is_empty() {
+        true => args.iter().map(|arg| arg.expr.clone()).collect(),
+        false => Vec::new(),
+    };
+    let args = coerce_arguments(binder, args, &resolved)?;
+    if let Some(purpose) = function_collation_use(name) {
+        check_collation_known(binder, purpose, &args)?;
+    }
+    let order_by = match aggregate.ordered_set {
+        Some(direct) => ordered_set_sort_keys(args[direct.min(args.len())..].to_vec(), &call.order_by),
+        None => bind_aggregate_order(binder, call, &args, &written, pos)?,
+    };
+    let filter = match &call.filter {
+        Some(filter) => Some(binder.in_clause(Clause::Filter, |binder| bind_condition(binder, filter, "FILTER"))?),
+        None => None,
+    };
+    let domain = call_result_domain(aggregate.args, aggregate.result, &actual);
+    let ty = aggregate_result_type(resolved.result, domain, &args);
+    Ok((AggregateCall { aggregate, args, distinct: call.distinct, order_by, filter, ty }, ty))
+}
+
+fn resolve_aggregate(
+    binder: &mut Binder<'_>,
+    call: &Call,
+    name: &str,
+    args: &[LocatedExpr],
+    pos: Pos,
+) -> Result<(&'static Aggregate, ResolvedCall), SqlError> {
+    if !call.star && args.is_empty() && name == "count" {
+        let message = "count(*) must be used to call a parameterless aggregate function";
+        return Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos));
+    }
+    let types: Vec<TypeId> = args.iter().map(LocatedExpr::ty).collect();
+    let resolved = match resolve_function(binder, name, &types, call.variadic).map_err(|error| error.at(pos + 1))? {
+        FunctionMatch::Call(resolved) => resolved,
+        FunctionMatch::Cast(_) => return Err(SqlError::internal("an aggregate is no cast")),
+    };
+    let Callable::Aggregate(aggregate) = resolved.callable else {
+        let message = format!("{name} is not an aggregate function");
+        return Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos));
+    };
+    match (aggregate.ordered_set.is_some(), call.within_group) {
+        (true, false) => {
+            let message = format!("WITHIN GROUP is required for ordered-set aggregate {name}");
+            Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos))
+        }
+        (false, true) => {
+            let message = format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP");
+            Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos))
+        }
+        _ => Ok((aggregate, resolved)),
+    }
+}
+
+/// Binds the ORDER BY of an aggregate call. With DISTINCT, each sort key must be an argument, before coercion
+/// (`written`) or after it (`args`).
+fn bind_aggregate_order(
+    binder: &mut Binder<'_>,
+    call: &Call,
+    args: &[Expr],
+    written: &[Expr],
+    pos: Pos,
+) -> Result<Vec<ExprSort>, SqlError> {
+    let mut order = Vec::with_capacity(call.order_by.len());
+    for sort in &call.order_by {
+        let mut expr = bind_value(binder, &sort.expr)?;
+        check_sortable(binder, &expr, sort.expr.pos)?;
+        let argument = |list: &[Expr]| list.iter().position(|arg| crate::walk::same(arg, &expr));
+        let argument = argument(args).or_else(|| argument(written));
+        if let Some(argument) = argument.filter(|_| call.distinct) {
+            expr = args[argument].clone();
+        } else if call.distinct {
+            let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+            return Err(error_at(SqlState::INVALID_COLUMN_REFERENCE, message, sort.expr.pos));
+        }
+        order.push(ExprSort { expr, descending: sort.descending, nulls_first: sort.nulls_first });
+    }
+    if call.distinct {
+        for arg in args {
+            check_sortable(binder, arg, pos)?;
+        }
+    }
+    Ok(order)
+}
+
+fn check_aggregate_allowed(clause: Clause, pos: Pos) -> Result<(), SqlError> {
+    let clause = match clause {
+        Clause::Targets
+        | Clause::Having
+        | Clause::OrderBy
+        | Clause::DistinctOn
+        | Clause::WindowPartition
+        | Clause::WindowOrder => return Ok(()),
+        Clause::AggregateArgument => {
+            return Err(error_at(SqlState::GROUPING_ERROR, "aggregate function calls cannot be nested", pos));
+        }
+        Clause::WindowFrame => "window frame offsets",
+        clause => clause_name(clause),
+    };
+    Err(error_at(SqlState::GROUPING_ERROR, format!("aggregate functions are not allowed in {clause}"), pos))
+}
+
+/// Returns whether the name is both a window function and a hypothetical-set aggregate.
+pub(super) fn is_hypothetical(name: &str) -> bool {
+    matches!(name, "rank" | "dense_rank" | "percent_rank" | "cume_dist")
+}
+
+/// Returns the sort keys of an ordered-set aggregate, which are its aggregated arguments.
+fn ordered_set_sort_keys(args: Vec<Expr>, order: &[SortBy]) -> Vec<ExprSort> {
+    let pairs = args.into_iter().zip(order);
+    pairs.map(|(expr, sort)| ExprSort { expr, descending: sort.descending, nulls_first: sort.nulls_first }).collect()
+}
+
+/// Returns the result type of an aggregate or window function. The type records the arguments' collation, because the
+/// expression that refers to the result does not contain them.
+pub(super) fn aggregate_result_type(result: TypeId, domain: Option<TypeId>, args: &[Expr]) -> Type {
+    let order = args.iter().map(expr_collation).fold(CollationState::None, CollationState::with);
+    let ty = Type::plain(result).of_domain(domain);
+    if is_collatable(result) && order != CollationState::None { ty.collated(order.into()) } else { ty }
+}
+
+fn same_aggregate(left: &AggregateCall, right: &AggregateCall) -> bool {
+    let exprs = |a: &[Expr], b: &[Expr]| a.len() == b.len() && a.iter().zip(b).all(|(a, b)| crate::walk::same(a, b));
+    let sorts = left.order_by.len() == right.order_by.len()
+        && left.order_by.iter().zip(&right.order_by).all(|(a, b)| {
+            crate::walk::same(&a.expr, &b.expr) && a.descending == b.descending && a.nulls_first == b.nulls_first
+        });
+    let filters = match (&left.filter, &right.filter) {
+        (Some(a), Some(b)) => crate::walk::same(a, b),
+        (None, None) => true,
+        _ => false,
+    };
+    let volatile = |call: &AggregateCall| {
+        call.args.iter().any(|arg| {
+            arg.any(|expr| matches!(expr, Expr::Call { function, .. } if function.volatility == Volatility::Volatile))
+        })
+    };
+    std::ptr::eq(left.aggregate, right.aggregate)
+        && left.distinct == right.distinct
+        && exprs(&left.args, &right.args)
+        && sorts
+        && filters
+        && !volatile(left)
+}

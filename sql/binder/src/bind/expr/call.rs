@@ -1,0 +1,327 @@
+//! Function calls: overload resolution, argument coercion, and the clauses in which set-returning functions are
+//! allowed.
+//!
+//! [`bind_call`] dispatches calls of user-defined functions, aggregates and window functions to their own modules.
+
+use cairn_sql_catalog::functions::function_schema;
+use cairn_sql_catalog::schema::Oid;
+use cairn_sql_types::functions::record::row_type;
+use cairn_sql_types::kernel::{Body, Function};
+use cairn_sql_types::resolve::{Callable, FunctionMatch, ResolvedCall, call_signature, function};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, aggregates};
+
+use super::aggregate::{bind_aggregate, is_aggregate_call, is_hypothetical};
+use super::bind_expr;
+use super::coerce::{LocatedExpr, coerce_explicit, coerce_implicit, resolve_unknown};
+use super::collation::{
+    CollationState, bind_pg_collation_for, check_collation_known, expr_collation, function_collation_use,
+    merge_collations,
+};
+use super::extensions::{bind_hstore_of_row, has_function_in, resolve_function};
+use super::fold::call_or_constant;
+use super::hypothetical::bind_hypothetical;
+use super::json_row::{bind_json_argument, bind_row_to_json, writes_json};
+use super::named_args::to_positional_call;
+use super::result_domain::call_result_domain;
+use super::user_types::{add_domain_check, bind_populate_recordset};
+use super::window::bind_window_call;
+use crate::bind::from::file::file_function_format;
+use crate::bind::routine::bind_routine_call;
+use crate::bind::routine::effects::has_side_effect;
+use crate::bind::stored_text::rewrite_extension_name;
+use crate::bind::{Binder, Clause, clause_name, error_at};
+use crate::core_calls::is_of_core;
+use crate::syntax::ast::{self, Call};
+use crate::syntax::token::Pos;
+use crate::tree::Expr;
+
+/// The maximum number of arguments, as in PostgreSQL.
+const ARGUMENTS_MAX: usize = 100;
+
+/// Raises 42809 if a call of a plain function has DISTINCT, WITHIN GROUP, ORDER BY or FILTER.
+pub(crate) fn reject_aggregate_syntax(call: &Call, name: &str, pos: Pos) -> Result<(), SqlError> {
+    let what = match () {
+        () if call.distinct => "DISTINCT",
+        () if call.within_group => "WITHIN GROUP",
+        () if !call.order_by.is_empty() => "ORDER BY",
+        () if call.filter.is_some() => "FILTER",
+        () => return Ok(()),
+    };
+    let message = format!("{what} specified, but {name} is not an aggregate function");
+    Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos))
+}
+
+/// Binds any function call in an expression.
+pub(super) fn bind_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> Result<Expr, SqlError> {
+    let name = call.name.last().to_owned();
+    if let Some(format) = file_function_format(call) {
+        let message = format!("{} can only stand in FROM", format.function());
+        return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos));
+    }
+    if let Some(value) = bind_routine_call(binder, call, pos)? {
+        return Ok(value);
+    }
+    check_call(binder, call, &name, pos)?;
+    if call.args.iter().any(|arg| arg.name.is_some()) {
+        let positional = to_positional_call(binder, call, &name, pos)?;
+        return bind_call(binder, &positional, pos);
+    }
+    if call.within_group && is_hypothetical(&name) {
+        return bind_hypothetical(binder, call, &name, pos);
+    }
+    let aggregate = !aggregates::by_name(&name).is_empty();
+    if aggregate && call.over.is_none() && is_aggregate_call(call, &name) {
+        return bind_aggregate(binder, call, &name, pos);
+    }
+    if call.over.is_some() {
+        return bind_window_call(binder, call, &name, pos);
+    }
+    if matches!(&*name, "json_populate_recordset" | "jsonb_populate_recordset") {
+        return bind_populate_recordset(binder, call, &name, pos);
+    }
+    if name == "row_to_json" {
+        let args: Vec<ast::Expr> = call.args.iter().map(|arg| arg.value.clone()).collect();
+        return bind_row_to_json(binder, &args, pos);
+    }
+    if let ("hstore", [row]) = (&*name, call.args.as_slice())
+        && let Some(value) = bind_hstore_of_row(binder, &row.value, pos)?
+    {
+        return Ok(value);
+    }
+    let args = bind_call_arguments(binder, call, &name)?.0;
+    bind_plain_call(binder, call, &name, args, pos)
+}
+
+/// Binds a call's arguments. Also returns whether a row argument was converted to a JSON object.
+/// Binds any function call in an expression.
+pub(super) fn bind_call_arguments(
+    binder: &mut Binder<'_>,
+    call: &Call,
+    name: &str,
+) -> Result<(Vec<LocatedExpr>, bool), SqlError> {
+    let json = writes_json(name);
+    let (mut args, mut rows) = (Vec::with_capacity(call.args.len()), false);
+    for arg in &call.args {
+        args.push(match json {
+            false => bind_expr(binder, &arg.value)?,
+            true => {
+                let (arg, is_row) = bind_json_argument(binder, &arg.value)?;
+                rows |= is_row;
+                arg
+            }
+        });
+    }
+    // JDBC sends a parameter of type void for the result of `{? = call f(?)}`. It is not an argument.
+    args.retain(|arg| !matches!(arg.expr, Expr::Param(_, ty) if ty.id == TypeId::VOID));
+    Ok((args, rows))
+}
+
+/// Returns whether a built-in or extension function of this name belongs to the schema.
+pub(crate) fn is_builtin_in_schema(binder: &Binder<'_>, name: &str, schema: Oid) -> bool {
+    schema == function_schema(name) || has_function_in(binder, name, schema)
+}
+
+fn check_call(binder: &Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<(), SqlError> {
+    if let [.., schema, _] = call.name.parts.as_slice() {
+        let found = binder.catalog.schema(&schema.text);
+        if found.is_some_and(|found| is_builtin_in_schema(binder, name, found.oid)) {
+            return check_arguments(call, name, pos);
+        }
+        if found.is_none() {
+            let message = format!("schema \"{}\" does not exist", schema.text);
+            return Err(error_at(SqlState::INVALID_SCHEMA_NAME, message, pos));
+        }
+        let message = format!("function {}({}) does not exist", call.name.display(), if call.star { "*" } else { "" });
+        return Err(error_at(SqlState::UNDEFINED_FUNCTION, message, pos));
+    }
+    check_arguments(call, name, pos)
+}
+
+fn check_arguments(call: &Call, name: &str, pos: Pos) -> Result<(), SqlError> {
+    if call.args.len() > ARGUMENTS_MAX {
+        let message = format!("cannot pass more than {ARGUMENTS_MAX} arguments to a function");
+        return Err(error_at(SqlState::of(b"54023"), message, pos));
+    }
+    if call.star && aggregates::by_name(name).is_empty() {
+        return Err(error_at(SqlState::UNDEFINED_FUNCTION, format!("function {name}() does not exist"), pos).hint(
+            "No function matches the given name and argument types. You might need to add explicit type casts.",
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn bind_plain_call(
+    binder: &mut Binder<'_>,
+    call: &Call,
+    name: &str,
+    args: Vec<LocatedExpr>,
+    pos: Pos,
+) -> Result<Expr, SqlError> {
+    let types: Vec<TypeId> = args.iter().map(LocatedExpr::ty).collect();
+    if name == "pg_typeof" && is_untyped_constant(binder, &args) {
+        return Ok(Expr::Const(Datum::Oid(TypeId::UNKNOWN.0), Type::plain(TypeId::REGTYPE)));
+    }
+    if name == "pg_collation_for" && is_untyped_constant(binder, &args) {
+        return Ok(Expr::Const(Datum::Null, Type::plain(TypeId::TEXT)));
+    }
+    if let ("pg_collation_for", [value]) = (name, args.as_slice()) {
+        return bind_pg_collation_for(binder, &value.expr);
+    }
+    let refused = |error: SqlError| match (call.variadic && error.state() == SqlState::DATATYPE_MISMATCH, args.last()) {
+        (true, Some(array)) => error.at(array.pos + 1),
+        _ => error.at(pos + 1),
+    };
+    let resolved = match resolve_function(binder, name, &types, call.variadic).map_err(refused)? {
+        FunctionMatch::Cast(to) => {
+            let arg = args.into_iter().next().ok_or_else(|| SqlError::internal("a cast has an argument"))?;
+            return coerce_explicit(binder, arg, Type::plain(to), pos);
+        }
+        FunctionMatch::Call(resolved) => resolved,
+    };
+    let Callable::Function(found) = resolved.callable else {
+        return Err(SqlError::internal("aggregates are bound elsewhere"));
+    };
+    reject_aggregate_syntax(call, name, pos)?;
+    rewrite_extension_name(binder, found.oid, name, pos);
+    let actual: Vec<Type> = args.iter().map(|arg| arg.expr.ty()).collect();
+    let mut args = coerce_arguments(binder, args, &resolved)?;
+    if let Some(purpose) = function_collation_use(name) {
+        check_collation_known(binder, purpose, &args)?;
+    }
+    if let ("pg_typeof", Some(arg)) = (name, args.first_mut())
+        && let Some(domain) = arg.ty().said.domain
+    {
+        // The kernel reports its argument's type, so relabel the argument as the domain.
+        let value = std::mem::replace(arg, Expr::GroupingId(Vec::new()));
+        *arg = Expr::Relabel(Box::new(value), Type::plain(domain));
+    }
+    let domain = call_result_domain(found.args, found.result, &actual);
+    let order = args.iter().map(expr_collation).fold(CollationState::None, CollationState::with);
+    let ty = order.note(Type::plain(resolved.result).of_domain(domain));
+    let call = finish_call(binder, found, args, ty, pos)?;
+    // A row populated from JSON must satisfy the domain of the first argument.
+    Ok(match domain {
+        Some(domain) if matches!(name, "json_populate_record" | "jsonb_populate_record") => {
+            add_domain_check(binder, call, domain)
+        }
+        _ => call,
+    })
+}
+
+/// Returns whether the only argument is an untyped literal. Other functions resolve such a literal to `text`.
+fn is_untyped_constant(binder: &Binder<'_>, args: &[LocatedExpr]) -> bool {
+    match args {
+        [LocatedExpr { expr: Expr::Const(_, ty), .. }] => ty.id == TypeId::UNKNOWN,
+        [LocatedExpr { expr: Expr::Param(index, ty), .. }] => {
+            ty.id == TypeId::UNKNOWN && binder.params.is_lifted(*index)
+        }
+        _ => false,
+    }
+}
+
+fn finish_call(
+    binder: &mut Binder<'_>,
+    found: &'static Function,
+    args: Vec<Expr>,
+    ty: Type,
+    pos: Pos,
+) -> Result<Expr, SqlError> {
+    match found.body {
+        Body::Window => {
+            let message = format!("window function {} requires an OVER clause", found.name);
+            Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos))
+        }
+        Body::Set(..) => {
+            check_set_returning_allowed(binder, pos)?;
+            binder.record_volatility(found.volatility);
+            Ok(Expr::SetCall { function: found, args, ty: row_type(found, ty.id).of_domain(ty.said.domain) })
+        }
+        _ => {
+            // Advancing a sequence is a write.
+            if matches!(found.name, "nextval" | "setval") {
+                binder.flags.read_only = false;
+                binder.flags.moves_sequence = Some(found.name);
+            }
+            binder.flags.on_core |= is_of_core(found.name);
+            binder.flags.large_objects |= cairn_sql_types::functions::is_of_large_objects(found.name);
+            binder.flags.acts |= has_side_effect(found.name);
+            binder.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(found.name);
+            binder.flags.sessions |= found.name == "pg_blocking_pids";
+            binder.flags.waits |= found.name == "pg_blocking_pids";
+            Ok(call_or_constant(binder, found, args, ty))
+        }
+    }
+}
+
+/// Coerces arguments to the overload's parameter types. Trailing variadic arguments become one array.
+pub(super) fn coerce_arguments(
+    binder: &mut Binder<'_>,
+    args: Vec<LocatedExpr>,
+    resolved: &ResolvedCall,
+) -> Result<Vec<Expr>, SqlError> {
+    let mut bound = Vec::with_capacity(args.len());
+    for (arg, ty) in args.into_iter().zip(&resolved.args) {
+        bound.push(match *ty {
+            TypeId::ANY | TypeId::UNKNOWN => resolve_unknown(binder, arg)?,
+            // A row keeps its own type, which carries its field names.
+            TypeId::RECORD if arg.ty().is_record() => arg.expr,
+            ty => coerce_implicit(binder, arg, ty)?,
+        });
+    }
+    if let Some(gather) = resolved.gather {
+        let elements = bound.split_off(gather.from);
+        let array = gather.element.array().ok_or_else(|| SqlError::internal("variadic elements have an array type"))?;
+        bound.push(Expr::Array { elements, ty: Type::plain(array), nested: false });
+    }
+    merge_collations(binder, bound.iter().map(expr_collation))?;
+    Ok(bound)
+}
+
+/// Binds a call of a `pg_catalog` function that SQL syntax implies, such as `timezone` for AT TIME ZONE.
+pub(super) fn bind_system_call(
+    binder: &mut Binder<'_>,
+    name: &str,
+    args: &[&ast::Expr],
+    pos: Pos,
+) -> Result<Expr, SqlError> {
+    let args = args.iter().map(|arg| bind_expr(binder, arg)).collect::<Result<Vec<_>, _>>()?;
+    let types: Vec<TypeId> = args.iter().map(LocatedExpr::ty).collect();
+    match function(name, &types, false) {
+        Ok(FunctionMatch::Call(ResolvedCall { callable: Callable::Function(found), args: wanted, result, gather })) => {
+            let resolved = ResolvedCall { callable: Callable::Function(found), args: wanted, result, gather };
+            let args = coerce_arguments(binder, args, &resolved)?;
+            finish_call(binder, found, args, Type::plain(result), pos)
+        }
+        Ok(_) => Err(SqlError::internal(format!("{name} is a function"))),
+        Err(error) => Err(qualify_function_in_error(error, name, &types).at(pos + 1)),
+    }
+}
+
+/// Raises 0A000 if a set-returning function is not allowed at this point.
+fn check_set_returning_allowed(binder: &Binder<'_>, pos: Pos) -> Result<(), SqlError> {
+    if binder.levels.last().is_some_and(|level| level.in_aggregate) || binder.clause == Clause::AggregateArgument {
+        let message = "aggregate function calls cannot contain set-returning function calls";
+        return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos)
+            .hint("You might be able to move the set-returning function into a LATERAL FROM item."));
+    }
+    if let Some(what) = binder.levels.last().and_then(|level| level.conditional) {
+        let message = format!("set-returning functions are not allowed in {what}");
+        return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos)
+            .hint("You might be able to move the set-returning function into a LATERAL FROM item."));
+    }
+    match binder.clause {
+        Clause::Targets | Clause::FromFunction | Clause::OrderBy | Clause::GroupBy | Clause::DistinctOn => Ok(()),
+        clause => {
+            let message = format!("set-returning functions are not allowed in {}", clause_name(clause));
+            Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos))
+        }
+    }
+}
+
+/// Adds `pg_catalog` to the function name in a 42883 error, as PostgreSQL does for calls that SQL syntax implies.
+fn qualify_function_in_error(mut error: SqlError, name: &str, types: &[TypeId]) -> SqlError {
+    if error.state() == SqlState::UNDEFINED_FUNCTION {
+        error.fields_mut().message = format!("function pg_catalog.{} does not exist", call_signature(name, types));
+    }
+    error
+}

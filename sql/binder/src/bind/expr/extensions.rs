@@ -1,0 +1,110 @@
+//! Visibility of extension objects. Their functions, operators and operator classes are compiled in, but resolve only
+//! after CREATE EXTENSION.
+
+use cairn_sql_catalog::operator_class::{self, OperatorClass};
+use cairn_sql_catalog::schema::{Method, Oid};
+use cairn_sql_types::resolve::{self, Callable, FunctionMatch, ResolvedCall, ResolvedOperator, call_signature};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, extension, functions, operators};
+
+use super::coerce::{LocatedExpr, coerce_explicit};
+use super::fold::call_or_constant;
+use super::json_row::named_fields;
+use crate::bind::Binder;
+use crate::bind::ddl::index::{no_default_class, no_such_class};
+use crate::syntax::ast::{self, ObjectName};
+use crate::syntax::token::Pos;
+use crate::tree::Expr;
+
+const NO_FUNCTION: &str =
+    "No function matches the given name and argument types. You might need to add explicit type casts.";
+
+fn callable_oid(callable: Callable) -> u32 {
+    match callable {
+        Callable::Function(function) => function.oid,
+        Callable::Aggregate(aggregate) => aggregate.oid,
+    }
+}
+
+/// Calls [`resolve::function`], and raises 42883 if the match belongs to an extension that is not installed.
+pub(super) fn resolve_function(
+    binder: &Binder<'_>,
+    name: &str,
+    types: &[TypeId],
+    variadic: bool,
+) -> Result<FunctionMatch, SqlError> {
+    let found = resolve::function(name, types, variadic)?;
+    let extension = match &found {
+        FunctionMatch::Cast(ty) => ty.extension(),
+        FunctionMatch::Call(call) => extension::of_number(callable_oid(call.callable)),
+    };
+    if binder.catalog.has_extension(extension) {
+        return Ok(found);
+    }
+    let message = format!("function {} does not exist", call_signature(name, types));
+    Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).hint(NO_FUNCTION))
+}
+
+/// Resolves an operator among the built-in ones and those of installed extensions.
+pub(super) fn resolve_operator(
+    binder: &Binder<'_>,
+    symbol: &str,
+    left: Option<TypeId>,
+    right: TypeId,
+) -> Result<ResolvedOperator, SqlError> {
+    resolve::operator_among(symbol, left, right, &|name| binder.catalog.has_extension(Some(name)))
+}
+
+/// Returns whether an extension installed in the schema has a function of this name.
+pub(super) fn has_function_in(binder: &Binder<'_>, name: &str, schema: Oid) -> bool {
+    functions::by_name(name).iter().any(|function| {
+        let extension = extension::home_of(function.oid);
+        extension.is_some() && binder.catalog.extension_schema(extension) == Some(schema)
+    })
+}
+
+/// Raises 42704 for an operator class whose extension is not installed. `written` is its name in the statement.
+pub(crate) fn check_operator_class_installed(
+    binder: &Binder<'_>,
+    method: Method,
+    ty: TypeId,
+    class: Option<&'static OperatorClass>,
+    written: Option<&ObjectName>,
+) -> Result<(), SqlError> {
+    let used = class.or_else(|| operator_class::default_of(method, ty));
+    if binder.catalog.has_extension(used.and_then(OperatorClass::extension)) {
+        return Ok(());
+    }
+    Err(match written {
+        Some(name) => no_such_class(name, method),
+        None => no_default_class(ty, method),
+    })
+}
+
+/// Returns whether an extension installed in the schema has an operator of this name.
+pub(super) fn has_operator_in(catalog: &cairn_sql_catalog::Catalog, symbol: &str, schema: Oid) -> bool {
+    operators::by_name(symbol).iter().any(|operator| {
+        let extension = extension::of_number(operator.oid);
+        extension.is_some() && catalog.extension_schema(extension) == Some(schema)
+    })
+}
+
+/// Binds `hstore(row)` as `hstore(names, values)`, because a row value does not carry its field names. Returns
+/// `None` if the names are not known.
+pub(super) fn bind_hstore_of_row(binder: &mut Binder<'_>, row: &ast::Expr, pos: Pos) -> Result<Option<Expr>, SqlError> {
+    let Some(fields) = named_fields(binder, row)? else { return Ok(None) };
+    let text = Type::plain(TypeId::TEXT);
+    let (mut names, mut values) = (Vec::with_capacity(fields.len()), Vec::with_capacity(fields.len()));
+    for (name, value) in fields {
+        names.push(Expr::Const(Datum::text(name), text));
+        values.push(coerce_explicit(binder, LocatedExpr { expr: value, pos }, text, pos)?);
+    }
+    let texts = TypeId::TEXT.array().ok_or_else(|| SqlError::internal("text has an array type"))?;
+    let array = |elements| LocatedExpr { expr: Expr::Array { elements, ty: Type::plain(texts), nested: false }, pos };
+    let (names, values) = (array(names), array(values));
+    match resolve_function(binder, "hstore", &[texts, texts], false).map_err(|error| error.at(pos + 1))? {
+        FunctionMatch::Call(ResolvedCall { callable: Callable::Function(function), result, .. }) => {
+            Ok(Some(call_or_constant(binder, function, vec![names.expr, values.expr], Type::plain(result))))
+        }
+        _ => Err(SqlError::internal("hstore is a function")),
+    }
+}

@@ -1,0 +1,347 @@
+//! Operators, row comparisons, IS DISTINCT FROM, BETWEEN, IN lists, and ANY or ALL over arrays.
+
+use cairn_sql_types::kernel::Function;
+use cairn_sql_types::resolve::common_type;
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
+
+use super::coerce::{LocatedExpr, coerce_implicit};
+use super::collation::{check_collation_known, expr_collation, merge_collations, operator_collation_use};
+use super::extensions::{has_operator_in, resolve_operator};
+use super::fold::{call_or_constant, is_null_constant};
+use super::once::with_operand;
+use super::result_domain::call_result_domain;
+use super::row::row_comparison_function;
+use super::sublink::{bind_quantified_subquery, bind_row_subquery_comparison};
+use super::{all_of, any_of, bind_expr, leftmost_pos, require_known_type};
+use crate::bind::stored_text::rewrite_extension_name;
+use crate::bind::{Binder, error_at, type_name};
+use crate::syntax::ast::{self, Between, ExprKind, OperatorName, Quantified, QuantifiedRight};
+use crate::syntax::token::Pos;
+use crate::tree::Expr;
+
+pub(super) fn bind_prefix_operator(
+    binder: &mut Binder<'_>,
+    op: &OperatorName,
+    arg: &ast::Expr,
+) -> Result<Expr, SqlError> {
+    check_operator_schema(binder.catalog, op)?;
+    let arg = bind_expr(binder, arg)?;
+    let resolved = resolve_operator(binder, &op.symbol, None, arg.ty()).map_err(|error| error.at(op.pos + 1))?;
+    let arg = coerce_implicit(binder, arg, resolved.right)?;
+    rewrite_extension_name(binder, resolved.operator.oid, &op.symbol, op.pos);
+    Ok(call_or_constant(binder, resolved.operator.function, vec![arg], Type::plain(resolved.result)))
+}
+
+pub(super) fn bind_binary_operator(
+    binder: &mut Binder<'_>,
+    op: &OperatorName,
+    left: &ast::Expr,
+    right: &ast::Expr,
+) -> Result<Expr, SqlError> {
+    // Bind a left-deep chain (`a || b || c || ...`) iteratively, so that its length does not consume stack.
+    let (mut chain, mut first) = (vec![(op, right)], left);
+    while let ExprKind::Binary(op, left, right) = &first.kind {
+        chain.push((op, right));
+        first = left;
+    }
+    let Some((op, right)) = chain.pop() else { return Err(SqlError::internal("an operator has operands")) };
+    let pos = leftmost_pos(first);
+    let mut value = bind_first_operator(binder, op, first, right)?;
+    for (op, right) in chain.into_iter().rev() {
+        check_operator_schema(binder.catalog, op)?;
+        let right = bind_expr(binder, right)?;
+        value = make_operator(binder, &op.symbol, LocatedExpr { expr: value, pos }, right, op.pos)?;
+    }
+    Ok(value)
+}
+
+fn bind_first_operator(
+    binder: &mut Binder<'_>,
+    op: &OperatorName,
+    left: &ast::Expr,
+    right: &ast::Expr,
+) -> Result<Expr, SqlError> {
+    check_operator_schema(binder.catalog, op)?;
+    if let (ExprKind::Row { items: left, .. }, ExprKind::Row { items: right, .. }) = (&left.kind, &right.kind) {
+        let left = left.iter().map(|item| bind_expr(binder, item)).collect::<Result<Vec<_>, _>>()?;
+        let right = right.iter().map(|item| bind_expr(binder, item)).collect::<Result<Vec<_>, _>>()?;
+        return compare_rows(binder, op, left, right);
+    }
+    if let (ExprKind::Row { items, .. }, ExprKind::Scalar(query)) = (&left.kind, &right.kind) {
+        return bind_row_subquery_comparison(binder, op, items, query);
+    }
+    let left = bind_expr(binder, left)?;
+    let right = bind_expr(binder, right)?;
+    make_operator(binder, &op.symbol, left, right, op.pos)
+}
+
+/// Builds `left symbol right`: resolves the operator and coerces its operands.
+pub(crate) fn make_operator(
+    binder: &mut Binder<'_>,
+    symbol: &str,
+    left: LocatedExpr,
+    right: LocatedExpr,
+    pos: Pos,
+) -> Result<Expr, SqlError> {
+    let resolved = resolve_operator(binder, symbol, Some(left.ty()), right.ty()).map_err(|error| error.at(pos + 1))?;
+    // `OPERATOR(s.=)` binds more tightly than `=`, so it would split a right operand such as `a || b`.
+    if binder.view_edits.is_some() && !(is_comparison(symbol) && is_operator_call(&right.expr)) {
+        rewrite_extension_name(binder, resolved.operator.oid, symbol, pos);
+    }
+    let function = resolved.operator.function;
+    let types = [left.expr.ty(), right.expr.ty()];
+    let domain = call_result_domain(function.args, function.result, &types);
+    let (function, left, right) = match row_comparison_function(binder, function, &left, &right)? {
+        Some(function) => (function, left.expr, right.expr),
+        None => {
+            let left = coerce_implicit(binder, left, resolved.left.unwrap_or(resolved.right))?;
+            (function, left, coerce_implicit(binder, right, resolved.right)?)
+        }
+    };
+    let order = match operator_collation_use(symbol) {
+        Some(purpose) => check_collation_known(binder, purpose, [&left, &right])?,
+        None => merge_collations(binder, [&left, &right].map(expr_collation))?,
+    };
+    let ty = order.note(Type::plain(resolved.result).of_domain(domain));
+    Ok(call_or_constant(binder, function, vec![left, right], ty))
+}
+
+/// Expands `(a, b) op (c, d)` into comparisons of fields, with PostgreSQL's NULL semantics.
+pub(super) fn compare_rows(
+    binder: &mut Binder<'_>,
+    op: &OperatorName,
+    left: Vec<LocatedExpr>,
+    right: Vec<LocatedExpr>,
+) -> Result<Expr, SqlError> {
+    if left.len() != right.len() {
+        return Err(error_at(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions", op.pos));
+    }
+    if left.is_empty() {
+        return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, "cannot compare rows of zero length", op.pos));
+    }
+    let symbol = &*op.symbol;
+    let mut pairs: Vec<(LocatedExpr, LocatedExpr)> = left.into_iter().zip(right).collect();
+    match symbol {
+        "=" | "<>" => {
+            let tests = pairs
+                .into_iter()
+                .map(|(left, right)| make_operator(binder, symbol, left, right, op.pos))
+                .collect::<Result<Vec<_>, _>>()?;
+            Ok(if symbol == "=" { all_of(tests) } else { any_of(tests) })
+        }
+        "<" | "<=" | ">" | ">=" => {
+            let strict = &symbol[..1];
+            let Some((left, right)) = pairs.pop() else { return Err(SqlError::internal("a row has fields")) };
+            let mut result = make_operator(binder, symbol, left, right, op.pos)?;
+            for (left, right) in pairs.into_iter().rev() {
+                let less = make_operator(binder, strict, left.clone(), right.clone(), op.pos)?;
+                let equal = make_operator(binder, "=", left, right, op.pos)?;
+                result = Expr::Or(vec![less, Expr::And(vec![equal, result])]);
+            }
+            Ok(result)
+        }
+        _ => {
+            let message = format!("could not determine interpretation of row comparison operator {symbol}");
+            Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, op.pos)
+                .hint("Row comparison operators must be associated with btree operator families."))
+        }
+    }
+}
+
+/// Resolves `=` and coerces both operands, for constructs that store the comparison function separately.
+pub(crate) fn resolve_equality(
+    binder: &mut Binder<'_>,
+    left: LocatedExpr,
+    right: LocatedExpr,
+    pos: Pos,
+) -> Result<(&'static Function, Expr, Expr), SqlError> {
+    let resolved = resolve_operator(binder, "=", Some(left.ty()), right.ty()).map_err(|error| error.at(pos + 1))?;
+    let function = resolved.operator.function;
+    let (function, left, right) = match row_comparison_function(binder, function, &left, &right)? {
+        Some(function) => (function, left.expr, right.expr),
+        None => {
+            let left = coerce_implicit(binder, left, resolved.left.unwrap_or(resolved.right))?;
+            (function, left, coerce_implicit(binder, right, resolved.right)?)
+        }
+    };
+    check_collation_known(binder, "string comparison", [&left, &right])?;
+    Ok((function, left, right))
+}
+
+pub(super) fn bind_is_distinct(
+    binder: &mut Binder<'_>,
+    left: &ast::Expr,
+    right: &ast::Expr,
+    negated: bool,
+    pos: Pos,
+) -> Result<Expr, SqlError> {
+    if let (ExprKind::Row { items: a, .. }, ExprKind::Row { items: b, .. }) = (&left.kind, &right.kind) {
+        if a.len() != b.len() {
+            return Err(error_at(SqlState::SYNTAX_ERROR, "unequal number of entries in row expressions", pos));
+        }
+        let tests = a.iter().zip(b).map(|(a, b)| bind_is_distinct(binder, a, b, negated, pos));
+        let tests = tests.collect::<Result<Vec<_>, _>>()?;
+        return Ok(if negated { all_of(tests) } else { any_of(tests) });
+    }
+    let left = bind_expr(binder, left)?;
+    let right = bind_expr(binder, right)?;
+    // With a NULL literal on either side, this is a null test.
+    if is_null_constant(&right.expr) {
+        let arg = require_known_type(binder, left)?;
+        return Ok(Expr::IsNull { arg: Box::new(arg), negated: !negated });
+    }
+    if is_null_constant(&left.expr) {
+        let arg = require_known_type(binder, right)?;
+        return Ok(Expr::IsNull { arg: Box::new(arg), negated: !negated });
+    }
+    let (equal, left, right) = resolve_equality(binder, left, right, pos)?;
+    Ok(Expr::Distinct { equal, left: Box::new(left), right: Box::new(right), negated })
+}
+
+/// Expands BETWEEN to `arg >= low AND arg <= high`, or to its SYMMETRIC or negated form.
+pub(super) fn bind_between(binder: &mut Binder<'_>, between: &Between, pos: Pos) -> Result<Expr, SqlError> {
+    let rows = [&between.arg, &between.low, &between.high].iter().any(|expr| matches!(expr.kind, ExprKind::Row { .. }));
+    if rows {
+        return Err(SqlError::unsupported("BETWEEN over rows").at(pos + 1));
+    }
+    let arg = bind_expr(binder, &between.arg)?;
+    let low = bind_expr(binder, &between.low)?;
+    let high = bind_expr(binder, &between.high)?;
+    let one = |binder: &mut Binder<'_>, low: LocatedExpr, high: LocatedExpr| -> Result<Expr, SqlError> {
+        let (from, to) = if between.negated { ("<", ">") } else { (">=", "<=") };
+        let tests = vec![
+            make_operator(binder, from, arg.clone(), low, pos)?,
+            make_operator(binder, to, arg.clone(), high, pos)?,
+        ];
+        Ok(if between.negated { Expr::Or(tests) } else { Expr::And(tests) })
+    };
+    let straight = one(binder, low.clone(), high.clone())?;
+    if !between.symmetric {
+        return Ok(straight);
+    }
+    let swapped = one(binder, high, low)?;
+    Ok(if between.negated { Expr::And(vec![straight, swapped]) } else { Expr::Or(vec![straight, swapped]) })
+}
+
+pub(super) fn bind_in_list(
+    binder: &mut Binder<'_>,
+    arg: &ast::Expr,
+    list: &[ast::Expr],
+    negated: bool,
+    pos: Pos,
+) -> Result<Expr, SqlError> {
+    let op = OperatorName { schema: None, symbol: if negated { "<>" } else { "=" }.into(), pos };
+    if matches!(arg.kind, ExprKind::Row { .. }) {
+        let tests =
+            list.iter().map(|item| bind_binary_operator(binder, &op, arg, item)).collect::<Result<Vec<_>, _>>()?;
+        return Ok(if negated { all_of(tests) } else { any_of(tests) });
+    }
+    let arg = bind_expr(binder, arg)?;
+    let mut items = list.iter().map(|item| bind_expr(binder, item)).collect::<Result<Vec<_>, _>>()?;
+    if items.len() == 1
+        && let Some(item) = items.pop()
+    {
+        return make_operator(binder, &op.symbol, arg, item, pos);
+    }
+    let types: Vec<TypeId> = std::iter::once(arg.ty()).chain(items.iter().map(LocatedExpr::ty)).collect();
+    // An IN list is deparsed as an array, and there are no arrays of arrays.
+    let Some(common) = common_type("IN", &types).ok().filter(|common| !common.nests()) else {
+        let tests = items.into_iter().map(|item| make_operator(binder, &op.symbol, arg.clone(), item, pos));
+        let tests = tests.collect::<Result<Vec<_>, _>>()?;
+        return Ok(if negated { all_of(tests) } else { any_of(tests) });
+    };
+    let resolved = resolve_operator(binder, "=", Some(arg.ty()), common).map_err(|error| error.at(pos + 1))?;
+    let arg = coerce_implicit(binder, arg, resolved.left.unwrap_or(resolved.right))?;
+    let list = items.into_iter().map(|item| {
+        let pos = item.pos;
+        // In `oid::regclass IN ('t', 'u')`, literals are read as the common type although the operator compares
+        // OIDs.
+        let item = match item.ty() {
+            TypeId::UNKNOWN => LocatedExpr { expr: coerce_implicit(binder, item, common)?, pos },
+            _ => item,
+        };
+        coerce_implicit(binder, item, resolved.right)
+    });
+    let list = list.collect::<Result<Vec<_>, SqlError>>()?;
+    check_collation_known(binder, "string comparison", std::iter::once(&arg).chain(&list))?;
+    Ok(Expr::InList { arg: Box::new(arg), list, equal: resolved.operator.function, negated })
+}
+
+/// Binds `left op ANY|ALL (array or subquery)`.
+pub(super) fn bind_quantified(binder: &mut Binder<'_>, quantified: &Quantified) -> Result<Expr, SqlError> {
+    check_operator_schema(binder.catalog, &quantified.op)?;
+    let array = match &quantified.right {
+        QuantifiedRight::Query(query) => return bind_quantified_subquery(binder, quantified, query),
+        QuantifiedRight::Array(array) => array,
+    };
+    with_operand(
+        binder,
+        |binder| bind_expr(binder, &quantified.left),
+        |binder, left| bind_quantified_array(binder, quantified, left, array),
+    )
+}
+
+fn bind_quantified_array(
+    binder: &mut Binder<'_>,
+    quantified: &Quantified,
+    left: LocatedExpr,
+    array: &ast::Expr,
+) -> Result<Expr, SqlError> {
+    let op = &quantified.op;
+    let array = bind_expr(binder, array)?;
+    let refuse = |message: &str| Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, op.pos));
+    let element = match array.ty() {
+        TypeId::UNKNOWN => TypeId::UNKNOWN,
+        ty => match ty.element() {
+            Some(element) => element,
+            None => return refuse("op ANY/ALL (array) requires array on right side"),
+        },
+    };
+    let resolved =
+        resolve_operator(binder, &op.symbol, Some(left.ty()), element).map_err(|error| error.at(op.pos + 1))?;
+    if resolved.result != TypeId::BOOL {
+        return refuse("op ANY/ALL (array) requires operator to yield boolean");
+    }
+    let left = coerce_implicit(binder, left, resolved.left.unwrap_or(resolved.right))?;
+    let Some(array_type) = resolved.right.array() else {
+        let message = format!("could not find array type for data type {}", type_name(resolved.right));
+        return Err(error_at(SqlState::UNDEFINED_OBJECT, message, op.pos));
+    };
+    let array = coerce_implicit(binder, array, array_type)?;
+    if let Some(purpose) = operator_collation_use(&op.symbol) {
+        check_collation_known(binder, purpose, [&left, &array])?;
+    }
+    let function = resolved.operator.function;
+    binder.record_volatility(function.volatility);
+    rewrite_extension_name(binder, resolved.operator.oid, &op.symbol, op.pos);
+    let args = vec![left, Expr::Element(Type::plain(resolved.right))];
+    let test = Expr::Call { function, args, ty: Type::plain(TypeId::BOOL) };
+    Ok(Expr::Quantified { array: Box::new(array), test: Box::new(test), all: quantified.all })
+}
+
+fn is_comparison(symbol: &str) -> bool {
+    matches!(symbol, "=" | "<>" | "<" | "<=" | ">" | ">=")
+}
+
+fn is_operator_call(expr: &Expr) -> bool {
+    let Expr::Call { function, .. } = expr else { return false };
+    cairn_sql_types::operators::all().any(|operator| operator.function.oid == function.oid)
+}
+
+/// Checks the schema of `OPERATOR(s.op)`. Operators exist only in `pg_catalog` and in the schemas of extensions.
+fn check_operator_schema(catalog: &cairn_sql_catalog::Catalog, op: &OperatorName) -> Result<(), SqlError> {
+    let in_extension =
+        |schema: &str| catalog.schema(schema).is_some_and(|schema| has_operator_in(catalog, &op.symbol, schema.oid));
+    let is_in = |schema: &str| schema == "pg_catalog" || in_extension(schema);
+    match &op.schema {
+        Some(schema) if catalog.schema(&schema.text).is_none() => {
+            let message = format!("schema \"{}\" does not exist", schema.text);
+            Err(error_at(SqlState::INVALID_SCHEMA_NAME, message, op.pos))
+        }
+        Some(schema) if !is_in(&schema.text) => {
+            let message = format!("operator does not exist: {}.{}", schema.text, op.symbol);
+            Err(error_at(SqlState::UNDEFINED_FUNCTION, message, op.pos))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,161 @@
+//! Row values: ROW constructors, whole-row references and field selection.
+
+use cairn_sql_types::functions::{comparison, record};
+use cairn_sql_types::kernel::Function;
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+
+use super::coerce::{LocatedExpr, resolve_unknown};
+use super::user_types::{row_type_of, select_attribute};
+use super::{bind_expr, bind_value, leftmost_pos};
+use crate::bind::from::nullable_rows::null_if_unmatched;
+use crate::bind::query::target::expand_star;
+use crate::bind::scope::{FoundColumn, bind_column_ref, find_item, find_unqualified, record_column_use};
+use crate::bind::types::get_user_type;
+use crate::bind::{Binder, error_at, type_name};
+use crate::syntax::ast::{self, ExprKind, Name};
+use crate::syntax::token::Pos;
+use crate::tree::Expr;
+
+/// Binds `ROW(a, t.*, b)`.
+pub(super) fn bind_row(binder: &mut Binder<'_>, items: &[ast::Expr]) -> Result<Expr, SqlError> {
+    let mut fields = Vec::with_capacity(items.len());
+    for item in items {
+        match &item.kind {
+            ExprKind::Star(parts) if !parts.is_empty() => {
+                let columns = expand_star(binder, parts, item.pos)?;
+                fields.extend(columns.into_iter().map(|(_, expr, _)| expr));
+            }
+            _ => {
+                let field = bind_expr(binder, item)?;
+                // A literal stays untyped, so that a cast to a composite type can determine its type.
+                let literal = match &field.expr {
+                    Expr::Const(_, ty) => ty.id == TypeId::UNKNOWN,
+                    Expr::Param(index, ty) => ty.id == TypeId::UNKNOWN && binder.params.is_lifted(*index),
+                    _ => false,
+                };
+                fields.push(if literal { field.expr } else { resolve_unknown(binder, field)? });
+            }
+        }
+    }
+    Ok(Expr::Row(fields, Type::plain(TypeId::RECORD)))
+}
+
+/// Binds `t.*` as a single row value.
+pub(super) fn bind_whole_row(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) -> Result<Expr, SqlError> {
+    if parts.is_empty() {
+        return Err(error_at(SqlState::SYNTAX_ERROR, "row expansion via \"*\" is not supported here", pos));
+    }
+    if let Some(variables) = binder.variables
+        && variables.fields(parts).is_some()
+        && let Some((at, ty)) = variables.find(parts)
+    {
+        variables.note_row(parts, &binder.source, at);
+        return Ok(Expr::Param(at, ty));
+    }
+    let (level, item) = find_item(binder, parts, pos)?;
+    let table = item.table;
+    if item.scalar_function
+        && let [column] = item.columns.as_slice()
+    {
+        // The whole row of a scalar function is its value.
+        let found = FoundColumn { level, column: column.clone() };
+        record_column_use(binder, &found, pos);
+        return Ok(found.column.expr);
+    }
+    let columns = expand_star(binder, parts, pos)?;
+    let row = Expr::Row(columns.into_iter().map(|(_, expr, _)| expr).collect(), row_type_of(binder, table));
+    null_if_unmatched(binder, parts, row, pos)
+}
+
+/// Binds a name as a whole-row reference. Returns `None` if no FROM item has this name.
+pub(super) fn bind_item_as_row(binder: &mut Binder<'_>, name: &Name, pos: Pos) -> Result<Option<Expr>, SqlError> {
+    let known = binder
+        .levels
+        .iter()
+        .any(|level| level.items.iter().any(|item| item.qualified && item.name.as_deref() == Some(&*name.text)));
+    if !known {
+        return Ok(None);
+    }
+    bind_whole_row(binder, std::slice::from_ref(name), pos).map(Some)
+}
+
+/// Binds `(expr).field`.
+pub(super) fn bind_field_selection(
+    binder: &mut Binder<'_>,
+    arg: &ast::Expr,
+    name: Option<&Name>,
+    pos: Pos,
+) -> Result<Expr, SqlError> {
+    let Some(name) = name else {
+        return Err(error_at(SqlState::SYNTAX_ERROR, "row expansion via \"*\" is not supported here", pos));
+    };
+    if let ExprKind::Column(parts) = &arg.kind
+        && let [item] = parts.as_slice()
+        && find_unqualified(binder, &item.text, arg.pos)?.is_none()
+    {
+        return bind_column_ref(binder, &[item.clone(), name.clone()], pos);
+    }
+    if let ExprKind::Star(parts) = &arg.kind {
+        let column: Vec<Name> = parts.iter().chain([name]).cloned().collect();
+        return bind_column_ref(binder, &column, pos);
+    }
+    let (pos, start) = (arg.pos, leftmost_pos(arg));
+    let arg = bind_value(binder, arg)?;
+    if arg.ty().id.is_users() && arg.ty().id.is_record() {
+        return select_attribute(binder, arg, &name.text, start);
+    }
+    if arg.ty().id != TypeId::RECORD {
+        let message = format!(
+            "column notation .{} applied to type {}, which is not a composite type",
+            name.text,
+            type_name(arg.ty().id)
+        );
+        return Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos));
+    }
+    let fields = record::fields(arg.ty()).unwrap_or_default();
+    if let Some(at) = fields.iter().position(|(field, _)| **field == *name.text) {
+        let place = Expr::Const(Datum::Int4(at as i32), Type::plain(TypeId::INT4));
+        let ty = Type::plain(fields[at].1);
+        return Ok(Expr::Call { function: &record::FIELD, args: vec![arg, place], ty });
+    }
+    if let Expr::Row(mut fields, _) = arg {
+        // The fields of `ROW(...)` are named `f1`, `f2` and so on.
+        let number: Option<usize> = name.text.strip_prefix('f').and_then(|digits| digits.parse().ok());
+        if let Some(at) = number.filter(|number| (1..=fields.len()).contains(number)) {
+            return Ok(fields.swap_remove(at - 1));
+        }
+    }
+    let message = format!("could not identify column \"{}\" in record data type", name.text);
+    Err(error_at(SqlState::UNDEFINED_COLUMN, message, pos))
+}
+
+/// Returns the function that compares two rows, or `None` if the operands are not rows. Such operands are not
+/// coerced to `record`, because their own types describe their columns.
+pub(super) fn row_comparison_function(
+    binder: &Binder<'_>,
+    function: &'static Function,
+    left: &LocatedExpr,
+    right: &LocatedExpr,
+) -> Result<Option<&'static Function>, SqlError> {
+    if function.args != [TypeId::RECORD; 2] || !left.ty().is_record() || !right.ty().is_record() {
+        return Ok(None);
+    }
+    let dissimilar = match (column_types(binder, &left.expr)?, column_types(binder, &right.expr)?) {
+        (Some(left), Some(right)) => left != right,
+        _ => false,
+    };
+    Ok(Some(if dissimilar { comparison::of_dissimilar(function) } else { function }))
+}
+
+/// Returns the types of a row's columns, if they are known during binding.
+fn column_types(binder: &Binder<'_>, row: &Expr) -> Result<Option<Vec<TypeId>>, SqlError> {
+    match row {
+        Expr::Row(fields, ty) if ty.id == TypeId::RECORD => {
+            Ok(Some(fields.iter().map(|field| field.ty().id).collect()))
+        }
+        row if row.ty().id.is_users() => {
+            Ok(get_user_type(binder, row.ty().id)?.attributes().map(cairn_sql_types::user::types_of))
+        }
+        _ => Ok(None),
+    }
+}

@@ -1,0 +1,193 @@
+//! System columns (`ctid`, `xmin`, `tableoid` and others). They are not stored, but computed from the row.
+//!
+//! ```text
+//! ctid                  row_address(table, key)
+//! WHERE ctid = $1       WHERE key = row_address_key($1)           so that an index finds the row
+//! ```
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::schema::{Oid, Table, TableKey};
+use cairn_sql_types::functions::row_address;
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, resolve};
+
+use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
+use crate::bind::{Binder, Clause, error_at};
+use crate::key_query::{ROW_ID_TYPE, key_of};
+use crate::syntax::ast::Name;
+use crate::syntax::token::Pos;
+use crate::tree::{Expr, ROW_ID_COLUMN, RelId};
+
+/// The OID of `tideq`.
+const TIDEQ: u32 = 1292;
+
+/// Returns whether a name refers to a system column, which requires a table in scope and no user column of that
+/// name.
+pub(super) fn is_system_reference(binder: &Binder<'_>, parts: &[Name]) -> Result<bool, SqlError> {
+    let (name, qualifier) = parts.split_last().expect("a column has a name");
+    if qualifier.is_empty() {
+        return Ok(find_unqualified(binder, &name.text, name.pos)?.is_none()
+            && binder.levels.last().is_some_and(|level| level.items.iter().any(|item| item.table.is_some())));
+    }
+    let (_, item) = find_item(binder, qualifier, name.pos)?;
+    Ok(item.table.is_some() && !item.columns.iter().any(|column| *column.name == *name.text))
+}
+
+/// Binds a system column. `tableoid` is a constant. `xmax` is 0, except for a row that ON CONFLICT has updated, so
+/// that `RETURNING xmax = 0` distinguishes inserted rows from updated ones.
+pub(super) fn bind_system_column(
+    binder: &mut Binder<'_>,
+    parts: &[Name],
+    name: &Name,
+    pos: Pos,
+) -> Result<Expr, SqlError> {
+    binder.flags.numbers_tables |= &*name.text == "tableoid";
+    let (_, qualifier) = parts.split_last().expect("a column has a name");
+    let (level, item) = match qualifier {
+        [] => {
+            let items = binder.levels.last().into_iter().flat_map(|level| &level.items);
+            let mut tables = items.filter(|item| item.table.is_some());
+            match (tables.next(), tables.next()) {
+                (Some(_), Some(_)) => {
+                    let message = format!("column reference \"{}\" is ambiguous", name.text);
+                    return Err(error_at(SqlState::AMBIGUOUS_COLUMN, message, pos));
+                }
+                (Some(item), None) => (binder.levels.len() - 1, item),
+                (None, _) => return Err(SqlError::internal("a system column of no table")),
+            }
+        }
+        qualifier => find_item(binder, qualifier, pos)?,
+    };
+    let (Some(oid), Some(rel)) = (item.table, item.rel) else {
+        return Err(SqlError::internal("a system column of no table"));
+    };
+    let number = |value: u32, ty| Ok(Expr::Const(Datum::Oid(value), Type::plain(ty)));
+    let expr = match &*name.text {
+        "tableoid" => return number(oid.0, TypeId::OID),
+        "xmax" => {
+            return match binder.conflict_rel.filter(|_| binder.clause == Clause::Returning) {
+                Some(rel) => Ok(Expr::Column(rel, 0, Type::plain(TypeId::XID))),
+                None => number(0, TypeId::XID),
+            };
+        }
+        "cmin" | "cmax" => return number(0, TypeId::CID),
+        "ctid" => ctid_expr(user_table(binder, oid)?, rel),
+        _ => xmin_expr(user_table(binder, oid)?, rel),
+    };
+    let column = ScopeColumn { name: Arc::from(&*name.text), expr, source: None };
+    let found = FoundColumn { level, column };
+    record_column_use(binder, &found, pos);
+    binder.uses_ctid |= &*name.text == "ctid";
+    Ok(found.column.expr)
+}
+
+fn user_table<'b>(binder: &'b Binder<'_>, oid: Oid) -> Result<&'b Arc<Table>, SqlError> {
+    binder.catalog.table(oid).ok_or_else(|| SqlError::unsupported("ctid and xmin of a system relation"))
+}
+
+/// Rewrites equality tests on `ctid` as tests on the table's key, which can use an index.
+pub(super) fn rewrite_ctid_comparisons(condition: Expr) -> Result<Expr, SqlError> {
+    match condition {
+        Expr::And(args) => {
+            Ok(Expr::And(args.into_iter().map(|arg| rewrite_ctid_comparisons(arg)).collect::<Result<_, _>>()?))
+        }
+        Expr::Call { function, args, ty } if function.oid == TIDEQ => {
+            let [left, right] = args.as_slice() else { return Err(SqlError::internal("two operands")) };
+            let (key, other) = match (ctid_operands(left), ctid_operands(right)) {
+                (Some(key), _) => (key, right),
+                (None, Some(key)) => (key, left),
+                (None, None) => return Ok(Expr::Call { function, args, ty }),
+            };
+            let (table, columns) = key;
+            let equal = columns.iter().enumerate().map(|(at, column)| {
+                let value = key_at(table.clone(), other.clone(), at, column.ty());
+                equality(column.clone(), value)
+            });
+            let mut equal = equal.collect::<Result<Vec<_>, SqlError>>()?;
+            Ok(if equal.len() == 1 { equal.swap_remove(0) } else { Expr::And(equal) })
+        }
+        Expr::Quantified { array, test, all: false } => {
+            let key = match &*test {
+                Expr::Call { function, args, .. } if function.oid == TIDEQ => ctid_operands(&args[0]),
+                _ => None,
+            };
+            let Some((table, [column])) = key else { return Ok(Expr::Quantified { array, test, all: false }) };
+            let ty = column.ty().id;
+            let keys = ty.array().ok_or_else(|| SqlError::internal("a key's type has an array type"))?;
+            let element = key_at(table.clone(), Expr::Element(Type::plain(TypeId::TID)), 0, Type::plain(ty));
+            let array = Expr::ArrayCast { arg: array, element: Box::new(element), ty: Type::plain(keys) };
+            let test = equality(column.clone(), Expr::Element(Type::plain(ty)))?;
+            Ok(Expr::Quantified { array: Box::new(array), test: Box::new(test), all: false })
+        }
+        other => Ok(other),
+    }
+}
+
+fn ctid_expr(table: &Table, rel: RelId) -> Expr {
+    let mut args = vec![Expr::Const(Datum::Oid(table.oid.0), Type::plain(TypeId::OID))];
+    args.extend(row_key_exprs(table, rel));
+    Expr::Call { function: &row_address::ADDRESS, args, ty: Type::plain(TypeId::TID) }
+}
+
+/// Returns the key columns of a table's row. The hidden row id is represented as a column, so that a subquery can list
+/// it as an outer reference.
+pub(crate) fn row_key_exprs(table: &Table, rel: RelId) -> Vec<Expr> {
+    match &table.key {
+        TableKey::RowId => vec![Expr::Column(rel, ROW_ID_COLUMN, ROW_ID_TYPE)],
+        TableKey::Primary { .. } => key_of(table, rel),
+    }
+}
+
+/// Builds `xmin` as a hash of the row. The first argument is a key column, which distinguishes a row of NULLs from an
+/// unmatched row of an outer join.
+fn xmin_expr(table: &Table, rel: RelId) -> Expr {
+    let mut args: Vec<Expr> = row_key_exprs(table, rel).into_iter().take(1).collect();
+    args.extend(table.live_columns().map(|(at, column)| Expr::Column(rel, at, column.ty)));
+    Expr::Call { function: &row_address::VERSION, args, ty: Type::plain(TypeId::XID) }
+}
+
+/// If the expression is a `ctid`, returns the table OID and the key columns that it is computed from.
+fn ctid_operands(expr: &Expr) -> Option<(&Expr, &[Expr])> {
+    match expr {
+        Expr::Call { function, args, .. } if std::ptr::eq(*function, &raw const row_address::ADDRESS) => {
+            args.split_first()
+        }
+        _ => None,
+    }
+}
+
+fn key_at(table: Expr, address: Expr, at: usize, ty: Type) -> Expr {
+    let at = Expr::Const(Datum::Int4(at as i32), Type::plain(TypeId::INT4));
+    let args = vec![table, address, at, Expr::Const(Datum::Null, ty)];
+    Expr::Call { function: &row_address::KEY, args, ty }
+}
+
+/// Builds `left = right` for operands of the same type.
+pub(crate) fn equality(left: Expr, right: Expr) -> Result<Expr, SqlError> {
+    let resolved = resolve::operator("=", Some(left.ty().id), right.ty().id)?;
+    let relabel = |arg: Expr, to: TypeId| match arg.ty().id == to {
+        true => arg,
+        false => Expr::Relabel(Box::new(arg), Type::plain(to)),
+    };
+    let args = vec![relabel(left, resolved.left.unwrap_or(resolved.right)), relabel(right, resolved.right)];
+    Ok(Expr::Call { function: resolved.operator.function, args, ty: Type::plain(TypeId::BOOL) })
+}
+
+/// Raises 0A000 for a cast of `xmin` to a number, as in `xmin::text::bigint`. Such queries compare the ages of rows,
+/// which a hash cannot provide.
+pub(super) fn reject_numeric_xmin(value: &Expr, to: TypeId) -> Result<(), SqlError> {
+    if !matches!(to, TypeId::INT4 | TypeId::INT8 | TypeId::NUMERIC | TypeId::FLOAT8) {
+        return Ok(());
+    }
+    let mut value = value;
+    loop {
+        value = match value {
+            Expr::ViaText(arg, _) | Expr::Relabel(arg, _) => arg,
+            Expr::Call { function, .. } if std::ptr::eq(*function, &raw const row_address::VERSION) => {
+                return Err(SqlError::unsupported("xmin as a number"));
+            }
+            Expr::Call { args, .. } if args.len() == 1 => &args[0],
+            _ => return Ok(()),
+        };
+    }
+}

@@ -1,0 +1,266 @@
+//! Functions in FROM: a single call, or several in lockstep (`ROWS FROM`, `unnest(a, b)`).
+//!
+//! The supported functions that return `record` need a column definition list. Each row is represented as a JSON
+//! object, and each defined column reads the member of its name:
+//!
+//! ```text
+//! json_to_recordset('[{"a": 1}]') AS x (a int)      x = the objects, x.a = member(x, 'a') as int
+//! ```
+
+use std::sync::Arc;
+
+use cairn_sql_types::functions::json_record;
+use cairn_sql_types::kernel::Body as KernelBody;
+use cairn_sql_types::user::Attribute;
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
+
+use super::file::bind_file_item;
+use super::{make_scope_item, with_siblings};
+use crate::bind::expr::coerce::coerce_implicit;
+use crate::bind::expr::user_types::{add_domain_check, attribute_of, rows_of_set};
+use crate::bind::expr::{bind_expr, bind_value};
+use crate::bind::query::target::output_name;
+use crate::bind::routine::bind_routine_item;
+use crate::bind::scope::{ScopeColumn, ScopeItem};
+use crate::bind::types::{base_type, get_user_type, resolve_type};
+use crate::bind::{Binder, Clause, error_at};
+use crate::syntax::ast::{self, Alias, Call, ColumnDefinition, ExprKind, FunctionRef, TableRef};
+use crate::tree::{Expr, FromItem, RelId};
+
+/// One bound call in a FROM item.
+struct FromFunction {
+    call: Expr,
+    /// The types of the columns that the function returns.
+    types: Vec<Type>,
+    columns: Vec<FunctionColumn>,
+    /// The function returns a scalar, not a row.
+    scalar: bool,
+}
+
+/// A column that the query sees: an output column of the function, or a part of one.
+enum FunctionColumn {
+    Own(Arc<str>),
+    Defined(Arc<str>, Type),
+    /// An attribute of a composite result.
+    Attribute(Attribute),
+}
+
+/// Binds a function item. It is implicitly LATERAL.
+pub(super) fn bind_function_item(
+    binder: &mut Binder<'_>,
+    functions: &[FunctionRef],
+    ordinality: bool,
+    table: &TableRef,
+    visible: &[ScopeItem],
+) -> Result<(FromItem, ScopeItem), SqlError> {
+    if let Some(found) = bind_file_item(binder, functions, ordinality, table, visible)? {
+        return Ok(found);
+    }
+    if let Some(found) = bind_routine_item(binder, functions, ordinality, table, visible)? {
+        return Ok(found);
+    }
+    let before: Vec<RelId> =
+        visible.iter().flat_map(|item| &item.columns).flat_map(|column| column.expr.columns()).map(|c| c.0).collect();
+    let functions: Vec<FunctionRef> = functions.iter().flat_map(expand_unnest).collect();
+    let own_name: Arc<str> = Arc::from(functions.first().map_or_else(String::new, |f| output_name(&f.call)));
+    let alone = functions.len() == 1;
+    let members = with_siblings(binder, visible, true, |binder| {
+        binder.in_clause(Clause::FromFunction, |binder| {
+            let alias = table.alias.as_ref().filter(|_| alone);
+            functions.iter().map(|function| bind_from_function(binder, function, alias)).collect::<Result<Vec<_>, _>>()
+        })
+    })?;
+    let lateral = members.iter().flat_map(|member| member.call.columns()).any(|(rel, _, _)| before.contains(&rel));
+    let rel = binder.new_rel();
+    let (mut types, mut columns, mut calls) = (Vec::new(), Vec::new(), Vec::new());
+    let scalar = alone && !ordinality && members.iter().all(|member| member.scalar);
+    for member in members {
+        for (number, column) in member.columns.into_iter().enumerate() {
+            columns.push(match column {
+                FunctionColumn::Own(name) => {
+                    let (place, ty) = (types.len() + number, member.types[number]);
+                    ScopeColumn { name, expr: Expr::Column(rel, place, ty), source: None }
+                }
+                FunctionColumn::Defined(name, ty) => {
+                    let object = Expr::Column(rel, types.len(), member.types[0]);
+                    let (base, domain) = base_type(binder, ty)?;
+                    let value = json_member(object, &name, base);
+                    let expr = domain.map_or(value.clone(), |domain| add_domain_check(binder, value, domain));
+                    ScopeColumn { expr, name, source: None }
+                }
+                FunctionColumn::Attribute(own) => {
+                    let row = Expr::Column(rel, types.len(), member.types[0]);
+                    ScopeColumn { expr: attribute_of(row, number, &own), name: own.name, source: None }
+                }
+            });
+        }
+        types.extend(member.types);
+        calls.push(member.call);
+    }
+    if ordinality {
+        let ty = Type::plain(TypeId::INT8);
+        let expr = Expr::Column(rel, types.len(), ty);
+        columns.push(ScopeColumn { name: Arc::from("ordinality"), expr, source: None });
+        types.push(ty);
+    }
+    let mut scope = make_scope_item(binder, rel, &own_name, None, columns, table.alias.as_ref())?;
+    scope.scalar_function = scalar;
+    let nested = |call: &Expr| !matches!(call, Expr::SetCall { .. }) && call.returns_set();
+    if calls.iter().any(nested) {
+        return match calls.pop() {
+            Some(call) if alone && !ordinality => {
+                let inner = binder.new_rel();
+                Ok((rows_of_set(rel, inner, call, &before, &own_name)?, scope))
+            }
+            _ => Err(SqlError::unsupported("a set inside of a call beside others in FROM")),
+        };
+    }
+    Ok((FromItem::Function { rel, calls, columns: types, ordinality, lateral }, scope))
+}
+
+fn bind_from_function(
+    binder: &mut Binder<'_>,
+    function: &FunctionRef,
+    alias: Option<&Alias>,
+) -> Result<FromFunction, SqlError> {
+    let own_name: Arc<str> = Arc::from(output_name(&function.call));
+    if let ExprKind::Call(call) = &function.call.kind
+        && let Some(record) = returns_record(call)
+    {
+        let Some(columns) = &function.columns else {
+            let message = "a column definition list is required for functions returning \"record\"";
+            return Err(error_at(SqlState::SYNTAX_ERROR, message, function.call.pos));
+        };
+        return bind_record_function(binder, call, record, columns, function.call.pos);
+    }
+    let call = bind_value(binder, &function.call)?;
+    let ty = call.ty();
+    if ty.id.is_users() && ty.id.is_record() {
+        if let Some(definition) = function.columns.as_ref().and_then(|columns| columns.first()) {
+            let message = "a column definition list is redundant for a function returning a named composite type";
+            return Err(error_at(SqlState::SYNTAX_ERROR, message, definition.name.pos));
+        }
+        let found = get_user_type(binder, ty.id)?;
+        let columns = found.attributes().unwrap_or_default().iter().cloned().map(FunctionColumn::Attribute).collect();
+        return Ok(FromFunction { call, types: vec![ty], columns, scalar: false });
+    }
+    let names = function_columns(&call, &own_name, alias);
+    if let Some(definition) = function.columns.as_ref().and_then(|columns| columns.first()) {
+        let message = match names.len() {
+            1 => "a column definition list is only allowed for functions returning \"record\"",
+            _ => "a column definition list is redundant for a function with OUT parameters",
+        };
+        return Err(error_at(SqlState::SYNTAX_ERROR, message, definition.name.pos));
+    }
+    let scalar = names.len() == 1;
+    let (names, types): (Vec<Arc<str>>, Vec<Type>) = names.into_iter().unzip();
+    Ok(FromFunction { call, types, columns: names.into_iter().map(FunctionColumn::Own).collect(), scalar })
+}
+
+fn bind_record_function(
+    binder: &mut Binder<'_>,
+    call: &Call,
+    record: RecordFunction,
+    definitions: &[ColumnDefinition],
+    pos: u32,
+) -> Result<FromFunction, SqlError> {
+    let [arg] = call.args.as_slice() else {
+        return Err(error_at(
+            SqlState::UNDEFINED_FUNCTION,
+            format!("function {} does not exist", call.name.display()),
+            pos,
+        ));
+    };
+    let arg = bind_expr(binder, &arg.value)?;
+    let arg = coerce_implicit(binder, arg, record.argument)?;
+    let json = Type::plain(TypeId::JSON);
+    let arg = match record.argument {
+        TypeId::JSON => arg,
+        _ => Expr::Relabel(Box::new(arg), json),
+    };
+    let call = match record.set {
+        true => Expr::SetCall { function: &json_record::ELEMENTS, args: vec![arg], ty: json },
+        false => arg,
+    };
+    let mut columns = Vec::with_capacity(definitions.len());
+    for definition in definitions {
+        columns.push(FunctionColumn::Defined(Arc::from(&*definition.name.text), resolve_type(binder, &definition.ty)?));
+    }
+    Ok(FromFunction { call, types: vec![json], columns, scalar: false })
+}
+
+/// A function that returns `record` and takes its columns from a column definition list.
+#[derive(Clone, Copy)]
+struct RecordFunction {
+    argument: TypeId,
+    set: bool,
+}
+
+fn returns_record(call: &Call) -> Option<RecordFunction> {
+    let (argument, set) = match call.name.last() {
+        "json_to_record" => (TypeId::JSON, false),
+        "jsonb_to_record" => (TypeId::JSONB, false),
+        "json_to_recordset" => (TypeId::JSON, true),
+        "jsonb_to_recordset" => (TypeId::JSONB, true),
+        _ => return None,
+    };
+    Some(RecordFunction { argument, set })
+}
+
+/// Expands `unnest(a, b)` to `ROWS FROM (unnest(a), unnest(b))`.
+fn expand_unnest(function: &FunctionRef) -> Vec<FunctionRef> {
+    match &function.call.kind {
+        ExprKind::Call(call) if call.name.last() == "unnest" && call.args.len() > 1 && !call.variadic => {
+            let one = |arg: &ast::Argument| {
+                let call = Call { args: vec![arg.clone()], ..(**call).clone() };
+                let call = ast::Expr { kind: ExprKind::Call(Box::new(call)), pos: function.call.pos };
+                FunctionRef { call, columns: function.columns.clone() }
+            };
+            call.args.iter().map(one).collect()
+        }
+        _ => vec![function.clone()],
+    }
+}
+
+/// Builds the expression that reads a member of a JSON object as type `ty`.
+fn json_member(object: Expr, name: &str, ty: Type) -> Expr {
+    let args = vec![
+        object,
+        Expr::Const(Datum::text(name), Type::plain(TypeId::TEXT)),
+        Expr::Const(Datum::Null, Type::plain(ty.id)),
+    ];
+    let member = Expr::Call { function: &json_record::MEMBER, args, ty: Type::plain(ty.id) };
+    match ty.modifier {
+        -1 => member,
+        _ => Expr::Length { arg: Box::new(member), ty, explicit: false },
+    }
+}
+
+/// Returns the names and types of a function's columns. A single unnamed column takes the table alias.
+fn function_columns(call: &Expr, own_name: &Arc<str>, alias: Option<&Alias>) -> Vec<(Arc<str>, Type)> {
+    let single = alias.map_or_else(|| own_name.clone(), |alias| Arc::from(&*alias.name.text));
+    match call {
+        Expr::SetCall { function, ty, .. } => match function.body {
+            KernelBody::Set(_, columns) if columns.len() > 1 => {
+                columns.iter().map(|(name, ty)| (Arc::from(*name), Type::plain(*ty))).collect()
+            }
+            // A named output parameter, such as `value`, keeps its name despite a table alias.
+            KernelBody::Set(_, [(column, _)]) if *column != function.name => vec![(Arc::from(*column), *ty)],
+            _ => vec![(single, *ty)],
+        },
+        call => vec![(single, call.ty())],
+    }
+}
+
+impl Expr {
+    /// Returns the number of columns that this call produces in FROM.
+    pub fn function_width(&self) -> usize {
+        match self {
+            Expr::SetCall { function, .. } => match function.body {
+                KernelBody::Set(_, columns) => columns.len(),
+                _ => 1,
+            },
+            _ => 1,
+        }
+    }
+}

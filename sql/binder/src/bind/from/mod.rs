@@ -1,0 +1,406 @@
+//! The FROM clause: tables, views, subqueries, functions, CTEs and joins.
+//!
+//! Binding an item yields a [`FromItem`] for the executor and the [`ScopeItem`]s through which expressions refer to its
+//! columns.
+
+pub(super) mod file;
+mod function;
+mod join;
+pub(super) mod nullable_rows;
+mod sample;
+pub(super) mod view;
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::rights::Privileges;
+use cairn_sql_catalog::schema::{Column, Oid, Relation, Sequence, SystemRelation, Table};
+use cairn_sql_catalog::system::activity::{LOCKS, shows_sessions};
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
+
+use self::function::bind_function_item;
+use self::join::bind_join;
+use self::sample::bind_sample_item;
+use self::view::{bind_view_dependency, bind_view_item, find_view_dependency, record_view_dependency};
+use super::access::{check_access, record_read};
+use super::expr::user_types::domain_value_type;
+use super::namespace::resolve_relation;
+use super::query::{QueryMode, bind_subquery};
+use super::scope::{CteState, ScopeColumn, ScopeItem};
+use super::{Binder, error_at};
+use crate::syntax::ast::{self, Alias, ObjectName, TableRef, TableRefKind};
+use crate::tree::{Expr, FromItem, OutputColumn, RelId};
+
+/// Binds a FROM list and makes its items visible in the current query level.
+pub(super) fn bind_from(binder: &mut Binder<'_>, refs: &[TableRef]) -> Result<Vec<FromItem>, SqlError> {
+    let mut items = Vec::with_capacity(refs.len());
+    let mut visible: Vec<ScopeItem> = Vec::new();
+    for table in refs {
+        let (item, scope) = bind_table_ref(binder, table, &visible)?;
+        check_duplicate_names(&visible, &scope)?;
+        items.push(item);
+        visible.extend(scope);
+    }
+    binder.level().items = visible;
+    binder.level().hidden.clear();
+    Ok(items)
+}
+
+/// Binds one FROM item. `visible` lists the preceding items, for LATERAL references.
+fn bind_table_ref(
+    binder: &mut Binder<'_>,
+    table: &TableRef,
+    visible: &[ScopeItem],
+) -> Result<(FromItem, Vec<ScopeItem>), SqlError> {
+    binder.stack.check()?;
+    match &table.kind {
+        TableRefKind::Table(name) => {
+            bind_named_item(binder, name, table.alias.as_ref()).map(|(item, scope)| (item, vec![scope]))
+        }
+        TableRefKind::Query(query) => {
+            bind_subquery_item(binder, query, table, visible).map(|(item, scope)| (item, vec![scope]))
+        }
+        TableRefKind::Function { calls, ordinality } => {
+            bind_function_item(binder, calls, *ordinality, table, visible).map(|(item, scope)| (item, vec![scope]))
+        }
+        TableRefKind::Sample(sample) => {
+            bind_sample_item(binder, sample, table, visible).map(|(item, scope)| (item, vec![scope]))
+        }
+        TableRefKind::Join(join) => bind_join(binder, join, table.alias.as_ref(), visible),
+    }
+}
+
+/// Runs `bind` with the preceding FROM items visible if `lateral`, and hidden otherwise.
+pub(super) fn with_siblings<T>(
+    binder: &mut Binder<'_>,
+    visible: &[ScopeItem],
+    lateral: bool,
+    bind: impl FnOnce(&mut Binder<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let level = binder.level();
+    let outer_items = std::mem::take(&mut level.items);
+    let outer_hidden = std::mem::take(&mut level.hidden);
+    if lateral {
+        level.items = visible.to_vec();
+        level.hidden = outer_hidden.clone();
+    } else {
+        level.hidden = visible.to_vec();
+    }
+    let result = bind(binder);
+    let level = binder.level();
+    level.items = outer_items;
+    level.hidden = outer_hidden;
+    result
+}
+
+/// Binds a name as a CTE, table, view, sequence or system relation.
+fn bind_named_item(
+    binder: &mut Binder<'_>,
+    name: &ObjectName,
+    alias: Option<&Alias>,
+) -> Result<(FromItem, ScopeItem), SqlError> {
+    if name.parts.len() == 1
+        && let Some(found) = bind_cte_item(binder, name, alias)?
+    {
+        return Ok(found);
+    }
+    if let Some(read) = find_view_dependency(binder, name) {
+        return bind_view_dependency(binder, &read, name, alias);
+    }
+    let relation =
+        resolve_relation(binder, name).map_err(|error| add_forward_reference_hint(binder, error, name))?.clone();
+    record_relation_name(binder, &relation, name);
+    bind_relation_item(binder, &relation, name, alias)
+}
+
+/// Binds a resolved relation, after checking the SELECT privilege.
+fn bind_relation_item(
+    binder: &mut Binder<'_>,
+    relation: &Relation,
+    name: &ObjectName,
+    alias: Option<&Alias>,
+) -> Result<(FromItem, ScopeItem), SqlError> {
+    check_access(binder, relation, Privileges::SELECT)?;
+    let (item, scope) = match relation {
+        Relation::Table(table) => bind_table_item(binder, table, alias),
+        Relation::View(view) => bind_view_item(binder, view, alias),
+        Relation::Sequence(sequence) => bind_sequence_item(binder, sequence, alias),
+        Relation::System(relation) => bind_system_item(binder, relation, alias),
+        Relation::Index(..) | Relation::PrimaryKey(_) => {
+            let message = format!("\"{}\" is an index", name.last());
+            Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, name.pos()))
+        }
+    }?;
+    record_read(binder, relation, &item);
+    Ok((item, scope))
+}
+
+/// Adds PostgreSQL's detail and hint to the error for a forward reference to a CTE.
+fn add_forward_reference_hint(binder: &Binder<'_>, error: SqlError, name: &ObjectName) -> SqlError {
+    let later = binder.levels.iter().flat_map(|level| &level.later_ctes).any(|later| **later == *name.last());
+    if !later || name.parts.len() > 1 {
+        return error;
+    }
+    let detail = format!(
+        "There is a WITH item named \"{}\", but it cannot be referenced from this part of the query.",
+        name.last()
+    );
+    error.detail(detail).hint("Use WITH RECURSIVE, or re-order the WITH items to remove forward references.")
+}
+
+/// While a view is being defined, records the dependency on a relation and qualifies its name in the stored text.
+fn record_relation_name(binder: &mut Binder<'_>, relation: &Relation, name: &ObjectName) {
+    let schema = match relation {
+        Relation::Table(table) => table.schema,
+        Relation::View(view) => view.schema,
+        Relation::Sequence(sequence) => sequence.schema,
+        Relation::System(_) | Relation::Index(..) | Relation::PrimaryKey(_) => return,
+    };
+    let Some(schema) = binder.catalog.schema_by_oid(schema).map(|schema| schema.name.clone()) else { return };
+    if binder.view_edits.is_some() {
+        record_view_dependency(binder, relation, &schema);
+    }
+    if name.parts.len() == 1
+        && let Some(rewrites) = &mut binder.view_edits
+    {
+        rewrites.push((name.pos(), name.pos(), format!("{}.", quote_ident(&schema))));
+    }
+}
+
+fn bind_table_item(
+    binder: &mut Binder<'_>,
+    table: &Arc<Table>,
+    alias: Option<&Alias>,
+) -> Result<(FromItem, ScopeItem), SqlError> {
+    if table.materialized().is_some_and(|query| !query.populated) && binder.view_edits.is_none() {
+        let message = format!("materialized view \"{}\" has not been populated", table.name);
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .hint("Use the REFRESH MATERIALIZED VIEW command."));
+    }
+    binder.record_table_use(table.oid, false);
+    let rel = binder.new_rel();
+    let scope = table_scope(binder, table, rel, alias)?;
+    let shown = scope.name.clone().unwrap_or_else(|| table.name.clone());
+    Ok((FromItem::Table { rel, table: table.clone(), alias: shown }, scope))
+}
+
+fn type_of_column(binder: &Binder<'_>, column: &Column) -> Type {
+    match column.domain {
+        Some(domain) if column.notes.collation.is_none() => domain_value_type(binder, column.ty, domain),
+        _ => column.value(),
+    }
+}
+
+/// Returns the scope item of a table.
+pub(super) fn table_scope(
+    binder: &Binder<'_>,
+    table: &Arc<Table>,
+    rel: RelId,
+    alias: Option<&Alias>,
+) -> Result<ScopeItem, SqlError> {
+    let columns = table.columns.iter().enumerate().filter(|(_, column)| !column.dropped);
+    let columns = columns
+        .map(|(index, column)| ScopeColumn {
+            name: column.name.clone(),
+            expr: Expr::Column(rel, index, type_of_column(binder, column)),
+            source: Some((table.oid, index as i16 + 1)),
+        })
+        .collect();
+    let mut scope = make_scope_item(binder, rel, &table.name, Some(table.schema), columns, alias)?;
+    scope.table = Some(table.oid);
+    Ok(scope)
+}
+
+/// Builds a scope item and applies the table and column aliases.
+pub(super) fn make_scope_item(
+    binder: &Binder<'_>,
+    rel: RelId,
+    own_name: &Arc<str>,
+    schema: Option<Oid>,
+    columns: Vec<ScopeColumn>,
+    alias: Option<&Alias>,
+) -> Result<ScopeItem, SqlError> {
+    let schema = schema.and_then(|oid| binder.catalog.schema_by_oid(oid)).map(|schema| schema.name.clone());
+    let mut scope = ScopeItem {
+        name: Some(own_name.clone()),
+        schema: if alias.is_none() { schema } else { None },
+        original: alias.map(|_| own_name.clone()),
+        columns,
+        qualified: true,
+        unqualified: true,
+        rel: Some(rel),
+        table: None,
+        scalar_function: false,
+        nullable: false,
+    };
+    let Some(alias) = alias else { return Ok(scope) };
+    scope.name = Some(Arc::from(&*alias.name.text));
+    if alias.columns.len() > scope.columns.len() {
+        let message = format!(
+            "table \"{}\" has {} columns available but {} columns specified",
+            alias.name.text,
+            scope.columns.len(),
+            alias.columns.len()
+        );
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+    }
+    for (column, name) in scope.columns.iter_mut().zip(&alias.columns) {
+        column.name = Arc::from(&*name.text);
+    }
+    Ok(scope)
+}
+
+fn bind_system_item(
+    binder: &mut Binder<'_>,
+    relation: &'static SystemRelation,
+    alias: Option<&Alias>,
+) -> Result<(FromItem, ScopeItem), SqlError> {
+    binder.flags.system = true;
+    binder.flags.sequences |= relation.name.starts_with("pg_sequence");
+    binder.flags.sessions |= shows_sessions(relation);
+    binder.flags.clusters |= cairn_sql_catalog::system::cluster::ASKED.contains(&relation.name);
+    binder.flags.sizes |= cairn_sql_catalog::functions::size::tells_sizes(relation.name);
+    binder.flags.locks |= relation.name == LOCKS;
+    binder.flags.waits |= [LOCKS, cairn_sql_catalog::system::activity::ACTIVITY].contains(&relation.name);
+    binder.flags.shares |= relation.name == cairn_sql_catalog::system::cluster::SHARES;
+    let rel = binder.new_rel();
+    let columns = relation.columns.iter().enumerate();
+    let columns = columns
+        .map(|(index, (name, ty))| ScopeColumn {
+            name: Arc::from(*name),
+            expr: Expr::Column(rel, index, Type::plain(*ty)),
+            source: Some((relation.oid, index as i16 + 1)),
+        })
+        .collect();
+    let mut scope = make_scope_item(binder, rel, &Arc::from(relation.name), Some(relation.schema), columns, alias)?;
+    scope.table = Some(relation.oid);
+    Ok((FromItem::System { rel, relation }, scope))
+}
+
+fn bind_sequence_item(
+    binder: &mut Binder<'_>,
+    sequence: &Arc<Sequence>,
+    alias: Option<&Alias>,
+) -> Result<(FromItem, ScopeItem), SqlError> {
+    binder.flags.sequences = true;
+    let rel = binder.new_rel();
+    let columns = [("last_value", TypeId::INT8), ("log_cnt", TypeId::INT8), ("is_called", TypeId::BOOL)];
+    let columns = columns
+        .iter()
+        .enumerate()
+        .map(|(index, (name, ty))| ScopeColumn {
+            name: Arc::from(*name),
+            expr: Expr::Column(rel, index, Type::plain(*ty)),
+            source: Some((sequence.oid, index as i16 + 1)),
+        })
+        .collect();
+    let scope = make_scope_item(binder, rel, &sequence.name, Some(sequence.schema), columns, alias)?;
+    Ok((FromItem::Sequence { rel, sequence: sequence.clone() }, scope))
+}
+
+fn bind_subquery_item(
+    binder: &mut Binder<'_>,
+    query: &ast::Query,
+    table: &TableRef,
+    visible: &[ScopeItem],
+) -> Result<(FromItem, ScopeItem), SqlError> {
+    let Some(alias) = &table.alias else {
+        let values = matches!(query.body, ast::Body::Values(_));
+        let (message, hint) = match values {
+            true => ("VALUES in FROM must have an alias", "For example, FROM (VALUES ...) [AS] foo."),
+            false => ("subquery in FROM must have an alias", "For example, FROM (SELECT ...) [AS] foo."),
+        };
+        return Err(error_at(SqlState::SYNTAX_ERROR, message, table.pos).hint(hint));
+    };
+    let subquery =
+        with_siblings(binder, visible, table.lateral, |binder| bind_subquery(binder, query, QueryMode::default()))?;
+    let rel = binder.new_rel();
+    let columns = output_scope(rel, &subquery.query.columns);
+    let name: Arc<str> = Arc::from(&*alias.name.text);
+    let scope = make_scope_item(binder, rel, &name, None, columns, Some(alias))?;
+    let lateral = table.lateral && !subquery.outer.is_empty();
+    Ok((FromItem::Subquery { rel, subquery: Box::new(subquery), lateral, alias: name }, scope))
+}
+
+/// Binds a reference to the innermost CTE of this name. Returns `None` if none is in scope.
+fn bind_cte_item(
+    binder: &mut Binder<'_>,
+    name: &ObjectName,
+    alias: Option<&Alias>,
+) -> Result<Option<(FromItem, ScopeItem)>, SqlError> {
+    let found =
+        binder.levels.iter().enumerate().skip(binder.outermost_visible_level()).rev().find_map(|(number, level)| {
+            let place = level.ctes.iter().rposition(|cte| *cte.name == *name.last())?;
+            Some((number, place))
+        });
+    let Some((level, place)) = found else { return Ok(None) };
+    let cte = &mut binder.levels[level].ctes[place];
+    cte.references += 1;
+    if cte.state == CteState::NonRecursive {
+        // This is the non-recursive term. Without RECURSIVE, the name would refer to an outer CTE or a relation.
+        return Err(refused_reference(name));
+    }
+    if cte.state == CteState::NoReturning {
+        let message = format!("WITH query \"{}\" does not have a RETURNING clause", cte.name);
+        return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, name.pos()));
+    }
+    if cte.state == CteState::Recursive {
+        cte.self_references += 1;
+        if cte.self_references > 1 {
+            let message = format!("recursive reference to query \"{}\" must not appear more than once", cte.name);
+            return Err(error_at(SqlState::INVALID_RECURSION, message, name.pos()));
+        }
+    }
+    let (id, own_name, own_columns, outer) = (cte.id, cte.name.clone(), cte.columns.clone(), cte.outer.clone());
+    // Every query level between the CTE and this reference inherits the CTE's outer references.
+    for level in &mut binder.levels[level + 1..] {
+        let new = outer.iter().filter(|column| !level.outer.contains(column)).copied().collect::<Vec<_>>();
+        level.outer.extend(new);
+    }
+    let rel = binder.new_rel();
+    let types = own_columns.iter().map(|(_, ty)| *ty).collect();
+    let columns = own_columns
+        .into_iter()
+        .enumerate()
+        .map(|(index, (name, ty))| ScopeColumn { name, expr: Expr::Column(rel, index, ty), source: None })
+        .collect();
+    let scope = make_scope_item(binder, rel, &own_name, None, columns, alias)?;
+    Ok(Some((FromItem::Cte { rel, cte: id, columns: types, outer }, scope)))
+}
+
+fn refused_reference(name: &ObjectName) -> SqlError {
+    let message =
+        format!("recursive reference to query \"{}\" must not appear within its non-recursive term", name.last());
+    error_at(SqlState::INVALID_RECURSION, message, name.pos())
+}
+
+/// Returns the scope columns of a subquery in FROM.
+fn output_scope(rel: RelId, columns: &[OutputColumn]) -> Vec<ScopeColumn> {
+    let columns = columns.iter().enumerate();
+    columns
+        .map(|(index, column)| ScopeColumn {
+            name: column.name.clone(),
+            expr: Expr::Column(rel, index, column.ty),
+            source: column.source,
+        })
+        .collect()
+}
+
+/// Raises 42712 `table name "t" specified more than once`.
+pub(super) fn check_duplicate_names(visible: &[ScopeItem], added: &[ScopeItem]) -> Result<(), SqlError> {
+    for item in added.iter().filter(|item| item.qualified && item.name.is_some()) {
+        let clash = visible.iter().any(|other| {
+            other.qualified
+                && other.name == item.name
+                && (other.schema == item.schema || other.schema.is_none() || item.schema.is_none())
+        });
+        if clash {
+            let name = item.name.as_deref().unwrap_or_default();
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_ALIAS,
+                format!("table name \"{name}\" specified more than once"),
+            ));
+        }
+    }
+    Ok(())
+}

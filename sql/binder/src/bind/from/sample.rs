@@ -1,0 +1,68 @@
+//! TABLESAMPLE, rewritten as a filter on the table.
+
+use cairn_sql_catalog::schema::Relation;
+use cairn_sql_types::{SqlError, SqlState};
+
+use super::{bind_cte_item, bind_subquery_item};
+use crate::bind::namespace::find_relation;
+use crate::bind::scope::ScopeItem;
+use crate::bind::{Binder, error_at};
+use crate::syntax::ast::{self, Alias, Call, ExprKind, TableRef};
+use crate::tree::FromItem;
+
+/// Binds TABLESAMPLE as `SELECT * FROM t WHERE cairn_sampled(percent, seed, ROW(t.*))`.
+pub(super) fn bind_sample_item(
+    binder: &mut Binder<'_>,
+    sample: &ast::Sample,
+    table: &TableRef,
+    visible: &[ScopeItem],
+) -> Result<(FromItem, ScopeItem), SqlError> {
+    use crate::syntax::ast::{Name, Query, TableRefKind, Target};
+    let method = &sample.method;
+    let name = &sample.table;
+    let with = name.parts.len() == 1 && bind_cte_item(binder, name, None)?.is_some();
+    if with || matches!(find_relation(binder, name)?, Some(Relation::View(_))) {
+        let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
+        return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, name.pos()));
+    }
+    if !matches!(&*method.text, "bernoulli" | "system") {
+        let message = format!("tablesample method {} does not exist", method.text);
+        return Err(error_at(SqlState::UNDEFINED_OBJECT, message, method.pos));
+    }
+    let [percent] = sample.args.as_slice() else {
+        let message = format!("tablesample method {} requires 1 argument, not {}", method.text, sample.args.len());
+        return Err(error_at(SqlState::of(b"2202H"), message, method.pos));
+    };
+    let pos = method.pos;
+    let own = Name { text: sample.table.last().into(), pos };
+    let seed = sample.seed.clone().unwrap_or(ast::Expr { kind: ExprKind::Null, pos });
+    let row = match &sample.seed {
+        Some(_) => {
+            ExprKind::Row { items: vec![ast::Expr { kind: ExprKind::Star(vec![own.clone()]), pos }], explicit: true }
+        }
+        None => ExprKind::Row { items: Vec::new(), explicit: true },
+    };
+    let args = [percent.clone(), seed, ast::Expr { kind: row, pos }];
+    let call = Call::plain("cairn_sampled", args, pos);
+    let inner = TableRef { kind: TableRefKind::Table(sample.table.clone()), alias: None, lateral: false, pos };
+    let star = Target { expr: ast::Expr { kind: ExprKind::Star(Vec::new()), pos }, alias: None, label: (0, 0) };
+    let select = ast::Select {
+        targets: vec![star],
+        from: vec![inner],
+        filter: Some(ast::Expr { kind: ExprKind::Call(Box::new(call)), pos }),
+        ..ast::Select::empty()
+    };
+    let query = Query {
+        with: None,
+        body: ast::Body::Select(Box::new(select)),
+        order_by: Vec::new(),
+        limit: None,
+        with_ties: false,
+        offset: None,
+        locking: Vec::new(),
+        pos,
+    };
+    let alias = table.alias.clone().unwrap_or(Alias { name: own, columns: Vec::new() });
+    let named = TableRef { alias: Some(alias), ..table.clone() };
+    bind_subquery_item(binder, &query, &named, visible)
+}

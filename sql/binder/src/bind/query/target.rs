@@ -1,0 +1,189 @@
+//! Select lists: `*` expansion and output column names. PostgreSQL's counterpart is `parse_target.c`.
+
+use std::sync::Arc;
+
+use cairn_sql_catalog::schema::Oid;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{SqlError, SqlState};
+
+use super::QueryMode;
+use super::select::TargetEntry;
+use crate::bind::expr::coerce::resolve_unknown;
+use crate::bind::expr::user_types::expand_attributes;
+use crate::bind::expr::{bind_expr, bind_value};
+use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
+use crate::bind::{Binder, error_at};
+use crate::syntax::ast::{self, ExprKind, Name};
+use crate::syntax::token::Pos;
+use crate::tree::Expr;
+
+/// A column of `*`: its name, its value, and the relation and attribute number that it comes from.
+pub(crate) type StarColumn = (Arc<str>, Expr, Option<(Oid, i16)>);
+
+/// A column of a FROM item, with the item's name.
+type ItemColumn = (Option<Arc<str>>, ScopeColumn);
+
+pub(crate) fn bind_targets(
+    binder: &mut Binder<'_>,
+    syntax: &[ast::Target],
+    mode: QueryMode,
+) -> Result<Vec<TargetEntry>, SqlError> {
+    let mut targets = Vec::with_capacity(syntax.len());
+    for target in syntax {
+        let pos = target.expr.pos;
+        if let Some(columns) = expand_star_target(binder, target)? {
+            let column = |(name, expr, source)| TargetEntry { expr, name, source, hidden: false, pos };
+            targets.extend(columns.into_iter().map(column));
+            continue;
+        }
+        let placed = bind_expr(binder, &target.expr)?;
+        let source = source_of(binder, &placed.expr);
+        let expr = if mode.keep_unknown { placed.expr } else { resolve_unknown(binder, placed)? };
+        let name = match &target.alias {
+            Some(alias) => Arc::from(&*alias.text),
+            None => Arc::from(output_name(&target.expr)),
+        };
+        targets.push(TargetEntry { expr, name, source, hidden: false, pos });
+    }
+    const TARGETS_MAX: usize = 1664;
+    if targets.len() > TARGETS_MAX {
+        let message = format!("target lists can have at most {TARGETS_MAX} entries");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    Ok(targets)
+}
+
+/// Expands `*`, `t.*` or `(t).*`. Returns `None` for other targets.
+fn expand_star_target(binder: &mut Binder<'_>, target: &ast::Target) -> Result<Option<Vec<StarColumn>>, SqlError> {
+    match &target.expr.kind {
+        ExprKind::Star(parts) => expand_star(binder, parts, target.expr.pos).map(Some),
+        ExprKind::Field(arg, None) => match &arg.kind {
+            ExprKind::Column(parts) if !is_column(binder, parts) => {
+                expand_star(binder, parts, target.expr.pos).map(Some)
+            }
+            _ => {
+                let row = bind_value(binder, arg)?;
+                if row.ty().id.is_users() && row.ty().id.is_record() {
+                    let fields = expand_attributes(binder, &row)?;
+                    return Ok(Some(fields.into_iter().map(|(name, field)| (name, field, None)).collect()));
+                }
+                Err(SqlError::unsupported("expansion of a row value").at(target.expr.pos + 1))
+            }
+        },
+        _ => Ok(None),
+    }
+}
+
+/// Returns whether a name refers to a column rather than to a FROM item.
+fn is_column(binder: &Binder<'_>, parts: &[Name]) -> bool {
+    match parts {
+        [name] => matches!(find_unqualified(binder, &name.text, name.pos), Ok(Some(_))),
+        [table, column] => find_item(binder, std::slice::from_ref(table), table.pos)
+            .is_ok_and(|(_, item)| item.columns.iter().any(|own| *own.name == *column.text)),
+        _ => false,
+    }
+}
+
+/// Expands `*` or `t.*`, and records the use of each column.
+pub(crate) fn expand_star(binder: &mut Binder<'_>, parts: &[Name], pos: Pos) -> Result<Vec<StarColumn>, SqlError> {
+    if let Some(variables) = binder.variables
+        && let Some(fields) = variables.fields(parts)
+        && find_item(binder, parts, pos).is_err()
+    {
+        variables.note_star(parts, &binder.source, fields.iter().map(|(at, ..)| *at).collect());
+        return Ok(fields.into_iter().map(|(at, name, ty)| (name.into(), Expr::Param(at, ty), None)).collect());
+    }
+    let (level, columns): (usize, Vec<ItemColumn>) = if parts.is_empty() {
+        let level = binder.levels.len().saturating_sub(1);
+        let items = binder.levels.last().map_or(&[][..], |level| &level.items);
+        if items.is_empty() {
+            return Err(error_at(SqlState::SYNTAX_ERROR, "SELECT * with no tables specified is not valid", pos));
+        }
+        let visible = items.iter().filter(|item| item.unqualified);
+        (
+            level,
+            visible.flat_map(|item| item.columns.iter().map(|column| (item.name.clone(), column.clone()))).collect(),
+        )
+    } else {
+        let (level, item) = find_item(binder, parts, pos)?;
+        (level, item.columns.iter().map(|column| (item.name.clone(), column.clone())).collect())
+    };
+    rewrite_star(binder, parts, &columns, pos);
+    let mut stars = Vec::with_capacity(columns.len());
+    for (_, column) in columns {
+        let found = FoundColumn { level, column };
+        record_column_use(binder, &found, pos);
+        stars.push((found.column.name, found.column.expr, found.column.source));
+    }
+    Ok(stars)
+}
+
+/// In the text of a view, replaces `*` with its columns, so that columns added later do not appear.
+fn rewrite_star(binder: &mut Binder<'_>, parts: &[Name], columns: &[ItemColumn], pos: Pos) {
+    let Some(rewrites) = &mut binder.view_edits else { return };
+    let rest = binder.source.get(pos as usize..).unwrap_or_default();
+    let Some(length) = rest.find('*') else { return };
+    let one = |(item, column): &ItemColumn| match (parts.last(), item) {
+        (Some(part), _) => format!("{}.{}", quote_ident(&part.text), quote_ident(&column.name)),
+        (None, Some(item)) => format!("{}.{}", quote_ident(item), quote_ident(&column.name)),
+        (None, None) => quote_ident(&column.name),
+    };
+    let list = columns.iter().map(one).collect::<Vec<_>>().join(", ");
+    rewrites.push((pos, pos + length as u32 + 1, list));
+}
+
+/// Returns the relation and attribute number of a plain column reference, for RowDescription.
+fn source_of(binder: &Binder<'_>, expr: &Expr) -> Option<(Oid, i16)> {
+    let Expr::Column(rel, column, _) = expr else { return None };
+    let mut columns = binder.levels.iter().flat_map(|level| &level.items).flat_map(|item| &item.columns);
+    columns
+        .find(|known| matches!(&known.expr, Expr::Column(r, c, _) if r == rel && c == column))
+        .and_then(|known| known.source)
+}
+
+/// Returns the default name of an output column, like PostgreSQL's `FigureColname`.
+pub(crate) fn output_name(syntax: &ast::Expr) -> String {
+    figure_name(syntax).map_or_else(|| "?column?".to_owned(), |(name, _)| name)
+}
+
+/// Returns a column name and whether it is strong. The type name of an enclosing cast replaces a weak name.
+fn figure_name(syntax: &ast::Expr) -> Option<(String, bool)> {
+    let strong = |name: &str| Some((name.to_owned(), true));
+    match &syntax.kind {
+        ExprKind::Column(parts) => strong(&parts.last()?.text),
+        ExprKind::Field(_, Some(name)) => strong(&name.text),
+        ExprKind::Subscript(arg, _) | ExprKind::Collate(arg, _) => figure_name(arg),
+        ExprKind::Call(call) => strong(call.name.last()),
+        ExprKind::AtTimeZone(..) => strong("timezone"),
+        ExprKind::Cast(arg, ty) => match figure_name(arg) {
+            Some((name, true)) => strong(&name),
+            _ => Some((ty.name.last().to_owned(), false)),
+        },
+        ExprKind::Case { otherwise, .. } => match otherwise.as_deref().and_then(figure_name) {
+            Some((name, true)) => strong(&name),
+            _ => Some(("case".to_owned(), false)),
+        },
+        ExprKind::NullIf(..) => strong("nullif"),
+        ExprKind::Coalesce(_) => strong("coalesce"),
+        ExprKind::Extreme { greatest: true, .. } => strong("greatest"),
+        ExprKind::Extreme { greatest: false, .. } => strong("least"),
+        ExprKind::Array(_) | ExprKind::ArrayQuery(_) => strong("array"),
+        ExprKind::Row { .. } => strong("row"),
+        ExprKind::Exists(_) => strong("exists"),
+        ExprKind::Grouping(_) => strong("grouping"),
+        ExprKind::Keyword(word, _) => strong(word),
+        ExprKind::Scalar(query) => match &query.body {
+            ast::Body::Select(select) => {
+                let target = select.targets.first()?;
+                match &target.alias {
+                    Some(alias) => strong(&alias.text),
+                    // The subquery's column name counts as strong, even if it is `?column?`.
+                    None => strong(&output_name(&target.expr)),
+                }
+            }
+            ast::Body::Values(_) => strong("column1"),
+            ast::Body::SetOperation { .. } => None,
+        },
+        _ => None,
+    }
+}

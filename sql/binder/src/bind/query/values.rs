@@ -1,0 +1,62 @@
+//! VALUES as a query.
+
+use std::sync::Arc;
+
+use cairn_sql_types::{SqlError, SqlState};
+
+use super::locking::bind_locking;
+use super::order::bind_output_order_by;
+use super::{QueryMode, bind_limit};
+use crate::bind::expr::bind_expr;
+use crate::bind::expr::coerce::{LocatedExpr, coerce_to_common_type};
+use crate::bind::expr::collation::{CollationState, expr_collation, is_collatable};
+use crate::bind::{Binder, Clause, error_at};
+use crate::syntax::ast;
+use crate::tree::{Body, Expr, OutputColumn, Query};
+
+/// Binds VALUES. Each column has the common type of its values, and is named `column1`, `column2` and so on.
+pub(super) fn bind_values(
+    binder: &mut Binder<'_>,
+    syntax: &ast::Query,
+    rows: &[Vec<ast::Expr>],
+    mode: QueryMode,
+) -> Result<Query, SqlError> {
+    let width = rows.first().map_or(0, Vec::len);
+    let mut columns: Vec<Vec<LocatedExpr>> = (0..width).map(|_| Vec::with_capacity(rows.len())).collect();
+    let outer = std::mem::replace(&mut binder.clause, Clause::Values);
+    for row in rows {
+        if row.len() != width {
+            let pos = row.first().map_or(syntax.pos, |value| value.pos);
+            return Err(error_at(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length", pos));
+        }
+        for (column, value) in columns.iter_mut().zip(row) {
+            column.push(bind_expr(binder, value)?);
+        }
+    }
+    binder.clause = outer;
+    let mut bound: Vec<Vec<Expr>> = (0..rows.len()).map(|_| Vec::with_capacity(width)).collect();
+    let mut outputs = Vec::with_capacity(width);
+    for (index, column) in columns.into_iter().enumerate() {
+        let unknown = mode.keep_unknown
+            && rows.len() == 1
+            && column.iter().all(|value| value.ty() == cairn_sql_types::TypeId::UNKNOWN);
+        let (values, ty) = match unknown {
+            true => {
+                let values: Vec<Expr> = column.into_iter().map(|value| value.expr).collect();
+                (values, cairn_sql_types::Type::plain(cairn_sql_types::TypeId::UNKNOWN))
+            }
+            false => coerce_to_common_type(binder, "VALUES", column)?,
+        };
+        let order = values.iter().map(expr_collation).fold(CollationState::None, CollationState::with);
+        let ty = if is_collatable(ty.id) { ty.collated(order.into()) } else { ty };
+        outputs.push(OutputColumn { name: Arc::from(format!("column{}", index + 1)), ty, source: None });
+        for (row, value) in bound.iter_mut().zip(values) {
+            row.push(value);
+        }
+    }
+    let mut query = Query::of(Body::Values(bound), outputs);
+    query.order_by = bind_output_order_by(binder, &syntax.order_by, &query.columns)?;
+    bind_limit(binder, syntax, &mut query)?;
+    bind_locking(binder, syntax, &mut query)?;
+    Ok(query)
+}

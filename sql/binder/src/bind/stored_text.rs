@@ -1,0 +1,105 @@
+//! Constants, types, operators and functions in stored SQL. A stored text must have the same meaning in every session,
+//! regardless of its search path, time zone and date style. See [`cairn_sql_catalog::functions::stored_text`] for how
+//! it is shown.
+
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::functions::stored_text::extension_tag;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::kernel::{EvalContext, EvalSettings, Nameless};
+use cairn_sql_types::user::{MARK, marked};
+use cairn_sql_types::{Datum, Type, TypeId};
+
+use super::Binder;
+use super::expr::literal::{depends_on_session, output_value};
+use crate::syntax::ast::TypeName;
+use crate::syntax::token::Pos;
+
+impl Binder<'_> {
+    /// Returns the text of a constant in the default formats. Enum labels are written as their ranks, also inside
+    /// arrays and rows, so that they survive a rename.
+    pub(crate) fn stored_literal(&self, value: &Datum, ty: Type) -> String {
+        let time_zone = self.context.settings.time_zone;
+        let settings = &EvalSettings { time_zone, ..EvalSettings::default() };
+        match ty.id.is_users() {
+            true => output_value(&EvalContext { settings, host: &Nameless }, value, ty),
+            false => output_value(&EvalContext { settings, host: self.context.host }, value, ty),
+        }
+    }
+}
+
+/// In the text of a view, replaces the literal at `pos` if another session could read it as a different value.
+pub(super) fn rewrite_literal(binder: &mut Binder<'_>, text: &str, pos: Pos, value: &Datum, ty: Type) {
+    if binder.view_edits.is_none() {
+        return;
+    }
+    let written = quoted(text);
+    let rest = binder.source.get(pos as usize..).unwrap_or_default();
+    // A literal in another notation, such as E'...', is left unchanged.
+    let Some(after) = rest.strip_prefix(&written).filter(|after| !after.trim_start().starts_with('\'')) else {
+        return;
+    };
+    let stored = match value {
+        Datum::Oid(oid) if ty.id == TypeId::REGCLASS => qualified_relation(binder, Oid(*oid)),
+        // `interval '-1' day` and `interval '-1'` have the same text.
+        _ if ty.id == TypeId::INTERVAL && ty.modifier >= 0 => None,
+        _ if ty.id.is_users() || depends_on_session(ty.id, text) => Some(binder.stored_literal(value, ty)),
+        _ => None,
+    };
+    let Some(stored) = stored.filter(|stored| stored != text) else { return };
+    // Showing the labels inside an array or a row requires the constant's type.
+    let needs_type = stored.contains(MARK) && !stored.starts_with(MARK) && !after.starts_with("::");
+    let cast = if needs_type { format!("::{}", ty.name()) } else { String::new() };
+    if let Some(rewrites) = &mut binder.view_edits {
+        rewrites.push((pos, pos + written.len() as Pos, quoted(&stored) + &cast));
+    }
+}
+
+/// In the text of a view, tags the operator or function `name` at `pos` if it belongs to an extension.
+pub(super) fn rewrite_extension_name(binder: &mut Binder<'_>, oid: u32, name: &str, pos: Pos) {
+    let Some(rewrites) = &mut binder.view_edits else { return };
+    let (before, rest) = binder.source.split_at_checked(pos as usize).unwrap_or_default();
+    let is_written = rest.get(..name.len()).is_some_and(|written| written.eq_ignore_ascii_case(name));
+    let is_qualified = before.ends_with('.') || rest.get(name.len()..).is_some_and(|after| after.starts_with('.'));
+    let tag = extension_tag(oid, name);
+    if is_written && !is_qualified && !tag.is_empty() && !before.ends_with(&tag) {
+        rewrites.push((pos, pos, tag));
+    }
+}
+
+fn qualified_relation(binder: &Binder<'_>, oid: Oid) -> Option<String> {
+    let (schema, name, _) = binder.catalog.relation_by_oid(oid)?.identity();
+    let schema = binder.catalog.schema_by_oid(schema).filter(|schema| schema.oid != Oid::PG_CATALOG)?;
+    Some(format!("{}.{}", quote_ident(&schema.name), quote_ident(&name)))
+}
+
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+/// In the text of a view, replaces a type's name with its marked OID, so that the view survives a rename.
+pub(super) fn rewrite_type(binder: &mut Binder<'_>, name: &TypeName, ty: TypeId) {
+    let Some(rewrites) = &mut binder.view_edits else { return };
+    let Some(last) = name.name.parts.last() else { return };
+    let rest = binder.source.get(last.pos as usize..).unwrap_or_default();
+    let length = match rest.strip_prefix('"') {
+        // A doubled quote does not end a name.
+        Some(quoted) => {
+            let mut end = 0;
+            while let Some(at) = quoted[end..].find('"') {
+                end += at + 1;
+                if !quoted[end..].starts_with('"') {
+                    break;
+                }
+                end += 1;
+            }
+            end + 1
+        }
+        None => rest.find(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '$' | MARK)).unwrap_or(rest.len()),
+    };
+    // An array type that is written by its own name, such as `_mood`, is stored as its element type with `[]`.
+    let shown = match ty.element() {
+        Some(element) => format!("{}[]", marked(element)),
+        None => marked(ty),
+    };
+    rewrites.push((name.name.pos(), last.pos + length as u32, shown));
+}
