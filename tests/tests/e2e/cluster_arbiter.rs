@@ -105,7 +105,11 @@ fn an_arbiter_shows_as_what_it_is() {
     );
     assert_eq!(client.ok("select copies, copies_wanted, arbiters from cairn_replicaset").text(), "2,2,1");
     let refused = client.query("create table u (id int) in tier arbiter").expect_err("nobody would keep the rows");
-    assert_eq!((refused.code.as_str(), refused.message.contains("keep no rows")), ("0A000", true), "{refused:?}");
+    assert_eq!(
+        (refused.code.as_str(), refused.message.contains("does not store rows")),
+        ("0A000", true),
+        "{refused:?}"
+    );
     assert!(!cluster.instances[ARBITER].data().join("shards/0/memtx").exists());
 
     // A third copy makes its vote needless, and the loss of one makes it count again.

@@ -96,10 +96,10 @@ pub(super) fn bind_default(
 fn next_value(binder: &mut Binder<'_>, sequence: Oid) -> Result<Expr, SqlError> {
     let resolved = match function("nextval", &[TypeId::REGCLASS], false)? {
         FunctionMatch::Call(resolved) => resolved,
-        FunctionMatch::Cast(_) => return Err(SqlError::internal("nextval is a function")),
+        FunctionMatch::Cast(_) => return Err(SqlError::internal("could not find function nextval")),
     };
     let Callable::Function(found) = resolved.callable else {
-        return Err(SqlError::internal("nextval is a function"));
+        return Err(SqlError::internal("could not find function nextval"));
     };
     let argument = Expr::Const(Datum::Oid(sequence.0), Type::plain(TypeId::REGCLASS));
     binder.record_volatility(found.volatility);

@@ -177,7 +177,7 @@ pub(super) fn bind_column_ref(binder: &mut Binder<'_>, parts: &[Name], pos: Pos)
     let found = match parts {
         [name] => find_unqualified(binder, &name.text, pos)?,
         [.., _] => find_qualified(binder, parts, pos)?,
-        [] => return Err(SqlError::internal("a column has a name")),
+        [] => return Err(SqlError::internal("column reference has no name")),
     };
     let Some(found) = found else { return Err(unknown_column(binder, parts, pos)) };
     record_column_use(binder, &found, pos);

@@ -153,7 +153,7 @@ pub(super) fn base_type(binder: &Binder<'_>, ty: Type) -> Result<(Type, Option<T
         return Ok((ty, None));
     }
     let found = get_user_type(binder, ty.id.element().unwrap_or(ty.id))?;
-    let domain = found.domain().ok_or_else(|| SqlError::internal("a domain has a base type"))?;
+    let domain = found.domain().ok_or_else(|| SqlError::internal("domain has no base type"))?;
     if ty.id.element().is_none() {
         return Ok((domain.base, Some(ty.id)));
     }

@@ -152,7 +152,7 @@ fn check_default(
             let rel = binder.new_rel();
             let bound = bind_over_columns(binder, &altered.table.name, &columns, rel, Clause::Generated, &syntax)?;
             let value = try_coerce(binder, bound, ty, CastContext::Assignment)?;
-            value.map(drop).ok_or_else(|| SqlError::internal("no cast"))
+            value.map(drop).ok_or_else(|| SqlError::internal("generation expression cannot be cast to the new type"))
         }
     }
 }

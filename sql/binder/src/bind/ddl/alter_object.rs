@@ -111,7 +111,7 @@ pub(super) fn alter_schema(
     let schema = find_schema(binder, name.last()).ok_or_else(|| undefined_schema(name.last()))?;
     match actions {
         [AlterAction::Owner(owner)] => alter_owner(binder, class::SCHEMA, schema, owner, "ALTER SCHEMA"),
-        _ => Err(SqlError::internal("ALTER SCHEMA has an owner here")),
+        _ => Err(SqlError::internal("unexpected subcommand of ALTER SCHEMA")),
     }
 }
 

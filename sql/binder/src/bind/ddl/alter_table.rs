@@ -111,7 +111,7 @@ pub(super) fn alter_table(
     {
         return match actions.len() {
             1 => set_tier(binder, &table, tier, distribution.as_ref()),
-            _ => Err(SqlError::unsupported("SET TIER with other changes in one statement")),
+            _ => Err(SqlError::unsupported("combining SET TIER with other subcommands")),
         };
     }
     let rel = binder.new_rel();
@@ -311,7 +311,7 @@ fn bind_alter_action(
             }
             bound.push(AlterTable::SetEngine(resolve_engine(binder, Some(name))?));
         }
-        AlterAction::SetTier { .. } => return Err(SqlError::internal("SET TIER is a statement of its own")),
+        AlterAction::SetTier { .. } => return Err(SqlError::internal("unexpected SET TIER among other subcommands")),
         AlterAction::SetTrigger(letter, which) => {
             if matches!(which, TriggerName::All) {
                 bound.push(AlterTable::SetReferences(*letter != 'D'));
@@ -474,7 +474,7 @@ fn add_constraint(
             let key = bind_foreign_key(binder, &own, &columns, constraint, foreign, &mut altered.used_names)?;
             bound.push(AlterTable::AddForeignKey(key));
         }
-        _ => return Err(SqlError::internal("a column constraint stays with its column")),
+        _ => return Err(SqlError::internal("unexpected column constraint among table constraints")),
     }
     Ok(())
 }

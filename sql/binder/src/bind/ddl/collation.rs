@@ -127,13 +127,13 @@ fn copied_collation(binder: &mut Binder<'_>, from: &ObjectName) -> Result<Collat
     if oid == DEFAULT {
         return Err(SqlError::new(INVALID, format!("collation \"{}\" cannot be copied", from.last())));
     }
-    let found = binder.catalog.collation(oid).ok_or_else(|| SqlError::internal("the collation was found"))?;
+    let found = binder.catalog.collation(oid).ok_or_else(|| SqlError::internal("cache lookup failed for collation"))?;
     Ok(Collation::clone(found))
 }
 
 fn alter_collation(binder: &mut Binder<'_>, name: &ObjectName, action: &AlterCollation) -> Result<Ddl, SqlError> {
     let oid = resolve_collation(binder, &name.parts).map_err(crate::position::without)?;
-    let found = binder.catalog.collation(oid).ok_or_else(|| SqlError::internal("the collation was found"))?;
+    let found = binder.catalog.collation(oid).ok_or_else(|| SqlError::internal("cache lookup failed for collation"))?;
     let mut collation = Collation::clone(found);
     match action {
         AlterCollation::Owner(owner) => return alter_owner(binder, class::COLLATION, Oid(oid), owner, ALTER),
@@ -145,7 +145,7 @@ fn alter_collation(binder: &mut Binder<'_>, name: &ObjectName, action: &AlterCol
         AlterCollation::Schema(to) => collation.schema = target_schema(binder, to)?.0,
     }
     if Oid(oid) < Oid::FIRST_USER {
-        return Err(SqlError::unsupported(format!("{ALTER} for one of PostgreSQL's own")));
+        return Err(SqlError::unsupported(format!("{ALTER} on a built-in collation")));
     }
     let schema = Oid(collation.schema);
     if binder.catalog.collation_named(schema, &collation.name).is_some_and(|other| other.oid != oid) {

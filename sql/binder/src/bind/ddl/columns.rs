@@ -231,7 +231,7 @@ pub(super) fn owned_sequence(
     options.retain(|option| !matches!(option, SequenceOption::Name(..)));
     if let Some(position) = options.iter().position(|option| matches!(option, SequenceOption::As(_))) {
         options.remove(position);
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "identity column type is given by the column"));
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "cannot specify AS for the sequence of an identity column"));
     }
     apply_sequence_options(binder, base, &options, true).map(|(sequence, _)| sequence)
 }

@@ -77,7 +77,7 @@ fn comment_subject(binder: &mut Binder<'_>, on: &CommentOn) -> Result<Subject, S
         CommentOn::Type(name) => whole(class::TYPE, Oid(resolve_type(binder, name)?.id.0)),
         CommentOn::LargeObject(number) => whole(class::LARGE_OBJECT, large_object_oid(*number)?),
         CommentOn::Thing(thing) => match find_object(binder, thing)?.map_err(|missing| missing.error)? {
-            (_, Oid(0)) => return Err(SqlError::unsupported("a comment on an object of this kind")),
+            (_, Oid(0)) => return Err(SqlError::unsupported("COMMENT on this kind of object")),
             (class, object) => whole(class, object),
         },
     })

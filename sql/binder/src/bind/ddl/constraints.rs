@@ -124,7 +124,7 @@ pub(super) fn bind_table_constraints(
                 table.checks.push(Check { not_valid: false, ..check });
             }
             ConstraintKind::Foreign(_) => {}
-            _ => return Err(SqlError::internal("a column constraint stays with its column")),
+            _ => return Err(SqlError::internal("unexpected column constraint among table constraints")),
         }
     }
     // Foreign keys come last, because a self-reference needs the table's primary key and unique constraints.

@@ -211,7 +211,7 @@ pub(super) fn resolve_engine(binder: &Binder<'_>, named: Option<&Name>) -> Resul
         return Ok(binder.settings.heap_engine.clone());
     }
     let error = SqlError::new(SqlState::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"))
-        .hint(format!("Known engines: {}.", binder.settings.engines.join(", ")));
+        .hint(format!("Available engines: {}.", binder.settings.engines.join(", ")));
     Err(pos.map_or(error.clone(), |pos| error.at(pos + 1)))
 }
 
@@ -220,26 +220,31 @@ pub(super) fn resolve_tier(binder: &Binder<'_>, name: &Name) -> Result<String, S
     let (own, far) = (&binder.settings.tier, &binder.settings.far_tiers);
     match far.iter().find(|tier| *tier.name == *name.text) {
         Some(tier) if !tier.keeps_rows => {
-            let message = format!("tier \"{}\" keeps no rows", name.text);
+            let message = format!("tier \"{}\" does not store rows", name.text);
             return Err(error_at(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message, name.pos));
         }
         Some(tier) if tier.clusters.is_empty() => {
             let message = format!("tier \"{}\" has no instances yet", name.text);
-            let start = format!("Start some with --tier {} and --peer, as many as it keeps copies.", name.text);
+            let start = format!(
+                "Start as many instances as the replication factor requires, with --tier {} and --peer.",
+                name.text
+            );
             return Err(error_at(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message, name.pos).hint(start));
         }
         Some(_) => return Ok(name.text.to_string()),
         None if **own == *name.text => return Ok(name.text.to_string()),
         None if *name.text == *"arbiter" => {
-            let message = "instances of tier \"arbiter\" vote and keep no rows";
-            let other = "A tier that keeps rows can have this name, too: see cluster.tier in the configuration.";
-            return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, name.pos).hint(other));
+            let message = "tier \"arbiter\" does not store rows";
+            let other = "To use this name for a storage tier, define it under cluster.tier in the configuration.";
+            return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, name.pos)
+                .detail("Its instances only vote.")
+                .hint(other));
         }
         None => {}
     }
     let message = format!("tier \"{}\" does not exist", name.text);
     let known: Vec<&str> = std::iter::once(own).chain(far.iter().map(|tier| &tier.name)).map(String::as_str).collect();
-    Err(error_at(SqlState::UNDEFINED_OBJECT, message, name.pos).hint(format!("Known tiers: {}.", known.join(", "))))
+    Err(error_at(SqlState::UNDEFINED_OBJECT, message, name.pos).hint(format!("Available tiers: {}.", known.join(", "))))
 }
 
 /// Validates WITH (...) and OPTION (...). Engine parameters are stored as written, PostgreSQL's are stored with a
@@ -270,7 +275,7 @@ pub(super) fn bind_storage_parameters(
         let inert = INERT_OPTIONS.contains(&key.strip_prefix("toast.").unwrap_or(&key));
         let own = binder.settings.engines.iter().any(|engine| key.starts_with(&format!("{engine}.")));
         if inert {
-            binder.notice(format!("storage parameter \"{key}\" is kept but has no effect"));
+            binder.notice(format!("storage parameter \"{key}\" is stored but has no effect"));
         } else if !own {
             let message = format!("unrecognized parameter \"{key}\"");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
@@ -384,7 +389,9 @@ pub(super) fn create_schema(
     owner: Option<&Name>,
 ) -> Result<Ddl, SqlError> {
     let role = owner.map(|owner| resolve_role(binder, owner)).transpose()?;
-    let Some(name) = name.or(owner) else { return Err(SqlError::internal("a schema has a name or an owner")) };
+    let Some(name) = name.or(owner) else {
+        return Err(SqlError::internal("CREATE SCHEMA has neither a name nor an owner"));
+    };
     let name = match &*name.text {
         "current_user" | "current_role" if owner.is_some() => {
             &Name { text: binder.settings.user.as_str().into(), ..name.clone() }

@@ -47,8 +47,10 @@ pub(super) fn parse_default_storage(binder: &Binder<'_>) -> Result<Option<Create
     }
     let parsed = crate::parse::parse_statements(&format!("CREATE TABLE t () USING {clauses}"))?;
     let Some(Statement::Ddl(ddl)) = parsed.into_iter().next().map(|located| located.statement) else {
-        return Err(SqlError::internal("the text of a table is a definition"));
+        return Err(SqlError::internal("default storage clauses did not parse as DDL"));
     };
-    let Ddl::CreateTable(default) = *ddl else { return Err(SqlError::internal("the text of a table is one")) };
+    let Ddl::CreateTable(default) = *ddl else {
+        return Err(SqlError::internal("default storage clauses did not parse as CREATE TABLE"));
+    };
     Ok(Some(default))
 }

@@ -110,7 +110,8 @@ impl Binder<'_> {
     /// Binds the stored expression of a generated column. Returns it with the relation that represents the table's row.
     pub fn table_generated(&mut self, table: &Arc<Table>, column: usize) -> Result<(RelId, Expr), SqlError> {
         let definition = &table.columns[column];
-        let text = definition.default.as_ref().ok_or_else(|| SqlError::internal("a generated column is computed"))?;
+        let text =
+            definition.default.as_ref().ok_or_else(|| SqlError::internal("generated column has no expression"))?;
         let syntax = crate::parse::parse_expression(text).map_err(crate::position::without)?;
         let rel = self.new_rel();
         let columns: Vec<KeyColumn> = table.columns.iter().map(KeyColumn::from).collect();

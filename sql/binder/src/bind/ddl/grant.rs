@@ -60,7 +60,7 @@ pub(super) fn bind_grant(binder: &mut Binder<'_>, grant: &Grant) -> Result<Ddl, 
             grant.roles.iter().try_for_each(|name| resolve_grantee(binder, name).map(drop))?;
             let objects = numbers.iter().map(|number| large_object_oid(*number)).collect::<Result<_, _>>()?;
             if !binder.settings.shared.roles.is_empty() {
-                return Err(SqlError::unsupported("GRANT and REVOKE on large objects between roles"));
+                return Err(SqlError::unsupported("GRANT or REVOKE on large objects with more than one role"));
             }
             return Ok(Ddl::LargeObjects { objects, tag: grant.tag });
         }
@@ -150,7 +150,7 @@ fn grant_on_columns(binder: &Binder<'_>, grant: &Grant, columns: &[Name], object
         };
         if !grant.revoke && !may_all {
             let column = columns.first().map_or(0, |column| column.pos);
-            let what = "privileges on columns for roles that are no superusers";
+            let what = "granting column privileges to non-superusers";
             return Err(SqlError::unsupported(what).at(column + 1));
         }
     }
@@ -196,7 +196,7 @@ fn granted_routines(binder: &mut Binder<'_>, things: &[Thing]) -> Result<Vec<Gra
         }
     }
     if !objects.is_empty() && objects.len() < things.len() {
-        return Err(SqlError::unsupported("GRANT on functions of users and of PostgreSQL at once"));
+        return Err(SqlError::unsupported("GRANT on both user-defined and built-in functions"));
     }
     Ok(objects)
 }
@@ -236,7 +236,7 @@ fn granted_in_schemas(binder: &Binder<'_>, what: &str, schemas: &[Name]) -> Resu
 fn grant_built_in(binder: &Binder<'_>, grant: &Grant) -> Result<Ddl, SqlError> {
     grant.roles.iter().try_for_each(|name| resolve_grantee(binder, name).map(drop))?;
     if grant.revoke && !binder.settings.shared.roles.is_empty() {
-        return Err(SqlError::unsupported("REVOKE on what every database has"));
+        return Err(SqlError::unsupported("REVOKE on built-in objects"));
     }
     Ok(Ddl::Accepted { tag: grant.tag })
 }

@@ -17,7 +17,7 @@ use crate::syntax::ddl::SequenceOption;
 pub(crate) fn identity_sequence(binder: &Binder<'_>, table: Oid, column: usize) -> Result<Arc<Sequence>, SqlError> {
     let owned = binder.catalog.owned_sequences(table).iter().find(|(at, _)| *at == column);
     let sequence = owned.and_then(|(_, oid)| binder.catalog.sequence(*oid));
-    sequence.cloned().ok_or_else(|| SqlError::internal("an identity column has a sequence"))
+    sequence.cloned().ok_or_else(|| SqlError::internal("identity column has no sequence"))
 }
 
 pub(super) fn add_identity(

@@ -68,7 +68,7 @@ pub(super) fn create_index(binder: &mut Binder<'_>, syntax: &CreateIndexSyntax) 
     };
     if !exists && !method.has_entries() {
         binder.notice(format!(
-            "index \"{name}\" is kept as a definition: queries do not use method \"{}\"",
+            "index \"{name}\" is stored only as a definition: queries do not use access method \"{}\"",
             method.name()
         ));
     }
@@ -135,7 +135,7 @@ fn bind_index_key(binder: &mut Binder<'_>, table: &Arc<Table>, syntax: &ast::Exp
     match table.column(&plain.text) {
         Some((column, _)) => Ok(IndexKey::Column(column)),
         // The table's name is a whole-row reference.
-        None if *plain.text == *table.name => Err(SqlError::unsupported("an index over whole rows")),
+        None if *plain.text == *table.name => Err(SqlError::unsupported("an index on a whole-row reference")),
         None => {
             let message = format!("column \"{}\" does not exist", plain.text);
             Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message))

@@ -38,7 +38,7 @@ pub(super) fn bind_key(
     let deferral = constraint.attributes.deferral;
     if primary && !deferral.is_deferrable() && include.is_empty() {
         if !options.is_empty() {
-            binder.notice(format!("storage parameters of primary key \"{name}\" have no effect and are not kept"));
+            binder.notice(format!("storage parameters of primary key \"{name}\" are ignored"));
         }
         return Ok(NewKey::Clustered(name, key));
     }

@@ -131,7 +131,7 @@ pub(super) fn copy_like_constraints(
             table.comments.extend(comment.map(|text| (TablePart::Constraint(check.name.to_string()), text)));
         }
     }
-    let at = |column: usize| positions[column].ok_or_else(|| SqlError::internal("an index over a dropped column"));
+    let at = |column: usize| positions[column].ok_or_else(|| SqlError::internal("index refers to a dropped column"));
     for own in source.statistics.iter().filter(|_| like.include.statistics) {
         let names = own.columns.iter().map(|column| &*source.columns[*column].name);
         let label = join_column_names(names.chain(own.expressions.iter().map(|_| "expr")));

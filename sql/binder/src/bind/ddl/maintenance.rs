@@ -122,7 +122,7 @@ pub(super) fn alter_index(
         }
     };
     let Some(index) = index else {
-        binder.notice(format!("storage parameters of primary key \"{}\" have no effect and are not kept", name.last()));
+        binder.notice(format!("storage parameters of primary key \"{}\" are ignored", name.last()));
         return Ok(Ddl::Maintained { tag: "ALTER INDEX", alone: None });
     };
     binder.record_table_use(table.oid, true);

@@ -109,7 +109,9 @@ pub(super) fn is_sharded_once_keyed(binder: &Binder<'_>, table: &Table) -> Resul
 /// Raises 0A000 for a column whose type depends on a relation, which a remote replica set does not have.
 fn check_remote_column_type(binder: &Binder<'_>, column: &str, ty: TypeId) -> Result<(), SqlError> {
     match binder.catalog.needs_relation(ty) {
-        true => Err(SqlError::unsupported(format!("column \"{column}\" with rows of a table, IN TIER of others,"))),
+        true => {
+            Err(SqlError::unsupported(format!("using a table's row type for column \"{column}\" in a remote tier")))
+        }
         false => Ok(()),
     }
 }

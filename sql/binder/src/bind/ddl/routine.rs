@@ -27,11 +27,11 @@ pub(super) fn create_function(binder: &mut Binder<'_>, syntax: &CreateRoutine) -
     let language = language_of(syntax)?;
     let name = syntax.name.last();
     if !functions::by_name(name).is_empty() || !aggregates::by_name(name).is_empty() {
-        return Err(SqlError::unsupported(format!("a function with the name of one of PostgreSQL's own ({name})")));
+        return Err(SqlError::unsupported(format!("reusing the name of built-in function \"{name}\"")));
     }
     let schema = creation_schema(binder, &syntax.name)?;
     if schema.is_temporary_schema() || schema == Oid::PG_CATALOG {
-        return Err(SqlError::unsupported("a function in a schema of the system or of the session"));
+        return Err(SqlError::unsupported("creating a function in pg_catalog or in a temporary schema"));
     }
     let mut routine = Routine {
         oid: 0,
@@ -140,7 +140,7 @@ fn bind_result_type(binder: &mut Binder<'_>, syntax: &CreateRoutine, routine: &R
             let hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.";
             return Err(SqlError::new(INVALID, message).hint(hint));
         }
-        ("event_trigger", Language::Plpgsql) => return Err(SqlError::unsupported("an event trigger's function")),
+        ("event_trigger", Language::Plpgsql) => return Err(SqlError::unsupported("an event trigger function")),
         ("void", Language::Plpgsql) => TypeId::VOID,
         (name @ ("trigger" | "event_trigger"), Language::Sql) => {
             return Err(SqlError::new(INVALID, format!("SQL functions cannot return type {name}")));
@@ -194,7 +194,7 @@ pub(super) fn alter_function(
     let tag = if kind == "routine" { "ALTER ROUTINE" } else { "ALTER FUNCTION" };
     let found = find_routine(binder, kind, name, args)?.map_err(|missing| missing.error)?.1;
     let Some(routine) = binder.catalog.routine(found).cloned() else {
-        return Err(SqlError::unsupported(format!("{tag} for one of PostgreSQL's own")));
+        return Err(SqlError::unsupported(format!("{tag} on a built-in function")));
     };
     let mut changed = (*routine).clone();
     match action {
@@ -242,7 +242,7 @@ fn apply_options(routine: &mut Routine, options: &RoutineOptions) -> Result<(), 
     routine.leakproof = options.leakproof.unwrap_or(routine.leakproof);
     routine.definer = options.definer.unwrap_or(routine.definer);
     if options.definer == Some(true) && routine.language == Language::Plpgsql {
-        return Err(SqlError::unsupported("SECURITY DEFINER for a function in PL/pgSQL"));
+        return Err(SqlError::unsupported("SECURITY DEFINER for a PL/pgSQL function"));
     }
     routine.parallel = options.parallel.unwrap_or(routine.parallel);
     let positive = |text: &str| text.parse::<f64>().is_ok_and(|number| number > 0.0);
@@ -272,7 +272,7 @@ fn check_supported_type(ty: TypeId, language: Language) -> Result<(), SqlError> 
             Err(SqlError::unsupported(format!("{name} in CREATE FUNCTION")))
         }
         "void" if language == Language::Plpgsql => Ok(()),
-        "void" => Err(SqlError::unsupported("a function in language sql that returns nothing")),
+        "void" => Err(SqlError::unsupported("a SQL function that returns void")),
         "cstring" | "internal" | "unknown" => {
             Err(SqlError::new(INVALID, format!("SQL functions cannot have arguments of type {name}")))
         }

@@ -60,7 +60,7 @@ fn new_type(binder: &mut Binder<'_>, name: &ObjectName, kind: UserKind, form: Fo
     let schema = creation_schema(binder, name)?;
     check_writable_schema(schema)?;
     check_free_type(binder, schema, name.last())?;
-    let id = TypeId::user(kind, 0).ok_or_else(|| SqlError::internal("object 0 may have a type"))?;
+    let id = TypeId::user(kind, 0).ok_or_else(|| SqlError::internal("could not create a placeholder type OID"))?;
     Ok(UserType { id, schema: schema.0, name: name.last().into(), form })
 }
 
@@ -183,9 +183,10 @@ fn alter_labels(binder: &mut Binder<'_>, labels: &Labels, action: &AlterType) ->
                 }
             };
             let rank = labels.rank_behind(after).ok_or_else(|| {
-                let message = format!("no more labels can be added beside \"{label}\"");
+                let message = format!("cannot add enum label \"{label}\" at this position");
                 SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
-                    .hint("Add the label at another place, or make a new type.")
+                    .detail("No sort position is left between the adjacent labels.")
+                    .hint("Add the label at another position, or create a new type.")
             })?;
             let new = Label { oid: 0, rank, text: Arc::from(&**label), fresh: true };
             Ok(Some(Labels::new(labels.iter().cloned().chain([new]).collect())))

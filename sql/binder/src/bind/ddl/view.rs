@@ -104,9 +104,11 @@ fn create_recursive_view(binder: &mut Binder<'_>, syntax: &CreateViewSyntax) -> 
     let (name, columns) = (quote_ident(syntax.name.last()), columns.join(", "));
     let text = format!("WITH RECURSIVE {name} ({columns}) AS ({query}) SELECT {columns} FROM {name}");
     let parsed = crate::parse::parse_statements(&text)?;
-    let [located] = parsed.as_slice() else { return Err(SqlError::internal("a view is one query")) };
+    let [located] = parsed.as_slice() else {
+        return Err(SqlError::internal("view definition is not a single statement"));
+    };
     let Statement::Query(query) = &located.statement else {
-        return Err(SqlError::internal("a view is a query"));
+        return Err(SqlError::internal("view definition is not a query"));
     };
     binder.source = Arc::from(text.as_str());
     let text = (located.start, located.end);
@@ -153,7 +155,7 @@ pub(super) fn create_materialized_view(
     }
     let mut table = table_from_query(binder, syntax, names, &bound)?;
     if table.tier.take_if(|tier| is_remote_tier(binder, tier)).is_some() && syntax.tier.is_some() {
-        return Err(SqlError::unsupported("a materialized view IN TIER of others"));
+        return Err(SqlError::unsupported("a materialized view in a remote tier"));
     }
     let columns: Vec<_> = table.columns.iter().map(|column| (Arc::from(column.name.as_str()), column.ty)).collect();
     let view = View {
@@ -215,9 +217,11 @@ impl Binder<'_> {
     /// Resolves the relations that a view's stored text refers to.
     pub fn view_source(&mut self, text: &Arc<str>) -> Result<ViewSource, SqlError> {
         let parsed = crate::parse::parse_statements(text)?;
-        let [located] = parsed.as_slice() else { return Err(SqlError::internal("a view is one query")) };
+        let [located] = parsed.as_slice() else {
+            return Err(SqlError::internal("view definition is not a single statement"));
+        };
         let Statement::Query(query) = &located.statement else {
-            return Err(SqlError::internal("a view is a query"));
+            return Err(SqlError::internal("view definition is not a query"));
         };
         self.source = text.clone();
         let (_, source) = self.unchecked(|binder| bind_stored_query(binder, query, (located.start, located.end)))?;

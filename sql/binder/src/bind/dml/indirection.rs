@@ -105,7 +105,7 @@ pub(super) fn bind_assigned_value(
 pub(super) fn old_value(binder: &mut Binder<'_>, table: &Table, index: usize) -> Result<Expr, SqlError> {
     let name = &table.columns[index].name;
     let found = binder.level().items.first().and_then(|item| item.columns.iter().find(|own| own.name == *name));
-    found.map(|column| column.expr.clone()).ok_or_else(|| SqlError::internal("the updated table is in scope"))
+    found.map(|column| column.expr.clone()).ok_or_else(|| SqlError::internal("updated column is not in scope"))
 }
 
 /// Returns `whole` with one part replaced. `name` is the column or field that `whole` belongs to.
@@ -259,7 +259,7 @@ fn replace_element(
         Expr::Call { function, mut args, .. }
             if std::ptr::eq(function, &raw const array::SET_ELEMENT) && args[1].is_same(&at) =>
         {
-            let inner = args.pop().ok_or_else(|| SqlError::internal("three arguments"))?;
+            let inner = args.pop().ok_or_else(|| SqlError::internal("element assignment has too few arguments"))?;
             (args.swap_remove(0), inner)
         }
         whole => {
@@ -349,7 +349,8 @@ fn make_call(function: &'static Function, args: Vec<Expr>, ty: Type) -> Expr {
 
 /// Builds an `int4[]` from its elements.
 fn int4_array(elements: Vec<Expr>) -> Result<Expr, SqlError> {
-    let ty = TypeId::INT4.array().ok_or_else(|| SqlError::internal("int4 has an array type"))?;
+    let ty =
+        TypeId::INT4.array().ok_or_else(|| SqlError::internal("could not find array type for data type integer"))?;
     Ok(Expr::Array { elements, ty: Type::plain(ty), nested: false })
 }
 

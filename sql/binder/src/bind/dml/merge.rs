@@ -58,7 +58,7 @@ fn bind_merge_in_level(binder: &mut Binder<'_>, syntax: &ast::Merge) -> Result<M
     let alias = syntax.alias.as_ref().map(|name| Alias { name: name.clone(), columns: Vec::new() });
     let target = table_scope(binder, &table, rel, alias.as_ref())?;
     let mut from = bind_from(binder, std::slice::from_ref(&syntax.source))?;
-    let mut source = from.pop().ok_or_else(|| SqlError::internal("MERGE has a source"))?;
+    let mut source = from.pop().ok_or_else(|| SqlError::internal("MERGE has no source"))?;
     if check_duplicate_names(std::slice::from_ref(&target), &binder.level().items).is_err() {
         let name = target.name.as_deref().unwrap_or_default();
         let message = format!("name \"{name}\" specified more than once");
@@ -141,7 +141,7 @@ fn bind_merge_insert(
         Some(query) => bind_insert_source(binder, syntax, query, table, listed, Vec::new(), &mut Vec::new())?,
     };
     let InsertSource::Values(mut rows) = source else {
-        return Err(SqlError::internal("MERGE inserts one row of values"));
+        return Err(SqlError::internal("source of INSERT in MERGE is not a VALUES list"));
     };
     let defaults = remaining_defaults(binder, table, table, &columns)?;
     let values = columns.into_iter().zip(rows.pop().unwrap_or_default()).collect();

@@ -40,7 +40,7 @@ pub(super) fn bind_on_conflict(
                 }
                 None => None,
             };
-            let rel = scope.rel.ok_or_else(|| SqlError::internal("the target is a table"))?;
+            let rel = scope.rel.ok_or_else(|| SqlError::internal("ON CONFLICT target is not a table"))?;
             Some(infer_arbiter_index(binder, table, rel, columns, filter.as_ref())?)
         }
     };

@@ -274,7 +274,7 @@ fn substitute_view_columns(expr: Expr, outer: RelId, through: &UpdatableView) ->
     match expr {
         Expr::Column(rel, column, _) if rel == outer => Ok(through.columns[column].value.clone()),
         Expr::Scalar(..) | Expr::ArraySubquery(..) | Expr::Exists { .. } | Expr::QuantifiedSubquery { .. } => {
-            Err(SqlError::unsupported("writing through a view of a view with a subquery"))
+            Err(SqlError::unsupported("updating a view that contains a subquery and is based on another view"))
         }
         other => other.map_children(&mut |child| substitute_view_columns(child, outer, through)),
     }

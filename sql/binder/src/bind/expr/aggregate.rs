@@ -139,7 +139,7 @@ fn resolve_aggregate(
     let types: Vec<TypeId> = args.iter().map(LocatedExpr::ty).collect();
     let resolved = match resolve_function(binder, name, &types, call.variadic).map_err(|error| error.at(pos + 1))? {
         FunctionMatch::Call(resolved) => resolved,
-        FunctionMatch::Cast(_) => return Err(SqlError::internal("an aggregate is no cast")),
+        FunctionMatch::Cast(_) => return Err(SqlError::internal("aggregate call unexpectedly resolved to a cast")),
     };
     let Callable::Aggregate(aggregate) = resolved.callable else {
         let message = format!("{name} is not an aggregate function");

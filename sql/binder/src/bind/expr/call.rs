@@ -55,7 +55,7 @@ pub(crate) fn reject_aggregate_syntax(call: &Call, name: &str, pos: Pos) -> Resu
 pub(super) fn bind_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> Result<Expr, SqlError> {
     let name = call.name.last().to_owned();
     if let Some(format) = file_function_format(call) {
-        let message = format!("{} can only stand in FROM", format.function());
+        let message = format!("function {} is allowed only in FROM", format.function());
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos));
     }
     if let Some(value) = bind_routine_call(binder, call, pos)? {
@@ -173,13 +173,14 @@ pub(super) fn bind_plain_call(
     };
     let resolved = match resolve_function(binder, name, &types, call.variadic).map_err(refused)? {
         FunctionMatch::Cast(to) => {
-            let arg = args.into_iter().next().ok_or_else(|| SqlError::internal("a cast has an argument"))?;
+            let arg =
+                args.into_iter().next().ok_or_else(|| SqlError::internal("function-style cast has no argument"))?;
             return coerce_explicit(binder, arg, Type::plain(to), pos);
         }
         FunctionMatch::Call(resolved) => resolved,
     };
     let Callable::Function(found) = resolved.callable else {
-        return Err(SqlError::internal("aggregates are bound elsewhere"));
+        return Err(SqlError::internal("function call unexpectedly resolved to an aggregate"));
     };
     reject_aggregate_syntax(call, name, pos)?;
     rewrite_extension_name(binder, found.oid, name, pos);
@@ -270,7 +271,10 @@ pub(super) fn coerce_arguments(
     }
     if let Some(gather) = resolved.gather {
         let elements = bound.split_off(gather.from);
-        let array = gather.element.array().ok_or_else(|| SqlError::internal("variadic elements have an array type"))?;
+        let array = gather
+            .element
+            .array()
+            .ok_or_else(|| SqlError::internal("could not find array type for variadic arguments"))?;
         bound.push(Expr::Array { elements, ty: Type::plain(array), nested: false });
     }
     merge_collations(binder, bound.iter().map(expr_collation))?;
@@ -292,7 +296,7 @@ pub(super) fn bind_system_call(
             let args = coerce_arguments(binder, args, &resolved)?;
             finish_call(binder, found, args, Type::plain(result), pos)
         }
-        Ok(_) => Err(SqlError::internal(format!("{name} is a function"))),
+        Ok(_) => Err(SqlError::internal(format!("could not find function {name}"))),
         Err(error) => Err(qualify_function_in_error(error, name, &types).at(pos + 1)),
     }
 }

@@ -131,7 +131,7 @@ pub(crate) fn column_collation(query: &Query, index: usize) -> CollationState {
 /// Resolves a collation name. Raises 42704 if it does not exist, or 0A000 if it looks like a locale, because only
 /// byte order is supported.
 pub(crate) fn resolve_collation(binder: &mut Binder<'_>, name: &[Name]) -> Result<u32, SqlError> {
-    let Some(last) = name.last() else { return Err(SqlError::internal("a collation has a name")) };
+    let Some(last) = name.last() else { return Err(SqlError::internal("collation name is empty")) };
     let found = match name {
         [_] => binder.search_path().into_iter().find_map(|schema| binder.catalog.collation_named(schema, &last.text)),
         [.., schema, _] => {
@@ -264,7 +264,7 @@ pub(crate) fn indeterminate_collation(what: &str) -> SqlError {
 
 /// Returns the 0A000 error for a collation that does not use byte order.
 pub(crate) fn unsupported_collation(what: &str) -> SqlError {
-    SqlError::unsupported(what).detail("All text is ordered by its bytes, as by collation \"C\".")
+    SqlError::unsupported(what).detail("Text is always sorted in byte order, as with collation \"C\".")
 }
 
 /// Returns whether a name looks like a locale, such as `en_US.utf8`, `de-x-icu` or `C.UTF-8`.

@@ -64,7 +64,7 @@ fn bind_case_branches(
     }
     let (results, ty) = coerce_to_common_type(binder, "CASE", results)?;
     let mut results = results.into_iter();
-    let otherwise = Box::new(results.next().ok_or_else(|| SqlError::internal("CASE has an ELSE"))?);
+    let otherwise = Box::new(results.next().ok_or_else(|| SqlError::internal("CASE has no default result"))?);
     Ok(Expr::Case { branches: conditions.into_iter().zip(results).collect(), otherwise, ty })
 }
 

@@ -98,13 +98,14 @@ pub(super) fn bind_hstore_of_row(binder: &mut Binder<'_>, row: &ast::Expr, pos: 
         names.push(Expr::Const(Datum::text(name), text));
         values.push(coerce_explicit(binder, LocatedExpr { expr: value, pos }, text, pos)?);
     }
-    let texts = TypeId::TEXT.array().ok_or_else(|| SqlError::internal("text has an array type"))?;
+    let texts =
+        TypeId::TEXT.array().ok_or_else(|| SqlError::internal("could not find array type for data type text"))?;
     let array = |elements| LocatedExpr { expr: Expr::Array { elements, ty: Type::plain(texts), nested: false }, pos };
     let (names, values) = (array(names), array(values));
     match resolve_function(binder, "hstore", &[texts, texts], false).map_err(|error| error.at(pos + 1))? {
         FunctionMatch::Call(ResolvedCall { callable: Callable::Function(function), result, .. }) => {
             Ok(Some(call_or_constant(binder, function, vec![names.expr, values.expr], Type::plain(result))))
         }
-        _ => Err(SqlError::internal("hstore is a function")),
+        _ => Err(SqlError::internal("could not find function hstore")),
     }
 }

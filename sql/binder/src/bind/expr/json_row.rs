@@ -110,7 +110,7 @@ pub(super) fn bind_row_to_json(binder: &mut Binder<'_>, args: &[ast::Expr], pos:
         let (placed, is_row) = bind_json_argument(binder, arg)?;
         match (is_row, index, args.len()) {
             (true, 0, 1) => return Ok(placed.expr),
-            (true, ..) => return Err(SqlError::unsupported("row_to_json() with line feeds").at(pos + 1)),
+            (true, ..) => return Err(SqlError::unsupported("row_to_json() with pretty-printing").at(pos + 1)),
             // A value of a composite type carries its field names.
             (false, 0, 1) if placed.ty().is_record() && (placed.ty().is_users() || binder.variables.is_some()) => {
                 return bind_system_call(binder, "to_json", &[arg], pos);
@@ -202,7 +202,7 @@ fn is_subquery_named(item: &TableRef, name: &str) -> bool {
 fn json_object(fields: Fields) -> Result<Expr, SqlError> {
     let function = functions::by_name("cairn_row_to_json")
         .first()
-        .ok_or_else(|| SqlError::internal("the function that writes rows as JSON is declared"))?;
+        .ok_or_else(|| SqlError::internal("could not find function cairn_row_to_json"))?;
     let name = |name: String| Expr::Const(Datum::text(name), Type::plain(TypeId::TEXT));
     let args = fields.into_iter().flat_map(|(field, value)| [name(field), value]).collect();
     Ok(Expr::Call { function, args, ty: Type::plain(TypeId::JSON) })

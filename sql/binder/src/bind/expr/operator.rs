@@ -44,7 +44,7 @@ pub(super) fn bind_binary_operator(
         chain.push((op, right));
         first = left;
     }
-    let Some((op, right)) = chain.pop() else { return Err(SqlError::internal("an operator has operands")) };
+    let Some((op, right)) = chain.pop() else { return Err(SqlError::internal("operator has no operands")) };
     let pos = leftmost_pos(first);
     let mut value = bind_first_operator(binder, op, first, right)?;
     for (op, right) in chain.into_iter().rev() {
@@ -131,7 +131,9 @@ pub(super) fn compare_rows(
         }
         "<" | "<=" | ">" | ">=" => {
             let strict = &symbol[..1];
-            let Some((left, right)) = pairs.pop() else { return Err(SqlError::internal("a row has fields")) };
+            let Some((left, right)) = pairs.pop() else {
+                return Err(SqlError::internal("row comparison has no fields"));
+            };
             let mut result = make_operator(binder, symbol, left, right, op.pos)?;
             for (left, right) in pairs.into_iter().rev() {
                 let less = make_operator(binder, strict, left.clone(), right.clone(), op.pos)?;

@@ -94,7 +94,7 @@ fn compare_with_subquery(
         (1, mut left, mut right) => match (left.pop(), right.pop()) {
             (Some(left), Some(right)) => make_operator(binder, &op.symbol, left, right, op.pos)
                 .map_err(|error| report_as_hashing(error, op, &subquery))?,
-            _ => return Err(SqlError::internal("a one-column comparison has two sides")),
+            _ => return Err(SqlError::internal("subquery comparison is missing an operand")),
         },
         (_, left, right) => {
             compare_rows(binder, op, left, right).map_err(|error| report_as_hashing(error, op, &subquery))?
@@ -137,7 +137,8 @@ pub(super) fn bind_row_subquery_comparison(
     let fields = columns.iter().enumerate().map(|(index, column)| Expr::Column(rel, index, column.ty)).collect();
     let query = Query::computed(subquery, rel, Expr::Row(fields, record), "row".into());
     let row = Expr::Scalar(Box::new(Subquery { query, outer }), record);
-    let array = TypeId::RECORD.array().ok_or_else(|| SqlError::internal("there are arrays of records"))?;
+    let array =
+        TypeId::RECORD.array().ok_or_else(|| SqlError::internal("could not find array type for data type record"))?;
     let array = Box::new(Expr::Array { elements: vec![row], ty: Type::plain(array), nested: false });
     Ok(Expr::Quantified { array, test, all: false })
 }

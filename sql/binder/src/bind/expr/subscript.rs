@@ -100,7 +100,7 @@ fn bind_jsonb_subscript(
     const JSONB_EXTRACT_PATH: u32 = 3217;
     let (path, _) = bind_jsonb_path(binder, subscripts.iter(), pos)?;
     let function = cairn_sql_types::functions::by_oid(JSONB_EXTRACT_PATH);
-    let function = function.ok_or_else(|| SqlError::internal("jsonb_extract_path is a function"))?;
+    let function = function.ok_or_else(|| SqlError::internal("could not find function jsonb_extract_path"))?;
     Ok(call_or_constant(binder, function, vec![value, path], Type::plain(TypeId::JSONB)))
 }
 
@@ -133,7 +133,8 @@ pub(crate) fn bind_jsonb_path<'s>(
         number_first |= path.is_empty() && number;
         path.push(coerce_explicit(binder, arg, Type::plain(TypeId::TEXT), step.pos)?);
     }
-    let texts = TypeId::TEXT.array().ok_or_else(|| SqlError::internal("text has an array type"))?;
+    let texts =
+        TypeId::TEXT.array().ok_or_else(|| SqlError::internal("could not find array type for data type text"))?;
     Ok((Expr::Array { elements: path, ty: Type::plain(texts), nested: false }, number_first))
 }
 
@@ -158,7 +159,7 @@ fn bind_hstore_subscript(
     let key = try_coerce(binder, arg, Type::plain(TypeId::TEXT), CastContext::Assignment)?
         .ok_or_else(|| error_at(SqlState::DATATYPE_MISMATCH, "hstore subscript must have type text", key.pos))?;
     let fetch = operators::exact("->", Some(TypeId::HSTORE), TypeId::TEXT);
-    let fetch = fetch.ok_or_else(|| SqlError::internal("hstore has an operator ->"))?;
+    let fetch = fetch.ok_or_else(|| SqlError::internal("could not find operator -> for hstore"))?;
     Ok(call_or_constant(binder, fetch.function, vec![value, key], Type::plain(TypeId::TEXT)))
 }
 
@@ -176,7 +177,8 @@ fn bind_name_subscript(
     let index = bind_subscript_index(binder, index)?;
     let number = |number| Expr::Const(Datum::Int4(number), Type::plain(TypeId::INT4));
     let call = |oid, args, ty| {
-        let function = functions::by_oid(oid).ok_or_else(|| SqlError::internal("a function of names is missing"))?;
+        let function = functions::by_oid(oid)
+            .ok_or_else(|| SqlError::internal("could not find a function for subscripting type name"))?;
         Ok::<_, SqlError>(Expr::Call { function, args, ty: Type::plain(ty) })
     };
     // `substr(value, int4pl(index, 1), 1)`, because `substr` counts from 1.

@@ -53,13 +53,13 @@ pub(super) fn bind_system_column(
                     return Err(error_at(SqlState::AMBIGUOUS_COLUMN, message, pos));
                 }
                 (Some(item), None) => (binder.levels.len() - 1, item),
-                (None, _) => return Err(SqlError::internal("a system column of no table")),
+                (None, _) => return Err(SqlError::internal("system column does not belong to a table")),
             }
         }
         qualifier => find_item(binder, qualifier, pos)?,
     };
     let (Some(oid), Some(rel)) = (item.table, item.rel) else {
-        return Err(SqlError::internal("a system column of no table"));
+        return Err(SqlError::internal("system column does not belong to a table"));
     };
     let number = |value: u32, ty| Ok(Expr::Const(Datum::Oid(value), Type::plain(ty)));
     let expr = match &*name.text {
@@ -82,7 +82,7 @@ pub(super) fn bind_system_column(
 }
 
 fn user_table<'b>(binder: &'b Binder<'_>, oid: Oid) -> Result<&'b Arc<Table>, SqlError> {
-    binder.catalog.table(oid).ok_or_else(|| SqlError::unsupported("ctid and xmin of a system relation"))
+    binder.catalog.table(oid).ok_or_else(|| SqlError::unsupported("ctid or xmin of a system relation"))
 }
 
 /// Rewrites equality tests on `ctid` as tests on the table's key, which can use an index.
@@ -92,7 +92,9 @@ pub(super) fn rewrite_ctid_comparisons(condition: Expr) -> Result<Expr, SqlError
             Ok(Expr::And(args.into_iter().map(|arg| rewrite_ctid_comparisons(arg)).collect::<Result<_, _>>()?))
         }
         Expr::Call { function, args, ty } if function.oid == TIDEQ => {
-            let [left, right] = args.as_slice() else { return Err(SqlError::internal("two operands")) };
+            let [left, right] = args.as_slice() else {
+                return Err(SqlError::internal("tid comparison does not have two operands"));
+            };
             let (key, other) = match (ctid_operands(left), ctid_operands(right)) {
                 (Some(key), _) => (key, right),
                 (None, Some(key)) => (key, left),
@@ -113,7 +115,7 @@ pub(super) fn rewrite_ctid_comparisons(condition: Expr) -> Result<Expr, SqlError
             };
             let Some((table, [column])) = key else { return Ok(Expr::Quantified { array, test, all: false }) };
             let ty = column.ty().id;
-            let keys = ty.array().ok_or_else(|| SqlError::internal("a key's type has an array type"))?;
+            let keys = ty.array().ok_or_else(|| SqlError::internal("could not find array type for a key column"))?;
             let element = key_at(table.clone(), Expr::Element(Type::plain(TypeId::TID)), 0, Type::plain(ty));
             let array = Expr::ArrayCast { arg: array, element: Box::new(element), ty: Type::plain(keys) };
             let test = equality(column.clone(), Expr::Element(Type::plain(ty)))?;
@@ -184,7 +186,7 @@ pub(super) fn reject_numeric_xmin(value: &Expr, to: TypeId) -> Result<(), SqlErr
         value = match value {
             Expr::ViaText(arg, _) | Expr::Relabel(arg, _) => arg,
             Expr::Call { function, .. } if std::ptr::eq(*function, &raw const row_address::VERSION) => {
-                return Err(SqlError::unsupported("xmin as a number"));
+                return Err(SqlError::unsupported("casting xmin to a number"));
             }
             Expr::Call { args, .. } if args.len() == 1 => &args[0],
             _ => return Ok(()),

@@ -43,7 +43,7 @@ pub(super) fn cast_to_domain(
     context: CastContext,
 ) -> Result<Option<Expr>, SqlError> {
     let (base, domain) = base_type(binder, to)?;
-    let domain = domain.ok_or_else(|| SqlError::internal("a domain is its own type"))?;
+    let domain = domain.ok_or_else(|| SqlError::internal("target type is not a domain"))?;
     let value = try_coerce(binder, arg, base, context)?;
     Ok(value.map(|value| add_domain_check(binder, value, domain)))
 }
@@ -145,7 +145,7 @@ pub(crate) fn rows_of_set(
     let lateral = !outer.is_empty();
     let mut set = None;
     let row = take_set(call, inner, &mut set)?;
-    let set = set.ok_or_else(|| SqlError::internal("a set-returning call in FROM"))?;
+    let set = set.ok_or_else(|| SqlError::internal("could not find the set-returning call in FROM"))?;
     let (element, ty) = (set.ty(), row.ty());
     let from = FromItem::Function { rel: inner, calls: vec![set], columns: vec![element], ordinality: false, lateral };
     let column = OutputColumn { name: alias.clone(), ty, source: None };

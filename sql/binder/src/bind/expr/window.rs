@@ -74,7 +74,7 @@ fn bind_window_parts(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos)
         (Some(filter), _) => Some(binder.in_clause(Clause::Filter, |binder| bind_condition(binder, filter, "FILTER"))?),
         (None, _) => None,
     };
-    let Some(over) = &call.over else { return Err(SqlError::internal("a window call has OVER")) };
+    let Some(over) = &call.over else { return Err(SqlError::internal("window function call has no OVER clause")) };
     let spec = effective_window(binder, over)?;
     let partition_by = binder.in_clause(Clause::WindowPartition, |binder| {
         spec.partition_by

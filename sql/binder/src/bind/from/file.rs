@@ -40,7 +40,7 @@ pub(super) fn bind_file_item(
     };
     let Some(format) = functions.iter().find_map(format) else { return Ok(None) };
     let [FunctionRef { call: syntax, columns }] = functions else {
-        return Err(SqlError::unsupported(format!("{} beside other functions", format.function())));
+        return Err(SqlError::unsupported(format!("{} in ROWS FROM with other functions", format.function())));
     };
     let ExprKind::Call(call) = &syntax.kind else { return Ok(None) };
     let pos = syntax.pos;
@@ -50,7 +50,7 @@ pub(super) fn bind_file_item(
     }
     if binder.view_edits.is_some() || !binder.views.is_empty() {
         let error = SqlError::unsupported(format!("{} in a view", format.function())).at(pos + 1);
-        return Err(error.hint("CREATE TABLE ... AS keeps the rows as they are now."));
+        return Err(error.hint("Use CREATE TABLE ... AS to store the file's current rows."));
     }
     let mut request = with_siblings(binder, visible, true, |binder| {
         binder.in_clause(Clause::FromFunction, |binder| bind_file_call(binder, format, call, pos))
@@ -86,14 +86,14 @@ fn bind_file_call(binder: &mut Binder<'_>, format: FileFormat, call: &Call, pos:
                 request.names = file_names(&bind_file_argument(binder, function, arg)?).unwrap_or_default()
             }
             None => {
-                let message = format!("{function} takes one name of a file and named options");
+                let message = format!("{function} accepts only one positional argument");
                 let hint = format!("Write {function}('file', option => value).");
                 return Err(error_at(SqlState::SYNTAX_ERROR, message, arg.value.pos).hint(hint));
             }
             Some(name) => {
                 let name: Arc<str> = Arc::from(&*name.text);
                 if request.options.iter().any(|other| other.name == name) {
-                    let message = format!("option \"{name}\" is given more than once");
+                    let message = format!("option \"{name}\" specified more than once");
                     return Err(error_at(SqlState::SYNTAX_ERROR, message, arg.value.pos));
                 }
                 request.options.push(FileOption { name, value: bind_file_argument(binder, function, arg)? });
@@ -101,7 +101,7 @@ fn bind_file_call(binder: &mut Binder<'_>, format: FileFormat, call: &Call, pos:
         }
     }
     if request.names.is_empty() {
-        let message = format!("{function} needs the name of a file, or an array of names");
+        let message = format!("{function} requires a file name or an array of file names");
         return Err(error_at(SqlState::INVALID_PARAMETER_VALUE, message, pos));
     }
     Ok(request)
@@ -114,8 +114,10 @@ fn bind_file_argument(binder: &mut Binder<'_>, function: &str, arg: &Argument) -
         Expr::Const(value, _) => Ok(value),
         _ => {
             let message = format!("arguments of {function} must be constants");
-            let hint = "The columns are read from the file before the statement runs. Write the values into its text.";
-            Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, arg.value.pos).hint(hint))
+            let detail = "The columns are read from the file before the statement runs.";
+            Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, arg.value.pos)
+                .detail(detail)
+                .hint("Write the arguments as literals."))
         }
     }
 }

@@ -112,7 +112,7 @@ pub(super) fn bind_function_item(
                 let inner = binder.new_rel();
                 Ok((rows_of_set(rel, inner, call, &before, &own_name)?, scope))
             }
-            _ => Err(SqlError::unsupported("a set inside of a call beside others in FROM")),
+            _ => Err(SqlError::unsupported("a nested set-returning call in ROWS FROM or WITH ORDINALITY")),
         };
     }
     Ok((FromItem::Function { rel, calls, columns: types, ordinality, lateral }, scope))

@@ -37,7 +37,9 @@ pub(crate) fn null_if_unmatched(
         return Ok(row);
     }
     let Some(rel) = item.rel else {
-        return Err(SqlError::unsupported("the row of a join that an outer join may miss").at(pos + 1));
+        return Err(
+            SqlError::unsupported("a whole-row reference to a join on the nullable side of an outer join").at(pos + 1)
+        );
     };
     let table = item.table.and_then(|oid| binder.catalog.table(oid));
     let mark = match table.and_then(|table| row_key_exprs(table, rel).into_iter().next()) {

@@ -89,9 +89,11 @@ pub(crate) fn bind_view_query(binder: &mut Binder<'_>, view: &View) -> Result<Qu
         None => (&view.query, None),
     };
     let parsed = crate::parse::parse_statements(text)?;
-    let [located] = parsed.as_slice() else { return Err(SqlError::internal("a view is one query")) };
+    let [located] = parsed.as_slice() else {
+        return Err(SqlError::internal("view definition is not a single statement"));
+    };
     let Statement::Query(syntax) = &located.statement else {
-        return Err(SqlError::internal("a view is a query"));
+        return Err(SqlError::internal("view definition is not a query"));
     };
     let outer = std::mem::replace(&mut binder.view_bindings, reads);
     let rewrites = binder.view_edits.take();

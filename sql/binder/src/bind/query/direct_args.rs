@@ -77,7 +77,7 @@ impl GroupRewriter<'_, '_> {
         }
         if self.grouping.rel.is_some() {
             return Err(SqlError::unsupported(
-                "a direct argument that grouping sets leave out, with a subquery that uses an aggregate of this query",
+                "a direct argument that some grouping sets omit, in a query whose aggregates a subquery uses,",
             ));
         }
         let mut branches = Vec::with_capacity(others.len());

@@ -336,7 +336,7 @@ impl GroupRewriter<'_, '_> {
 
     fn grouping_id(&mut self, ids: &[usize]) -> Result<Expr, SqlError> {
         let Some((args, pos)) = ids.first().and_then(|id| self.binder.level().groupings.get(*id).cloned()) else {
-            return Err(SqlError::internal("a GROUPING call was collected"));
+            return Err(SqlError::internal("GROUPING call was not recorded"));
         };
         let mut positions = Vec::with_capacity(args.len());
         for arg in &args {

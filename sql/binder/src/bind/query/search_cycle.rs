@@ -21,7 +21,7 @@ use crate::syntax::token::Pos;
 /// Returns the CTE with its SEARCH and CYCLE clauses expanded. `columns` are its column names without the added ones.
 pub(super) fn expand_search_cycle(item: &Cte, columns: &[&str]) -> Result<Cte, SqlError> {
     let Body::SetOperation { kind: SetKind::Union, all, left, right } = &item.query.body else {
-        return Err(SqlError::internal("a recursive query is a UNION"));
+        return Err(SqlError::internal("recursive query is not a UNION"));
     };
     let rewriter = Rewriter { item, columns, pos: item.name.pos };
     if !matches!(left.body, Body::Select(_) | Body::Values(_)) {

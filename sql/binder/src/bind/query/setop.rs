@@ -84,7 +84,7 @@ fn bind_union_chain(binder: &mut Binder<'_>, all: bool, terms: &[&ast::Query]) -
         }
         queries = pairs;
     }
-    queries.pop().ok_or_else(|| SqlError::internal("a union has terms"))
+    queries.pop().ok_or_else(|| SqlError::internal("UNION has no terms"))
 }
 
 /// Binds one operand in its own level. Its outer references propagate to the current level.

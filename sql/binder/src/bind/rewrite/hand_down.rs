@@ -118,7 +118,9 @@ fn over_targets(expr: Expr, rel: RelId, targets: &[Target]) -> Expr {
             value if value.ty() == ty => value,
             value => Expr::Relabel(Box::new(value), ty),
         },
-        expr => expr.map_children(&mut |child| Ok(over_targets(child, rel, targets))).expect("nothing here fails"),
+        expr => {
+            expr.map_children(&mut |child| Ok(over_targets(child, rel, targets))).expect("the closure is infallible")
+        }
     }
 }
 

@@ -54,14 +54,18 @@ pub(crate) struct FunctionBody {
 pub(super) fn parse_body(text: &str, wrap: impl Fn(&str) -> String) -> Result<FunctionBody, SqlError> {
     let whole = crate::parse(text)?;
     let [only] = whole.as_slice() else {
-        let what = if whole.is_empty() { "a function without a query" } else { "a function of several statements" };
+        let what = if whole.is_empty() {
+            "a SQL function with an empty body"
+        } else {
+            "a SQL function with multiple statements"
+        };
         return Err(SqlError::unsupported(what));
     };
     let text: Arc<str> = wrap(only.text().trim().trim_end_matches(';')).into();
     let mut parsed = parse_statements(&text)?;
     match parsed.pop().map(|located| located.statement) {
         Some(Statement::Query(query)) => Ok(FunctionBody { query: *query, text }),
-        _ => Err(SqlError::unsupported("a function whose statement is no query")),
+        _ => Err(SqlError::unsupported("a SQL function whose body is not a query")),
     }
 }
 
@@ -85,11 +89,11 @@ pub(super) fn bind_routine_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) 
     }
     let (routine, args) = resolve_routine(binder, call, &candidates, pos)?;
     if routine.set {
-        let error = SqlError::unsupported("a set-returning function of one's own outside of FROM");
+        let error = SqlError::unsupported("a user-defined set-returning function outside FROM");
         return Err(error.at(pos + 1));
     }
     if routine.outputs().len() > 1 || TypeId(routine.result).is_record() {
-        let error = SqlError::unsupported("a function of one's own that returns a row, outside of FROM");
+        let error = SqlError::unsupported("a user-defined row-returning function outside FROM");
         return Err(error.at(pos + 1));
     }
     match routine.language {
@@ -101,7 +105,7 @@ pub(super) fn bind_routine_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) 
 /// Builds a call of a PL/pgSQL function, which the session executes.
 fn make_plpgsql_call(binder: &mut Binder<'_>, routine: &Routine, args: Vec<Expr>) -> Result<Expr, SqlError> {
     if routine.set || !routine.outputs().is_empty() || TypeId(routine.result).is_record() {
-        return Err(SqlError::unsupported("a function in PL/pgSQL that returns rows"));
+        return Err(SqlError::unsupported("a PL/pgSQL function that returns rows"));
     }
     let (ty, _) = base_type(binder, Type::plain(TypeId(routine.result)))?;
     (binder.flags.on_core, binder.flags.procedures, binder.flags.read_only) = (true, true, false);
@@ -165,10 +169,10 @@ pub(super) fn bind_routine_item(
         return Ok(None);
     }
     let [FunctionRef { call: ast::Expr { kind: ExprKind::Call(call), pos }, columns }] = functions else {
-        return Err(SqlError::unsupported("a function of one's own beside others in FROM"));
+        return Err(SqlError::unsupported("a user-defined function in ROWS FROM with other functions"));
     };
     if ordinality {
-        return Err(SqlError::unsupported("a function of one's own WITH ORDINALITY").at(pos + 1));
+        return Err(SqlError::unsupported("WITH ORDINALITY on a user-defined function").at(pos + 1));
     }
     let candidates = find_routines(binder, &call.name);
     let (routine, query) = with_siblings(binder, visible, true, |binder| {
@@ -291,7 +295,7 @@ fn resolve_routine(
         return Err(error_at(SqlState::WRONG_OBJECT_TYPE, message, pos));
     }
     if !binder.folding && binder.view_edits.is_none() {
-        return Err(SqlError::unsupported("functions of one's own in definitions other than views").at(pos + 1));
+        return Err(SqlError::unsupported("a user-defined function in a definition other than a view").at(pos + 1));
     }
     let given = call.args.iter().map(|arg| bind_expr(binder, &arg.value)).collect::<Result<Vec<_>, _>>()?;
     let types: Vec<TypeId> = given.iter().map(LocatedExpr::ty).collect();
@@ -328,7 +332,9 @@ fn resolve_routine(
     let mut placed = Vec::with_capacity(places.len());
     for (place, own) in places.into_iter().zip(routine.inputs()) {
         placed.push(match place {
-            Some(at) => given[at].take().ok_or_else(|| SqlError::internal("an argument is given once"))?,
+            Some(at) => {
+                given[at].take().ok_or_else(|| SqlError::internal("argument is matched to more than one parameter"))?
+            }
             None => bind_default_argument(binder, own.default.as_deref().unwrap_or("NULL"))?,
         });
     }
@@ -344,7 +350,8 @@ fn resolve_routine(
 
 fn bind_default_argument(binder: &mut Binder<'_>, text: &str) -> Result<LocatedExpr, SqlError> {
     let body = parse_body(&format!("SELECT {text}"), str::to_owned)?;
-    let target = plain_target(&body.query).ok_or_else(|| SqlError::internal("a default is one expression"))?;
+    let target =
+        plain_target(&body.query).ok_or_else(|| SqlError::internal("parameter default is not a single expression"))?;
     binder.isolated(|binder| bind_expr(binder, target))
 }
 

@@ -52,8 +52,8 @@ pub(super) fn add_null_guard(binder: &Binder<'_>, args: Vec<Expr>, body: Expr) -
             continue;
         }
         if arg.any(|part| effects.of(part) == Effect::Changes) {
-            let error = SqlError::unsupported("an argument with an effect for this STRICT function");
-            return Err(error.hint("Compute it in FROM: SELECT f(x) FROM (SELECT g() x) s."));
+            let error = SqlError::unsupported("an argument with side effects for this STRICT function");
+            return Err(error.hint("Compute the argument in FROM, as in SELECT f(x) FROM (SELECT g() x) s."));
         }
         null_tests.push(Expr::IsNull { arg: Box::new(arg), negated: false });
     }

@@ -58,7 +58,7 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "COPY (SELECT INTO) is not supported"));
         }
         (None, Some(query)) => CopySource::Query(Box::new(bind_query(binder, query)?)),
-        (None, None) => return Err(SqlError::internal("COPY has a source")),
+        (None, None) => return Err(SqlError::internal("COPY has neither a table nor a query")),
     };
     let format = copy_format(syntax, &source)?;
     let filter = match (&syntax.filter, &source) {
@@ -146,8 +146,10 @@ fn copy_format(syntax: &CopySyntax, source: &CopySource) -> Result<CopyFormat, S
         }
     }
     if given.parquet && syntax.from && syntax.file.is_none() {
-        let hint = "Such a file is read from its end. Put it where the server can read it: COPY ... FROM 'file'.";
-        return Err(SqlError::unsupported("COPY FROM STDIN with FORMAT parquet").hint(hint));
+        let hint = "Put the file on the server and use COPY ... FROM 'file'.";
+        return Err(SqlError::unsupported("COPY FROM STDIN with FORMAT parquet")
+            .detail("Reading Parquet requires random access.")
+            .hint(hint));
     }
     let csv = given.csv.unwrap_or(false);
     let only_csv = |present: bool, what: &str| match present && !csv {

@@ -109,7 +109,7 @@ fn bind_explained(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result
     if explainable {
         return Ok(bound);
     }
-    Err(error_at(SqlState::SYNTAX_ERROR, "EXPLAIN takes only a query or a data-modifying statement", 0))
+    Err(error_at(SqlState::SYNTAX_ERROR, "EXPLAIN accepts only a query or a data-modifying statement", 0))
 }
 
 /// Returns the tables of LOCK TABLE: those named, and those that the named views read.
