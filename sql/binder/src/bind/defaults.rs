@@ -103,6 +103,9 @@ fn next_value(binder: &mut Binder<'_>, sequence: Oid) -> Result<Expr, SqlError> 
     };
     let argument = Expr::Const(Datum::Oid(sequence.0), Type::plain(TypeId::REGCLASS));
     binder.record_volatility(found.volatility);
+    // Only the core can advance a sequence. This matters when the default moves into a query, as for a table with
+    // triggers.
+    binder.flags.on_core = true;
     let role = (!binder.settings.identity.superuser).then_some(cairn_sql_catalog::functions::OWNER);
     Ok(crate::run_as::call(found, vec![argument], Type::plain(resolved.result), role))
 }
