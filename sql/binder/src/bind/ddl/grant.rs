@@ -225,7 +225,7 @@ fn granted_in_schemas(binder: &Binder<'_>, what: &str, schemas: &[Name]) -> Resu
                 name: own.name.clone(),
             }));
         }
-        let all = binder.catalog.relations_of(schema).map(|relation| grant_object(relation));
+        let all = binder.catalog.relations_of(schema).map(grant_object);
         objects.extend(all.filter(|own| own.kind == kind));
     }
     objects.sort_by_key(|own| own.object);

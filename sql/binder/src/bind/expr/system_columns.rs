@@ -88,9 +88,7 @@ fn user_table<'b>(binder: &'b Binder<'_>, oid: Oid) -> Result<&'b Arc<Table>, Sq
 /// Rewrites equality tests on `ctid` as tests on the table's key, which can use an index.
 pub(super) fn rewrite_ctid_comparisons(condition: Expr) -> Result<Expr, SqlError> {
     match condition {
-        Expr::And(args) => {
-            Ok(Expr::And(args.into_iter().map(|arg| rewrite_ctid_comparisons(arg)).collect::<Result<_, _>>()?))
-        }
+        Expr::And(args) => Ok(Expr::And(args.into_iter().map(rewrite_ctid_comparisons).collect::<Result<_, _>>()?)),
         Expr::Call { function, args, ty } if function.oid == TIDEQ => {
             let [left, right] = args.as_slice() else {
                 return Err(SqlError::internal("tid comparison does not have two operands"));

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::role::READ_SERVER_FILES;
-use cairn_sql_types::large::elsewhere;
+use cairn_sql_types::large::offloaded;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use super::{make_scope_item, with_siblings};
@@ -63,7 +63,7 @@ pub(super) fn bind_file_item(
     }
     // The plan must not be shared or reused, because the file's columns may change.
     binder.flags.session = true;
-    let files = binder.settings.files.as_ref().ok_or_else(elsewhere)?;
+    let files = binder.settings.files.as_ref().ok_or_else(offloaded)?;
     let file = files.look(&request, binder.context).map_err(|error| error.at(pos + 1))?;
     binder.notices.extend(file.notices().iter().cloned());
     let rel = binder.new_rel();
