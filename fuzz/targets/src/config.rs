@@ -1,14 +1,14 @@
-//! Configuration files: an error that says where, or a configuration; and a file that says the same in other words is the same
-//! configuration.
+//! Fuzzes the configuration parser. A file yields either a configuration or an error that names its cause, and an
+//! equivalent file yields the same configuration.
 
 use std::fmt::Write;
 
 use cairn_config::{Assignment, Config, ConfigError, parse_yaml};
 
-/// A file's text.
+/// Parses the bytes as a configuration file.
 ///
 /// # Panics
-/// When the same assignments give another configuration, or do not survive being written down.
+/// Panics if the same assignments yield different configurations, or if they do not survive a round trip through YAML.
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let Ok(assignments) = parse_yaml(text, "the file") else { return };
@@ -19,12 +19,12 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-/// SQL settings are the session's business: any name and value pass.
+/// Builds a configuration. The session layer validates SQL settings, so any name and value is accepted.
 fn configure(assignments: Vec<Assignment>) -> Result<Config, ConfigError> {
     Config::from_sources(None, std::iter::empty(), assignments, &|_, _| Ok(()))
 }
 
-/// An error is about something that the file says.
+/// Checks that an error refers to something in the file.
 fn check_error(error: &ConfigError, assignments: &[Assignment]) {
     match error {
         ConfigError::UnknownKey { key, .. } => assert!(assignments.iter().any(|one| one.key == *key), "{error}"),
@@ -36,10 +36,11 @@ fn check_error(error: &ConfigError, assignments: &[Assignment]) {
     }
 }
 
-/// Each assignment as one line with the whole path for a key reads back as itself.
+/// Writes each assignment as one line with its full key path, and checks that it parses back unchanged.
 fn check_written_down(assignments: &[Assignment]) {
     let distinct: std::collections::BTreeSet<&str> = assignments.iter().map(|one| one.key.as_str()).collect();
-    // `a.b` once as a path and once as a name, or a key longer than YAML's 1024 characters: no file of single lines says that.
+    // The one-line form cannot express `a.b` as both a path and a name, or a key longer than YAML's limit of 1024
+    // characters.
     if distinct.len() < assignments.len() || distinct.iter().any(|key| quoted(key).len() > 1000) {
         return;
     }
@@ -58,7 +59,7 @@ fn quoted(text: &str) -> String {
     for character in text.chars() {
         match character {
             plain if plain.is_ascii_alphanumeric() => out.push(plain),
-            other => write!(out, "\\U{:08x}", u32::from(other)).expect("a string takes everything"),
+            other => write!(out, "\\U{:08x}", u32::from(other)).expect("writing to a String cannot fail"),
         }
     }
     out.push('"');

@@ -1,25 +1,25 @@
-//! What happens to files that were written well: flipped bits, cuts, stretches overwritten from elsewhere.
+//! Corruption of valid files: flipped bits, truncation and overwritten ranges.
 
 use arbitrary::{Result, Unstructured};
 
-/// One injury. Positions beyond the end hurt nothing.
+/// One corruption. A position beyond the end of the file has no effect.
 #[derive(Clone, Copy, Debug)]
 enum Injury {
     /// Bits of one byte are inverted.
     Flip { at: usize, mask: u8 },
-    /// The file ends here.
+    /// The file is truncated.
     Cut { at: usize },
-    /// Zeros are appended, or other bytes.
+    /// One byte value is appended repeatedly.
     Grow { bytes: usize, with: u8 },
-    /// A stretch holds one byte over and over, as an erased or a never written block does.
+    /// A range is filled with one byte value, like an erased or unwritten block.
     Fill { at: usize, bytes: usize, with: u8 },
-    /// A stretch holds what belongs elsewhere in the same file: a misdirected write.
+    /// A range is copied from another offset of the same file, like a misdirected write.
     Move { from: usize, to: usize, bytes: usize },
-    /// A stretch holds what another file has in the same place, or in a place of its own: blocks of somebody else.
+    /// A range is copied from another file, from the same or a different offset.
     Splice { from: usize, to: usize, bytes: usize },
 }
 
-/// Injures `file`; `other` is a file of the same kind that pieces may come from. Answers whether a byte changed.
+/// Corrupts `file`, possibly with ranges of `other`, a file of the same kind. Returns whether any byte changed.
 pub(crate) fn injure(input: &mut Unstructured<'_>, file: &mut Vec<u8>, other: &[u8]) -> Result<bool> {
     let before = file.clone();
     for _ in 0..input.int_in_range(1..=3)? {
@@ -31,7 +31,7 @@ pub(crate) fn injure(input: &mut Unstructured<'_>, file: &mut Vec<u8>, other: &[
 
 fn choose(input: &mut Unstructured<'_>, bytes: usize, other: usize) -> Result<Injury> {
     let place = |input: &mut Unstructured<'_>, bytes: usize| input.int_in_range(0..=bytes.saturating_sub(1));
-    // Sectors and pages are what really goes wrong at once; short stretches hit single fields.
+    // Real faults affect sectors and pages. Short ranges hit single fields.
     let length = |input: &mut Unstructured<'_>| Ok([1, 2, 4, 8, 16, 20, 64, 512, 4096, usize::MAX][place(input, 10)?]);
     Ok(match input.int_in_range(0..=7)? {
         0..=2 => Injury::Flip { at: place(input, bytes)?, mask: 1 << input.int_in_range(0..=7)? },

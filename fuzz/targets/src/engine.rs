@@ -1,7 +1,7 @@
-//! Operations of an engine's life on memtx beside the model of the conformance kit, on a disk that fails.
+//! Fuzzes memtx against the conformance suite's model, on a disk that fails.
 //!
-//! The kit's own generator draws the history, with the fuzzer's bytes as its random numbers; this target adds writes and
-//! syncs that fail during checkpoints, a machine that crashes in the middle, and reads that lie at the next start.
+//! The suite's generator draws the operations, using the fuzzer's bytes as its random numbers. This target adds write
+//! and sync failures during checkpoints, machine crashes, and corrupt reads at the next start.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,13 +16,13 @@ use cairn_memtx::{Memtx, MemtxConfig};
 use rand::{Rng, RngCore};
 
 const DIR: &str = "/memtx";
-/// Longer histories are cut: a fuzzer's input says more with other bytes than with more bytes.
+/// Maximum number of operations. Mutating an input finds more than lengthening it.
 const STEPS_MAX: usize = 200;
 
-/// A history, and every answer held against the model.
+/// Runs a sequence of operations and compares every result with the model.
 ///
 /// # Panics
-/// When the engine differs from the model, loses what it promised, or fails without a cause.
+/// Panics if the engine differs from the model, loses checkpointed data, or fails without an injected fault.
 pub fn run(bytes: &[u8]) {
     let mut generator = Generator::drawing_from(Choices(Unstructured::new(bytes)), Mix { keys: 40, ..Mix::LIFE });
     let factory = MemtxFactory::default();
@@ -45,12 +45,12 @@ pub fn run(bytes: &[u8]) {
     world.check_all(Timestamp::MAX).unwrap_or_else(|failure| panic!("{failure}\n  at the end"));
 }
 
-/// The fuzzer's bytes as random numbers: zeros behind their end.
+/// A random generator that returns the fuzzer's bytes, followed by zeros.
 struct Choices<'a>(Unstructured<'a>);
 
 impl RngCore for Choices<'_> {
     fn next_u32(&mut self) -> u32 {
-        // Two bytes a choice: the generator scales a number down to its range from the top.
+        // Use two bytes per draw, in the high bits, because the generator derives a ranged value from those.
         self.0.arbitrary::<u16>().map_or(0, |choice| u32::from(choice) << 16)
     }
 
@@ -67,15 +67,16 @@ impl RngCore for Choices<'_> {
 #[derive(Default)]
 struct MemtxFactory {
     disk: SimDisk,
-    /// How the engine ends and begins next time.
+    /// The faults of the next restart.
     restart: Mutex<Restart>,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Restart {
-    /// What ends with a crash: the machine, with a seed for what of the unsynced survives, or the process alone.
+    /// For a machine crash, the seed that selects the surviving unsynced data. `None` kills only the process.
     machine: Option<u64>,
-    /// A byte of the newest file that the next start reads wrong: a number to scale to its length, and the bits.
+    /// A byte of the newest file that the next start misreads: its position as a fraction of the length, and the bit
+    /// mask.
     misread: Option<(u32, u8)>,
 }
 
@@ -88,11 +89,11 @@ impl MemtxFactory {
     }
 
     fn restart(&self) -> MutexGuard<'_, Restart> {
-        self.restart.lock().expect("nobody panics while holding it")
+        self.restart.lock().expect("the lock is not poisoned")
     }
 
-    /// A checkpoint on a disk that may fail. One that failed for that reason has changed nothing that was promised, which
-    /// the world sees at the next restart.
+    /// Runs a checkpoint, possibly with a disk fault. A failed checkpoint must leave the persisted state intact, which
+    /// the next restart verifies.
     fn checkpoint(&self, world: &mut World<'_>, rng: &mut impl Rng) -> Outcome {
         let faulty = rng.random_bool(0.5);
         if faulty {
@@ -102,7 +103,7 @@ impl MemtxFactory {
         self.disk.clear_faults();
         self.disk.set_capacity(None);
         match attempt {
-            // Again on a sound disk, with the kit's own checks.
+            // Repeat without faults, with the suite's own checks.
             Ok(_) => world.checkpoint(),
             Err(EngineError::Io { .. }) if faulty => Ok(()),
             Err(error) => Err(error.into()),
@@ -122,11 +123,12 @@ impl MemtxFactory {
         Memtx::open(MemtxConfig::default(), Some((Arc::new(self.disk.clone()), DIR.into())), &|_, _| {})
     }
 
-    /// Opens while one byte is read wrong: as if nothing were, or refused. What was read wrong is not on the disk.
+    /// Opens the engine while one byte is misread. It must open correctly or report corruption, in which case a second
+    /// attempt must succeed.
     fn open_misreading(&self, position: u32, mask: u8) -> Result<Memtx, EngineError> {
-        if let Some(name) = self.disk.list(Path::new(DIR)).expect("the directory lists").last() {
+        if let Some(name) = self.disk.list(Path::new(DIR)).expect("the directory can be listed").last() {
             let path = Path::new(DIR).join(name);
-            let bytes = self.disk.read(&path).expect("a file reads").len() as u64;
+            let bytes = self.disk.read(&path).expect("the file can be read").len() as u64;
             self.disk.misread(&path, (u64::from(position) * bytes) >> 32, mask).expect("it was listed");
         }
         let opened = self.memtx();

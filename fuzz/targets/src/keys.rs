@@ -1,5 +1,5 @@
-//! Order-preserving keys: two rows compare as their keys do, a key reads back as what it was made of, and foreign bytes are
-//! an error.
+//! Fuzzes the order-preserving key codec. Keys compare like their rows, decoding restores the row, and arbitrary bytes
+//! either decode to a valid row or fail.
 
 use std::cmp::Ordering;
 
@@ -11,7 +11,7 @@ use cairn_sql_types::key::{KeyColumn, is_indexable};
 use cairn_sql_types::numeric::Numeric;
 use cairn_sql_types::{Datum, TypeId};
 
-/// A type of each way of encoding, and those of the same representation that are encoded differently.
+/// One type per encoding, plus types that share a representation but are encoded differently.
 const TYPES: &[TypeId] = &[
     TypeId::BOOL,
     TypeId::INT2,
@@ -31,10 +31,10 @@ const TYPES: &[TypeId] = &[
     TypeId::UUID,
 ];
 
-/// Some columns, two rows and a piece of rubbish.
+/// Draws key columns and two rows, and also decodes the remaining bytes.
 ///
 /// # Panics
-/// When order or round trip are wrong.
+/// Panics if the order or the round trip is wrong.
 pub fn run(bytes: &[u8]) {
     let mut input = Unstructured::new(bytes);
     let Ok(columns) = columns(&mut input) else { return };
@@ -42,7 +42,7 @@ pub fn run(bytes: &[u8]) {
         check_order(&columns, &a, &b);
     }
     check_foreign(&columns, input.take_rest());
-    // The same bytes as a whole, too: what looks like a key most.
+    // Also decode the whole input, which the fuzzer can shape like a key.
     check_foreign(&columns, bytes);
 }
 
@@ -100,7 +100,7 @@ fn numeric(input: &mut Unstructured<'_>) -> Result<Numeric> {
     })
 }
 
-/// Few different characters, blanks and zero bytes among them, so that prefixes and equal beginnings occur.
+/// Draws text from a small alphabet, including blanks and control characters, so that common prefixes occur.
 fn text(input: &mut Unstructured<'_>) -> Result<String> {
     const CHARACTERS: &[char] = &['a', 'b', ' ', '\u{1}', '\u{7f}', 'é', '\u{ffff}', '🦀'];
     let length = input.int_in_range(0..=12)?;
@@ -121,12 +121,12 @@ fn check_order(columns: &[KeyColumn], a: &[Datum], b: &[Datum]) {
         let back = decode(columns, key).expect("our own key reads back");
         let same = columns.iter().zip(row.iter().zip(&back)).all(|(column, (a, b))| order(column, a, b).is_eq());
         assert!(same, "{columns:?}\n{row:?}\n{back:?}");
-        assert_eq!(encode(columns, &back), *key, "what was read back has another key");
+        assert_eq!(encode(columns, &back), *key, "the decoded row encodes to a different key");
     }
     check_prefix(columns, a, &key_a);
 }
 
-/// Every key that begins with the same values lies between a prefix and its end.
+/// Checks that a key lies between its first column's prefix and that prefix's upper bound.
 fn check_prefix(columns: &[KeyColumn], row: &[Datum], key: &[u8]) {
     let prefix = encode(&columns[..1], &row[..1]);
     assert!(key.starts_with(&prefix));
@@ -135,7 +135,7 @@ fn check_prefix(columns: &[KeyColumn], row: &[Datum], key: &[u8]) {
     }
 }
 
-/// The order of two values in a column, by the comparison that ORDER BY uses.
+/// Compares two values of a column as ORDER BY does.
 fn order(column: &KeyColumn, a: &Datum, b: &Datum) -> Ordering {
     let KeyOrder { descending, nulls_first } = column.order;
     match (a.is_null(), b.is_null()) {
@@ -170,14 +170,14 @@ fn encode(columns: &[KeyColumn], row: &[Datum]) -> Vec<u8> {
     key
 }
 
-/// `None`: not a key of these columns.
+/// Decodes a key. Returns `None` if it is invalid for these columns.
 fn decode(columns: &[KeyColumn], key: &[u8]) -> Option<Vec<Datum>> {
     let mut reader = KeyReader::new(key);
     let row: Vec<Datum> = columns.iter().map(|column| column.decode(&mut reader).ok()).collect::<Option<_>>()?;
     reader.is_empty().then_some(row)
 }
 
-/// Bytes that nobody made: an error, or a row that is as good as any other.
+/// Checks that arbitrary bytes either fail to decode or yield a row that round-trips.
 fn check_foreign(columns: &[KeyColumn], bytes: &[u8]) {
     if let Some(row) = decode(columns, bytes) {
         check_order(columns, &row, &row);

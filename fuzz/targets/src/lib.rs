@@ -1,22 +1,22 @@
-//! # cairn-fuzz-targets: bytes from anywhere, and what must be true of the answer
+//! # cairn-fuzz-targets: fuzz targets and their checks
 //!
-//! One module a target, one function each: [`Target::run`] takes bytes, does something with them that a hostile or broken
-//! outside could do to us, and panics when the answer is wrong. Nothing here knows who made the bytes:
+//! Each module is one target. [`Target::run`] passes untrusted or corrupted input to production code and panics if the
+//! result is wrong. The same function serves the fuzzer and the regression tests:
 //!
 //! ```text
 //!   libFuzzer (fuzz/fuzz_targets, nightly)  ----+
 //!                                               +--> run(bytes) --> production code, unchanged --> checks
 //!   fuzz/corpus, fuzz/regressions (stable)  ----+
 //! ```
-//! **Promises.** A target is deterministic: no clock, no thread whose timing shows, no file, no random number that the bytes
-//! do not decide. So a file that once failed fails again, on any machine, under `cargo test`, until its cause is mended.
+//! **Invariant.** A target is deterministic. It depends on no clock, thread timing, real file or randomness other than
+//! its input. A failing input therefore fails on every machine under `cargo test` until the bug is fixed.
 //!
-//! **How bytes become work.** Text targets take them as they are. The others read *choices* from them
-//! ([`arbitrary::Unstructured`]): how many records, which damage, where. A change of a few bytes is then a small change
-//! of the work, which is what a mutating fuzzer needs, and bytes that end early choose zeros.
+//! **Input formats.** Text targets use the bytes directly. The others decode them into choices with
+//! [`arbitrary::Unstructured`], such as the number of records and the position of a corruption. A small mutation of the
+//! input then makes a small change to the test case. Choices past the end of the input are zero.
 //!
-//! **What is missing.** DataFusion (its instrumented build takes longer than all campaigns; `make torture` sends
-//! generated SQL through the whole server), RocksDB, sockets, and anything that needs two threads to go wrong.
+//! **Not covered.** RocksDB, sockets, races between threads, and DataFusion, whose instrumented build takes longer than
+//! all fuzzing runs. `make torture` sends generated SQL through the whole server instead.
 
 pub mod config;
 mod damage;
@@ -30,16 +30,16 @@ pub mod wire;
 /// A fuzz target.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// Its name: of its binary, its folder of seeds and its row in `docs/fuzzing.md`.
+    /// The name of its binary and of its corpus directory.
     pub name: &'static str,
-    /// Does what the bytes say and checks the answers.
+    /// Runs one input and checks the results.
     ///
     /// # Panics
-    /// When an answer is wrong.
+    /// Panics if a result is wrong.
     pub run: fn(&[u8]),
 }
 
-/// All of them.
+/// All targets.
 pub const TARGETS: &[Target] = &[
     Target { name: "keys", run: keys::run },
     Target { name: "wire", run: wire::run },

@@ -1,7 +1,7 @@
-//! What a client sends: start-up packets, messages, values of parameters, lines of COPY.
+//! Fuzzes the wire protocol: startup packets, messages, parameter values and COPY data.
 //!
-//! The bytes are a connection, from its first byte on. Decoding it whole and in pieces gives the same, a decoded message says
-//! everything that its bytes said, and answers made of the client's own words keep the form of messages.
+//! The input is a connection's byte stream. Decoding must not depend on how it is split, re-encoding a message must
+//! restore its bytes, and responses that echo client text must be well framed.
 
 mod copy;
 mod encode;
@@ -14,7 +14,7 @@ use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use cairn_sql_testkit::{NoHost, settings};
 
-/// Types that a client may say its parameters have.
+/// The parameter types under test.
 const TYPES: &[TypeId] = &[
     TypeId::BOOL,
     TypeId::INT4,
@@ -28,21 +28,21 @@ const TYPES: &[TypeId] = &[
     TypeId::JSONB,
 ];
 
-/// A connection's bytes.
+/// Decodes the bytes of a connection.
 ///
 /// # Panics
-/// When a piece and the whole differ, or a message loses something.
+/// Panics if splitting the input changes the result, or if decoding loses information.
 pub fn run(bytes: &[u8]) {
     let rest = start(bytes);
     let mut copied: Vec<&[u8]> = Vec::new();
     messages(rest, &mut copied);
     copy::check(&copied);
-    // The same bytes as if they came behind a start-up packet, and as a value.
+    // Also treat the input as messages after startup, and as a parameter value.
     messages(bytes, &mut Vec::new());
     value(bytes);
 }
 
-/// Takes start-up packets off, as the handshake does: requests for encryption, then the packet that begins a session.
+/// Consumes the handshake, which is any encryption requests followed by the startup message, and returns the rest.
 fn start(bytes: &[u8]) -> &[u8] {
     let mut rest = bytes;
     loop {
@@ -50,7 +50,7 @@ fn start(bytes: &[u8]) -> &[u8] {
         let Ok(Some((packet, length))) = found else { return rest };
         assert!((8..=rest.len()).contains(&length));
         for cut in [0, 3, 4, length - 1] {
-            assert_eq!(frontend::startup(&rest[..cut]), Ok(None), "a part of a packet is a packet");
+            assert_eq!(frontend::startup(&rest[..cut]), Ok(None), "an incomplete packet was decoded");
         }
         rest = &rest[length..];
         match packet {
@@ -67,15 +67,15 @@ fn start(bytes: &[u8]) -> &[u8] {
     }
 }
 
-/// Takes messages off to the first broken frame. Data of COPY is kept.
+/// Decodes messages up to the first invalid frame and collects the COPY data.
 fn messages<'a>(bytes: &'a [u8], copied: &mut Vec<&'a [u8]>) {
     let mut rest = bytes;
     while let Ok(Some(frame)) = frontend::next(rest) {
         let (whole, behind) = rest.split_at(frame.length);
         for cut in [0, 1, 4, frame.length - 1] {
-            assert_eq!(frontend::next(&whole[..cut]), Ok(None), "a part of a message is a message");
+            assert_eq!(frontend::next(&whole[..cut]), Ok(None), "an incomplete message was decoded");
         }
-        assert_eq!(frontend::next(whole), Ok(Some(frame)), "what stands behind a message changes it");
+        assert_eq!(frontend::next(whole), Ok(Some(frame)), "the following bytes changed a message");
         if let Some(message) = message(&frame, whole)
             && let Frontend::CopyData(data) = message
         {
@@ -85,7 +85,7 @@ fn messages<'a>(bytes: &'a [u8], copied: &mut Vec<&'a [u8]>) {
     }
 }
 
-/// Decodes, and holds what was said against the bytes.
+/// Decodes a message and checks that it encodes back to the same bytes.
 fn message<'a>(frame: &Frame<'a>, whole: &[u8]) -> Option<Frontend<'a>> {
     let message = match frame.decode() {
         Ok(message) => message,
@@ -123,7 +123,7 @@ fn refusal(error: &ProtocolError) {
     whole_messages(&out);
 }
 
-/// A parameter's value, under each type: an error, or a value that comes back as it was sent.
+/// Parses the bytes as a value of each type. An accepted value must survive a round trip.
 fn value(bytes: &[u8]) {
     let settings = settings();
     let context = EvalContext { settings: &settings, host: &NoHost };
@@ -149,7 +149,7 @@ fn sent(ty: TypeId, datum: &Datum) -> Vec<u8> {
     out
 }
 
-/// Answers that carry the client's own words.
+/// Encodes responses that echo client text and checks their framing.
 fn answers<'a>(texts: impl Iterator<Item = &'a str>) {
     let mut out = Vec::new();
     for text in texts {
@@ -172,12 +172,12 @@ fn answers<'a>(texts: impl Iterator<Item = &'a str>) {
     whole_messages(&out);
 }
 
-/// Are these whole messages, one behind the other?
+/// Asserts that the bytes are a sequence of complete messages.
 fn whole_messages(mut out: &[u8]) {
     while let [_, a, b, c, d, ..] = *out {
         let length = 1 + u32::from_be_bytes([a, b, c, d]) as usize;
-        assert!((5..=out.len()).contains(&length), "an answer of {length} bytes where {} are left", out.len());
+        assert!((5..=out.len()).contains(&length), "a response of {length} bytes, but only {} remain", out.len());
         out = &out[length..];
     }
-    assert!(out.is_empty(), "bytes between the answers");
+    assert!(out.is_empty(), "trailing bytes after the responses");
 }

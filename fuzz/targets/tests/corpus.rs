@@ -1,12 +1,12 @@
-//! Every committed seed and every past finding, through the functions that the fuzzers call, on any toolchain.
+//! Runs every committed seed input and regression input through the fuzz targets, on any toolchain.
 //!
-//! A file that fails is named in the output; `make fuzz TARGET=... FILE=...` runs it under the sanitizer.
+//! The output names the failing file. `make fuzz TARGET=... FILE=...` runs it under the sanitizer.
 
 use std::path::{Path, PathBuf};
 
 use cairn_fuzz_targets::TARGETS;
 
-/// The folder with the fuzzers.
+/// Returns the `fuzz` directory.
 fn fuzz() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -64,7 +64,7 @@ fn config() {
     check("config");
 }
 
-/// A target that is added has a binary, and every folder of files belongs to a target.
+/// Every target has a binary, and every input directory belongs to a target.
 #[test]
 fn every_target_has_a_fuzzer() {
     let names: Vec<&str> = TARGETS.iter().map(|target| target.name).collect();

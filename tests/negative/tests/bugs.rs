@@ -1,4 +1,5 @@
-//! Each deliberate bug must turn a check red. `CAIRN_BUGS=SkipGuards,VoteAfterStart make negative` tries only these.
+//! The simulator must detect every deliberate bug. `CAIRN_BUGS=SkipGuards,VoteAfterStart make negative` tries only the
+//! named ones.
 
 use std::fmt::Write;
 use std::sync::Mutex;
@@ -8,10 +9,10 @@ use cairn_negative::{MEDIAN_MAX, SEEDS_MAX};
 use cairn_sim::campaign::{Campaign, campaign};
 use cairn_sim::run::{CLUSTER_STEPS, STEPS};
 
-/// The switch is one for the whole process.
+/// Serializes the tests, because a bug is enabled for the whole process.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// Seeds that run before anybody looks for the first that failed.
+/// Number of seeds per batch. The search stops after the first batch with a failure.
 const SEEDS_AT_ONCE: usize = 20;
 
 /// A bug that was caught.
@@ -79,7 +80,7 @@ fn catch_all(selected: impl Fn(Fault) -> bool) -> Vec<Caught> {
     let _ = std::panic::take_hook();
     assert!(!outcomes.is_empty(), "no bug is selected");
     let escaped: Vec<Fault> = outcomes.iter().filter_map(|outcome| outcome.as_ref().err()).copied().collect();
-    assert!(escaped.is_empty(), "no check turns red within {SEEDS_MAX} seeds: {escaped:?}");
+    assert!(escaped.is_empty(), "not detected within {SEEDS_MAX} seeds: {escaped:?}");
     outcomes.into_iter().filter_map(Result::ok).collect()
 }
 
@@ -96,7 +97,7 @@ fn catch(fault: Fault, cluster: bool) -> Result<Caught, Fault> {
             return Ok(Caught { fault, check, seeds });
         }
     }
-    println!("{fault:?}: no check turns red");
+    println!("{fault:?}: not detected");
     Err(fault)
 }
 

@@ -1,4 +1,4 @@
-//! Many seeds on several threads.
+//! Campaigns: parallel runs of many seeds.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,21 +8,22 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use crate::run::{Failure, Outcome, Plan, Run, analytics, run, run_script};
 use crate::swarm::Swarm;
 
-/// Stack of a thread: expressions and plans are walked recursively.
+/// Stack size of a worker thread. Expressions and plans are traversed recursively.
 const STACK_BYTES: usize = 64 << 20;
 
-/// What came of it.
+/// The result of a campaign.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Seeds that ran.
+    /// Number of seeds run.
     pub seeds: u64,
-    /// Commits in all of them.
+    /// Total number of commits.
     pub commits: u64,
     /// Failures, by seed.
     pub failures: BTreeMap<u64, Box<Failure>>,
 }
 
-/// Runs seeds; `progress` is called with the number of seeds done, from any thread. `go_on`: also after a failure.
+/// Runs the seeds and calls `progress`, from any thread, with the number completed. Stops at the first failure unless
+/// `go_on` is set.
 pub fn campaign(seeds: Range<u64>, threads: usize, go_on: bool, progress: &(dyn Fn(u64) + Sync)) -> Report {
     let next = AtomicU64::new(seeds.start);
     let stop = AtomicBool::new(false);
@@ -50,7 +51,7 @@ pub fn campaign(seeds: Range<u64>, threads: usize, go_on: bool, progress: &(dyn 
     std::thread::scope(|scope| {
         for _ in 0..threads {
             let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
-            thread.spawn_scoped(scope, work).expect("the system gives threads");
+            thread.spawn_scoped(scope, work).expect("a thread can be spawned");
         }
     });
     report.into_inner().expect("no thread panics while it counts")
@@ -61,13 +62,13 @@ pub fn alone(plan: Plan) -> Result<Outcome, Box<Failure>> {
     on_large_stack(move || run(plan, &analytics()))
 }
 
-/// Starts the first clusters of a swarm, and lets a script do the rest: for counting what something costs, and for
-/// races that chance seldom finds.
+/// Starts the initial replica sets of a configuration and runs `script` against them. Used to count costs and to
+/// reproduce races that random runs rarely hit.
 pub fn scripted<T: Send + 'static>(swarm: Swarm, script: impl FnOnce(&mut Run) -> T + Send + 'static) -> T {
     on_large_stack(move || run_script(swarm, script))
 }
 
 fn on_large_stack<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(work).expect("the system gives a thread");
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(work).expect("a thread can be spawned");
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

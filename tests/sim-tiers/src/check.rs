@@ -1,4 +1,5 @@
-//! When all trouble is over: nothing is on its way, and everything is where it belongs.
+//! Final checks after the faults have stopped: no prepared transaction remains, and every row is on the right replica
+//! set.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -9,10 +10,10 @@ use crate::time::{MILLI, SECOND};
 use crate::workload::{PLACES, Workload, has};
 use crate::world::{HOME, World, words};
 
-/// Waits until all rests, and looks at everything.
+/// Waits until rebalancing has finished, then runs all final checks.
 pub async fn all(world: Rc<World>) -> Result<(), Trouble> {
     let mut home = world.session().await?;
-    // Somebody may just have been told to go.
+    // An instance may have been expelled just now, so wait for rebalancing to start.
     world.time.sleep(2 * world.swarm.moves + SECOND).await;
     let mut said = Vec::new();
     loop {
@@ -21,14 +22,14 @@ pub async fn all(world: Rc<World>) -> Result<(), Trouble> {
             break;
         }
         if shares != said {
-            world.say(format_args!("buckets, and those wanted: {}", words(&shares)));
+            world.say(format_args!("current and target buckets: {}", words(&shares)));
             said = shares;
         }
         world.time.sleep(100 * MILLI).await;
     }
     for cluster in clusters(&mut home).await? {
         let looked = nothing_is_prepared(&world, &cluster).await;
-        // One that was told to go may have gone meanwhile.
+        // An expelled replica set may have been removed in the meantime.
         if looked.is_err() && clusters(&mut home).await?.contains(&cluster) {
             looked?;
         }
@@ -43,7 +44,7 @@ pub async fn all(world: Rc<World>) -> Result<(), Trouble> {
     Ok(())
 }
 
-/// Writes down what the sessions of these clusters are busy with.
+/// Traces the active sessions of these replica sets and their blockers.
 pub async fn say_who_waits(world: Rc<World>, clusters: Vec<String>) {
     let busy = "select pid, state, pg_blocking_pids(pid), query from pg_stat_activity where state <> 'idle' and pid <> pg_backend_pid()";
     for cluster in clusters {
@@ -54,13 +55,13 @@ pub async fn say_who_waits(world: Rc<World>, clusters: Vec<String>) {
     }
 }
 
-/// Are all rows where they will stay?
+/// Returns whether every replica set has its target number of buckets.
 fn is_at_rest(shares: &[Vec<Option<String>>]) -> bool {
-    // A cluster that has none is about to go.
+    // A replica set without buckets is about to be removed.
     shares.iter().all(|share| share[0] == share[1] && share[0].as_deref() != Some("0"))
 }
 
-/// Names of all clusters that have something.
+/// Returns the names of all replica sets that store a table, and the primary one.
 async fn clusters(home: &mut Client) -> Result<Vec<String>, Trouble> {
     let rows = home.ask("select distinct unnest(clusters) from cairn_table order by 1").await?;
     Ok(rows.into_iter().flatten().flatten().chain([HOME.to_owned()]).collect())
@@ -80,7 +81,7 @@ async fn nothing_is_prepared(world: &World, cluster: &str) -> Result<(), Trouble
     Ok(())
 }
 
-/// Every row of a table is found by its key, and there once.
+/// Checks that every row of a table exists exactly once and can be found by its key.
 pub async fn is_found(talk: &mut Talk<'_>, table: &str) -> Option<()> {
     let mut all: BTreeMap<String, usize> = BTreeMap::new();
     for id in talk.ask(&format!("select id from {table}")).await?.into_iter().flatten().flatten() {
@@ -89,13 +90,16 @@ pub async fn is_found(talk: &mut Talk<'_>, table: &str) -> Option<()> {
     for (id, count) in all {
         let found = talk.ask(&format!("select id from {table} where id = {id}")).await?.len();
         if (count, found) != (1, 1) {
-            talk.world.accuse("place", format!("row {id} of {table} is there {count} times, and found {found} times"));
+            talk.world.accuse(
+                "place",
+                format!("row {id} of {table} occurs {count} times in a scan and {found} times in a key lookup"),
+            );
         }
     }
     Some(())
 }
 
-/// The same for the tables whose rows may be in several places.
+/// Applies [`is_found`] to those tables of a workload whose rows may be on several replica sets.
 pub async fn are_found(talk: &mut Talk<'_>, tables: &str) -> Option<()> {
     let travels = has(talk.world, Workload::Travel) || has(talk.world, Workload::Migrate);
     for (place, _) in PLACES.iter().filter(|(place, _)| travels || *place == "hot") {

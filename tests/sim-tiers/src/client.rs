@@ -1,4 +1,4 @@
-//! A client: PostgreSQL's protocol, one command after the other.
+//! A PostgreSQL client for the simulated network. It runs one command at a time.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,16 +13,16 @@ use crate::pipe::Pipe;
 /// Rows as text; `None`: NULL.
 pub type Rows = Vec<Vec<Option<String>>>;
 
-/// Why a command did not end well.
+/// The reason why a command failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Trouble {
-    /// The connection is gone.
+    /// The connection was lost.
     Lost,
-    /// The server says so.
+    /// The server returned an error.
     Refused {
         /// SQLSTATE.
         state: String,
-        /// Its words.
+        /// The primary message.
         message: String,
     },
 }
@@ -37,7 +37,7 @@ impl fmt::Display for Trouble {
 }
 
 impl Trouble {
-    /// The SQLSTATE; empty where the connection is gone.
+    /// Returns the SQLSTATE, or an empty string if the connection was lost.
     pub fn state(&self) -> &str {
         match self {
             Self::Lost => "",
@@ -46,24 +46,24 @@ impl Trouble {
     }
 }
 
-/// What a prepared statement is told when its columns have changed.
+/// The error of a prepared statement whose result columns have changed.
 pub const OUTDATED: &str = "cached plan must not change result type";
 
 /// A connection with a session.
 pub struct Client {
     pipe: BufReader<Pipe>,
-    /// Statements that were prepared, and their names.
+    /// The name of each prepared statement, by its text.
     prepared: BTreeMap<String, String>,
     names: Count,
 }
 
 impl Client {
-    /// Begins a session at a cluster.
+    /// Connects to the default database of a replica set.
     pub async fn connect(net: &Net, name: &str) -> Result<Self, Trouble> {
         Self::connect_to(net, name, OWNER).await
     }
 
-    /// The same in any of its databases.
+    /// Connects to the given database of a replica set.
     pub async fn connect_to(net: &Net, name: &str, database: &str) -> Result<Self, Trouble> {
         let pipe = net.connect(name).await.map_err(|_| Trouble::Lost)?;
         let mut client = Self { pipe: BufReader::new(pipe), prepared: BTreeMap::new(), names: Count::default() };
@@ -78,7 +78,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Runs a command, or several.
+    /// Runs one or more statements with the simple protocol.
     pub async fn ask(&mut self, command: &str) -> Result<Rows, Trouble> {
         let mut packet = Vec::new();
         message(&mut packet, b'Q', |out| text(out, command));
@@ -86,12 +86,13 @@ impl Client {
         self.answer().await
     }
 
-    /// Runs one statement by the extended protocol.
+    /// Runs one statement with the extended protocol.
     pub async fn ask_in_parts(&mut self, statement: &str) -> Result<Rows, Trouble> {
         self.execute("", Some(statement)).await
     }
 
-    /// The same as drivers do it: it is prepared only the first time, and again when it is outdated.
+    /// Runs a named prepared statement, as drivers do. It is prepared on first use, and again after its result type
+    /// changes.
     pub async fn ask_by_name(&mut self, statement: &str) -> Result<Rows, Trouble> {
         let Some(name) = self.prepared.get(statement).cloned() else {
             let name = format!("s{}", self.names.next());
@@ -126,7 +127,7 @@ impl Client {
         self.pipe.write_all(packet).await.map_err(|_| Trouble::Lost)
     }
 
-    /// Listens until the server waits for the next command.
+    /// Reads messages up to ReadyForQuery.
     async fn answer(&mut self) -> Result<Rows, Trouble> {
         let (mut rows, mut refused) = (Rows::new(), None);
         loop {
@@ -158,7 +159,7 @@ fn row(body: &[u8]) -> Vec<Option<String>> {
     (0..count).map(value).collect()
 }
 
-/// A line of COPY that has nothing to escape.
+/// Parses a line of COPY text that contains no escapes.
 fn copied(line: &str) -> Vec<Option<String>> {
     line.trim_end_matches('\n').split('\t').map(|value| Some(value.to_owned())).collect()
 }

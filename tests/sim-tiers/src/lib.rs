@@ -1,20 +1,28 @@
-//! # cairn-sim-tiers: a seeded world that tries to break one database over several clusters
+//! # cairn-sim-tiers: deterministic simulation of a sharded cluster
 //!
-//! Sessions, commits over clusters, moves of rows and what looks after them are the server's code, unchanged. Time, connections, logs and chance
-//! are simulated, all on one thread, and follow from one seed.
+//! The production code for sessions, distributed commit, rebalancing and in-doubt resolution runs unchanged. Time,
+//! connections, logs and randomness are simulated on one thread and derived from one seed.
 //!
 //! ```text
 //!   clients ---- pipes ----> home: Core ---- pipes ----> cold: Core,  hot/1: Core,  hot/2: Core, ...
 //!                             | log                        | log        | log         | log
-//!   troubles: processes die and come back, connections break, clusters come and go
+//!   faults: processes crash and restart, connections break, logs stall, replica sets join and leave
 //! ```
-//! **Reading order**: `swarm` (what varies), `run` (what happens), `workload` (what clients do, and what must stay true), `check` (what must be so at the
-//! end); below them `node` (a cluster), `log`, `net`, `pipe` and `time`.
 //!
-//! **Promises.** The same seed gives the same run, to the byte. Whoever was told that something is committed finds it for ever; whoever was told
-//! nothing finds all of it or nothing; and when the troubles end, every row is in its place and nobody waits any more.
+//! `home` is the primary replica set, which coordinates all transactions.
 //!
-//! **What it cannot see**: groups of copies (`cairn_sim::cluster`), engines other than memtx, several cores in one server.
+//! **Invariants.**
+//!
+//! - The same seed produces the same trace, byte for byte.
+//! - An acknowledged commit is never lost, and a commit with an unknown outcome is atomic.
+//! - After the faults stop, every row reaches its replica set and no session stays blocked.
+//!
+//! **Reading order.** [`swarm`] (a run's random configuration), [`run`] (the scheduler and fault injection),
+//! [`workload`] (clients and their invariants), [`check`] (final checks). They build on [`node`] (one replica set),
+//! [`log`], [`net`], [`pipe`] and [`time`].
+//!
+//! **Not covered.** Followers and leader changes (see `cairn_sim::cluster`), engines other than memtx, and servers with
+//! several cores.
 
 pub mod campaign;
 pub mod check;

@@ -1,4 +1,4 @@
-//! A cluster's log: records in memory, of which a crash leaves those that were written, and perhaps some more.
+//! A replica set's log, in memory. A crash keeps the durable records and a random prefix of the others.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use crate::pipe::Delay;
 use crate::time::Time;
 
-/// What outlives a process.
+/// The records that survive a process.
 #[derive(Debug, Default)]
 pub struct Disk {
     records: RefCell<Vec<Rc<[u8]>>>,
@@ -21,13 +21,13 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// All records, with their places.
+    /// Returns all records with their log indexes.
     pub fn records(&self) -> Vec<(LogIndex, Rc<[u8]>)> {
         let places = (1..).map(LogIndex);
         places.zip(self.records.borrow().iter().cloned()).collect()
     }
 
-    /// The process ends: the end of the log was written in part, or not at all where it stood still.
+    /// Simulates a crash. Keeps a random prefix of the unwritten records, or none if the log was stalled.
     fn cut(&self, stands: bool, rng: &mut SimRng) {
         let (mut records, written) = (self.records.borrow_mut(), self.written.get());
         let left = if stands { written } else { rng.between(written as u64, records.len() as u64) as usize };
@@ -42,28 +42,28 @@ pub struct Log {
     disk: Rc<Disk>,
     kicked: Rc<Notify>,
     ended: Rc<Cell<bool>>,
-    /// Nothing is written before this time; 0 once it writes again.
+    /// Nothing is written before this time. 0 if the log is not stalled.
     stands_until: Rc<Cell<u64>>,
 }
 
 impl Log {
-    /// Goes on where the last process ended.
+    /// Opens the log that the previous process left.
     pub fn open(disk: Rc<Disk>) -> Self {
         Self { disk, kicked: Rc::default(), ended: Rc::default(), stands_until: Rc::default() }
     }
 
-    /// Takes records and writes none until then, as a leader does that has lost its quorum.
+    /// Accepts records but writes none until `time`, like a leader that has lost its quorum.
     pub fn stand_until(&self, time: u64) {
         self.stands_until.set(time);
     }
 
-    /// The process dies.
+    /// Simulates a crash of the process.
     pub fn end(&self, rng: &mut SimRng) {
         self.ended.set(true);
         self.disk.cut(self.stands_until.get() > 0, rng);
     }
 
-    /// Writes what has gathered, again and again, and reports it.
+    /// Writes the pending records in groups and reports them durable to the shard.
     pub async fn drive(self, core: Rc<Core>, time: Time, delay: Delay, mut rng: SimRng) {
         loop {
             let upto = self.disk.records.borrow().len();

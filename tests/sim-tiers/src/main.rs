@@ -1,9 +1,9 @@
-//! The command line.
+//! The simulator's command line.
 //!
 //! ```text
-//!   sim-tiers run SEED [print]              one seed, with its trace's hash
-//!   sim-tiers campaign COUNT [FIRST] [on]   many seeds on all processors; "on": do not stop at the first failure
-//!   sim-tiers bugs                          every deliberate bug must turn a check red (with feature `deliberate-bugs`)
+//!   sim-tiers run SEED [print]              runs one seed and prints the hash of its trace
+//!   sim-tiers campaign COUNT [FIRST] [on]   runs many seeds in parallel; "on" continues after a failure
+//!   sim-tiers bugs [NAME...]                checks that deliberate bugs are detected (feature `deliberate-bugs`)
 //! ```
 
 use std::process::ExitCode;
@@ -38,7 +38,7 @@ fn one(plan: Plan) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(failure) => {
-            println!("{failure}\nagain: make sim-tiers SEED={}", failure.seed);
+            println!("{failure}\nto reproduce: make sim-tiers SEED={}", failure.seed);
             ExitCode::FAILURE
         }
     }
@@ -57,7 +57,7 @@ fn many(count: &str, rest: &[&str]) -> Option<ExitCode> {
     println!("{} seeds, {} commits in {:.1} s", report.seeds, report.commits, began.elapsed().as_secs_f64());
     let Some(failure) = report.failures.values().next() else { return Some(ExitCode::SUCCESS) };
     if !go_on {
-        println!("{failure}\nagain: make sim-tiers SEED={}", failure.seed);
+        println!("{failure}\nto reproduce: make sim-tiers SEED={}", failure.seed);
     }
     for (seed, failure) in report.failures.iter().filter(|_| go_on) {
         println!("seed {seed}: {}", failure.violation);
@@ -65,12 +65,12 @@ fn many(count: &str, rest: &[&str]) -> Option<ExitCode> {
     Some(ExitCode::FAILURE)
 }
 
-/// Tries deliberate bugs: all, or those that are named.
+/// Checks that the named deliberate bugs, or all of them, are detected.
 #[cfg(feature = "deliberate-bugs")]
 fn bugs(only: &[&str]) -> ExitCode {
     use cairn_base::fault::{Fault, switch};
 
-    /// A bug that so many seeds do not show escapes.
+    /// A bug counts as undetected after this many seeds.
     const SEEDS_MAX: u64 = 10_000;
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let mut escaped = false;
@@ -81,7 +81,7 @@ fn bugs(only: &[&str]) -> ExitCode {
         switch(None);
         match report.failures.first_key_value() {
             Some((seed, failure)) => println!("{fault:?}: {} after {} seeds", failure.violation.check, seed + 1),
-            None => println!("{fault:?}: no check turns red"),
+            None => println!("{fault:?}: not detected"),
         }
         escaped |= report.failures.is_empty();
     }

@@ -1,4 +1,4 @@
-//! The network: who can be reached where, and which connections there are.
+//! The simulated network: listeners and open connections.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,35 +12,35 @@ use crate::pipe::{Delay, HoldUp, Link, NextHoldUp, Pipe, pipe};
 use crate::time::Time;
 use crate::world::HOME;
 
-/// Connections that come to a process.
+/// The incoming connections of a process.
 pub type Arrivals = mpsc::UnboundedReceiver<Pipe>;
 
-/// All of it.
+/// The network shared by all clients and replica sets.
 pub struct Net {
     time: Time,
     delay: Delay,
     rng: RefCell<SimRng>,
-    /// Processes that listen, by the names of their clusters.
+    /// The listeners, by replica set name.
     doors: RefCell<BTreeMap<String, mpsc::UnboundedSender<Pipe>>>,
     links: RefCell<Vec<Weak<Link>>>,
     hold_up: NextHoldUp,
 }
 
 impl Net {
-    /// A network with nobody on it.
+    /// Creates a network without listeners.
     pub fn new(time: Time, delay: Delay, rng: SimRng) -> Rc<Self> {
         let (doors, links, hold_up) = Default::default();
         Rc::new(Self { time, delay, rng: RefCell::new(rng), doors, links, hold_up })
     }
 
-    /// A process listens.
+    /// Registers a listener.
     pub fn listen(&self, name: &str) -> Arrivals {
         let (door, arrivals) = mpsc::unbounded_channel();
         self.doors.borrow_mut().insert(name.to_owned(), door);
         arrivals
     }
 
-    /// A connection to whoever listens there.
+    /// Connects to the named replica set.
     pub async fn connect(&self, name: &str) -> Result<Pipe, String> {
         let delay = self.delay.draw(&mut self.rng.borrow_mut());
         self.time.sleep(delay).await;
@@ -54,16 +54,16 @@ impl Net {
                 self.links.borrow_mut().push(link);
                 Ok(own)
             }
-            _ => Err(format!("nobody listens at {name}")),
+            _ => Err(format!("no listener at {name}")),
         }
     }
 
-    /// A request of the database to another cluster is held up; `None`: no further one.
+    /// Sets or clears the next request from the coordinator to a participant that is delayed.
     pub fn hold_up(&self, next: Option<HoldUp>) {
         self.hold_up.set(next);
     }
 
-    /// Cuts one connection.
+    /// Breaks a random connection.
     pub fn cut_one(&self) {
         let mut links = self.links.borrow_mut();
         links.retain(|link| link.strong_count() > 0);

@@ -1,4 +1,4 @@
-//! A cluster: production code over a log in memory. One instance stands for a group of copies, which behaves like it.
+//! A simulated replica set: production code over an in-memory log. A single process represents the whole Raft group.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -26,53 +26,53 @@ use crate::pipe::Delay;
 use crate::time::{MILLI, Time};
 use crate::world::HOME;
 
-/// How often timeouts are looked at and old versions collected.
+/// Interval of timeout checks and garbage collection.
 const TICK: u64 = 100 * MILLI;
-/// Sessions at a time.
+/// Maximum number of sessions.
 const SESSIONS: usize = 1_000;
 /// Name of the first user, and of the database.
 pub const OWNER: &str = "cairn";
 
-/// What a process is started with.
+/// The configuration of a process.
 #[derive(Clone, Debug, Default)]
 pub struct Setting {
-    /// The tier of its own tables.
+    /// The tier of its local tables.
     pub tier: String,
-    /// Tiers that others keep, with the clusters that are configured.
+    /// The remote tiers and their configured replica sets.
     pub tiers: Vec<FarTier>,
-    /// Weights of clusters that have formed by themselves.
+    /// Rebalancing weights of replica sets that were formed automatically.
     pub weights: Vec<(String, u32)>,
-    /// Rows that move at a time.
+    /// Number of rows per rebalancing batch.
     pub rows_moved: usize,
-    /// Pause between two looks whether transactions are to be settled, in nanoseconds.
+    /// Interval between resolutions of in-doubt transactions, in nanoseconds.
     pub settles: u64,
-    /// The same for rows that are to move.
+    /// Interval between rebalancing rounds, in nanoseconds.
     pub moves: u64,
 }
 
-/// What all processes share.
+/// The environment that all processes share.
 pub struct Ground {
-    /// How far clocks may be apart, in nanoseconds.
+    /// Maximum clock skew, in nanoseconds.
     pub skew: u64,
-    /// Time.
+    /// The simulated clock.
     pub time: Time,
-    /// The way to each other.
+    /// The simulated network.
     pub net: Rc<Net>,
-    /// Large queries: done at once.
+    /// The analytical executor, which runs queries on the calling thread.
     pub analytics: Arc<Analytics>,
-    /// How long the log takes to write.
+    /// The latency of a log write.
     pub writes: Delay,
 }
 
-/// One cluster, dead or alive.
+/// One replica set, running or crashed.
 pub struct Node {
-    /// Its name and its address.
+    /// Its name, which is also its address.
     pub name: String,
     disk: Rc<Disk>,
     life: Option<Life>,
 }
 
-/// A process.
+/// A running process.
 struct Life {
     tasks: LocalSet,
     awake: Arc<Awake>,
@@ -80,7 +80,7 @@ struct Life {
     log: Log,
 }
 
-/// Has somebody something to do?
+/// A waker that records whether a set of tasks is runnable.
 #[derive(Debug, Default)]
 pub struct Awake(AtomicBool);
 
@@ -91,17 +91,17 @@ impl Wake for Awake {
 }
 
 impl Awake {
-    /// Tasks that have just been given something.
+    /// Creates the flag in the runnable state.
     pub fn new() -> Arc<Self> {
         Arc::new(Self(AtomicBool::new(true)))
     }
 
-    /// Is there something to do?
+    /// Returns whether a task is runnable.
     pub fn is_on(&self) -> bool {
         self.0.load(Relaxed)
     }
 
-    /// Lets tasks do something of what they can do now.
+    /// Polls the runnable tasks once.
     pub fn run(self: &Arc<Self>, tasks: &LocalSet) {
         self.0.store(false, Relaxed);
         let waker = Waker::from(self.clone());
@@ -110,57 +110,57 @@ impl Awake {
 }
 
 impl Node {
-    /// One that has never lived.
+    /// Creates a replica set with an empty log, without starting it.
     pub fn new(name: &str) -> Self {
         Self { name: name.to_owned(), disk: Rc::default(), life: None }
     }
 
-    /// The core of the process; `None`: there is none.
+    /// Returns the process's core, or `None` while it is down.
     pub fn core(&self) -> Option<&Rc<Core>> {
         self.life.as_ref().map(|life| &life.core)
     }
 
-    /// How many records its log has.
+    /// Returns the number of records in its log.
     pub fn records(&self) -> usize {
         self.disk.records().len()
     }
 
-    /// Can its tasks go on?
+    /// Returns whether it has runnable tasks.
     pub fn is_awake(&self) -> bool {
         self.life.as_ref().is_some_and(|life| life.awake.is_on())
     }
 
-    /// Lets them.
+    /// Polls its runnable tasks once.
     pub fn run(&self) {
         if let Some(life) = &self.life {
             life.awake.run(&life.tasks);
         }
     }
 
-    /// Gives the process something to do.
+    /// Spawns a task in the process, if that is running.
     pub fn spawn(&self, work: impl Future<Output = ()> + 'static) {
         if let Some(life) = &self.life {
             life.tasks.spawn_local(work);
         }
     }
 
-    /// Its log writes nothing until then, or until the process dies.
+    /// Stalls its log until `time` or until the process crashes.
     pub fn stall_until(&self, time: u64) {
         if let Some(life) = &self.life {
             life.log.stand_until(time);
         }
     }
 
-    /// The process dies.
+    /// Crashes the process.
     pub fn die(&mut self, rng: &mut SimRng) {
         if let Some(life) = self.life.take() {
             life.log.end(rng);
         }
     }
 
-    /// A process starts, as `server/src/node.rs` starts one. Errors: it refuses.
+    /// Starts the process as the server does, recovering from the log. Returns the message of a startup error.
     pub fn start(&mut self, ground: &Rc<Ground>, setting: &Setting, rng: &mut SimRng) -> Result<(), String> {
-        // Each start may be on another machine: the date can go back, too.
+        // Each start may be on another machine, so the wall clock can also go back.
         let clock = ground.time.clock(rng.choose(&[0, ground.skew / 2, ground.skew]));
         let engine: Arc<dyn Engine> = Arc::new(
             Memtx::open(MemtxConfig { memory_bytes_max: None }, None, &|_, _| {}).map_err(|error| error.to_string())?,
@@ -180,7 +180,8 @@ impl Node {
         shard.finish_recovery().map_err(|error| error.to_string())?;
         let memtx = EngineEntry { name: "memtx".into(), code: MEMTX_CODE };
         let config = CoreConfig {
-            // A table that changes its engine gets new spaces, also where only the name is another.
+            // `twin` is a second name for memtx. Changing a table's engine to it still rewrites the table into new
+            // spaces.
             engines: vec![memtx.clone(), EngineEntry { name: "twin".into(), ..memtx.clone() }],
             large_objects: memtx,
             tier: setting.tier.clone(),
@@ -225,7 +226,7 @@ fn split(rng: &mut SimRng) -> SimRng {
     rng.split()
 }
 
-/// Timeouts, and collection of old versions.
+/// Handles timeouts and collects old versions.
 async fn keep(core: Rc<Core>, engine: Arc<dyn Engine>, time: Time, kicked: Rc<Notify>) {
     loop {
         let deadline = core.with_shard(|shard| shard.next_deadline()).unwrap_or(u64::MAX);
@@ -240,7 +241,7 @@ async fn keep(core: Rc<Core>, engine: Arc<dyn Engine>, time: Time, kicked: Rc<No
     }
 }
 
-/// Serves whoever comes.
+/// Accepts and serves connections.
 async fn receive(core: Rc<Core>, mut arrivals: Arrivals, cancels: Cancels, keeps_readers: bool) {
     let reception = Rc::new(Reception {
         core,
@@ -258,19 +259,19 @@ async fn receive(core: Rc<Core>, mut arrivals: Arrivals, cancels: Cancels, keeps
     while let Some(pipe) = arrivals.recv().await {
         let reception = reception.clone();
         tokio::task::spawn_local(async move {
-            // Whoever has come is told, or has gone.
+            // An error has been sent to the client, or the client has disconnected.
             let _ = serve(Stream::Inside(Box::new(pipe)), &reception).await;
         });
     }
 }
 
-/// As `server/src/tiers.rs` does.
+/// Spawns the tasks that resolve in-doubt transactions and rebalance rows, as the server does.
 fn look_after(core: &Rc<Core>, time: &Time, setting: &Setting) {
     let (settles, moves) = (setting.settles, setting.moves);
     let (own, own_time) = (core.clone(), time.clone());
     tokio::task::spawn_local(async move {
         while !own.has_failed() {
-            // Who cannot be reached now is asked again.
+            // Unreachable participants are retried in the next round.
             let _ = own.settle_tiers().await;
             own_time.sleep(settles).await;
         }
@@ -278,14 +279,14 @@ fn look_after(core: &Rc<Core>, time: &Time, setting: &Setting) {
     let (own, own_time) = (core.clone(), time.clone());
     tokio::task::spawn_local(async move {
         while !own.has_failed() {
-            // As above: `Core::notes_on_tiers` says what is wrong.
+            // Failures are retried in the next round. `Core::notes_on_tiers` reports them.
             let _ = own.balance_tiers().await;
             own_time.sleep(moves).await;
         }
     });
 }
 
-/// What a process does for sessions.
+/// The simulated implementation of the services that sessions need.
 struct Port {
     ground: Rc<Ground>,
     kicked: Rc<Notify>,
@@ -297,7 +298,7 @@ impl Services for Port {
     }
 
     fn fetch(&self, _: ReadTask) -> LocalFuture<Result<(), EngineError>> {
-        // All is in memory.
+        // All data is in memory.
         Box::pin(std::future::ready(Ok(())))
     }
 
@@ -327,18 +328,18 @@ impl Services for Port {
     }
 }
 
-/// Counts what happens.
+/// A counter.
 #[derive(Debug, Default)]
 pub struct Count(Cell<u64>);
 
 impl Count {
-    /// The next number, from 1 on.
+    /// Returns the next number, starting at 1.
     pub fn next(&self) -> u64 {
         self.0.set(self.0.get() + 1);
         self.0.get()
     }
 
-    /// The last one.
+    /// Returns the last number issued.
     pub fn last(&self) -> u64 {
         self.0.get()
     }

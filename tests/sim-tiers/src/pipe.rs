@@ -1,4 +1,4 @@
-//! Connections in memory: what is said arrives later, in order, or not at all.
+//! In-memory connections. Bytes arrive in order after a delay, unless the connection breaks.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -15,46 +15,47 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::time::{Sleep, Time};
 
-/// How long messages take, in nanoseconds.
+/// A distribution of delays, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct Delay {
-    /// At least.
+    /// The minimum.
     pub least: u64,
-    /// At most, as a rule.
+    /// The usual maximum.
     pub most: u64,
-    /// So many of a hundred take many times that: many others overtake them.
+    /// Percentage of delays drawn from a much wider range, so that messages on other connections arrive first.
     pub late: u64,
 }
 
-/// How much longer than all others a message may take.
+/// The factor by which a late message may exceed the usual maximum.
 const LATE: u64 = 20;
 
 impl Delay {
-    /// One of them.
+    /// Draws a delay.
     pub fn draw(self, rng: &mut SimRng) -> u64 {
         let most = if self.late > 0 && rng.percent(self.late) { LATE * self.most } else { self.most };
         rng.between(self.least, most.max(self.least))
     }
 }
 
-/// The next request with these words is held up on its way. Its sender finds the connection lost at once; the other end hears it much later.
+/// Delays the next request that contains a given text. The sender sees a broken connection immediately, but the
+/// receiver still gets the request later.
 #[derive(Clone, Copy, Debug)]
 pub struct HoldUp {
-    /// A part of it.
+    /// The text to match.
     pub words: &'static str,
-    /// For how long, in nanoseconds.
+    /// The delay, in nanoseconds.
     pub time: u64,
 }
 
-/// What is about to happen to one of the connections that share this.
+/// The pending delay, which applies to the first matching request on any connection that shares it.
 pub type NextHoldUp = Rc<Cell<Option<HoldUp>>>;
 
-/// One direction.
+/// One direction of a connection.
 #[derive(Default)]
 struct Way {
-    /// When it arrives, and what.
+    /// Data in flight, with arrival times.
     sent: VecDeque<(u64, Vec<u8>)>,
-    /// Nothing more comes after this moment.
+    /// The time at which the reader sees the end of the stream.
     closed: Option<u64>,
     last: u64,
     reader: Option<Waker>,
@@ -68,7 +69,7 @@ impl Way {
     }
 }
 
-/// What both ends have in common.
+/// The state shared by both ends.
 pub struct Link {
     time: Time,
     delay: Delay,
@@ -78,7 +79,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// The connection is lost: what is on its way, too.
+    /// Breaks the connection and discards the data in flight.
     pub fn cut(&self) {
         self.broken.set(true);
         self.ways.iter().for_each(|way| way.borrow_mut().wake());
@@ -89,14 +90,14 @@ impl Link {
     }
 }
 
-/// One end.
+/// One end of a connection.
 pub struct Pipe {
     link: Rc<Link>,
-    /// Where it writes; it reads the other.
+    /// Index of the direction that this end writes. It reads the other.
     own: usize,
     sleep: Option<Sleep>,
     hold_up: NextHoldUp,
-    /// For this end the connection is lost.
+    /// Whether this end considers the connection broken.
     has_given_up: bool,
 }
 
@@ -106,7 +107,7 @@ impl fmt::Debug for Pipe {
     }
 }
 
-/// A new connection. `hold_up` is about what the first end says.
+/// Creates a connection. `hold_up` applies to writes on the first end.
 pub fn pipe(time: &Time, delay: Delay, rng: SimRng, hold_up: NextHoldUp) -> (Pipe, Pipe) {
     let ways = [RefCell::default(), RefCell::default()];
     let link = Rc::new(Link { time: time.clone(), delay, rng: RefCell::new(rng), ways, broken: Cell::new(false) });
@@ -115,7 +116,7 @@ pub fn pipe(time: &Time, delay: Delay, rng: SimRng, hold_up: NextHoldUp) -> (Pip
 }
 
 impl Pipe {
-    /// What can cut it.
+    /// Returns the shared state, through which the connection can be broken.
     pub fn link(&self) -> &Rc<Link> {
         &self.link
     }
@@ -154,7 +155,7 @@ impl AsyncRead for Pipe {
         drop(way);
         *sleep = next.map(|next| link.time.until(next));
         if let Some(sleep) = sleep {
-            // It lies in the future.
+            // The deadline is in the future, so this only registers the waker.
             let _ = Pin::new(sleep).poll(context);
         }
         Poll::Pending
@@ -164,7 +165,7 @@ impl AsyncRead for Pipe {
 impl AsyncWrite for Pipe {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let Self { link, own, hold_up, has_given_up, .. } = self.get_mut();
-        // Whoever writes to one that has gone is told at once.
+        // A write to a closed peer fails immediately.
         let gone = link.ways[1 - *own].borrow().closed.is_some_and(|closed| closed <= link.time.now());
         if link.broken.get() || gone || *has_given_up {
             return Poll::Ready(Err(reset()));

@@ -1,4 +1,4 @@
-//! One seed from start to end.
+//! Runs one seed: schedules the clients and processes, and injects faults.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -25,33 +25,35 @@ use crate::time::{MILLI, SECOND, Time};
 use crate::workload;
 use crate::world::{HOME, World};
 
-/// Commits after which clients come to an end.
+/// Clients stop after this many commits.
 const COMMITS: u64 = 60;
-/// Troubles after which they do: where these come faster than answers, more of them show nothing new.
+/// Clients stop after this many faults. If faults come faster than responses, more of them show nothing new.
 const TROUBLES: u64 = 30;
-/// Time after which they do.
+/// Clients stop after this simulated time.
 const TIME: u64 = 20 * SECOND;
-/// Time in which everything must come to rest when trouble has ended. Two clusters that leave, a row at a time over a slow network, take 150 s.
+/// Time limit for the cluster to converge after the faults stop. Draining two replica sets one row at a time over a
+/// slow network takes 150 s.
 const REST: u64 = 600 * SECOND;
-/// Longest time for which a request is held up.
+/// Maximum delay of a request.
 const HELD: u64 = 2 * SECOND;
-/// Longest time for which a log stands still.
+/// Maximum duration of a log stall.
 const STALL: u64 = 3 * SECOND;
-/// Any request may be; those that change something for good are too few to be met by chance.
+/// Texts that select the request to delay. The empty one matches any request. The others select requests with durable
+/// effects, which are too rare to be hit by chance.
 const HELD_WORDS: [&str; 6] = ["", "TABLE", "PREPARE", "COMMIT", "COMMIT\0", SYNC];
-/// The message that commits a statement.
+/// The Sync message, which commits an autocommit statement.
 const SYNC: &str = "S\0\0\0\x04";
 
-/// What to run.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// Every decision follows from it.
+    /// Determines every random decision.
     pub seed: u64,
-    /// Print the trace as it comes.
+    /// Whether to print each trace line.
     pub print: bool,
 }
 
-/// A run that found nothing wrong.
+/// The result of a run that passed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Outcome {
     /// Hash of the trace.
@@ -62,12 +64,12 @@ pub struct Outcome {
     pub commits: u64,
 }
 
-/// A run that found something wrong.
+/// The result of a run that failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// Its seed.
     pub seed: u64,
-    /// The check and what it says.
+    /// The failed check and its message.
     pub violation: Violation,
     /// The last lines of the trace.
     pub last: Vec<String>,
@@ -81,7 +83,7 @@ impl fmt::Display for Failure {
 }
 
 thread_local! {
-    /// What panicked on this thread, while a seed runs: tasks end with that, and nobody else hears of it.
+    /// Panics on this thread during a run. Tokio catches a task's panic, so it would otherwise go unnoticed.
     static PANICS: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
@@ -97,7 +99,7 @@ fn note_panics() {
     PANICS.set(Some(Vec::new()));
 }
 
-/// Queries that are done where they are asked.
+/// Creates an analytical executor that runs queries on the calling thread.
 pub fn analytics() -> Arc<Analytics> {
     let config = AnalyticsConfig {
         query_memory_bytes_max: 64 << 20,
@@ -120,7 +122,7 @@ pub fn run(plan: Plan, analytics: &Arc<Analytics>) -> Result<Outcome, Box<Failur
     let world = run.world.clone();
     let done = catch_unwind(AssertUnwindSafe(|| run.play()));
     let panic = PANICS.take().unwrap_or_default().into_iter().next();
-    let violation = match panic.or(done.err().map(|_| "a panic without words".to_owned())) {
+    let violation = match panic.or(done.err().map(|_| "panic without a message".to_owned())) {
         Some(what) => Some(Violation { check: "panic", what }),
         None => world.violation(),
     };
@@ -128,14 +130,14 @@ pub fn run(plan: Plan, analytics: &Arc<Analytics>) -> Result<Outcome, Box<Failur
     match violation {
         None => Ok(Outcome { hash, lines, commits: world.commits.get() }),
         Some(violation) => {
-            // What has panicked may be left in halves.
+            // The state may be inconsistent after a panic, so skip the destructors.
             std::mem::forget(run);
             Err(Box::new(Failure { seed: plan.seed, violation, last }))
         }
     }
 }
 
-/// A run without troubles, and without clients but those of the script.
+/// Runs a script without random faults or workload clients.
 pub(crate) fn run_script<T>(swarm: Swarm, script: impl FnOnce(&mut Run) -> T) -> T {
     let runtime = idle_runtime();
     let _entered = runtime.enter();
@@ -144,18 +146,18 @@ pub(crate) fn run_script<T>(swarm: Swarm, script: impl FnOnce(&mut Run) -> T) ->
     script(&mut run)
 }
 
-/// For timers of connections. Nobody turns it: they never fire.
+/// Creates a runtime for the connections' Tokio timers. It is never driven, so they never fire.
 fn idle_runtime() -> Runtime {
     tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime")
 }
 
-/// A run under way.
+/// A simulation in progress.
 pub struct Run {
-    /// What clients see of it.
+    /// The state shared with the clients.
     pub world: Rc<World>,
     ground: Rc<Ground>,
     nodes: Vec<Node>,
-    /// Clients.
+    /// The client tasks.
     tasks: LocalSet,
     awake: Arc<Awake>,
     setting: Setting,
@@ -205,10 +207,10 @@ impl Run {
             while self.world.time.now() < calm && goes_on(&self.world) {
                 self.run_for(MILLI.min(calm - self.world.time.now()));
             }
-            // In every run a cluster comes, and rows move to it.
+            // The first event is always a join, so that every run rebalances rows.
             if number == 0 { self.join() } else { self.trouble() }
         }
-        self.world.say(format_args!("trouble is over"));
+        self.world.say(format_args!("faults stop"));
         self.world.is_over.set(true);
         self.world.net.hold_up(None);
         let all_arrived = self.world.time.now() + HELD;
@@ -218,7 +220,7 @@ impl Run {
         if !self.run_until(|| clients.get() == 0) {
             let clusters = self.nodes.iter().map(|node| node.name.clone()).collect();
             self.wait_for(check::say_who_waits(self.world.clone(), clusters));
-            return self.world.accuse("live", "clients do not come to an end");
+            return self.world.accuse("live", "the clients did not finish");
         }
         if self.world.swarm.troubles.iter().any(|(trouble, weight)| *trouble == Trouble::HoldUp && *weight > 0) {
             let world = self.world.clone();
@@ -229,7 +231,7 @@ impl Run {
         }
     }
 
-    /// Makes the first clusters and all tables.
+    /// Starts the initial replica sets and creates all tables.
     fn prepare(&mut self) {
         for place in 0..self.nodes.len() {
             self.start(place);
@@ -253,25 +255,25 @@ impl Run {
             Some(())
         });
         if ready.flatten().is_none() {
-            self.world.accuse("start", "tables cannot be made");
+            self.world.accuse("start", "could not create the tables");
         }
     }
 
-    /// Everything comes to rest, and is looked at.
+    /// Waits for the cluster to converge and runs the final checks.
     fn rest(&mut self) {
         match self.wait_for(check::all(self.world.clone())) {
             Some(Ok(())) => {}
-            Some(Err(trouble)) => self.world.accuse("live", format!("the end cannot be looked at: {trouble}")),
-            None => self.world.accuse("live", "it does not come to rest"),
+            Some(Err(trouble)) => self.world.accuse("live", format!("the final checks failed to run: {trouble}")),
+            None => self.world.accuse("live", "the cluster did not converge"),
         }
     }
 
-    /// How many records the log of a cluster has.
+    /// Returns the number of records in a replica set's log.
     pub fn records(&self, cluster: &str) -> Option<usize> {
         self.nodes.iter().find(|node| node.name == cluster).map(Node::records)
     }
 
-    /// Does something on the clients' side. `None`: it does not end.
+    /// Runs a client-side future to completion. Returns `None` on timeout.
     pub fn wait_for<T: 'static>(&mut self, work: impl Future<Output = T> + 'static) -> Option<T> {
         let answer = Rc::new(RefCell::new(None));
         let answered = answer.clone();
@@ -283,7 +285,7 @@ impl Run {
         answer.take()
     }
 
-    /// Lets everybody work until something is so. `false`: it takes too long.
+    /// Runs the simulation until the condition holds. Returns `false` on timeout.
     fn run_until(&mut self, is_so: impl Fn() -> bool) -> bool {
         let end = self.world.time.now() + REST;
         while !is_so() && self.world.time.now() < end {
@@ -293,7 +295,7 @@ impl Run {
         is_so()
     }
 
-    /// Lets everybody work for a while.
+    /// Runs the simulation for `nanos` of simulated time.
     fn run_for(&mut self, nanos: u64) {
         let end = self.world.time.now() + nanos;
         loop {
@@ -341,7 +343,8 @@ impl Run {
         self.start(place);
     }
 
-    /// What a cluster does meanwhile, others may see and forget; then it may never have happened.
+    /// Stalls a random log and usually crashes its process afterwards. Other replica sets may by then have seen writes
+    /// that the crash loses.
     fn stall_one(&mut self) {
         let (place, time) = (self.rng.place(self.nodes.len()), self.rng.between(MILLI, STALL));
         self.stall(&self.nodes[place].name, time);
@@ -351,22 +354,22 @@ impl Run {
         }
     }
 
-    /// The log of a cluster stands still for so long.
+    /// Stalls a replica set's log for `time` nanoseconds.
     pub fn stall(&self, cluster: &str, time: u64) {
-        self.world.say(format_args!("the log of {cluster} stands still for {} ms", time / MILLI));
+        self.world.say(format_args!("the log of {cluster} stalls for {} ms", time / MILLI));
         self.nodes[self.place_of(cluster)].stall_until(self.world.time.now() + time);
     }
 
-    /// A cluster dies and comes back.
+    /// Crashes and restarts a replica set.
     pub fn restart(&mut self, cluster: &str) {
         self.die(self.place_of(cluster));
     }
 
     fn place_of(&self, cluster: &str) -> usize {
-        self.nodes.iter().position(|node| node.name == cluster).expect("there is such a cluster")
+        self.nodes.iter().position(|node| node.name == cluster).expect("the replica set exists")
     }
 
-    /// One of the troubles.
+    /// Injects a random fault or membership change.
     fn trouble(&mut self) {
         self.tend();
         let troubles = self.world.swarm.troubles.clone();
@@ -389,7 +392,7 @@ impl Run {
         }
     }
 
-    /// A new instance asks the database for its place.
+    /// Registers a new instance in the tier `hot`.
     fn join(&mut self) {
         let Some(core) = self.nodes[0].core().cloned() else { return };
         if core.replica_sets().len() >= 4 {
@@ -405,7 +408,7 @@ impl Run {
         });
     }
 
-    /// Somebody is told to go.
+    /// Expels a random instance.
     fn leave(&mut self) {
         let Some(core) = self.nodes[0].core().cloned() else { return };
         let sets = core.replica_sets();
@@ -417,17 +420,17 @@ impl Run {
         self.release(name);
     }
 
-    /// The instance of this name is told to go.
+    /// Expels the named instance.
     pub fn release(&mut self, name: String) {
         let Some(core) = self.nodes[0].core().cloned() else { return };
         let world = self.world.clone();
         self.nodes[0].spawn(async move {
             let released = core.release_instance(&name).await;
-            world.say(format_args!("{name} is to go: {:?}", released.map_err(|error| error.to_string())));
+            world.say(format_args!("{name} is expelled: {:?}", released.map_err(|error| error.to_string())));
         });
     }
 
-    /// Processes of clusters that the database has formed come up; those of whom it knows nothing any more end.
+    /// Starts processes for the replica sets that the coordinator has formed, and stops those that it has removed.
     fn tend(&mut self) {
         let Some(core) = self.nodes[0].core().cloned() else { return };
         let sets: Vec<String> = core.replica_sets().iter().map(|set| set.name()).collect();

@@ -1,4 +1,5 @@
-//! What a run varies. Each lives in its own corner: a fault often needs one kind of trouble to be frequent and the others to be absent.
+//! Swarm testing: each seed draws its own configuration. A bug often needs one kind of fault to be frequent and the
+//! others to be absent.
 
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
@@ -8,44 +9,44 @@ use crate::pipe::Delay;
 use crate::time::{MICRO, MILLI, SECOND};
 use crate::workload::Workload;
 
-/// Everything that a run varies.
+/// The randomized configuration of a run.
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// Clients.
+    /// Number of clients.
     pub clients: u64,
-    /// What they do, and how often.
+    /// The workloads and their weights.
     pub workloads: Vec<(Workload, u64)>,
-    /// The database in which they do it.
+    /// The database that holds the tables.
     pub database: &'static str,
-    /// How they send their statements.
+    /// The protocol that clients use.
     pub speech: Speech,
-    /// Have accounts a primary key?
+    /// Whether the account tables have a primary key.
     pub has_keys: bool,
-    /// Are children looked at only when their transaction ends?
+    /// Whether the foreign key of `child` is deferred.
     pub defers: bool,
     /// Longest pause between two transactions, in nanoseconds.
     pub pause: u64,
-    /// How often in a hundred times a client thinks between two statements of a transaction.
+    /// Percentage of statements after which a client pauses inside its transaction.
     pub thinks: u64,
-    /// How long messages take.
+    /// The network latency.
     pub messages: Delay,
-    /// How long the logs take to write.
+    /// The latency of a log write.
     pub writes: Delay,
-    /// Time between two troubles, in nanoseconds.
+    /// The time between two faults.
     pub calm: Delay,
-    /// How often each trouble comes.
+    /// The faults and their weights.
     pub troubles: Vec<(Trouble, u64)>,
-    /// How long a cluster is away, in nanoseconds.
+    /// The downtime of a crashed replica set.
     pub absence: Delay,
-    /// Clusters of the tier whose tables are spread, at the beginning.
+    /// Initial number of replica sets in the sharded tier.
     pub clusters: u64,
-    /// Rows that move at a time.
+    /// Number of rows per rebalancing batch.
     pub rows_moved: u64,
-    /// Pause between two looks whether transactions are to be settled, in nanoseconds.
+    /// Interval between resolutions of in-doubt transactions, in nanoseconds.
     pub settles: u64,
-    /// The same for rows that are to move.
+    /// Interval between rebalancing rounds, in nanoseconds.
     pub moves: u64,
-    /// How far the clusters' clocks may be apart, in nanoseconds.
+    /// Maximum clock skew between replica sets, in nanoseconds.
     pub skew: u64,
 }
 
@@ -54,43 +55,44 @@ pub struct Swarm {
 pub enum Speech {
     /// As a simple query.
     Simple,
-    /// By the extended protocol.
+    /// With the extended protocol and the unnamed statement.
     Unnamed,
-    /// The same, prepared once in each session.
+    /// With the extended protocol, prepared once per session.
     Named,
 }
 
-/// What happens to clusters.
+/// A fault or membership change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trouble {
-    /// The database's own cluster dies and comes back.
+    /// The coordinator crashes and restarts.
     HomeDies,
-    /// Another one does.
+    /// Another replica set crashes and restarts.
     OtherDies,
-    /// A cluster's log stands still, and perhaps the cluster dies of it.
+    /// A replica set's log stalls, and its process may then crash.
     Stall,
     /// A connection breaks.
     Cut,
-    /// A request to another cluster arrives long after its sender has given up.
+    /// A request reaches a participant long after the coordinator has given up on it.
     HoldUp,
-    /// A cluster comes.
+    /// A replica set joins.
     Join,
-    /// One is told to go.
+    /// A replica set is expelled.
     Leave,
 }
 
 impl Swarm {
-    /// For a script: so many clusters and no workload, with a fixed time for each message and each write of a log.
+    /// Returns a configuration for a script: `clusters` sharded replica sets, no workload, and fixed network and log
+    /// latencies.
     pub fn fixed(clusters: u64, message: u64, write: u64) -> Self {
         let fixed = |time| Delay { least: time, most: time, late: 0 };
         let (messages, writes) = (fixed(message), fixed(write));
         Self { workloads: Vec::new(), database: OWNER, clusters, messages, writes, ..Self::draw(&mut SimRng::new(0)) }
     }
 
-    /// The corner of this seed.
+    /// Draws the configuration of a run.
     pub fn draw(rng: &mut SimRng) -> Self {
         let delay = |least, most| Delay { least, most, late: 0 };
-        // Each has tables that must be made, moved and looked at.
+        // Use at most two workloads, because each has tables to create, move and check.
         let first = rng.place(Workload::ALL.len());
         let second = rng.place(2 * Workload::ALL.len());
         let workloads = Workload::ALL.iter().enumerate();
@@ -139,7 +141,7 @@ impl Swarm {
             absence: rng.choose(&[delay(0, MILLI), delay(MILLI, 100 * MILLI), delay(100 * MILLI, 3 * SECOND)]),
             clusters: rng.between(1, 3),
             rows_moved: rng.choose(&[1, 2, 5, 500]),
-            // Each look asks all clusters.
+            // Each round queries all replica sets.
             settles: rng.choose(&[100 * MILLI, 500 * MILLI, 2 * SECOND]),
             moves: rng.choose(&[5 * MILLI, 50 * MILLI, 500 * MILLI]),
             skew: rng.choose(&[0, 2 * MILLI, 10 * SECOND, 10 * SECOND]),

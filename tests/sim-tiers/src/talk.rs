@@ -1,31 +1,31 @@
-//! A transaction as its client sees it.
+//! A client's view of one transaction, with the handling of errors and lost connections.
 
 use crate::client::{Client, Rows, Trouble};
 use crate::world::World;
 
-/// How a transaction ended.
+/// The outcome of a commit that did not certainly fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// It has committed.
+    /// The commit was acknowledged.
     Committed,
-    /// Nobody has said whether it has.
+    /// The transaction may or may not have committed.
     Unknown,
 }
 
-/// Who speaks, and what they may be told.
+/// A client's connection and the errors that it expects.
 pub struct Talk<'a> {
-    /// The world.
+    /// The shared simulation state.
     pub world: &'a World,
     /// The client's number.
     pub who: u64,
     /// `None`: the connection is lost.
     pub client: &'a mut Option<Client>,
-    /// An error that the work explains.
+    /// SQLSTATEs that the workload expects, separated by spaces.
     pub but: &'static str,
 }
 
 impl Talk<'_> {
-    /// Says something within a transaction. `None`: nothing of that is left.
+    /// Runs a statement inside a transaction. Returns `None` if it failed and the transaction was rolled back.
     pub async fn ask(&mut self, statement: &str) -> Option<Rows> {
         let client = self.client.as_mut()?;
         match self.world.ask(self.who, client, statement, self.but).await {
@@ -40,7 +40,7 @@ impl Talk<'_> {
         None
     }
 
-    /// Says something after which a transaction has committed, if it went well. `None`: nothing is left of it.
+    /// Runs a statement that commits a transaction. Returns `None` if the transaction certainly aborted.
     pub async fn commit(&mut self, statement: &str) -> Option<(Fate, Rows)> {
         let client = self.client.as_mut()?;
         match self.world.ask(self.who, client, statement, self.but).await {

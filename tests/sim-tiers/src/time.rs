@@ -1,4 +1,4 @@
-//! Time that passes only when nobody has anything to do.
+//! Simulated time, which advances only when no task is runnable.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,19 +20,19 @@ pub const SECOND: u64 = 1_000 * MILLI;
 /// When every simulation begins: 2027-01-15, in microseconds since 1970.
 const BEGINNING: u64 = 1_800_000_000_000_000;
 
-/// The clock, and who waits for it.
+/// The clock and its timers.
 #[derive(Clone, Debug)]
 pub struct Time(Rc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     clock: SimClock,
-    /// By moment; those of the same one in the order in which they came.
+    /// Ordered by deadline, and then by registration.
     timers: RefCell<BTreeMap<(u64, u64), Waker>>,
     count: Cell<u64>,
 }
 
-/// The clock of one machine.
+/// One machine's clock, whose wall time is offset.
 #[derive(Debug)]
 struct Ahead {
     clock: SimClock,
@@ -57,7 +57,7 @@ impl Default for Time {
 }
 
 impl Time {
-    /// What production code asks: a clock whose date is so many nanoseconds ahead.
+    /// Returns a clock for production code whose wall time is `ahead` nanoseconds fast.
     pub fn clock(&self, ahead: u64) -> Rc<dyn Clock> {
         Rc::new(Ahead { clock: self.0.clock.clone(), micros: ahead / MICRO })
     }
@@ -67,17 +67,18 @@ impl Time {
         self.0.clock.monotonic_nanos()
     }
 
-    /// Waits for so many nanoseconds.
+    /// Sleeps for `nanos` nanoseconds.
     pub fn sleep(&self, nanos: u64) -> Sleep {
         self.until(self.now().saturating_add(nanos))
     }
 
-    /// Waits for a moment.
+    /// Sleeps until the time `at`.
     pub fn until(&self, at: u64) -> Sleep {
         Sleep { time: self.clone(), at, place: None }
     }
 
-    /// Lets time pass up to the next moment that somebody waits for, but no further than `most`. `false`: nobody waits for one before.
+    /// Advances to the next deadline and fires its timers. If there is none up to `most`, advances to `most` and
+    /// returns `false`.
     pub fn pass(&self, most: u64) -> bool {
         let next = self.0.timers.borrow().first_key_value().map(|((at, _), _)| *at).filter(|at| *at <= most);
         let now = self.now();
@@ -90,7 +91,7 @@ impl Time {
     }
 }
 
-/// Ends at its moment.
+/// A future that completes at its deadline.
 #[derive(Debug)]
 pub struct Sleep {
     time: Time,
@@ -119,7 +120,7 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         if let Some(place) = self.place {
-            // The waker may be the last to know its task, which may drop others.
+            // Dropping the waker may drop its task and further timers, so release the borrow first.
             let waker = self.time.0.timers.borrow_mut().remove(&place);
             drop(waker);
         }

@@ -1,4 +1,4 @@
-//! What clients and troubles share.
+//! The simulation state shared by the clients and the fault injector.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -14,32 +14,32 @@ use crate::swarm::{Speech, Swarm};
 use crate::time::{MILLI, Time};
 use crate::workload::Ledger;
 
-/// Name of the database's own cluster.
+/// Name of the primary replica set, which is the coordinator.
 pub const HOME: &str = "home";
 
-/// All of it.
+/// The shared state of a run.
 pub struct World {
-    /// What this run varies.
+    /// The configuration of this run.
     pub swarm: Swarm,
-    /// Time.
+    /// The simulated clock.
     pub time: Time,
     /// The network.
     pub net: Rc<Net>,
-    /// What clients have seen and done.
+    /// The history that clients have observed.
     pub ledger: Ledger,
-    /// Clients come to an end.
+    /// Set when clients must stop.
     pub is_over: Cell<bool>,
-    /// Transactions that have committed.
+    /// Number of committed transactions.
     pub commits: Cell<u64>,
     trace: RefCell<Trace>,
     violation: RefCell<Option<Violation>>,
 }
 
-/// Errors that trouble between clusters explains.
+/// SQLSTATEs that conflicts and injected faults can cause.
 const EXPLAINED: [&str; 7] = ["40001", "40P01", "40003", "55P03", "08000", "57P01", "57014"];
 
 impl World {
-    /// A world in which nothing has happened.
+    /// Creates the initial state.
     pub fn new(swarm: Swarm, time: Time, net: Rc<Net>, print: bool) -> Rc<Self> {
         let (ledger, is_over, commits, violation) = Default::default();
         let trace = RefCell::new(Trace::new(print));
@@ -51,12 +51,12 @@ impl World {
         self.trace.borrow_mut().line(self.time.now(), text);
     }
 
-    /// Works on the trace.
+    /// Passes the trace to `work`.
     pub fn with_trace<T>(&self, work: impl FnOnce(&Trace) -> T) -> T {
         work(&self.trace.borrow())
     }
 
-    /// A check has failed. The first one counts.
+    /// Reports a failed check and stops the clients. Only the first violation is kept.
     pub fn accuse(&self, check: &'static str, what: impl Into<String>) {
         let what = what.into();
         self.say(format_args!("{check}: {what}"));
@@ -64,12 +64,12 @@ impl World {
         self.is_over.set(true);
     }
 
-    /// The check that has failed.
+    /// Returns the first violation.
     pub fn violation(&self) -> Option<Violation> {
         self.violation.borrow().clone()
     }
 
-    /// Asks, and writes it down. `but`: an error that the work explains, beside those that trouble does.
+    /// Runs a command and traces its result. An error is a violation unless it is in `EXPLAINED` or in `but`.
     pub async fn ask(&self, who: u64, client: &mut Client, command: &str, but: &str) -> Result<Rows, Trouble> {
         let answer = match self.swarm.speech {
             _ if command.contains(';') => client.ask(command).await,
@@ -92,12 +92,12 @@ impl World {
         answer
     }
 
-    /// A session at home, in the database that has the tables.
+    /// Connects to the workloads' database on the coordinator.
     pub async fn session(&self) -> Result<Client, Trouble> {
         Client::connect_to(&self.net, HOME, self.swarm.database).await
     }
 
-    /// The same as soon as there is one. `None`: clients come to an end.
+    /// Retries [`Self::session`] until it succeeds. Returns `None` if clients must stop.
     pub async fn connect(&self, rng: &mut SimRng) -> Option<Client> {
         while !self.is_over.get() {
             if let Ok(client) = self.session().await {
@@ -110,7 +110,7 @@ impl World {
     }
 }
 
-/// Rows in a few words.
+/// Formats rows on one line.
 pub fn words(rows: &Rows) -> String {
     let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
     rows.iter().map(|row| row.iter().map(value).collect::<Vec<_>>().join(",")).collect::<Vec<_>>().join(";")

@@ -1,4 +1,4 @@
-//! Images with right checksums and wrong contents, in the grids of `docs/formats/image.md`.
+//! Checkpoint files with valid checksums and invalid contents, laid out as in `docs/formats/image.md`.
 
 use std::path::Path;
 
@@ -13,14 +13,14 @@ const BLOCK: u8 = 1;
 const FOOTER: u8 = 2;
 const WINDOW: u8 = 3;
 const WINDOW_BYTES: usize = 256 << 10;
-/// Where a window may begin.
+/// The alignment of a window.
 const PAGE_BYTES: usize = 4096;
 const SNAPSHOT: u64 = 1000;
-/// More decompressed bytes than that no block of this target has. Larger ones are possible (one row of 1 GiB) and cost the
-/// memory that they say, so a fuzzer must not say so.
+/// Limit on a block's declared decompressed size. Real blocks can be larger (one row of 1 GiB), but the reader
+/// allocates the declared size, which would exhaust the fuzzer's memory.
 const RAW_BYTES_MAX: u32 = 1 << 20;
 
-/// A block where it stands, as the footer should tell.
+/// A block's entry in the footer.
 struct Place {
     kind: u8,
     space: u32,
@@ -30,7 +30,7 @@ struct Place {
     first_key: Vec<u8>,
 }
 
-/// One image of nonsense.
+/// Forges and opens one checkpoint file.
 pub(super) fn run(input: &mut Unstructured<'_>) -> Result<()> {
     let version = input.int_in_range(1..=2)?;
     let mut image = preamble(version);
@@ -50,10 +50,10 @@ pub(super) fn run(input: &mut Unstructured<'_>) -> Result<()> {
     raw(&image)
 }
 
-/// An image of any bytes: the seeds are real ones.
+/// Opens arbitrary bytes as a checkpoint file. The seed inputs are real files.
 pub(super) fn raw(image: &[u8]) -> Result<()> {
     let disk = SimDisk::new();
-    // Under the name that it says itself: another one is refused at once.
+    // Name the file after the index in its header, because a mismatch is rejected immediately.
     let index = image.get(16..24).and_then(|word| word.try_into().ok()).map_or(0, u64::from_le_bytes);
     disk.put(&Path::new(DIR).join(format!("{index:020}.image")), image);
     if let Ok(engine) = open(&disk) {
@@ -101,7 +101,7 @@ fn block(input: &mut Unstructured<'_>, seed: FrameSeed, image: &mut Vec<u8>) -> 
     Ok(Place { kind: BLOCK, space, offset, frame_bytes, rows: said_rows, first_key: first_key.unwrap_or_default() })
 }
 
-/// A window of few rows, behind zeros as it should be.
+/// Appends a window of a few rows, usually with the correct zero padding before it.
 fn window(input: &mut Unstructured<'_>, seed: FrameSeed, image: &mut Vec<u8>) -> Result<Place> {
     if !input.ratio(1, 16)? {
         image.resize(image.len().next_multiple_of(PAGE_BYTES), 0);
@@ -136,7 +136,7 @@ fn window(input: &mut Unstructured<'_>, seed: FrameSeed, image: &mut Vec<u8>) ->
     Ok(Place { kind: WINDOW, space, offset, frame_bytes, rows: said_rows, first_key: first_key.unwrap_or_default() })
 }
 
-/// A short text behind its length; the length may lie.
+/// Appends a short length-prefixed string. The length is sometimes wrong.
 fn text(input: &mut Unstructured<'_>, out: &mut Vec<u8>) -> Result<Vec<u8>> {
     let length = input.int_in_range(0..=6)?;
     let text = input.bytes(length)?.to_vec();
@@ -149,7 +149,7 @@ fn wrong_now_and_then(input: &mut Unstructured<'_>, number: u32) -> Result<u32> 
     if input.ratio(1, 16)? { input.arbitrary() } else { Ok(number) }
 }
 
-/// Spaces in the order of the blocks; a block goes to the space before when it belongs there.
+/// Builds the footer. Consecutive blocks of the same space form one entry.
 fn footer(input: &mut Unstructured<'_>, version: u32, places: &[Place]) -> Result<Vec<u8>> {
     let mut spaces: Vec<&[Place]> = places.chunk_by(|a, b| a.space == b.space).collect();
     if input.ratio(1, 8)? {

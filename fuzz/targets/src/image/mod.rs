@@ -1,8 +1,9 @@
-//! Checkpoint images of memtx: an image that was written well and damaged since, and images that somebody else made up.
+//! Fuzzes memtx checkpoint files.
 //!
-//! * **Damaged.** Every byte of an image is covered by a checksum, so it opens as it was or is refused with file and offset.
-//!   Nothing in between, and no older image in its place.
-//! * **Forged.** Right checksums over wrong contents: an error, or rows in order, but no panic.
+//! * **Corrupted.** A checksum covers every byte, so a file either opens unchanged or is rejected with its name and an
+//!   offset. The engine never falls back to an older checkpoint.
+//! * **Forged.** With valid checksums over invalid contents, the engine returns an error or rows in key order, and
+//!   never panics.
 
 mod forge;
 
@@ -26,13 +27,13 @@ const SPACES: u32 = 4;
 /// Spaces with their rows.
 type Content = Vec<(SpaceId, Vec<(Vec<u8>, Vec<u8>)>)>;
 
-/// An image, and what becomes of it.
+/// Builds a corrupted or forged checkpoint file and opens it.
 ///
 /// # Panics
-/// When something opens that was not written.
+/// Panics if the engine returns data that was never written.
 pub fn run(bytes: &[u8]) {
     let mut input = Unstructured::new(bytes);
-    // Bytes that end early choose nothing more: that is no failure.
+    // Running out of input is not a failure.
     let _ = match input.int_in_range(0..=7) {
         Ok(0 | 1) => forge::run(&mut input),
         Ok(2) => forge::raw(input.take_rest()),
@@ -55,15 +56,15 @@ fn damaged(input: &mut Unstructured<'_>) -> Result<()> {
     let now = files(&disk);
     match open(&disk) {
         Ok(engine) if images(&now) == images(&before) => {
-            assert!(read(&engine) == content, "an image that nobody touched reads otherwise");
+            assert!(read(&engine) == content, "an intact checkpoint has different contents");
         }
-        // Blocks of somebody else may make a whole image of theirs, under the same name.
+        // Splicing can reproduce the other engine's entire file under the same name.
         Ok(engine) if images(&now) == images(&others) => {
-            assert!(read(&engine) == other_content, "their image reads otherwise");
+            assert!(read(&engine) == other_content, "the other engine's checkpoint has different contents");
         }
-        Ok(_) => panic!("a damaged image opens"),
+        Ok(_) => panic!("a corrupt checkpoint was accepted"),
         Err(error) => {
-            assert!(now != before, "refused without any damage: {error}");
+            assert!(now != before, "rejected although not corrupted: {error}");
             check_refusal(&error);
             assert!(now == files(&disk), "a refused image was changed: {error}");
         }
@@ -71,7 +72,7 @@ fn damaged(input: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The images among the files, without cover notes.
+/// Returns the checkpoint files, without the cover files.
 fn images(files: &[(PathBuf, Vec<u8>)]) -> Vec<&(PathBuf, Vec<u8>)> {
     files.iter().filter(|(path, _)| path.extension().is_some_and(|extension| extension == "image")).collect()
 }
@@ -79,7 +80,7 @@ fn images(files: &[(PathBuf, Vec<u8>)]) -> Vec<&(PathBuf, Vec<u8>)> {
 fn check_refusal(error: &EngineError) {
     match error {
         EngineError::Corrupt(text) => assert!(text.contains(" at offset ") && text.contains(DIR), "{text}"),
-        other => panic!("damage is answered with {other:?}"),
+        other => panic!("corruption caused the unexpected error {other:?}"),
     }
 }
 
@@ -91,7 +92,7 @@ fn space(number: u32) -> SpaceId {
     SpaceId::new(MEMTX_CODE, number)
 }
 
-/// An image of a few spaces, with a cover note now and then.
+/// Writes a checkpoint of a few spaces. Sometimes a second checkpoint without changes adds a cover file.
 fn write(input: &mut Unstructured<'_>) -> Result<(SimDisk, Content)> {
     let disk = SimDisk::new();
     let engine = open(&disk).expect("an empty directory");
@@ -106,14 +107,14 @@ fn write(input: &mut Unstructured<'_>) -> Result<(SimDisk, Content)> {
         apply(&[Op::CreateSpace { space: space(number), options: SpaceOptions::default() }]);
         for _ in 0..input.int_in_range(0..=12)? {
             let key = key(input)?;
-            // The longest ones fill a block each.
+            // The longest values fill a block each.
             let value = vec![input.arbitrary()?; *input.choose(&[0, 1, 30, 700, 140_000])?];
             apply(&[Op::Put { space: space(number), key: &key, value: &value }]);
         }
     }
-    engine.checkpoint(upto(100), &|_| {}).expect("the disk is sound");
+    engine.checkpoint(upto(100), &|_| {}).expect("no disk fault is injected");
     if input.arbitrary()? {
-        engine.checkpoint(upto(200), &|_| {}).expect("the disk is sound");
+        engine.checkpoint(upto(200), &|_| {}).expect("no disk fault is injected");
     }
     let content = read(&engine);
     Ok((disk, content))
@@ -124,14 +125,14 @@ fn key(input: &mut Unstructured<'_>) -> Result<Vec<u8>> {
     (0..length).map(|_| Ok(*input.choose(&[0, 1, b'k', 0xFF])?)).collect()
 }
 
-/// Every space and row, the order of keys held on the way.
+/// Reads all spaces and rows, and asserts that keys ascend.
 fn read(engine: &Memtx) -> Content {
     let mut content = Content::new();
     for space in (0..SPACES).map(space) {
         let Ok(mut cursor) = engine.scan(space, KeyRange::ALL, Timestamp::MAX, Direction::Forward) else { continue };
         let mut rows: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
         while let Some(row) = cursor.next().expect("rows are in memory") {
-            assert!(rows.last().is_none_or(|(last, _)| last[..] < *row.key), "keys fall");
+            assert!(rows.last().is_none_or(|(last, _)| last[..] < *row.key), "keys are not ascending");
             rows.push((row.key.to_vec(), row.value.to_vec()));
         }
         content.push((space, rows));
@@ -141,7 +142,7 @@ fn read(engine: &Memtx) -> Content {
 
 /// Every file of the engine, by name.
 fn files(disk: &SimDisk) -> Vec<(PathBuf, Vec<u8>)> {
-    let names = disk.list(Path::new(DIR)).expect("the directory lists");
+    let names = disk.list(Path::new(DIR)).expect("the directory can be listed");
     let paths = names.into_iter().map(|name| Path::new(DIR).join(name));
-    paths.map(|path| (path.clone(), disk.read(&path).expect("a file reads"))).collect()
+    paths.map(|path| (path.clone(), disk.read(&path).expect("the file can be read"))).collect()
 }

@@ -1,5 +1,4 @@
-//! Segments with right checksums and wrong contents: what a program with a bug, or somebody with a hex editor and too much
-//! time, would leave.
+//! WAL segments with valid checksums and invalid contents, as a buggy writer or a manual edit could produce.
 
 use std::path::Path;
 
@@ -11,7 +10,7 @@ use super::{DIR, open};
 
 const LOG_ID: u64 = 7;
 
-/// One to three segments of nonsense.
+/// Forges and opens one to three segments.
 pub(super) fn run(input: &mut Unstructured<'_>) -> Result<()> {
     let disk = SimDisk::new();
     for _ in 0..input.int_in_range(1..=3)? {
@@ -23,7 +22,7 @@ pub(super) fn run(input: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-/// One segment of any bytes: the seeds are real ones.
+/// Opens arbitrary bytes as a segment. The seed inputs are real segments.
 pub(super) fn raw(segment: &[u8]) -> Result<()> {
     let disk = SimDisk::new();
     disk.put(&Path::new(DIR).join(format!("{:012}.log", 1)), segment);
@@ -34,7 +33,7 @@ pub(super) fn raw(segment: &[u8]) -> Result<()> {
 fn check(disk: &SimDisk) {
     if let Ok(found) = open(disk, &mut SimRng::new(1)) {
         let indexes = found.entries.iter().map(|entry| entry.index);
-        assert!(indexes.clone().zip(indexes.skip(1)).all(|(a, b)| a < b), "indexes fall");
+        assert!(indexes.clone().zip(indexes.skip(1)).all(|(a, b)| a < b), "log indexes are not ascending");
     }
 }
 
@@ -45,7 +44,7 @@ fn segment(input: &mut Unstructured<'_>, number: u64) -> Result<Vec<u8>> {
     bytes.extend(LOG_ID.to_le_bytes());
     bytes.extend(number.to_le_bytes());
     for _ in 0..3 {
-        // First record, the one that it follows, what was durable.
+        // The indexes of the first record, of its predecessor, and of the last durable record.
         bytes.extend(index(input)?.to_le_bytes());
     }
     bytes.extend([0; 4]);
@@ -60,7 +59,7 @@ fn segment(input: &mut Unstructured<'_>, number: u64) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Mostly small numbers, so that one segment now and then fits another.
+/// Draws a log index. It is usually small, so that segments sometimes continue each other.
 fn index(input: &mut Unstructured<'_>) -> Result<u64> {
     if input.ratio(1, 8)? { input.arbitrary() } else { input.int_in_range(0..=9) }
 }

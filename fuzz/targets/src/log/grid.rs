@@ -1,5 +1,5 @@
-//! A second reader of the format, written from the byte grids of `docs/formats/log.md` and nothing else: which of the
-//! witnesses that were written are still whole.
+//! An independent WAL reader, written only from `docs/formats/log.md`. Segment headers and batches record the index
+//! that was durable when they were written, and this module finds those that survived corruption.
 
 use std::path::PathBuf;
 
@@ -8,8 +8,8 @@ use cairn_base::frame::{self, FRAME_HEADER_BYTES, FrameSeed};
 /// Bytes before a segment's first batch.
 pub(super) const SEGMENT_HEADER_BYTES: usize = 64;
 
-/// Is the header of a begun segment left as it was written? Without one nothing says which log this was: bytes of another
-/// one, spliced in, make it that one.
+/// Returns whether the header of a used segment is intact. Without one the log's identity is unknown, and a header
+/// spliced in from another log turns it into that log.
 pub(super) fn knows_itself(before: &[(PathBuf, Vec<u8>)], damaged: &[(PathBuf, Vec<u8>)]) -> bool {
     before.iter().filter(|(_, bytes)| header(bytes).is_some()).any(|(path, bytes)| {
         let now = damaged.iter().find(|(other, _)| other == path);
@@ -17,7 +17,7 @@ pub(super) fn knows_itself(before: &[(PathBuf, Vec<u8>)], damaged: &[(PathBuf, V
     })
 }
 
-/// What every witness says that is byte for byte where and as it was written: the highest durable index.
+/// Returns the durable index recorded in each header and batch that is unchanged.
 pub(super) fn witnesses<'a>(
     before: &'a [(PathBuf, Vec<u8>)],
     damaged: &'a [(PathBuf, Vec<u8>)],
@@ -31,12 +31,12 @@ pub(super) fn witnesses<'a>(
     })
 }
 
-/// The witness in a segment's header; `None`: prepared, not begun.
+/// Returns the durable index in a segment's header, or `None` for a spare segment.
 fn header(bytes: &[u8]) -> Option<u64> {
     bytes.starts_with(b"CAIRNLOG").then(|| word(bytes, 48))
 }
 
-/// The batches of a sound segment: where, and what each says was durable.
+/// Returns the byte range and durable index of each batch in an intact segment.
 fn batches(bytes: &[u8]) -> Vec<(std::ops::Range<usize>, u64)> {
     let mut found = Vec::new();
     if header(bytes).is_none() {

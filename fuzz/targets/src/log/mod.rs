@@ -1,9 +1,9 @@
-//! Write-ahead log segments: a log that was written well and damaged since, and segments that somebody else made up.
+//! Fuzzes WAL recovery.
 //!
-//! * **Damaged.** Recovery answers a prefix of what was written, never a record of its own making. What a sound witness
-//!   vouches for is there, or the log is refused with file and offset and nothing on disk is changed. What was cut stays
-//!   cut, and the log goes on behind it.
-//! * **Forged.** Right checksums over wrong contents: no panic, and indexes without gaps.
+//! * **Corrupted.** Recovery returns a prefix of the written records. That prefix includes everything that an intact
+//!   header or batch records as durable. Otherwise the log is rejected with a file name and offset, and nothing on disk
+//!   changes. Truncated records never reappear, and the log accepts new ones.
+//! * **Forged.** With valid checksums over invalid contents, recovery never panics and returns ascending indexes.
 
 mod forge;
 mod grid;
@@ -20,10 +20,10 @@ use cairn_wal::{OpenError, Opened, Options, Place, Record, Resume, SEGMENT_BYTES
 use crate::damage::injure;
 
 const DIR: &str = "/wal";
-/// Where the user of the log keeps the index from which it needs the log, as an engine does. Never damaged.
+/// The file that stores the first index still needed, as an engine would. It is never corrupted.
 const KEPT: &str = "/kept";
 
-/// A record that was appended, or came back.
+/// An appended or recovered record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Entry {
     kind: u8,
@@ -32,7 +32,7 @@ struct Entry {
     payload: Vec<u8>,
 }
 
-/// What an open log gave.
+/// The result of recovery.
 struct Found {
     wal: Wal,
     entries: Vec<Entry>,
@@ -40,13 +40,13 @@ struct Found {
     torn: bool,
 }
 
-/// A log, and what becomes of it.
+/// Builds a corrupted or forged log and recovers it.
 ///
 /// # Panics
-/// When recovery invents, loses or changes something.
+/// Panics if recovery invents, loses or changes a record.
 pub fn run(bytes: &[u8]) {
     let mut input = Unstructured::new(bytes);
-    // Bytes that end early choose nothing more: that is no failure.
+    // Running out of input is not a failure.
     let _ = match input.int_in_range(0..=7) {
         Ok(0) => forge::run(&mut input),
         Ok(1) => forge::raw(input.take_rest()),
@@ -79,13 +79,13 @@ fn write(input: &mut Unstructured<'_>, disk: &SimDisk, seed: u64) -> Result<Vec<
             wal.append(entry.as_record()).expect("a record of a legal size");
             written.push(entry);
         }
-        wal.flush().expect("the disk is sound");
+        wal.flush().expect("no disk fault is injected");
     }
     if input.ratio(1, 4)? {
-        // Segments go and come back under other numbers.
+        // Truncation recycles segments under new numbers.
         let keep = input.int_in_range(1..=written.len() as u64)?;
         disk.put(Path::new(KEPT), &keep.to_le_bytes());
-        wal.truncate_before(LogIndex(keep)).expect("the disk is sound");
+        wal.truncate_before(LogIndex(keep)).expect("no disk fault is injected");
     }
     Ok(written)
 }
@@ -125,9 +125,9 @@ fn wanted_from(disk: &SimDisk) -> u64 {
 
 /// Every file of the log, by name.
 fn files(disk: &SimDisk) -> Vec<(PathBuf, Vec<u8>)> {
-    let names = disk.list(Path::new(DIR)).expect("the directory lists");
+    let names = disk.list(Path::new(DIR)).expect("the directory can be listed");
     let paths = names.into_iter().map(|name| Path::new(DIR).join(name));
-    paths.map(|path| (path.clone(), disk.read(&path).expect("a file reads"))).collect()
+    paths.map(|path| (path.clone(), disk.read(&path).expect("the file can be read"))).collect()
 }
 
 fn damage_one(input: &mut Unstructured<'_>, disk: &SimDisk, others: &[(PathBuf, Vec<u8>)]) -> Result<()> {
@@ -145,15 +145,15 @@ fn damage_one(input: &mut Unstructured<'_>, disk: &SimDisk, others: &[(PathBuf, 
     Ok(())
 }
 
-/// What was written to a log, and what to the one whose bytes are spliced in.
+/// The records of the log under test, and of the log whose bytes are spliced into it.
 struct Written {
     own: Vec<Entry>,
     twin: Vec<Entry>,
 }
 
 impl Written {
-    /// Are these records of one of both logs, from `from` on without a gap? Only of its own, as long as a header says which
-    /// log this is: with nothing but the other one's header it is the other one.
+    /// Returns whether `entries` are consecutive written records starting at `from`. They may come from the other log
+    /// only if none of this log's headers is intact.
     fn has(&self, entries: &[Entry], from: usize, knows_itself: bool) -> bool {
         let wrote = |log: &[Entry]| log.get(from - 1..).is_some_and(|wanted| wanted.starts_with(entries));
         wrote(&self.own) || !knows_itself && wrote(&self.twin)
@@ -168,7 +168,7 @@ fn check(disk: &SimDisk, before: &[(PathBuf, Vec<u8>)], written: &Written) {
             check_goes_on(disk, found);
         }
         Err(error) => {
-            assert!(before != damaged, "refused without any damage: {error}");
+            assert!(before != damaged, "rejected although not corrupted: {error}");
             check_refusal(&error, &damaged);
             assert!(damaged == files(disk), "a refused log was changed: {error}");
         }
@@ -184,16 +184,19 @@ fn check_found(
     from: usize,
 ) {
     let knows_itself = grid::knows_itself(before, damaged);
-    assert!(written.has(&found.entries, from, knows_itself), "recovery gave what was not written");
+    assert!(written.has(&found.entries, from, knows_itself), "recovery returned records that were not written");
     let vouched = grid::witnesses(before, damaged).filter(|_| knows_itself).max().unwrap_or(0);
     let last = found.last;
-    assert!(last >= vouched, "the log ends at {last}, and a sound witness says that {vouched} was durable");
+    assert!(
+        last >= vouched,
+        "the log ends at {last}, but an intact header or batch records that {vouched} was durable"
+    );
     if before == damaged {
         assert_eq!((found.entries.len(), found.torn), (written.own.len() + 1 - from, false), "nothing was damaged");
     }
 }
 
-/// A refusal names a file, and a place in it.
+/// Checks that a rejection names a file and a valid offset.
 fn check_refusal(error: &OpenError, damaged: &[(PathBuf, Vec<u8>)]) {
     match error {
         OpenError::Corrupt { file, offset, .. } => {
@@ -201,19 +204,19 @@ fn check_refusal(error: &OpenError, damaged: &[(PathBuf, Vec<u8>)]) {
             assert!(*offset <= bytes, "{error}: the file has {bytes} bytes");
         }
         OpenError::Foreign { .. } | OpenError::Missing { .. } => {}
-        other => panic!("damage is answered with {other}"),
+        other => panic!("corruption caused the unexpected error {other}"),
     }
 }
 
-/// The log takes more, and what was cut does not come back.
+/// Checks that the recovered log accepts a record and that truncated records do not reappear.
 fn check_goes_on(disk: &SimDisk, found: Found) {
     let Found { mut wal, mut entries, .. } = found;
     let more = Entry { kind: 9, group: 9, index: wal.next_index().0, payload: b"more".to_vec() };
     wal.append(more.as_record()).expect("a repaired log takes records");
-    wal.flush().expect("the disk is sound");
+    wal.flush().expect("no disk fault is injected");
     drop(wal);
     entries.push(more);
     let again = open(disk, &mut SimRng::new(4)).unwrap_or_else(|error| panic!("a repaired log is refused: {error}"));
-    assert!(again.entries == entries, "what was cut came back, or what was kept is gone");
+    assert!(again.entries == entries, "a truncated record reappeared or a recovered record was lost");
     assert!(!again.torn, "a repaired log is torn");
 }

@@ -1,4 +1,4 @@
-//! The small database that texts run against.
+//! The small database that fuzzed statements run against.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use cairn_sql_types::kernel::{EvalContext, Function, Host};
 use cairn_sql_types::{Datum, SqlError, TypeId, io};
 use cairn_txn::{Isolation, Txn};
 
-/// A statement that starts again more often than this goes round in circles.
+/// A statement that restarts more often than this is in a livelock.
 const RESTARTS_MAX: usize = 100;
 
 /// How a statement ended.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Its rows as text, in no order.
+    /// Its rows as text, sorted.
     Rows(Vec<String>),
     /// It failed.
     Error(SqlError),
-    /// It is for analytics, or for the session.
+    /// It needs the analytical executor or the session layer.
     Elsewhere,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Database {
     txn: Option<Txn>,
 }
 
-/// Functions of the catalog, without a session behind them.
+/// Provides the catalog functions without a session.
 struct CatalogHost<'a> {
     catalog: &'a Catalog,
     facts: &'a Facts,
@@ -92,7 +92,7 @@ impl Database {
         Binder::new(&self.world.catalog, &BindSettings::default(), &context, params).bind(statement)
     }
 
-    /// The values of literals that were lifted.
+    /// Converts parameterized literals to values of their bound types.
     pub(super) fn literals(&self, lifted: &Lifted, bound: &Bound) -> Result<Vec<Datum>, SqlError> {
         let host = CatalogHost { catalog: &self.world.catalog, facts: &self.facts };
         let context = EvalContext { settings: &self.world.settings, host: &host };
@@ -103,7 +103,7 @@ impl Database {
     pub(super) fn run(&mut self, bound: &Bound, params: &[Datum]) -> Outcome {
         match &bound.statement {
             Statement::Ddl(_) | Statement::Utility(_) => return Outcome::Elsewhere,
-            // What analytics would compute for complex writes.
+            // Build the key query that the analytical executor would run for a complex write.
             Statement::Update(update) => drop(update.key_query()),
             Statement::Delete(delete) => drop(delete.key_query()),
             _ => {}
@@ -127,10 +127,10 @@ impl Database {
                 Err(Stop::Error(error)) => return Outcome::Error(error),
                 Err(Stop::Escalate) => return Outcome::Elsewhere,
                 Err(Stop::Restart) => self.world.shard.restart_statement(txn).expect("a statement starts again"),
-                Err(stop) => panic!("alone, in memory, a statement waits: {stop:?}"),
+                Err(stop) => panic!("a statement waits without contention: {stop:?}"),
             }
         }
-        panic!("the statement starts again and again");
+        panic!("the statement restarts endlessly");
     }
 
     fn attempt(&mut self, txn: &mut Txn, plan: &ShortPlan, params: &[Datum]) -> Result<Vec<String>, Stop> {
@@ -150,7 +150,7 @@ impl Database {
     }
 }
 
-/// A row as a client would see it, both ways.
+/// Formats a row as text, and also exercises the binary output.
 fn shown(context: &EvalContext<'_>, types: &[TypeId], row: &[Datum]) -> String {
     let column = |(ty, value): (&TypeId, &Datum)| {
         let mut binary = Vec::new();

@@ -1,8 +1,8 @@
-//! SQL text through the lexer, the parser, the binder, the planner and the short executor, against a small database of memtx
-//! tables. What the server would give to analytics or to the session stops there.
+//! Fuzzes the lexer, parser, binder, planner and short-query executor against a small memtx database. Statements that
+//! need the analytical executor or the session layer are not executed.
 //!
-//! No panic, no internal error (XX000), and a text whose literals were lifted out of it, as the plan cache does, gives the
-//! rows that the text itself gives.
+//! No input may cause a panic or an internal error (XX000). Replacing literals with parameters, as the plan cache does,
+//! must not change the result.
 
 mod database;
 
@@ -12,20 +12,20 @@ use cairn_sql_binder::{Parameter, lift, parse};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use database::{Database, Outcome};
 
-/// Statements of one text that are run.
+/// Maximum number of statements run per input.
 const STATEMENTS_MAX: usize = 8;
 
 thread_local! {
-    /// Built once: every text runs in transactions that are taken back at its end.
+    /// Built once. Every input runs in transactions that are rolled back.
     static DATABASE: RefCell<Database> = RefCell::new(Database::new());
 }
 
-/// A text of any number of statements.
+/// Runs a query string with any number of statements.
 ///
 /// # Panics
-/// On an internal error, or when lifting changes an answer.
+/// Panics on an internal error, or if parameterizing the literals changes the result.
 pub fn run(bytes: &[u8]) {
-    // The server refuses other bytes before they come here, and zero bytes end a text.
+    // The server rejects invalid UTF-8 earlier, and a zero byte ends a query string.
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     if text.contains('\0') {
         return;
@@ -34,12 +34,12 @@ pub fn run(bytes: &[u8]) {
         let lifted = run_lifted(database, text);
         let plain = run_plain(database, text);
         if let (Some(Outcome::Rows(lifted)), Some(Outcome::Rows(plain))) = (lifted, plain) {
-            assert_eq!(lifted, plain, "without its literals the statement gives other rows");
+            assert_eq!(lifted, plain, "the parameterized statement returns different rows");
         }
     });
 }
 
-/// The outcome of the first statement; the others run, too.
+/// Runs the statements and returns the outcome of the first.
 fn run_plain(database: &mut Database, text: &str) -> Option<Outcome> {
     let statements = parse(text).map_err(checked).ok()?;
     let mut outcomes = Vec::new();
@@ -67,7 +67,7 @@ fn run_lifted(database: &mut Database, text: &str) -> Option<Outcome> {
     let lifted = lift(text)?;
     assert_eq!(lifted.kinds().len(), lifted.literals.len());
     let parameters: Vec<Parameter> = lifted.parameters();
-    // An error is about the text as it was written: the session tries that then.
+    // If this fails, the session retries with the original text and reports that error.
     let statements = parse(&lifted.text).ok()?;
     let [statement] = &statements[..] else { panic!("a lifted text is one statement: {:?}", lifted.text) };
     let bound = database.bind(statement, parameters).map_err(checked).ok()?;
@@ -81,7 +81,7 @@ fn run_lifted(database: &mut Database, text: &str) -> Option<Outcome> {
     Some(outcome)
 }
 
-/// An error that a user may see: not one that says that Cairn is wrong.
+/// Asserts that an error is not internal and has a valid position.
 fn checked(error: SqlError) -> SqlError {
     assert_ne!(error.state(), SqlState::INTERNAL_ERROR, "{error}");
     assert!(error.fields().position.is_none_or(|position| position > 0), "{error} at a position before the text");

@@ -1,9 +1,9 @@
-//! Lines of COPY: the same rows wherever the stream was cut, and rows that were written read back as they were.
+//! COPY data. The rows must not depend on how the stream is split, and written rows must read back unchanged.
 
 use cairn_sql_binder::utility::CopyFormat;
 use cairn_sql_protocol::copy::{Field, LineReader, write_line};
 
-/// Reads data as it came in messages, and as one.
+/// Reads the data message by message, as a whole and byte by byte.
 pub(super) fn check(pieces: &[&[u8]]) {
     if pieces.is_empty() {
         return;
@@ -11,13 +11,13 @@ pub(super) fn check(pieces: &[&[u8]]) {
     let whole = pieces.concat();
     for format in formats() {
         let rows = read(pieces.iter().copied(), &format);
-        assert_eq!(read([&whole[..]].into_iter(), &format), rows, "cut elsewhere: {format:?}");
+        assert_eq!(read([&whole[..]].into_iter(), &format), rows, "unsplit: {format:?}");
         assert_eq!(read(whole.chunks(1), &format), rows, "byte by byte: {format:?}");
         check_written(&rows.0, &format);
     }
 }
 
-/// Rows up to the first that is none, and the error there: number of the line, SQLSTATE and words.
+/// The rows before the first error, and that error's line number and text.
 type Rows = (Vec<Vec<Field>>, Option<(u64, String)>);
 
 fn read<'a>(pieces: impl Iterator<Item = &'a [u8]>, format: &CopyFormat) -> Rows {
@@ -46,8 +46,8 @@ fn check_written(rows: &[Vec<Field>], format: &CopyFormat) {
     assert_eq!((&again[..], error), (rows, None), "{format:?} {:?}", out.escape_ascii().to_string());
 }
 
-/// Text and CSV as they are by default, and each with other signs. (In text format a value that reads like a NULL of one's own
-/// choice is written as it is, by PostgreSQL too, so that NULL stays `\N` here.)
+/// Returns the default text and CSV formats, and each with other special characters. The NULL string stays `\N`,
+/// because text format, as in PostgreSQL, does not escape a value that equals a custom NULL string.
 fn formats() -> [CopyFormat; 4] {
     let (text, csv) = (CopyFormat::text(), CopyFormat::csv());
     let other_text = CopyFormat { delimiter: b'|', ..text.clone() };

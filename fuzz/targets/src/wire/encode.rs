@@ -1,9 +1,9 @@
-//! A client's encoder, written from the message formats and nothing else (PostgreSQL documentation, chapter 55.7).
+//! An independent client-side encoder, written only from "Message Formats" in the PostgreSQL documentation.
 
 use cairn_sql_protocol::backend::message as frame;
 use cairn_sql_protocol::frontend::Frontend;
 
-/// The bytes of a message; `None` for those whose bodies mean nothing to the decoder.
+/// Encodes a message. Returns `None` for messages whose body the decoder ignores.
 pub(super) fn message(message: &Frontend<'_>) -> Option<Vec<u8>> {
     let mut out = Vec::new();
     match message {

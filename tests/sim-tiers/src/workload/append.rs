@@ -1,4 +1,4 @@
-//! Numbers go to the ends of lists, and lists are read: a serial order must explain what everybody saw, and agree with real time.
+//! List-append workload. The observed history must be strictly serializable.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const LISTS: u8 = 3;
 /// What a statement does.
 enum Wish {
     Append(u8, u64),
-    /// Looks at lists of this table, so many.
+    /// Reads lists, given the table's index and the expected number of rows.
     Look(usize, usize),
 }
 
@@ -119,7 +119,7 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     Some(())
 }
 
-/// `but`: numbers that were there only for the transaction itself, until it took them back.
+/// Converts a row to a read. `but` lists the transaction's own appends that it rolled back to a savepoint.
 fn seen(table: usize, row: &[Option<String>], but: &[u64]) -> Operation {
     let text = |column: usize| row[column].as_deref().unwrap_or_default();
     let numbers = text(1).split(',').filter_map(|number| number.parse().ok());
@@ -148,7 +148,7 @@ pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
         };
         let there: Vec<bool> = doubtful.operations.iter().filter_map(is_there).collect();
         match (there.contains(&true), there.contains(&false)) {
-            (true, true) => talk.world.accuse("half", format!("a part of {doubtful:?} has happened")),
+            (true, true) => talk.world.accuse("half", format!("{doubtful:?} was partially applied")),
             (true, false) => observed.push(doubtful),
             (false, _) => {}
         }

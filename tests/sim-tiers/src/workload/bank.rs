@@ -1,4 +1,4 @@
-//! Money goes from account to account, wherever they are: the sum stays.
+//! Transfers between accounts on any replica sets. The sum of all balances is constant.
 
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
@@ -50,10 +50,10 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     talk.commit("commit").await.map(drop)
 }
 
-/// A table's place, and a row of it.
+/// A table's placement and a row id.
 type Account = (&'static str, u64);
 
-/// A transfer as one statement.
+/// Builds a transfer as a single statement.
 fn at_once((table, from): Account, (other, to): Account, amount: i64) -> String {
     match table == other {
         true => format!(
@@ -66,7 +66,8 @@ fn at_once((table, from): Account, (other, to): Account, amount: i64) -> String 
     }
 }
 
-/// Changes a balance: mostly where it is, and sometimes in one of the ways in which the row is found at home first.
+/// Changes a balance. Usually this is a plain remote UPDATE, and sometimes a statement for which the coordinator must
+/// first find the row.
 async fn add(talk: &mut Talk<'_>, (table, id): Account, amount: i64, rng: &mut SimRng) -> Option<()> {
     let joined = format!("bank_{} b", rng.choose(&PLACES).0);
     let change = match rng.between(1, 30) {
@@ -136,7 +137,8 @@ async fn look_by_function(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     Some(())
 }
 
-/// Looks at one table, and at the others when their rows have had the time to move. Where tables travel, one is sent on its way meanwhile.
+/// Reads one table, waits long enough for rows to move, and reads the others in the same snapshot. If the run migrates
+/// tables, it may migrate one in between.
 pub(super) async fn look_late(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     let mut tables = PLACES.map(|(name, _)| format!("bank_{name}"));
     tables.rotate_left(rng.place(PLACES.len()));
@@ -152,7 +154,7 @@ pub(super) async fn look_late(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()
             rows.extend(find(&mut talk, &somehow(&select, rng), ACCOUNTS).await?);
             continue;
         }
-        // A key leads only to the cluster that has it now.
+        // A key lookup is routed only to the replica set that currently owns the row.
         for id in 1..=ACCOUNTS {
             rows.extend(find(&mut talk, &format!("{select} where id = {id}"), 1).await?);
         }
@@ -163,7 +165,7 @@ pub(super) async fn look_late(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()
     Some(())
 }
 
-/// Asks for accounts. They are always there, also for a transaction that will not commit.
+/// Reads accounts and checks that none is missing, even in a transaction that will abort.
 async fn find(talk: &mut Talk<'_>, select: &str, accounts: u64) -> Option<Rows> {
     let rows = talk.ask(select).await?;
     if rows.len() as u64 != accounts {

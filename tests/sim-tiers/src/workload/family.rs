@@ -1,4 +1,4 @@
-//! Children have parents on other clusters, and none is without.
+//! Foreign key workload. Children reference parents on other replica sets, and no child may become an orphan.
 
 use std::collections::BTreeSet;
 
@@ -63,7 +63,7 @@ async fn look(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
 fn compare(world: &World, parents: &Rows, children: &Rows) {
     let parents: BTreeSet<i64> = numbers(parents, 0).into_iter().collect();
     if let Some(orphan) = numbers(children, 0).into_iter().find(|parent| !parents.contains(parent)) {
-        world.accuse("family", format!("somebody refers to {orphan}, of {parents:?}"));
+        world.accuse("family", format!("a row references the missing parent {orphan}; the parents are {parents:?}"));
     }
 }
 

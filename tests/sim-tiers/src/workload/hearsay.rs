@@ -1,4 +1,5 @@
-//! Clients write down on one cluster what they have just read on another. What they have read stays true, whoever dies.
+//! Dependent writes. Clients store on one replica set a value that they have just read from another. No crash may lose
+//! the source and keep the copy.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +43,7 @@ pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
         heard.extend(numbers(&rows, 1));
     }
     if let Some(word) = heard.difference(&said).next() {
-        talk.world.accuse("hearsay", format!("word {word} was heard, and never said"));
+        talk.world.accuse("hearsay", format!("row {word} was read and copied, but does not exist"));
     }
     Some(())
 }

@@ -1,4 +1,5 @@
-//! Definitions change while others use their tables. When a transaction ends, everything is there that these rely on.
+//! Schema changes under load. Every transaction restores the tables and columns that the other workloads need before it
+//! ends.
 
 use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
@@ -10,9 +11,9 @@ use crate::talk::Talk;
 use crate::time::SECOND;
 use crate::world::{HOME, World, words};
 
-/// All instances of the tier have left, or a deferred constraint has not been looked at yet.
+/// Expected errors: the tier has no instances left, or a deferred constraint check is pending.
 const REFUSALS: &str = "55000 55006";
-/// A table with copies everywhere does not get it.
+/// Global tables reject this change.
 const SERIAL: &str = "add column if not exists more serial";
 
 pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
@@ -35,7 +36,7 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     if let [only] = statements.as_slice() {
         return talk.commit(only).await.map(drop);
     }
-    // At REPEATABLE READ a copy would lack what has changed before its table was locked, in PostgreSQL too.
+    // At REPEATABLE READ, a copy would miss changes made before its table was locked, as in PostgreSQL.
     let copies = statements.iter().any(|text| text.starts_with("lock table"));
     let levels = ["serializable", "read committed", if copies { "serializable" } else { "repeatable read" }];
     talk.ask(&format!("begin isolation level {}", rng.choose(&levels))).await?;
@@ -72,7 +73,7 @@ fn change(table: &str, column: &str, rng: &mut SimRng) -> Vec<String> {
     }
 }
 
-/// A table is emptied, and gets its rows back.
+/// Returns statements that truncate a table and reinsert its rows.
 fn refill(table: &str, column: &str) -> Vec<String> {
     vec![
         format!("lock table {table}"),
@@ -83,7 +84,7 @@ fn refill(table: &str, column: &str) -> Vec<String> {
     ]
 }
 
-/// A new table gets the rows and the name of an old one.
+/// Returns statements that replace a table with a new one of the same name and rows.
 fn replace(table: &str, column: &str, ty: &str, place: &str) -> Vec<String> {
     vec![
         format!("lock table {table}"),
@@ -94,7 +95,7 @@ fn replace(table: &str, column: &str, ty: &str, place: &str) -> Vec<String> {
     ]
 }
 
-/// Each cluster has the columns and indexes that the database knows of.
+/// Checks that every replica set has the columns and indexes in the coordinator's catalog.
 pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
     for (table, _) in tables(talk.world) {
         let definition = format!(
@@ -107,7 +108,7 @@ pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
         for cluster in talk.ask(&clusters).await?.into_iter().flatten().flatten().filter(|name| name != HOME) {
             for is_last in [false, true] {
                 let there = ask_at(talk.world, &cluster, &definition).await;
-                // One that was told to go may have gone meanwhile.
+                // An expelled replica set may have been removed in the meantime.
                 if there.as_ref() == Ok(&known) || !talk.ask(&clusters).await?.contains(&vec![Some(cluster.clone())]) {
                     break;
                 }
@@ -115,7 +116,8 @@ pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
                     let there = there.map(|rows| words(&rows));
                     talk.world.accuse("schema", format!("{table} is {}, but at {cluster} {there:?}", words(&known)));
                 }
-                // One that has just got the table hears a moment later that this has committed. Clients of the database wait for that.
+                // A replica set that has just received the table learns of the commit slightly later. The coordinator's
+                // clients wait for that.
                 talk.world.time.sleep(SECOND).await;
             }
         }
@@ -123,7 +125,7 @@ pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
     Some(())
 }
 
-/// Asks a cluster in its newest database: a second one has a name of its own there.
+/// Queries the newest database of a replica set, because a second database has a generated name on participants.
 async fn ask_at(world: &World, cluster: &str, query: &str) -> Result<Rows, Trouble> {
     let newest = "select datname from pg_database where datname like 'cairn%' order by 1 desc limit 1";
     let database = words(&Client::connect(&world.net, cluster).await?.ask(newest).await?);

@@ -1,4 +1,4 @@
-//! What clients do, and what must stay true.
+//! Client workloads and their invariants.
 
 mod append;
 mod bank;
@@ -23,43 +23,43 @@ use crate::talk::Talk;
 use crate::time::MILLI;
 use crate::world::World;
 
-/// The kinds of work.
+/// A kind of transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Workload {
-    /// Money goes from account to account.
+    /// Transfers between accounts.
     Bank,
-    /// Numbers go to the ends of lists.
+    /// Appends to lists.
     Append,
-    /// Unique addresses, which do not decide where their rows are.
+    /// A unique column that is not the sharding key.
     People,
-    /// Rows refer to rows on other clusters.
+    /// Foreign keys across replica sets.
     Family,
-    /// Commits follow each other on one cluster.
+    /// The order in which commits become visible on one replica set.
     Order,
-    /// Rows get numbers from a sequence, and call a trigger.
+    /// Sequences and triggers.
     Tickets,
-    /// What was read on one cluster is written on another.
+    /// Writes that depend on reads from another replica set.
     Hearsay,
-    /// Tables go from tier to tier.
+    /// Migration of tables between tiers and engines.
     Travel,
-    /// Definitions change.
+    /// Schema changes.
     Migrate,
 }
 
-/// What clients have seen and done.
+/// The history that clients have observed.
 #[derive(Default)]
 pub struct Ledger {
-    /// Numbers of transactions, and of what they write.
+    /// The source of transaction numbers and written values.
     pub numbers: Count,
-    /// Transactions over lists that have committed.
+    /// Committed list transactions.
     pub observed: RefCell<Vec<Observed>>,
-    /// Those of which nobody has said whether they have.
+    /// List transactions with an unknown outcome.
     pub doubtful: RefCell<Vec<Observed>>,
     /// Numbers of tickets whose transactions have committed.
     pub sold: RefCell<Vec<i64>>,
 }
 
-/// Where tables are at the beginning.
+/// The name suffix and initial placement of a workload's tables.
 pub const PLACES: [(&str, &str); 4] = [
     ("home", ""),
     ("cold", "in tier cold"),
@@ -68,11 +68,11 @@ pub const PLACES: [(&str, &str); 4] = [
 ];
 
 impl Workload {
-    /// All that have tables of their own.
+    /// The workloads that have their own tables.
     pub const ALL: [Self; 7] =
         [Self::Bank, Self::Append, Self::People, Self::Family, Self::Order, Self::Tickets, Self::Hearsay];
 
-    /// Makes its tables.
+    /// Creates the workload's tables.
     pub async fn prepare(self, talk: Talk<'_>) -> Option<()> {
         match self {
             Self::Bank => bank::prepare(talk).await,
@@ -86,7 +86,7 @@ impl Workload {
         }
     }
 
-    /// One transaction. `None`: nothing came of it.
+    /// Runs one transaction. Returns `None` if it failed or was skipped.
     async fn step(self, talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
         match self {
             Self::Bank => bank::step(talk, rng).await,
@@ -101,7 +101,7 @@ impl Workload {
         }
     }
 
-    /// Looks at what is left when everything has ended.
+    /// Checks the workload's invariant at the end of a run.
     pub async fn check(self, talk: Talk<'_>) -> Option<()> {
         match self {
             Self::Bank => bank::check(talk).await,
@@ -116,7 +116,7 @@ impl Workload {
         }
     }
 
-    /// Its tables, each with its last column.
+    /// Returns the workload's tables, each with its last column.
     fn tables(self) -> Vec<(String, &'static str)> {
         let everywhere = |name: &str, column| PLACES.map(|(place, _)| (format!("{name}_{place}"), column)).into();
         let named =
@@ -134,7 +134,7 @@ impl Workload {
     }
 }
 
-/// A client from start to end. Number 0 is slow, and only looks at the bank, if there is one.
+/// Runs a client until the run ends. Client 0 only audits the bank, slowly, and exits if the run has no bank.
 pub async fn live(world: Rc<World>, who: u64, mut rng: SimRng) {
     let mut client = None;
     while !world.is_over.get() && (who > 0 || has(&world, Workload::Bank)) {
@@ -148,42 +148,42 @@ pub async fn live(world: Rc<World>, who: u64, mut rng: SimRng) {
             0 => bank::look_late(talk, &mut rng).await,
             _ => world.swarm.workloads[place].0.step(talk, &mut rng).await,
         };
-        // Whoever fails does not try again at once: where messages take no time, it would do so for ever.
+        // Back off after a failure. With zero network latency, immediate retries would never let time advance.
         let least = if done.is_some() { 0 } else { rng.between(1, 5) * MILLI };
         world.time.sleep(rng.between(least, world.swarm.pause.max(least))).await;
     }
 }
 
-/// Is this kind of work done in a run?
+/// Returns whether the run includes this workload.
 pub fn has(world: &World, workload: Workload) -> bool {
     world.swarm.workloads.iter().any(|(own, _)| *own == workload)
 }
 
-/// All tables of a run, each with its last column.
+/// Returns all tables of the run, each with its last column.
 fn tables(world: &World) -> Vec<(String, &'static str)> {
     world.swarm.workloads.iter().flat_map(|(workload, _)| workload.tables()).collect()
 }
 
-/// Perhaps a pause within a transaction, long enough for rows to move.
+/// Sometimes pauses inside a transaction, long enough for rows to move.
 async fn think(world: &World, rng: &mut SimRng) {
     if rng.percent(world.swarm.thinks) {
         world.time.sleep(rng.between(1, 300) * MILLI).await;
     }
 }
 
-/// What begins a transaction that writes.
+/// Returns a BEGIN statement for a writing transaction.
 fn begin(rng: &mut SimRng) -> String {
     let level = rng.choose(&["serializable", "repeatable read", "read committed"]);
     format!("begin isolation level {level}")
 }
 
-/// What begins one that sees one moment.
+/// Returns a BEGIN statement for a transaction that reads one snapshot.
 fn begin_to_read(rng: &mut SimRng) -> String {
     let modes = ["repeatable read", "repeatable read read only", "serializable", "serializable read only"];
     format!("begin isolation level {}", rng.choose(&modes))
 }
 
-/// One of the ways to the rows of a query.
+/// Returns the query unchanged, or wrapped in COPY or a cursor.
 fn somehow(select: &str, rng: &mut SimRng) -> String {
     match rng.between(1, 10) {
         1 => format!("copy ({select}) to stdout"),
@@ -192,15 +192,15 @@ fn somehow(select: &str, rng: &mut SimRng) -> String {
     }
 }
 
-/// Now and then a transaction gets something that no cluster can promise, and so commits in another way.
+/// Sometimes runs a statement that cannot be prepared, which forces the transaction onto another commit path.
 async fn burden(talk: &mut Talk<'_>, rng: &mut SimRng) -> Option<()> {
     if rng.percent(10) {
-        talk.ask(rng.choose(&["notify news", "create temp table burden () on commit drop"])).await?;
+        talk.ask(rng.choose(&["notify chan", "create temp table burden () on commit drop"])).await?;
     }
     Some(())
 }
 
-/// Numbers in a column.
+/// Parses a column as numbers.
 fn numbers(rows: &Rows, column: usize) -> Vec<i64> {
     rows.iter().map(|row| row[column].as_ref().and_then(|value| value.parse().ok()).unwrap_or(i64::MIN)).collect()
 }

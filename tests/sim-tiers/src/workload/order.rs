@@ -1,4 +1,5 @@
-//! One commit over two clusters, then another one on one of them: nobody sees the second there and not the first.
+//! Commit order. A distributed commit is followed by another commit on one of its participants. No reader may see the
+//! second without the first.
 
 use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
@@ -37,7 +38,7 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     commit(&mut talk, &second).await.map(drop)
 }
 
-/// Says a whole transaction at once. Where it fails, its block is ended.
+/// Sends a whole transaction as one query, and rolls back the open block if it does not commit.
 async fn commit(talk: &mut Talk<'_>, text: &str) -> Option<Fate> {
     let fate = talk.commit(text).await.map(|(fate, _)| fate);
     if fate != Some(Fate::Committed) {

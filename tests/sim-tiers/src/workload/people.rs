@@ -1,4 +1,5 @@
-//! People have unique addresses, which do not decide where their rows are. Somebody else counts them.
+//! Global unique index workload. Addresses are unique but are not the sharding key, and another replica set stores the
+//! number of people.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use crate::client::Rows;
 use crate::talk::{Fate, Talk};
 use crate::world::World;
 
-/// Addresses that there may be.
+/// Number of possible addresses.
 const ADDRESSES: u64 = 12;
 
 pub(super) async fn prepare(mut talk: Talk<'_>) -> Option<()> {
@@ -65,7 +66,7 @@ pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
     let number = talk.ask("select number from people").await?;
     compare(talk.world, &people, &number);
     is_found(&mut talk, "person").await?;
-    // Whoever looks after addresses knows the same.
+    // The global unique index must agree with the table.
     let taken = numbers(&people, 0);
     for address in 1..=ADDRESSES as i64 {
         let Some(client) = talk.client else { return None };

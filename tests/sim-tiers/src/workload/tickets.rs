@@ -1,4 +1,5 @@
-//! Tickets get their numbers from a sequence at home, and a trigger keeps a stub of each on another cluster.
+//! Sequences and triggers. Tickets are numbered by a sequence on the coordinator, and a trigger inserts a stub for each
+//! on another replica set.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use super::{begin, begin_to_read, numbers, think};
 use crate::check::is_found;
 use crate::talk::{Fate, Talk};
 
-/// `ticket` has the trigger. What goes into `token` commits on one cluster, without the one that has the sequence.
+/// `ticket` has the trigger. An insert into `token` commits on one participant, without the coordinator that owns the
+/// sequence.
 const TABLES: [&str; 2] = ["ticket", "token"];
 
 pub(super) async fn prepare(mut talk: Talk<'_>) -> Option<()> {
@@ -36,7 +38,7 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
         }
         return Some(());
     }
-    // A sequence writes to its log only once in 33 numbers.
+    // A sequence writes a log record only once per 33 values.
     if rng.percent(30) {
         talk.commit("select nextval('number') from generate_series(1, 31)").await?;
     }
@@ -75,7 +77,7 @@ pub(super) async fn check(mut talk: Talk<'_>) -> Option<()> {
         talk.world.accuse("tickets", format!("{number} is handed out twice"));
     }
     if let Some(number) = talk.world.ledger.sold.take().iter().find(|number| !all.contains(number)) {
-        talk.world.accuse("tickets", format!("{number} was sold, and is not there"));
+        talk.world.accuse("tickets", format!("committed ticket {number} is missing"));
     }
     is_found(&mut talk, "ticket").await
 }

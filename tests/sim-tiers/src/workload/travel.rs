@@ -1,4 +1,4 @@
-//! Tables go from tier to tier, and from engine to engine, while others use them.
+//! Migrates tables between tiers and engines under load.
 
 use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
@@ -7,7 +7,8 @@ use super::tables;
 use crate::talk::Talk;
 use crate::world::World;
 
-/// Where it is already, or on some of these clusters; or all instances of the tier have left.
+/// Expected errors: the table is already on the target replica sets or on some of them, or the tier has no instances
+/// left.
 const REFUSALS: &str = "0A000 55000";
 const TIERS: [&str; 3] = ["tier default", "tier cold", "tier hot distributed by (id)"];
 
@@ -22,7 +23,8 @@ pub(super) async fn step(mut talk: Talk<'_>, rng: &mut SimRng) -> Option<()> {
     talk.commit(&format!("alter table {table} set {to}")).await.map(drop)
 }
 
-/// Tries to move a table by a session of its own, for somebody who is in the middle of a transaction, and may be in its way.
+/// Tries to migrate a table in a separate session. It uses a lock timeout, because the caller's open transaction may
+/// block it.
 pub(super) async fn send_aside(world: &World, table: &str, rng: &mut SimRng) {
     let mut client = world.connect(rng).await;
     let mut talk = Talk { world, who: 0, client: &mut client, but: REFUSALS };

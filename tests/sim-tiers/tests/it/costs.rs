@@ -1,4 +1,5 @@
-//! What statements about other clusters cost, where messages and writes of a log take fixed times and nothing else takes any.
+//! Round trips and log writes of distributed statements, measured with fixed network and log latencies and no other
+//! delays.
 
 use std::rc::Rc;
 
@@ -10,13 +11,13 @@ use cairn_sim_tiers::time::{MILLI, SECOND};
 use cairn_sim_tiers::world::{HOME, World};
 
 const WRITE: u64 = 10 * MILLI;
-/// As in the server.
+/// The server's interval for resolving in-doubt transactions.
 const SETTLES: u64 = 2 * SECOND;
 const TRANSFERS: usize = 100;
 
-/// Makes accounts. Answers a session, and an account of each of the two clusters.
+/// Creates accounts. Returns a session and one account id on each of the two replica sets.
 async fn accounts(world: Rc<World>) -> (Client, [u32; 2]) {
-    let mut client = Client::connect(&world.net, HOME).await.expect("it is there");
+    let mut client = Client::connect(&world.net, HOME).await.expect("the replica set is running");
     let create = "create table account (id int primary key, balance int) distributed by (id) in tier hot";
     client.ask(create).await.expect("a table");
     client.ask("insert into account select generate_series(1, 20), 0").await.expect("rows");
@@ -25,13 +26,13 @@ async fn accounts(world: Rc<World>) -> (Client, [u32; 2]) {
         let plan = client.ask(&format!("explain select * from account where id = {id}")).await.expect("a plan");
         ids[usize::from(format!("{plan:?}").contains("hot/2"))] = id;
     }
-    assert!(!ids.contains(&0), "each cluster has some");
-    // What is left to do of all that is not counted.
+    assert!(!ids.contains(&0), "each replica set has an account");
+    // Let the setup's background work finish, so that it is not counted.
     world.time.sleep(10 * SECOND).await;
     (client, ids)
 }
 
-/// Transfers, each when the logs are idle again. Answers how long they took.
+/// Runs transfers, each when the logs are idle again, and returns their latencies.
 async fn transfers(world: Rc<World>, mut client: Client, [from, to]: [u32; 2]) -> Vec<u64> {
     let mut times = Vec::new();
     for level in ["serializable", "read committed"].iter().cycle().take(TRANSFERS) {
@@ -42,7 +43,7 @@ async fn transfers(world: Rc<World>, mut client: Client, [from, to]: [u32; 2]) -
             format!("update account set balance = balance + 1 where id = {to}"),
             "commit".to_owned(),
         ] {
-            client.ask(&statement).await.expect("nothing is in its way");
+            client.ask(&statement).await.expect("the statement has no conflict");
         }
         times.push(world.time.now() - began);
         world.time.sleep(10 * WRITE).await;
@@ -58,33 +59,37 @@ fn two_clusters(message: u64) -> Swarm {
 fn a_query_of_one_cluster_goes_there_and_back_once() {
     const MESSAGE: u64 = MILLI;
     scripted(two_clusters(MESSAGE), |run| {
-        let (mut client, [id, _]) = run.wait_for(accounts(run.world.clone())).expect("it ends");
+        let (mut client, [id, _]) = run.wait_for(accounts(run.world.clone())).expect("the script finishes");
         let world = run.world.clone();
         let query = async move {
             let began = world.time.now();
             client.ask(&format!("select balance from account where id = {id}")).await.expect("a row");
             world.time.now() - began
         };
-        // Two of them are the client's.
-        assert_eq!(run.wait_for(query).expect("it ends"), 4 * MESSAGE);
+        // Two of the four messages are between the client and the coordinator.
+        assert_eq!(run.wait_for(query).expect("the script finishes"), 4 * MESSAGE);
     });
 }
 
 #[test]
 fn a_transfer_waits_for_one_write_and_leaves_two_records_on_each_cluster() {
     scripted(two_clusters(0), |run| {
-        let records = |run: &Run| [HOME, "hot/1", "hot/2"].map(|cluster| run.records(cluster).expect("it is there"));
-        let (client, ids) = run.wait_for(accounts(run.world.clone())).expect("it ends");
+        let records = |run: &Run| {
+            [HOME, "hot/1", "hot/2"].map(|cluster| run.records(cluster).expect("the replica set is running"))
+        };
+        let (client, ids) = run.wait_for(accounts(run.world.clone())).expect("the script finishes");
         let (before, began) = (records(run), run.world.time.now());
-        let mut times = run.wait_for(transfers(run.world.clone(), client, ids)).expect("they end");
+        let mut times = run.wait_for(transfers(run.world.clone(), client, ids)).expect("the transfers finish");
         let after = records(run);
         let [home, one, other] = [0, 1, 2].map(|at| after[at] - before[at]);
         times.sort_unstable();
         let (median, longest) = (times[TRANSFERS / 2], times[TRANSFERS - 1]);
-        println!("{TRANSFERS} transfers: {one} and {other} records, {home} at home; {median} ns, {longest} at most");
+        println!(
+            "{TRANSFERS} transfers: {one} and {other} records, {home} on the coordinator; {median} ns, {longest} at most"
+        );
         assert_eq!(median, WRITE);
-        // Each look whether something is to be settled forgets all that have ended, with up to two records. A transfer may have to wait
-        // for one of these.
+        // Each resolution round removes the finished transactions with up to two records. A transfer may have to wait
+        // for one of those writes.
         let looks = (run.world.time.now() - began).div_ceil(SETTLES) as usize;
         let allowed = 2 * TRANSFERS..=2 * TRANSFERS + 2 * looks;
         assert!([home, one, other].iter().all(|records| allowed.contains(records)), "{allowed:?}");

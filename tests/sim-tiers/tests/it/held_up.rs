@@ -1,4 +1,4 @@
-//! A request reaches another cluster long after the database has given it up, and has gone on to other things.
+//! Delayed requests. A request reaches a participant long after the coordinator has given up on it and moved on.
 
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::Client;
@@ -9,14 +9,14 @@ use cairn_sim_tiers::world::HOME;
 
 const HELD: u64 = SECOND;
 
-/// One step of a story.
+/// One step of a scenario.
 #[derive(Clone, Copy)]
 enum Step {
     /// A statement that succeeds.
     Say(&'static str),
-    /// The next request with these words is held up.
+    /// Delays the next request that contains this text.
     Hold(&'static str),
-    /// That request has arrived.
+    /// Waits until the delayed request has arrived.
     Wait,
     /// A statement that fails with this SQLSTATE.
     Fail(&'static str, &'static str),
@@ -30,7 +30,7 @@ fn tell(story: &[Step]) {
     let wrong = scripted(swarm, move |run| {
         let world = run.world.clone();
         let told = async move {
-            let mut client = Client::connect(&world.net, HOME).await.expect("it is there");
+            let mut client = Client::connect(&world.net, HOME).await.expect("the replica set is running");
             for step in story {
                 let (statement, expected) = match step {
                     Say(statement) => (statement, None),
@@ -51,7 +51,7 @@ fn tell(story: &[Step]) {
             }
             None
         };
-        run.wait_for(told).expect("it ends")
+        run.wait_for(told).expect("the script finishes")
     });
     assert_eq!(wrong, None);
 }
@@ -163,7 +163,7 @@ fn a_late_commit_does_not_outlive_its_locks_at_home() {
             Say("create table parent (id int primary key); insert into parent values (1)"),
             Say(create.leak()),
             Hold("COMMIT\0"),
-            // It promises first, so nothing is left to a request that may come late.
+            // The participant prepares first, so the outcome does not depend on a request that may be delayed.
             Say(insert.leak()),
             Fail("select 1 / (parent - 1) from child", "22012"),
         ]);

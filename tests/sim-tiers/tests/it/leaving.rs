@@ -1,4 +1,4 @@
-//! A cluster leaves at the very moment at which a table comes to it, or a transaction commits there.
+//! Races between removing a replica set and placing a table or committing a transaction on it.
 
 use std::collections::BTreeSet;
 
@@ -10,17 +10,18 @@ use cairn_sim_tiers::world::{HOME, words};
 
 const WRITE: u64 = 10 * MILLI;
 
-/// A statement brings a table to a tier so long after its only cluster was told to go. The statement's SQLSTATE, or that of a later write.
+/// Runs a statement that places a table in a tier, `delay` after the tier's only replica set was expelled. Returns the
+/// SQLSTATE of the statement or of a later insert.
 fn error_after(delay: u64, table: &'static str, statement: &'static str) -> Option<String> {
     let swarm = Swarm { moves: MILLI, ..Swarm::fixed(1, 0, WRITE) };
     scripted(swarm, move |run| {
         let world = run.world.clone();
         let prepare = async move {
-            let mut client = Client::connect(&world.net, HOME).await.expect("it is there");
+            let mut client = Client::connect(&world.net, HOME).await.expect("the replica set is running");
             client.ask("create table old (id int primary key)").await.expect("a table");
             client
         };
-        let (mut client, world) = (run.wait_for(prepare).expect("it ends"), run.world.clone());
+        let (mut client, world) = (run.wait_for(prepare).expect("the script finishes"), run.world.clone());
         run.release("hot_1_1".to_owned());
         let race = async move {
             world.time.sleep(delay).await;
@@ -31,7 +32,7 @@ fn error_after(delay: u64, table: &'static str, statement: &'static str) -> Opti
                 refused => refused,
             }
         };
-        run.wait_for(race).expect("it ends").err().map(|trouble| trouble.state().to_owned())
+        run.wait_for(race).expect("the script finishes").err().map(|trouble| trouble.state().to_owned())
     })
 }
 
@@ -43,12 +44,13 @@ fn the_cluster_stays_for_the_table_or_the_statement_is_refused() {
         ("old", "alter table old set tier hot"),
     ] {
         let errors: BTreeSet<_> = (0..10).map(|step| error_after(step * WRITE / 2, table, statement)).collect();
-        // It comes in time, or the tier has no instances.
+        // Either the statement comes in time, or the tier has no instances.
         assert_eq!(errors, [None, Some("55000".to_owned())].into(), "{statement}");
     }
 }
 
-/// A transaction has a snapshot of a cluster whose tables it does not use, so these can go. The database dies during its commit.
+/// A transaction holds a snapshot on a replica set whose tables it does not use, so that replica set can be removed.
+/// The coordinator then crashes during the commit.
 #[test]
 fn no_promise_waits_for_a_cluster_that_has_gone() {
     const TABLES: &str = "create table spread (id int primary key, n int unique) distributed by (id) in tier hot; \
@@ -61,7 +63,7 @@ fn no_promise_waits_for_a_cluster_that_has_gone() {
             world.time.sleep(SECOND).await;
             client.ask("begin isolation level repeatable read; insert into far values (1)").await.map(|_| client)
         };
-        let mut client = run.wait_for(begin).expect("it ends").expect("it begins");
+        let mut client = run.wait_for(begin).expect("the script finishes").expect("it begins");
         run.stall("cold", 3 * SECOND);
         run.wait_for(async move { drop(tokio::task::spawn_local(async move { client.ask("commit").await })) });
         run.release("hot_2_1".to_owned());
@@ -75,7 +77,7 @@ fn no_promise_waits_for_a_cluster_that_has_gone() {
             client.ask("insert into far values (2)").await?;
             client.ask("select clusters from cairn_table where tablename = 'spread'").await
         };
-        run.wait_for(look).expect("it ends").map(|rows| words(&rows))
+        run.wait_for(look).expect("the script finishes").map(|rows| words(&rows))
     });
     assert_eq!(seen, Ok("{hot/1}".to_owned()));
 }

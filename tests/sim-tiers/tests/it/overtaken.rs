@@ -1,4 +1,4 @@
-//! A cluster hears late of a commit over several clusters, while a reader and a later commit are on their way to it.
+//! A participant's commit notification is delayed, while a reader and a later commit are sent to it.
 
 use std::rc::Rc;
 
@@ -10,19 +10,19 @@ use cairn_sim_tiers::time::{MILLI, SECOND};
 use cairn_sim_tiers::world::{HOME, World, words};
 
 const MESSAGE: u64 = MILLI;
-/// Readers set out up to so long before and after the first commit.
+/// Readers start up to this long before or after the first commit.
 const AROUND: u64 = 10 * MESSAGE;
 
 async fn session(world: &World, commands: &[&str]) -> Client {
-    let mut client = Client::connect(&world.net, HOME).await.expect("it is there");
+    let mut client = Client::connect(&world.net, HOME).await.expect("the replica set is running");
     for command in commands {
         client.ask(command).await.expect(command);
     }
     client
 }
 
-/// The rows that have changed for a reader that sets out after `wait`. It has no connection to their cluster yet, and so is slower
-/// than the writers.
+/// Returns the changed rows seen by a reader that starts after `wait`. The reader has no connection to the participant
+/// yet, so it is slower than the writers.
 async fn race(world: Rc<World>, wait: u64) -> String {
     let tables = [
         "create table near (id int primary key)",
@@ -51,7 +51,7 @@ async fn race(world: Rc<World>, wait: u64) -> String {
 fn nobody_sees_only_the_later_commit() {
     let sees = |wait| {
         let swarm = Swarm { settles: 100 * MILLI, ..Swarm::fixed(1, MESSAGE, MESSAGE / 10) };
-        scripted(swarm, move |run| run.wait_for(race(run.world.clone(), wait)).expect("it ends"))
+        scripted(swarm, move |run| run.wait_for(race(run.world.clone(), wait)).expect("the script finishes"))
     };
     let seen: Vec<String> = (0..=2 * AROUND).step_by(MESSAGE as usize / 2).map(sees).collect();
     assert!(!seen.iter().any(|rows| rows == "2"), "{seen:?}");

@@ -1,4 +1,4 @@
-//! A statement was prepared for a table at home, and its name has gone to one on other clusters since.
+//! A statement was prepared for a local table, which has since been replaced by a sharded table of the same name.
 
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::Client;
@@ -23,7 +23,7 @@ fn a_lone_query_leaves_no_transaction_open_elsewhere() {
             writer.ask("update t set n = 1").await?;
             reader.ask("select sum(n) from t").await
         };
-        run.wait_for(story).expect("it ends")
+        run.wait_for(story).expect("the script finishes")
     });
     assert_eq!(seen, Ok(vec![vec![Some("8".to_owned())]]));
 }

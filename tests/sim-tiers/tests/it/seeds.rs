@@ -1,4 +1,4 @@
-//! Some seeds, and that they repeat themselves. `CAIRN_SEED` says where to begin, `CAIRN_SEEDS` how many.
+//! A short campaign and a determinism check. `CAIRN_SEED` sets the first seed and `CAIRN_SEEDS` their number.
 
 use cairn_sim_tiers::campaign::{alone, campaign};
 use cairn_sim_tiers::run::Plan;
@@ -12,7 +12,7 @@ fn nothing_goes_wrong() {
     let (first, count) = (number("CAIRN_SEED", 1), number("CAIRN_SEEDS", 24));
     let report = campaign(first..first + count, 2, false, &|_| {});
     if let Some(failure) = report.failures.values().next() {
-        panic!("{failure}\nagain: make sim-tiers SEED={}", failure.seed);
+        panic!("{failure}\nto reproduce: make sim-tiers SEED={}", failure.seed);
     }
     assert!(report.commits > 0);
 }

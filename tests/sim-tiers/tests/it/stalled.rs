@@ -1,4 +1,4 @@
-//! The log of one cluster stands still while the others go on.
+//! One replica set's log stalls while the others continue.
 
 use std::rc::Rc;
 
@@ -9,14 +9,14 @@ use cairn_sim_tiers::swarm::Swarm;
 use cairn_sim_tiers::time::{MILLI, SECOND};
 use cairn_sim_tiers::world::{HOME, World, words};
 
-/// Long enough for everything that needs no log that stands still.
+/// Long enough for any statement that does not need the stalled log.
 const WHILE: u64 = 100 * MILLI;
 
 fn story(script: impl FnOnce(&mut Run) + Send + 'static) {
     scripted(Swarm { settles: WHILE, ..Swarm::fixed(1, 0, MILLI) }, script);
 }
 
-/// What a new session is told for each of these commands. `None`: it takes more than a while.
+/// Runs the commands in a new session and returns their results, or `None` if they take longer than `WHILE`.
 fn say(run: &mut Run, commands: &'static [&'static str]) -> Option<Vec<String>> {
     let (world, time) = (run.world.clone(), run.world.time.clone());
     let told = async move {
@@ -27,11 +27,11 @@ fn say(run: &mut Run, commands: &'static [&'static str]) -> Option<Vec<String>> 
             () = time.sleep(WHILE) => None,
         }
     };
-    run.wait_for(told).expect("it ends")
+    run.wait_for(told).expect("the script finishes")
 }
 
 async fn session(world: Rc<World>, commands: &[&str]) -> Vec<String> {
-    let mut client = Client::connect(&world.net, HOME).await.expect("it is there");
+    let mut client = Client::connect(&world.net, HOME).await.expect("the replica set is running");
     let mut told = Vec::new();
     for command in commands {
         told.push(client.ask(command).await.map_or_else(|trouble| trouble.to_string(), |rows| words(&rows)));
@@ -45,7 +45,7 @@ fn a_number_in_a_row_is_not_handed_out_again() {
     story(|run| {
         say(run, &["create table t (id serial primary key) in tier cold"]).expect("a table");
         run.stall(HOME, SECOND);
-        // One reserves numbers, the other one finds them reserved.
+        // The first insert reserves sequence values, and the second finds them reserved.
         say(run, INSERT);
         say(run, INSERT);
         run.restart(HOME);
@@ -84,7 +84,8 @@ fn who_comes_later_sees_no_less() {
         say(run, &["update t set n = 1 where id = 1"]);
         let seen = say(run, &["begin isolation level repeatable read", "select n from t where id = 1"]);
         assert_eq!(seen, Some(vec![String::new(), "1".to_owned()]));
-        // The old value would put this reader before the other one, and so before all that this has missed elsewhere.
+        // Returning the old value would order this reader before the earlier one, and thus before everything that the
+        // earlier one missed on other replica sets.
         assert_eq!(say(run, &["select n from t where id = 1"]), None);
     });
 }
