@@ -1,10 +1,10 @@
-//! Checkpoints: engines write down what they hold, so that the log behind it can go.
+//! Checkpoints. The engines persist their contents, so that the WAL before that point can be truncated.
 //!
 //! ```text
-//!   core          begin ----+         commits, turns of the log ...        +---- end: the log is truncated
-//!   any thread              +---- write: engines' images ------------------+
+//!   core          begin ----+         commits continue ...           +---- end: the log is truncated
+//!   any thread              +---- write: engine checkpoints ---------+
 //! ```
-//! Engines hold only what the log has synced ([`Log::turn`]), so no image gets ahead of the log.
+//! Engines contain only records that the log has synced ([`Log::turn`]), so a checkpoint is never ahead of the log.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::LargeRecords;
 use crate::engine::Registered;
 use crate::log::Log;
 
-/// A checkpoint that has begun: what to write, on any thread.
+/// A checkpoint that has begun and can be written on any thread.
 #[derive(Debug)]
 #[must_use = "nothing is written until somebody calls write"]
 pub struct Checkpoint {
@@ -26,7 +26,7 @@ pub struct Checkpoint {
     large: Option<LargeRecords>,
 }
 
-/// A checkpoint that was written, or not: the core must hear of it.
+/// The result of writing a checkpoint, which must be passed back to the core.
 #[derive(Debug)]
 #[must_use = "the log goes on growing until it learns of the outcome"]
 pub struct Written {
@@ -34,16 +34,16 @@ pub struct Written {
     bytes: u64,
 }
 
-/// What a checkpoint achieved.
+/// A summary of a completed checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Done {
-    /// Every engine keeps everything up to here.
+    /// Every engine has persisted everything up to this index.
     pub covered: LogIndex,
-    /// Segments of the log that could go.
+    /// The number of log segments that were released.
     pub segments: usize,
 }
 
-/// A checkpoint failed. The log is kept.
+/// A checkpoint failed. The log is not truncated.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// The log has failed. That is final: the core must stop.
@@ -61,16 +61,16 @@ pub enum CheckpointError {
 }
 
 impl Checkpoint {
-    /// Begins a checkpoint of every engine, and a segment of the log with what comes after it. Waits for nothing.
+    /// Begins a checkpoint of every engine and starts a new log segment. Does not block.
     pub fn begin(log: &Log, shard: &Shard, engines: &[Registered]) -> Self {
-        // A log that fails here says so again, for good: to its driver at once, and at the checkpoint's end.
+        // A log failure is permanent, and is reported again to the log driver and at the end of the checkpoint.
         let _ = log.with(|wal| wal.begin_segment());
         let job = |registered: &Registered| (registered.clone(), shard.checkpoint_point(registered.code));
         Self { jobs: engines.iter().map(job).collect(), bytes: log.since_checkpoint(), large: log.large() }
     }
 
-    /// Writes what the engines hold. Waits for the disk, perhaps for long; the core goes on meanwhile. `progress` is told an
-    /// engine's name and its rows so far.
+    /// Writes the engines' checkpoints. Blocks on the disk, so it must not run on the core. `progress` receives an
+    /// engine's name and the number of rows written so far.
     pub fn write(self, progress: &dyn Fn(&'static str, u64)) -> Written {
         let covered = write_all(&self.jobs, progress);
         if let (Ok(covered), Some(large)) = (&covered, &self.large) {
@@ -81,13 +81,13 @@ impl Checkpoint {
 }
 
 impl Written {
-    /// Up to where every engine keeps everything now, and how many bytes of log that was. For logs whose truncation is somebody else's
-    /// business.
+    /// Returns the index that every engine has persisted and the number of log bytes that the checkpoint covers. For
+    /// callers that truncate the log themselves.
     pub fn covered(self) -> Result<(LogIndex, u64), CheckpointError> {
         Ok((self.covered?, self.bytes))
     }
 
-    /// Lets the log go that nobody needs any more. An error of the log is final.
+    /// Truncates the log up to the checkpoint. A log error is permanent.
     pub fn end(self, log: &Log) -> Result<Done, CheckpointError> {
         let covered = self.covered?;
         let needless = if fault!(TruncateTooFar) { log.with(|wal| wal.durable()) } else { covered };
@@ -97,7 +97,7 @@ impl Written {
     }
 }
 
-/// What all engines cover together.
+/// Checkpoints every engine and returns the lowest index that they have persisted.
 fn write_all(
     jobs: &[(Registered, Persisted)],
     progress: &dyn Fn(&'static str, u64),

@@ -1,47 +1,50 @@
-//! When a group of commits leaves for the disk.
+//! Adaptive group commit delay.
 //!
-//! A sync costs the same for one commit as for eight. So a group that could leave waits for those who are about to come
-//! along. There are two ways. It waits until more have come than are still at work, who go on with their statements while it is
-//! written: two groups in turns. Or it waits for all, also for those whose last commit has just been answered: there are fewer syncs, and
-//! everybody waits for one of them instead of two, but nobody works meanwhile. Which one gets more done depends on the disk, the
-//! processors and the statements, so both are [tried](trial). PostgreSQL's `commit_delay` and `commit_siblings` are two numbers that somebody
-//! has to find.
+//! A sync costs the same for one commit as for eight, so a group that is ready to be written waits for commits that are
+//! about to arrive. There are two strategies:
+//! - Wait until the group has more commits than there are active transactions. Those continue while the group is
+//!   written, so two groups alternate.
+//! - Wait for all transactions, including clients that were just acknowledged. There are fewer syncs and each commit
+//!   waits for one instead of two, but no transaction runs during the write.
+//!
+//! The better one depends on the disk, the CPUs and the workload, so both are [measured](trial) continuously. This
+//! replaces PostgreSQL's manually tuned `commit_delay` and `commit_siblings`.
 //!
 //! ```text
-//!   commits    a   b         c             d               a and b wait for c; d will be in the next group, with
-//!              |--- held ----|=== write, sync ===|         whoever comes before this one is written
-//!   at work    3   2         1             0
+//!   commits    a   b         c             d               a and b wait for c; d joins the next group,
+//!              |--- held ----|=== write, sync ===|         with all commits that arrive during this write
+//!   active     3   2         1             0
 //! ```
 
 mod trial;
 
 use trial::Trial;
 
-/// Longest time that a group is held, and most that is counted between two writes.
+/// Maximum time that a group is delayed, and the cap on the measured interval between two writes.
 const HELD_NANOS_MAX: u64 = 10_000_000;
-/// The end of a write that takes longer is not looked for: the core sleeps until then.
+/// The core polls for the completion of writes that are faster than this, and sleeps during slower ones.
 const QUICK_NANOS: u64 = 500_000;
 
-/// Decides whether commits that have gathered wait for more. All times are monotonic nanoseconds.
+/// Decides whether a group of commits waits for more. All times are monotonic nanoseconds.
 #[derive(Debug, Default)]
 pub struct CommitDelay {
     patient: bool,
     trial: Trial,
-    /// Commits that have gathered, and when the last one came.
+    /// The number of commits in the group. `came` is when the last one arrived.
     commits: usize,
     came: u64,
-    /// Since when the group that gathers could have left.
+    /// When the group first became ready to be written.
     since: Option<u64>,
-    /// Transactions that were waited for in vain the last time, and have not ended since.
+    /// The number of transactions that did not arrive before the last timeout and are still active.
     late: usize,
-    /// Since when a write is under way, and when the last one ended.
+    /// When the current write began. `ended` is when the last one completed.
     begun: Option<u64>,
     ended: u64,
-    /// How many are being written; afterwards, how many will have gathered when all of them have committed again.
+    /// During a write, its number of commits. Afterwards, the group size once all those clients have committed again.
     expected: usize,
-    /// What a write takes: moving average.
+    /// The moving average of the write latency.
     write_nanos: u64,
-    /// How long after a write the last one of those who went on has committed again: moving average.
+    /// The moving average of the time from the end of a write until the last of its clients commits again.
     return_nanos: u64,
 }
 
@@ -51,17 +54,17 @@ fn average(of: u64, new: u64) -> u64 {
 }
 
 impl CommitDelay {
-    /// Groups that leave at once if it is not `patient`.
+    /// Creates a policy. If `patient` is false, groups are never delayed.
     pub fn new(patient: bool) -> Self {
         Self { patient, ..Self::default() }
     }
 
-    /// Patience takes a processor's time, for which others may have a better use now and then.
+    /// Enables or disables the delay, which spends CPU time that other work may need.
     pub fn set_patient(&mut self, patient: bool) {
         self.patient = patient;
     }
 
-    /// This many `commits` have gathered by now, whether a write is under way or not.
+    /// Reports the current number of commits in the group, whether or not a write is in flight.
     pub fn gathered(&mut self, commits: usize, now: u64) {
         if commits > self.commits {
             self.came = now;
@@ -69,8 +72,8 @@ impl CommitDelay {
         self.commits = commits;
     }
 
-    /// What has gathered could be written, nothing is under way, and `writers` transactions are still at work: should the group
-    /// wait for them? Ask again soon. With `false` it must leave now.
+    /// Returns whether a group that is ready should wait for the `writers` active transactions. If so, call it again
+    /// soon; otherwise the group must be written now.
     pub fn holds(&mut self, writers: usize, now: u64) -> bool {
         self.late = self.late.min(writers);
         let held = now - *self.since.get_or_insert(now);
@@ -92,18 +95,19 @@ impl CommitDelay {
         holds
     }
 
-    /// Are some of those who went on after the last write still about to commit again? Between two transactions nobody sees them.
+    /// Returns whether clients of the last write are about to commit again. Between transactions they are not counted
+    /// as active.
     fn is_returning(&self, now: u64) -> bool {
         self.commits < self.expected && now - self.ended < 2 * self.return_nanos
     }
 
-    /// Is a write under way whose end is near? Then looking for it is quicker than to sleep and be woken.
+    /// Returns whether the write in flight will complete so soon that polling is faster than sleeping.
     pub fn ends_soon(&self, now: u64) -> bool {
         let is_quick = self.patient && self.write_nanos < QUICK_NANOS;
         is_quick && self.begun.is_some_and(|begun| now - begun < 2 * self.write_nanos)
     }
 
-    /// The group that left has been written.
+    /// Reports that the write has completed.
     pub fn written(&mut self, now: u64) {
         let Some(begun) = self.begun.take() else { return };
         let nanos = now - begun;
@@ -123,7 +127,7 @@ mod tests {
 
     const US: u64 = 1_000;
 
-    /// After some groups whose writes took so long, with the last of each committed this long after the write before.
+    /// Returns a policy that has observed many writes with this latency and this client return time.
     fn delay(write_nanos: u64, return_nanos: u64) -> (CommitDelay, u64) {
         let (mut delay, mut now) = (CommitDelay::new(true), 1);
         for _ in 0..50 {
@@ -153,7 +157,7 @@ mod tests {
             delay.gathered(commits, now);
             assert_eq!(delay.holds(writers, now), holds, "{commits} have come, {writers} are at work");
         }
-        // The four go on, and one commits that was at work meanwhile.
+        // The four clients are acknowledged, and a fifth commits during the write.
         delay.gathered(1, now + US);
         let now = now + 2_000 * US;
         delay.written(now);

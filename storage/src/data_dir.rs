@@ -10,7 +10,7 @@
 //!   vinyl/     RocksDB
 //!   spill/     what large queries keep there while they run
 //! ```
-//! An instance of a cluster has layout 2: what belongs to one shard stands in a directory of its own, and there is a log for each core.
+//! A replicated instance uses layout 2, with a directory for each shard and a log for each core.
 //! ```text
 //!   FORMAT     "cairn 2"
 //!   INSTANCE   which instance of which cluster this is
@@ -30,18 +30,18 @@ const FORMAT_OF_CLUSTERS: &str = "cairn 2\n";
 /// How a data directory is laid out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Layout {
-    /// One copy of the data.
+    /// A single node without replication.
     Single,
-    /// An instance of a cluster.
+    /// An instance of a replica set.
     Cluster,
 }
 
 /// An open data directory. The lock is held as long as this lives.
 #[derive(Debug)]
 pub struct DataDir {
-    /// Where it is.
+    /// Its path.
     pub path: PathBuf,
-    /// On which disk.
+    /// The disk that contains it.
     pub disk: Arc<dyn Disk>,
     /// How it is laid out.
     pub layout: Layout,
@@ -51,7 +51,7 @@ pub struct DataDir {
 /// A data directory cannot be opened. The texts are for the user.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Somebody else holds the lock.
+    /// Another process holds the lock.
     #[error("the data directory {} is in use by another cairn server", .0.display())]
     InUse(PathBuf),
     /// Written by a version with another layout.
@@ -62,10 +62,10 @@ pub enum DataDirError {
     Format {
         /// The file that names the layout.
         file: PathBuf,
-        /// What it says.
+        /// Its contents.
         found: String,
     },
-    /// The directory holds something else.
+    /// The directory contains unrelated files.
     #[error("{} is not empty and is no cairn data directory (it holds \"{stranger}\")", path.display())]
     Foreign {
         /// The directory.
@@ -84,15 +84,15 @@ pub enum DataDirError {
         log: PathBuf,
         /// Last record known to have been synced.
         index: u64,
-        /// The file that says so.
+        /// The file that records that index.
         note: PathBuf,
     },
-    /// The operating system refused.
+    /// An I/O error.
     #[error("cannot {context}: {source}")]
     Io {
         /// What was being done: verb and object.
         context: String,
-        /// The system's answer.
+        /// The OS error.
         #[source]
         source: io::Error,
     },
@@ -110,7 +110,7 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), disk, layout, _lock: lock })
     }
 
-    /// From now on this is the directory of an instance of a cluster. Whatever that needs is there already.
+    /// Switches the directory to the replicated layout. All files of that layout must already exist.
     pub fn join_cluster(&mut self) -> Result<(), DataDirError> {
         let written = write_format(self.disk.as_ref(), &self.path, FORMAT_OF_CLUSTERS);
         written.map_err(failed("write", &self.path.join("FORMAT")))?;
@@ -118,7 +118,7 @@ impl DataDir {
         Ok(())
     }
 
-    /// Where the log lives.
+    /// Returns the log directory.
     pub fn log(&self) -> PathBuf {
         match self.layout {
             Layout::Single => self.path.join("log"),
@@ -126,28 +126,28 @@ impl DataDir {
         }
     }
 
-    /// Where the log of an instance of a cluster lives.
+    /// Returns the log directory of the replicated layout.
     pub fn cluster_log(&self) -> PathBuf {
         self.path.join("logs/0")
     }
 
-    /// Where a cluster's shard lives.
+    /// Returns the shard directory of the replicated layout.
     pub fn shard(&self) -> PathBuf {
         self.path.join("shards/0")
     }
 
-    /// Where memtx keeps its images.
+    /// Returns the directory of memtx's checkpoint files.
     pub fn memtx(&self) -> PathBuf {
         self.path.join("memtx")
     }
 
-    /// Where vinyl keeps its database.
+    /// Returns the directory of vinyl's database.
     pub fn vinyl(&self) -> PathBuf {
         self.path.join("vinyl")
     }
 }
 
-/// Makes an error of one of the system's.
+/// Returns a function that adds the operation and the path to an I/O error.
 pub(crate) fn failed(what: &str, path: &Path) -> impl Fn(io::Error) -> DataDirError {
     let context = format!("{what} {}", path.display());
     move |source| DataDirError::Io { context: context.clone(), source }
@@ -155,7 +155,7 @@ pub(crate) fn failed(what: &str, path: &Path) -> impl Fn(io::Error) -> DataDirEr
 
 fn check_format(disk: &dyn Disk, path: &Path) -> Result<Layout, DataDirError> {
     let file = path.join("FORMAT");
-    // Perhaps the start that made the directory, or directories in it, failed before their names were durable.
+    // An earlier startup may have created this directory or its subdirectories and failed before syncing their names.
     let synced = |layout| disk.sync_dir(path).map(|()| layout).map_err(failed("sync the directory", path));
     match disk.read(&file) {
         Ok(bytes) if bytes == FORMAT.as_bytes() => synced(Layout::Single),

@@ -13,7 +13,7 @@ use crate::log::{Log, LogAdapter};
 /// An engine of this core.
 #[derive(Clone, Debug)]
 pub struct Registered {
-    /// What users call it.
+    /// Its name in SQL.
     pub name: &'static str,
     /// Its code in every space id.
     pub code: EngineCode,
@@ -21,8 +21,8 @@ pub struct Registered {
     pub engine: Arc<dyn Engine>,
 }
 
-/// A shard over `engines` that submits to `log`. It begins at what all engines keep without the log; then
-/// [`recover`](crate::recover) brings it to the log's end.
+/// Creates a shard over `engines` that submits to `log`. It starts at the position that all engines have persisted, and
+/// [`recover`](crate::recover) replays the rest.
 pub fn open_shard(
     config: ShardConfig,
     engines: &[Registered],
@@ -34,13 +34,13 @@ pub fn open_shard(
     Shard::new(config, table, Box::new(LogAdapter::new(log.clone())), applier, clock, kept_by_all(engines))
 }
 
-/// What every engine keeps without the log.
+/// Returns the position that every engine has persisted.
 pub fn kept_by_all(engines: &[Registered]) -> Persisted {
     let points = engines.iter().map(|registered| registered.engine.persisted());
     points.min_by_key(|point| point.index).unwrap_or_default()
 }
 
-/// What some engine keeps without the log.
+/// Returns the highest position that any engine has persisted.
 pub fn kept_by_any(engines: &[Registered]) -> Persisted {
     let points = engines.iter().map(|registered| registered.engine.persisted());
     points.max_by_key(|point| point.index).unwrap_or_default()

@@ -1,12 +1,13 @@
-//! Files of single large records, beside the log's segments.
+//! Files that each hold one large commit record, stored next to the log segments.
 //!
 //! ```text
-//!   any thread   lay_by: 000000000004.large written, synced
-//!   core                    commit ---> the log's record 4711: "file 4, 200 MB, checksum"
-//!   checkpoint                                    every engine keeps 4711 ---> release: the file goes
+//!   any thread   write_file: 000000000004.large is written and synced
+//!   core                    commit ---> log record 4711: "file 4, 200 MB, checksum"
+//!   checkpoint                                    every engine has persisted 4711 ---> release deletes the file
 //! ```
-//! A file that no record of the log names means nothing: its transaction has not committed, or everybody keeps what it says. One that is
-//! named is there, because it was synced before. So the log alone says what happened, and in which order.
+//! A file that no log record references is garbage: its transaction did not commit, or a checkpoint covers it. A
+//! referenced file always exists, because it was synced first. The log alone therefore determines what committed and in
+//! which order.
 
 use std::io;
 use std::path::PathBuf;
@@ -18,10 +19,10 @@ use cairn_txn::record::Reference;
 use cairn_txn::{Encoded, LaidBy};
 use cairn_wal::Place;
 
-/// Written and synced at a time: others' commits want the disk, too.
+/// Bytes written per sync, so that other commits get their share of the disk.
 const PIECE: usize = 2 << 20;
 
-/// How the files are called, behind their number.
+/// The file name suffix, after the number.
 const SUFFIX: &str = ".large";
 
 /// The files of one log.
@@ -36,22 +37,22 @@ struct Inner {
 
 #[derive(Debug, Default)]
 struct Files {
-    /// Numbers up to here were used.
+    /// The highest file number used.
     last: u64,
-    /// Those that the log names, with the record that does.
+    /// The files that the log references, with the index of the referencing record.
     named: Vec<(LogIndex, u64)>,
-    /// Those that nobody will name.
+    /// The files to delete.
     needless: Vec<u64>,
 }
 
 impl LargeRecords {
-    /// Those beside a log that is being opened.
+    /// Creates the file set of a log that is being opened.
     pub(crate) fn of(place: &Place) -> Self {
         Self(Arc::new(Inner { place: place.clone(), files: Mutex::default() }))
     }
 
-    /// Writes a record that has not committed yet to a file, if it has at least `bytes_min`. May take long: for any thread but the
-    /// core's. After an error the record is as it was, and the log may take it.
+    /// Writes an uncommitted record to a file if it has at least `bytes_min` bytes. Blocks, so it must not run on the
+    /// core. After an error the record is unchanged and can be submitted to the log directly.
     pub fn lay_by(&self, encoded: &mut Encoded, bytes_min: usize) -> io::Result<()> {
         if encoded.record().len() < bytes_min.max(1) {
             return Ok(());
@@ -59,7 +60,7 @@ impl LargeRecords {
         self.remove_needless();
         let written = self.write(encoded);
         if written.is_err() {
-            // What is there of it may fill the disk.
+            // The partial file may be filling the disk.
             self.remove_needless();
         }
         written
@@ -72,7 +73,7 @@ impl LargeRecords {
             files.last
         };
         let inner = self.0.clone();
-        // Removing a large file takes long, too.
+        // Deleting a large file is slow too, so the callback only queues it.
         let needless = move || inner.files.lock().unwrap_or_else(PoisonError::into_inner).needless.push(file);
         let laid_by = LaidBy { file, checksum: crc32c::crc32c(encoded.record()), needless: Some(Box::new(needless)) };
         let Place { disk, dir } = &self.0.place;
@@ -86,12 +87,12 @@ impl LargeRecords {
         Ok(())
     }
 
-    /// The log has taken a record that names this file.
+    /// Records that log record `index` references this file.
     pub(crate) fn is_named(&self, file: u64, index: LogIndex) {
         self.files().named.push((index, file));
     }
 
-    /// The record that the log's record `index` names.
+    /// Reads the record that log record `index` references.
     pub(crate) fn read(&self, reference: &Reference, index: LogIndex) -> io::Result<Vec<u8>> {
         let path = self.path(reference.file);
         let failed = |error: io::Error| io::Error::new(error.kind(), format!("read {}: {error}", path.display()));
@@ -104,7 +105,7 @@ impl LargeRecords {
         Ok(bytes)
     }
 
-    /// The log was read. What it does not name goes, as far as the disk lets it: the next start tries again.
+    /// Deletes the unreferenced files after recovery. If that fails, the next startup tries again.
     pub(crate) fn settle(&self) {
         let Place { disk, dir } = &self.0.place;
         let number = |name: &String| name.strip_suffix(SUFFIX)?.parse().ok();
@@ -116,7 +117,7 @@ impl LargeRecords {
         self.remove_needless();
     }
 
-    /// Every engine keeps the log's records up to `covered`. For any thread.
+    /// Deletes the files that a checkpoint up to `covered` has made obsolete. Can run on any thread.
     pub(crate) fn release(&self, covered: LogIndex) {
         let mut files = self.files();
         let Files { named, needless, .. } = &mut *files;
@@ -128,7 +129,7 @@ impl LargeRecords {
     fn remove_needless(&self) {
         let needless = std::mem::take(&mut self.files().needless);
         for file in needless {
-            // One that stays has no meaning.
+            // A file that cannot be deleted is harmless.
             let _ = self.0.place.disk.remove(&self.path(file));
         }
     }

@@ -1,26 +1,28 @@
-//! # cairn-storage: one core's engines, transactions and log, put together
+//! # cairn-storage: the engines, transactions and WAL of one core
 //!
-//! The server runs this assembly on a core's thread between its sockets; the simulator (`tests/sim`) runs the very same
-//! code on a simulated disk and crashes it. So nothing here waits, starts a thread, tells the time or knows an async
-//! runtime. What has to run elsewhere is a value that the caller runs there.
+//! This crate connects a shard to its log and implements recovery, checkpoints and the data directory. The server runs
+//! it on a core's thread, and the simulator (`tests/sim`) runs the same code on a simulated disk and crashes it. It
+//! therefore starts no threads, reads no clock and uses no async runtime. Blocking work is returned as a value that the
+//! caller runs on another thread.
 //!
 //! ```text
 //!   sessions ---> Shard --- submit ---> LogAdapter ---> Wal ---> device
 //!                   ^                                    |
 //!                   |            Log::turn               |
-//!                   +--- durable(index) <----------------+      called when kicked, and when the device is done
+//!                   +--- durable(index) <----------------+      runs after a submit and after a completed write
 //!
-//!   large       LargeRecords::lay_by (any thread) -> commit: the log gets a name instead of some hundred megabytes
-//!   hold        CommitDelay says whether what has gathered waits for transactions at work
-//!   start       DataDir::open -> engines -> open_shard -> recover -> service
+//!   large       LargeRecords::write_file (any thread) -> commit: the log gets only a reference
+//!   delay       CommitDelay decides whether a group waits for active transactions
+//!   startup     DataDir::open -> engines -> open_shard -> recover -> service
 //!   checkpoint  begin (core) -> write (any thread) -> end (core)
 //! ```
-//! **What it promises**
-//! - Every commit that `Shard` reports durable is in the log as the log's durability says; the log and the engines never
-//!   disagree about what happened ([`recover`] refuses when they do).
-//! - A core has one order of things: [`Log::turn`] reports what is durable before it submits what has gathered.
+//! **Invariants**
+//! - Every commit that `Shard` reports as durable is in the log, as the durability mode defines it.
+//! - The log and the engines agree on what committed. [`recover`] fails if they do not.
+//! - Engines receive only records that the log has synced.
 //!
-//! **What is deliberately missing**: concrete engines (the caller registers them), threads, and anything that SQL needs.
+//! The caller supplies the engines and the threads. Reading order: `engine`, `log`, `commit_delay`, `checkpoint`,
+//! `recovery`, `large`, `data_dir`, `log_note`.
 
 mod checkpoint;
 mod commit_delay;

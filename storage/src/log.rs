@@ -1,4 +1,4 @@
-//! The log between `txn` and `wal`: the adapter behind `CommitLog`, and the turn that drives the device.
+//! The connection between `txn` and `wal`: the `CommitLog` implementation and one iteration of the log driver.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -13,21 +13,21 @@ use crate::{CommitDelay, LargeRecords};
 
 /// Kind of the records that transactions write.
 const COMMIT: u8 = 1;
-/// Raft group of the records; there is one until replication is there.
+/// The Raft group number in the records of an unreplicated log.
 const GROUP: u16 = 0;
 
-/// The core's log, shared by the adapter, whoever drives it, and checkpoints.
+/// The core's log, shared by the adapter, the log driver and checkpoints.
 #[derive(Clone)]
 pub struct Log(Rc<Inner>);
 
 struct Inner {
     /// Empty until recovery is done.
     wal: RefCell<Option<Wal>>,
-    /// Asks for a turn.
+    /// Wakes the log driver.
     kick: Box<dyn Fn()>,
-    /// Payload bytes appended since the last checkpoint, and those of files that the log names.
+    /// Payload bytes appended since the last checkpoint, including those of referenced files.
     since_checkpoint: Cell<u64>,
-    /// Records that stand in files of their own.
+    /// The files of large records.
     large: RefCell<Option<LargeRecords>>,
 }
 
@@ -39,12 +39,12 @@ impl Log {
         Self(Rc::new(Inner { wal, kick: Box::new(kick), since_checkpoint, large }))
     }
 
-    /// Recovery is done: the log takes records from now on.
+    /// Installs the WAL after recovery. The log accepts records from now on.
     pub fn set(&self, wal: Wal) {
         *self.0.wal.borrow_mut() = Some(wal);
     }
 
-    /// Where records may be written before their commit; `None` where the log writes nothing.
+    /// Returns the file set for large records, or `None` if the log is not written to disk.
     pub fn large(&self) -> Option<LargeRecords> {
         self.0.large.borrow().clone()
     }
@@ -53,28 +53,28 @@ impl Log {
         *self.0.large.borrow_mut() = Some(large);
     }
 
-    /// Works on the log.
+    /// Calls `work` with the WAL.
     pub fn with<T>(&self, work: impl FnOnce(&mut Wal) -> T) -> T {
         work(self.0.wal.borrow_mut().as_mut().expect("the log is open once recovery is done"))
     }
 
-    /// Asks whoever drives the log for a turn.
+    /// Wakes the log driver.
     pub fn kick(&self) {
         (self.0.kick)();
     }
 
-    /// Has the log records that are acknowledged and could be lost in a crash of the system? Then somebody should sync it
-    /// ([`Wal::begin_sync`]) and give the log a turn: engines wait for these records.
+    /// Returns whether acknowledged records could be lost in an OS crash. Engines wait for those records, so the caller
+    /// should sync the log ([`Wal::begin_sync`]) and then call [`Self::turn`].
     pub fn is_behind(&self) -> bool {
         self.with(|wal| wal.synced() < wal.durable())
     }
 
-    /// Bytes of log that the next start would have to replay, about.
+    /// Returns the approximate number of log bytes that recovery would have to replay.
     pub fn since_checkpoint(&self) -> u64 {
         self.0.since_checkpoint.get()
     }
 
-    /// So many payload bytes were appended by somebody else than [`LogAdapter`].
+    /// Counts payload bytes that were not appended through [`LogAdapter`].
     pub fn appended(&self, bytes: u64) {
         self.0.since_checkpoint.set(self.0.since_checkpoint.get() + bytes);
     }
@@ -84,9 +84,10 @@ impl Log {
         self.0.since_checkpoint.set(self.0.since_checkpoint.get().saturating_sub(bytes));
     }
 
-    /// Reports to the shard what has become durable, and hands over to the device what has gathered, unless `delay` holds it back for
-    /// more: then the answer is `true`, and the next turn should follow soon. Never waits. To be called when kicked and when the
-    /// device has ended a write. `now` is monotonic time in nanoseconds. An error is final: the shard must be poisoned.
+    /// Runs one iteration of the log driver: submits the pending group to the device and reports durable records to the
+    /// shard. Returns `true` if `delay` is holding the group, and the next call should follow soon. Never blocks. Call
+    /// it after a kick and after a completed write. `now` is monotonic time in nanoseconds. After an error the caller
+    /// must poison the shard.
     pub fn turn(&self, shard: &mut Shard, delay: &mut CommitDelay, now: u64) -> Result<bool, WalError> {
         let commits = self.with(|wal| wal.waiting_records());
         delay.gathered(commits, now);
@@ -125,7 +126,7 @@ impl fmt::Debug for Log {
 pub struct LogAdapter(Log);
 
 impl LogAdapter {
-    /// The port's implementation over `log`.
+    /// Creates the adapter for `log`.
     pub fn new(log: Log) -> Self {
         Self(log)
     }

@@ -1,8 +1,9 @@
-//! A note beside the log, outside its directory: how far the log was synced at least. The log's files look like any program's
-//! diary; when somebody has removed them, the start must not take an older state for the whole.
+//! The log marker file. It is stored outside the log directory and records a lower bound of the synced index. WAL
+//! segments look like ordinary `*.log` files, and if an operator deletes them, startup must not mistake the last
+//! checkpoint for the current state.
 //!
-//! The note is written only after what it says has become true, and what is synced stays in the log or is kept by the engines. So a
-//! crash at any moment leaves a note that still holds. Directories of versions without it open, and get one.
+//! The marker is written only after its index is synced, and synced records remain in the log or in the engines. It is
+//! therefore valid after any crash. A directory without a marker opens normally and gets one.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,16 +14,16 @@ use cairn_base::seam::{Disk, OpenMode};
 
 use crate::data_dir::{DataDir, DataDirError, failed};
 
-/// What is noted of a log.
+/// The contents of the marker file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Noted {
-    /// It was synced up to here at least.
+    /// The log was synced at least up to this index.
     pub synced: LogIndex,
-    /// Nobody needs what is before this record, and some of it may be gone. Zero: the engines say what is needed.
+    /// Records before this index are not needed and may have been truncated. Zero means that the engines determine it.
     pub from: LogIndex,
 }
 
-/// The file `LOG` of a data directory, or `CLUSTER-LOG` where it is an instance's.
+/// The marker file: `LOG` in a data directory, or `CLUSTER-LOG` on a replicated instance.
 #[derive(Clone, Debug)]
 pub struct LogNote {
     disk: Arc<dyn Disk>,
@@ -46,17 +47,17 @@ impl Noted {
 }
 
 impl LogNote {
-    /// The note of this directory.
+    /// Returns the marker of a single-node directory.
     pub fn of(dir: &DataDir) -> Self {
         Self { disk: dir.disk.clone(), dir: dir.path.clone(), log: dir.log(), name: "LOG" }
     }
 
-    /// The note of an instance of a cluster.
+    /// Returns the marker of a replicated instance.
     pub fn of_cluster(dir: &DataDir) -> Self {
         Self { log: dir.cluster_log(), name: "CLUSTER-LOG", ..Self::of(dir) }
     }
 
-    /// What was noted; zeros without a note. Errors: there was a log, and not one file of it is left.
+    /// Reads the marker, or returns zeros if there is none. Fails if the marker exists but the log has no segments.
     pub fn check(&self) -> Result<Noted, DataDirError> {
         let path = self.path();
         let text = match self.disk.read(&path) {
@@ -71,7 +72,7 @@ impl LogNote {
         }
     }
 
-    /// Notes what has become true. May take long: for another thread.
+    /// Durably replaces the marker. Blocks, so it must not run on the core.
     pub fn write(&self, noted: Noted) -> Result<(), DataDirError> {
         self.replace(noted).map_err(failed("write", &self.path()))
     }

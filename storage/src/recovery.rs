@@ -1,4 +1,4 @@
-//! From what a crash left to a shard that serves: the log's records go to the engines that lack them.
+//! Crash recovery: replays the log into the engines that lack its records.
 
 use cairn_base::seam::Rng;
 use cairn_txn::Shard;
@@ -17,24 +17,24 @@ pub struct LogHome {
     pub place: Place,
     /// Settings.
     pub options: Options,
-    /// Who writes; `None`: whom the settings name.
+    /// The write device. `None` selects it by `options`.
     pub device: Option<ChosenDevice>,
-    /// What is known of it.
+    /// The contents of the log marker file.
     pub noted: Noted,
 }
 
-/// A core could not be brought back.
+/// Recovery failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The log could not be opened, or a record of it not be applied.
+    /// The log could not be opened, or a record could not be applied.
     #[error("cannot recover: {0}")]
     Log(#[from] OpenError),
-    /// Log and engines do not fit together.
+    /// The log and the engines are inconsistent.
     #[error("cannot recover: {0}")]
     Replay(#[from] cairn_txn::ReplayError),
 }
 
-/// Replays what the engines lack, and opens the log for writing. Answers what was found. `rng` names a new log.
+/// Replays the records that the engines lack and opens the log for writing. `rng` generates the id of a new log.
 pub fn recover(
     home: LogHome,
     rng: &mut dyn Rng,

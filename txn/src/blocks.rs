@@ -1,26 +1,26 @@
-//! Arrays that grow without moving what they hold.
+//! Arrays that grow without moving their elements.
 //!
-//! A vector that doubles copies all that it has. With the keys of a million rows that takes long enough for others to notice,
-//! and the core has better things to do. So only the first block grows as a vector does, and small transactions never have another.
+//! A vector copies all its elements when it doubles, which stalls the core for a transaction with a million rows. Here
+//! only the first block grows like a vector, and small transactions never need a second one.
 //!
 //! ```text
 //!   first  [ 0 1 2 ... 4095 ]     rest  [ 4096 ... 8191 ] [ 8192 ... 9000        ]
 //! ```
 
-/// Elements of a block.
+/// Elements per block.
 const BLOCK: usize = 4_096;
 
-/// Bytes of a block of an [`Arena`], unless one piece needs more.
+/// Bytes per block of an [`Arena`], unless one slice needs more.
 const ARENA_BLOCK: usize = 1 << 20;
 
-/// Blocks given back at a time.
+/// Blocks freed per step.
 const SHED: usize = 8;
 
 /// An array that grows in blocks: see the module's documentation.
 #[derive(Debug)]
 pub struct Blocks<T> {
     first: Vec<T>,
-    /// All but the last are full, and so is `first` where there are any.
+    /// Every block but the last is full. If there are any, `first` is full too.
     rest: Vec<Vec<T>>,
 }
 
@@ -39,7 +39,7 @@ impl<T> Blocks<T> {
         }
     }
 
-    /// None?
+    /// Returns whether the array is empty.
     pub fn is_empty(&self) -> bool {
         self.first.is_empty()
     }
@@ -49,7 +49,7 @@ impl<T> Blocks<T> {
         self.rest.last().unwrap_or(&self.first).last()
     }
 
-    /// Adds an element. Its number is the length before.
+    /// Appends an element.
     pub fn push(&mut self, element: T) {
         if self.first.len() < BLOCK {
             self.first.push(element);
@@ -65,7 +65,7 @@ impl<T> Blocks<T> {
         }
     }
 
-    /// Takes out the last element.
+    /// Removes and returns the last element.
     pub fn pop(&mut self) -> Option<T> {
         let Some(last) = self.rest.last_mut() else { return self.first.pop() };
         let element = last.pop();
@@ -75,7 +75,7 @@ impl<T> Blocks<T> {
         element
     }
 
-    /// The element of this number. Panics where there is none.
+    /// Returns the element at index `number`. Panics if it is out of bounds.
     pub fn get(&self, number: usize) -> &T {
         match self.first.get(number) {
             Some(element) => element,
@@ -83,7 +83,7 @@ impl<T> Blocks<T> {
         }
     }
 
-    /// The same, to be changed.
+    /// Like [`Self::get`], but mutable.
     pub fn get_mut(&mut self, number: usize) -> &mut T {
         match number < self.first.len() {
             true => &mut self.first[number],
@@ -91,7 +91,7 @@ impl<T> Blocks<T> {
         }
     }
 
-    /// The elements from this number on.
+    /// Iterates over the elements from index `number` on.
     pub(crate) fn iter_from(&self, number: usize) -> impl Iterator<Item = &T> {
         let first = self.first.get(number..).unwrap_or_default();
         let skipped = number.saturating_sub(BLOCK);
@@ -110,7 +110,7 @@ impl<T> Blocks<T> {
         copy
     }
 
-    /// Forgets all but so many.
+    /// Shortens the array to `len` elements.
     pub fn truncate(&mut self, len: usize) {
         if len <= BLOCK {
             self.rest.clear();
@@ -123,34 +123,34 @@ impl<T> Blocks<T> {
         }
     }
 
-    /// Forgets everything and keeps room for so many elements.
+    /// Removes all elements and retains capacity for `keep`.
     pub(crate) fn clear(&mut self, keep: usize) {
         self.rest = Vec::new();
         self.first.clear();
         self.first.shrink_to(keep);
     }
 
-    /// Does it take more than [`Self::shed`] gives back at once?
+    /// Returns whether freeing it takes more than one [`Self::shed`].
     pub(crate) fn is_large(&self) -> bool {
         self.rest.len() > SHED
     }
 
-    /// Gives back a part of what a large array takes; `false`: it is small. To be called before [`Self::clear`], so that this does not
-    /// take long.
+    /// Frees part of a large array, and returns whether it is still large. Call it repeatedly to keep [`Self::clear`]
+    /// fast.
     pub(crate) fn shed(&mut self) -> bool {
         self.rest.truncate(self.rest.len().saturating_sub(SHED));
         !self.rest.is_empty()
     }
 }
 
-/// Bytes in pieces that stay where they are.
+/// An append-only store of byte slices with stable positions.
 #[derive(Debug, Default)]
 pub(crate) struct Arena {
     first: Vec<u8>,
     rest: Vec<Vec<u8>>,
 }
 
-/// Where a piece begins, or where the next one would: the block, and the place in it.
+/// A position in an arena: a block and an offset in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct At {
     block: u32,
@@ -158,7 +158,7 @@ pub(crate) struct At {
 }
 
 impl Arena {
-    /// Adds a piece that consists of two.
+    /// Appends the concatenation of `head` and `tail`.
     pub(crate) fn push(&mut self, head: &[u8], tail: &[u8]) -> At {
         let bytes = head.len() + tail.len();
         let full = |block: &Vec<u8>| !block.is_empty() && block.len() + bytes > ARENA_BLOCK;
@@ -180,7 +180,7 @@ impl Arena {
         &block[at.byte as usize..][..len as usize]
     }
 
-    /// The same, to be changed.
+    /// Like [`Self::get`], but mutable.
     pub(crate) fn get_mut(&mut self, at: At, len: u32) -> &mut [u8] {
         let block = match at.block {
             0 => &mut self.first,
@@ -189,26 +189,26 @@ impl Arena {
         &mut block[at.byte as usize..][..len as usize]
     }
 
-    /// Behind the last piece.
+    /// Returns the position after the last slice.
     pub(crate) fn end(&self) -> At {
         let last = self.rest.last().unwrap_or(&self.first);
         At { block: self.rest.len() as u32, byte: last.len() as u32 }
     }
 
-    /// A copy of what there was when this was the end. Pieces have the same places in it.
+    /// Copies the arena up to `end`. Positions remain valid in the copy.
     pub(crate) fn beginning(&self, end: At) -> Self {
         let mut copy = Self { first: self.first.clone(), rest: self.rest[..end.block as usize].to_vec() };
         copy.truncate(end);
         copy
     }
 
-    /// Forgets what was added since this was the end.
+    /// Removes everything after `end`.
     pub(crate) fn truncate(&mut self, end: At) {
         self.rest.truncate(end.block as usize);
         self.rest.last_mut().unwrap_or(&mut self.first).truncate(end.byte as usize);
     }
 
-    /// Forgets everything and keeps this many bytes of memory.
+    /// Removes everything and retains `keep` bytes of capacity.
     pub(crate) fn clear(&mut self, keep: usize) {
         self.rest = Vec::new();
         self.first.clear();

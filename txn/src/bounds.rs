@@ -1,4 +1,4 @@
-//! Small things about key ranges that more than one file needs.
+//! Helpers for key ranges.
 
 use std::ops::Bound;
 
@@ -8,10 +8,10 @@ use smallvec::SmallVec;
 /// An owned key. Keys of up to 24 bytes (most integer keys) need no allocation.
 pub(crate) type KeyBuf = SmallVec<[u8; 24]>;
 
-/// A range as `BTreeMap::range` wants it.
+/// A range in the form that `BTreeMap::range` takes.
 pub(crate) type RawRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// The range for a `BTreeMap`, which panics on ranges that are upside down; those are `None`: nothing is inside.
+/// Converts a range for `BTreeMap::range`. Returns `None` for an inverted or empty range, on which that would panic.
 pub(crate) fn raw(range: KeyRange<'_>) -> Option<RawRange<'_>> {
     let empty = match (range.start, range.end) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,

@@ -1,7 +1,7 @@
-//! What a prepared transaction keeps from others until it is decided: keys that it has locked, and keys that it has read.
+//! The locks and reads that a prepared transaction protects until its decision.
 //!
-//! Both stand with its writes in the rows that [`Shard::prepare`](crate::Shard::prepare) stores, so that whoever opens the data
-//! again, or takes over from a leader, gives them back before anybody is served (`docs/formats/prepared.md`).
+//! [`Shard::prepare`](crate::Shard::prepare) stores both with the transaction's writes, so that they can be restored
+//! after a restart or a leader change, before any client is served (`docs/formats/prepared.md`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,27 +16,27 @@ use crate::record::RecordError;
 /// Version of the form in which prepared transactions are stored.
 const VERSION: u8 = 1;
 
-/// Ranges remembered one by one; beyond, one range per space covers them all. That makes others wait more, never less.
+/// Maximum number of stored ranges. Above it, one range per space covers them all, which can only cause more waiting.
 const SPANS_MAX: usize = 65_536;
 
-/// A stored prepared transaction cannot be taken up again.
+/// A stored prepared transaction cannot be restored.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// Its writes are no commit record.
+    /// Its commit record is malformed.
     #[error(transparent)]
     Record(#[from] RecordError),
     /// Written by another version.
     #[error("prepared transaction has format {0}, this build reads format {VERSION}")]
     Version(u8),
-    /// The bytes around its writes make no sense.
+    /// Its locks or reads are malformed.
     #[error("prepared transaction is damaged at byte {0}")]
     Damaged(usize),
-    /// It claims a lock that another one has.
+    /// Another transaction holds one of its locks.
     #[error("two prepared transactions hold the same lock")]
     Locked,
 }
 
-/// Keys from `start` up to, not including, `end`; `None`: up to the last one.
+/// The keys from `start` up to but excluding `end`. `None` means no upper bound.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Span {
     start: Vec<u8>,
@@ -74,7 +74,7 @@ impl Span {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
 
-    /// Does it reach up to `key`, so that what begins there can be added to it?
+    /// Returns whether a span that starts at `key` overlaps or adjoins this one.
     fn reaches(&self, key: &[u8]) -> bool {
         self.end.as_deref().is_none_or(|end| end >= key)
     }
@@ -87,7 +87,7 @@ impl Span {
     }
 }
 
-/// Keys that somebody has read: per space in order, no two spans touch.
+/// The read set of a prepared transaction: sorted, disjoint spans for each space.
 #[derive(Debug, Default)]
 pub(crate) struct Watched {
     spaces: BTreeMap<SpaceId, Vec<Span>>,
@@ -133,7 +133,7 @@ fn join(spans: &mut Vec<Span>) {
     *spans = joined;
 }
 
-/// One span from the first to the last.
+/// Replaces sorted spans with one that covers them all.
 fn cover(spans: &mut Vec<Span>) {
     let last = spans.pop();
     spans.truncate(1);
@@ -147,7 +147,7 @@ fn cover(spans: &mut Vec<Span>) {
 /// A lock as it is stored.
 pub(crate) type Claim = (SpaceId, LockMode, Vec<u8>);
 
-/// A prepared transaction in one piece: its commit record without a timestamp, its locks, what it has read.
+/// The stored form of a prepared transaction: its commit record without a timestamp, its locks and its reads.
 #[derive(Debug)]
 pub(crate) struct Body<'a> {
     pub(crate) record: &'a [u8],
@@ -179,7 +179,7 @@ impl<'a> Body<'a> {
         out
     }
 
-    /// Reads what [`Self::to_bytes`] wrote, whatever the bytes are.
+    /// Parses the output of [`Self::to_bytes`]. Never panics on malformed input.
     pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, RestoreError> {
         let mut input = Input { bytes, at: 0 };
         let version = input.take(4)?[0];

@@ -35,7 +35,7 @@ struct RowBuf {
     value: Vec<u8>,
 }
 
-/// Who has the next row.
+/// The layer that supplies the next row.
 enum Source<'a> {
     Layer(&'a [u8], &'a [u8]),
     Engine,
@@ -102,7 +102,7 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// Takes `key` out of the upper layers; own writes win.
+    /// Consumes `key` from the overlay and the own writes, which take precedence.
     fn take(&mut self, key: &[u8]) -> Written<'a> {
         let mut value = None;
         if let Some((_, version)) = self.overlay_head.filter(|(head, _)| *head == key) {
@@ -148,9 +148,8 @@ impl<'a> Merge<'a> {
     }
 }
 
-/// A scan of a transaction. Lending: an entry is valid until the next call. What was pulled is remembered as read when
-/// the cursor is dropped: everything between the range's beginning and the last row taken, or the whole range when
-/// the end was seen.
+/// A scan in a transaction. An entry is valid until the next call. Dropping the cursor records the read: the range up
+/// to the last returned row, or the whole range if the cursor reached its end.
 pub struct TxnCursor<'a> {
     pub(crate) merge: Merge<'a>,
     pub(crate) state: &'a State,
@@ -163,7 +162,7 @@ pub struct TxnCursor<'a> {
     pub(crate) pulled: Pulled,
 }
 
-/// How far a cursor has come.
+/// The progress of a cursor.
 #[derive(Debug, Default)]
 pub(crate) struct Pulled {
     pub(crate) rows: usize,
@@ -172,7 +171,7 @@ pub(crate) struct Pulled {
 }
 
 impl Pulled {
-    /// What [`ReadSet::pulled`](crate::readset::ReadSet) wants to know: `None` when nothing is to be remembered.
+    /// Returns `None` if nothing was read, `Some(None)` if the whole range was read, and otherwise the last key.
     pub(crate) fn upto(&self) -> Option<Option<&[u8]>> {
         match (self.exhausted, self.rows) {
             (true, _) => Some(None),

@@ -11,7 +11,7 @@ pub struct Engines {
     by_code: Arc<[Option<Registered>]>,
 }
 
-/// One engine and what does not change about it.
+/// An engine and its cached capabilities.
 #[derive(Clone, Debug)]
 pub(crate) struct Registered {
     pub(crate) engine: Arc<dyn Engine>,
@@ -19,12 +19,12 @@ pub(crate) struct Registered {
     pub(crate) resident: bool,
     /// Batches go to the applier.
     pub(crate) slow_apply: bool,
-    /// Writes must ask first.
+    /// Writes need admission.
     pub(crate) admission: bool,
 }
 
 impl Engines {
-    /// The engines of a shard. Panics when two share a code: registration is code, not input.
+    /// Builds the table. Panics if two engines share a code, which is a programming error.
     pub fn new(engines: impl IntoIterator<Item = (EngineCode, Arc<dyn Engine>)>) -> Self {
         let mut by_code: Vec<Option<Registered>> = Vec::new();
         for (code, engine) in engines {
@@ -42,7 +42,7 @@ impl Engines {
         Self { by_code: by_code.into() }
     }
 
-    /// The highest of the engines' floors: commits come above it.
+    /// Returns the highest timestamp floor of all engines. New commits must be above it.
     pub(crate) fn floor(&self) -> Timestamp {
         self.iter().map(|(_, engine)| engine.capabilities().floor).max().unwrap_or_default()
     }
@@ -66,7 +66,7 @@ impl Engines {
         self.by_code.get(usize::from(code.0))?.as_ref()
     }
 
-    /// The engine of `space`, or the error that a space of an unknown engine deserves.
+    /// Returns the engine of `space`, or `NoSuchSpace` if that engine is not registered.
     pub(crate) fn of(&self, space: SpaceId) -> Result<&Registered, EngineError> {
         self.registered(space.engine()).ok_or(EngineError::NoSuchSpace(space))
     }

@@ -1,4 +1,4 @@
-//! What can go wrong in a transaction, and whether it happened.
+//! Transaction errors and their commit outcomes.
 
 use cairn_base::{EngineCode, Fate, SpaceId};
 use cairn_engine_api::EngineError;
@@ -8,19 +8,19 @@ use crate::locks::{LockMode, Ticket, TxnId};
 
 /// A transaction's failure. The comment of each variant names its SQLSTATE; [`TxnError::sqlstate`] gives it.
 ///
-/// Unless said otherwise the statement failed, the transaction is still there, and the session decides what to do
-/// with it (`rollback_to` a savepoint or `abort`).
+/// Unless stated otherwise, only the statement has failed. The session decides whether to roll back to a savepoint or
+/// to abort.
 #[derive(Debug, thiserror::Error)]
 pub enum TxnError {
     /// 40001: the transaction cannot go on at its isolation level. Retry the whole transaction.
     #[error("{0}")]
     Serialization(Conflict),
-    /// Not an error for the user: what the running statement read is out of date, but nothing older is. Call
-    /// [`Shard::restart_statement`](crate::Shard::restart_statement) and run the statement again. A session that has
-    /// already sent rows of this statement, or has restarted it too often, reports it as 40001.
+    /// Internal: the running statement's reads are stale, but those of earlier statements are not. Call
+    /// [`Shard::restart_statement`](crate::Shard::restart_statement) and run it again. A session that has already sent
+    /// rows of this statement, or has restarted it too often, reports 40001.
     #[error("could not serialize access due to concurrent update")]
     Restart,
-    /// 40P01: waiting would never end. The requester is the victim.
+    /// 40P01: a deadlock. The requester is the victim.
     #[error("deadlock detected")]
     Deadlock(Vec<WaitEdge>),
     /// 55P03: NOWAIT met a conflicting lock. The session adds the relation's name.
@@ -32,13 +32,13 @@ pub enum TxnError {
     /// 25006: a write in a READ ONLY transaction.
     #[error("cannot execute a write in a read-only transaction")]
     ReadOnly,
-    /// 3B001: no savepoint with this identity is open.
+    /// 3B001: no savepoint with this id is open.
     #[error("savepoint does not exist")]
     NoSuchSavepoint,
     /// 25001: isolation and access can be set only before the first statement.
     #[error("transaction mode must be set before any query")]
     ModeTooLate,
-    /// 53200: the engine's memory limit is reached. Reads and deletes go on.
+    /// 53200: the engine's memory limit is reached. Reads and deletes still work.
     #[error("out of memory: {used} of {limit} bytes in use")]
     EngineFull {
         /// The engine that refused.
@@ -51,7 +51,7 @@ pub enum TxnError {
     /// 53100: the engine's disk is full.
     #[error("could not extend the files of {what}: No space left on device")]
     EngineNoSpace {
-        /// Whose files, in the engine's words.
+        /// The engine's name for the affected data.
         what: &'static str,
     },
     /// Not an error for the user: the engine is behind with applying. Undo the statement with
@@ -72,32 +72,32 @@ pub enum TxnError {
     /// XX000 / XX001 / 58030: the engine failed.
     #[error(transparent)]
     Engine(EngineError),
-    /// Not an error for the user: a transaction that is prepared has read what this one writes, and must be decided first. Take the
-    /// commit back with [`Shard::take_unfinished`](crate::Shard::take_unfinished), wait for the ticket, then
+    /// Internal: this commit conflicts with a prepared transaction and must wait for its decision. Call
+    /// [`Shard::take_unfinished`](crate::Shard::take_unfinished), wait for the ticket, then call
     /// [`Shard::go_on`](crate::Shard::go_on).
     #[error("a prepared transaction is not decided yet")]
     Undecided(Ticket),
     /// 42704: nothing is prepared under this name.
     #[error("prepared transaction does not exist")]
     NotPrepared,
-    /// 58000: the log refused the record. The transaction is over and did not happen; the shard goes on.
+    /// 58000: the log rejected the record. The transaction is aborted, and the shard remains usable.
     #[error("could not write to the transaction log: {reason}")]
     LogRefused {
-        /// The log's words.
+        /// The log's error message.
         reason: String,
     },
-    /// 53100: there is no space for the transaction's record. It is over and did not happen; the shard goes on.
+    /// 53100: the log's disk is full. The transaction is aborted, and the shard remains usable.
     #[error("could not extend the transaction log: {reason}")]
     LogFull {
-        /// The log's words.
+        /// The log's error message.
         reason: String,
     },
-    /// 57P01 (did not happen) / 40003 (unknown): the shard stopped. Every further call answers the same.
+    /// 57P01 (not committed) or 40003 (outcome unknown): the shard has stopped. Every later call returns this error.
     #[error("the transaction log has failed: {reason}")]
     Poisoned {
-        /// Why, for the log file and the client.
+        /// The cause, for the server log and the client.
         reason: String,
-        /// Did this transaction's commit happen?
+        /// The outcome of this transaction's commit.
         fate: Fate,
     },
 }
@@ -127,7 +127,7 @@ impl TxnError {
         }
     }
 
-    /// Did the transaction's commit happen? Only a poisoned log leaves it unknown.
+    /// Returns the outcome of the commit. It is unknown only after a log failure.
     pub fn fate(&self) -> Fate {
         match self {
             Self::Poisoned { fate, .. } => *fate,
@@ -135,8 +135,8 @@ impl TxnError {
         }
     }
 
-    /// Must the session call [`Shard::restart_statement`](crate::Shard::restart_statement) and run the statement again
-    /// (for [`Self::NotResident`] and [`Self::EngineBusy`] after a wait) instead of reporting this?
+    /// Returns whether the session must call [`Shard::restart_statement`](crate::Shard::restart_statement) and retry
+    /// instead of reporting the error. [`Self::NotResident`] and [`Self::EngineBusy`] need a wait first.
     pub fn wants_restart(&self) -> bool {
         matches!(self, Self::Restart | Self::NotResident(_) | Self::EngineBusy(_))
     }
@@ -148,13 +148,13 @@ impl From<EngineError> for TxnError {
     }
 }
 
-/// Why a transaction could not be serialized, in PostgreSQL's words.
+/// The cause of a serialization failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Conflict {
-    /// Somebody committed a new version of a row that this transaction wants to write.
+    /// Another transaction committed a new version of a row that this one wants to write.
     #[error("could not serialize access due to concurrent update")]
     ConcurrentUpdate,
-    /// Somebody committed into what this transaction has read.
+    /// Another transaction committed a write to something that this one has read.
     #[error("could not serialize access due to read/write dependencies among transactions")]
     ReadWriteDependency,
     /// The transaction is so old that the record of commits since its snapshot was dropped to save memory.
@@ -162,17 +162,17 @@ pub enum Conflict {
     SnapshotTooOld,
 }
 
-/// One arrow of a deadlock: `waiter` wants `mode` on a key and `holder` is in its way.
+/// One edge of a deadlock cycle: `waiter` requests `mode` on a key and is blocked by `holder`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WaitEdge {
-    /// Who waits.
+    /// The waiting transaction.
     pub waiter: TxnId,
-    /// What it wants.
+    /// The requested mode.
     pub mode: LockMode,
-    /// Where.
+    /// The space of the key.
     pub space: SpaceId,
-    /// On which key.
+    /// The key.
     pub key: Vec<u8>,
-    /// Who holds or asked for a conflicting lock before.
+    /// The transaction that holds a conflicting lock or requested one earlier.
     pub holder: TxnId,
 }

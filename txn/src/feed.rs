@@ -1,12 +1,13 @@
-//! What commits write, told to those who keep copies of rows on other threads.
+//! The change feed. It sends committed records to caches on other threads, such as the column cache.
 //!
 //! ```text
-//!   core                                          any thread
-//!   publish(record) ---- channel: never waits --> Feed::take(upto)
-//!   frozen() begins it when somebody asked  <---- SnapshotView::ask_for_feed()
+//!   core                                               any thread
+//!   publish(record) ---- non-blocking channel ------>  ChangeFeed::take(upto)
+//!   frozen() opens the feed if it was requested  <---  SnapshotView::ask_for_feed()
 //! ```
-//! A view carries the feed that was open when it was made. Everything that the view sees and that was committed after [`Feed::since`] has been told by
-//! then: a record is told when it becomes visible, and the view is made later on the same core.
+//! A view carries the feed that was open when the view was created. Every commit after [`Feed::since`] that the view
+//! sees has already been sent, because a record is sent when it becomes visible and the view is created later on the
+//! same core.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,7 +21,7 @@ use cairn_engine_api::Op;
 use crate::record;
 use crate::trail::{Trail, Trails};
 
-/// Bytes of records that wait for their reader. Beyond, the feed ends, and whoever kept copies begins anew.
+/// Maximum bytes of unread records. Above it the feed closes, and the consumer must rebuild its cache.
 const WAITING_MAX: usize = 64 * MIB;
 
 /// One committed record.
@@ -29,7 +30,7 @@ struct Told {
     record: Arc<[u8]>,
 }
 
-/// The reader's end.
+/// The consumer's side of the change feed.
 pub struct Feed {
     since: Timestamp,
     waiting: AtomicUsize,
@@ -38,7 +39,7 @@ pub struct Feed {
 
 struct Records {
     receiver: Receiver<Told>,
-    /// Came too early for the last reader.
+    /// A received record that was newer than the last reader's snapshot.
     next: Option<Told>,
 }
 
@@ -53,22 +54,22 @@ impl Records {
     }
 }
 
-/// Something that a commit did.
+/// One change made by a commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Written<'a> {
-    /// This row is another one, or gone.
+    /// The row was inserted, updated or deleted.
     Row(SpaceId, &'a [u8]),
-    /// All rows of this space are gone.
+    /// The space was dropped.
     Dropped(SpaceId),
 }
 
 impl Feed {
-    /// Commits after this one are told.
+    /// Returns the timestamp after which the feed contains every commit.
     pub fn since(&self) -> Timestamp {
         self.since
     }
 
-    /// Takes what was committed up to a moment and has not been taken yet, in order. `upto` is a view's.
+    /// Consumes the unread changes up to `upto`, in commit order. `upto` must be the timestamp of a view.
     pub fn take(&self, upto: Timestamp, mut each: impl FnMut(Timestamp, Written<'_>)) {
         let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(told) = records.next_until(upto) {
@@ -90,19 +91,20 @@ impl std::fmt::Debug for Feed {
     }
 }
 
-/// The core's end.
+/// The core's side of the change feed and of all subscriptions.
 #[derive(Default)]
 pub(crate) struct Feeder {
-    /// Raised by readers.
+    /// Set by readers that want a feed.
     wanted: Arc<AtomicBool>,
-    /// Is there a feed, or a trail? Read for every commit.
+    /// Whether there is a feed or a subscription. Every commit reads it.
     is_open: Cell<bool>,
     open: RefCell<Option<(Sender<Told>, Arc<Feed>)>>,
     trails: RefCell<Trails>,
 }
 
 impl Feeder {
-    /// The feed for a view that is made now, after the commit at `newest`; and where its reader may ask for one.
+    /// Returns the feed for a view created after the commit at `newest`, and the flag with which its reader can request
+    /// one.
     pub(crate) fn feed(&self, newest: Timestamp) -> (Option<Arc<Feed>>, Arc<AtomicBool>) {
         let mut open = self.open.borrow_mut();
         if open.is_none() && self.wanted.swap(false, Ordering::Relaxed) {
@@ -114,13 +116,13 @@ impl Feeder {
         (open.as_ref().map(|(_, feed)| feed.clone()), self.wanted.clone())
     }
 
-    /// A trail that begins now.
+    /// Starts a subscription.
     pub(crate) fn trail(&self, spaces: Vec<SpaceId>) -> Trail {
         self.is_open.set(true);
         self.trails.borrow_mut().begin(spaces)
     }
 
-    /// A record has become visible.
+    /// Delivers a newly visible record.
     #[inline]
     pub(crate) fn tell(&self, at: Timestamp, record: &Arc<[u8]>) {
         if self.is_open.get() {

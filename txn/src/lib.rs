@@ -1,9 +1,10 @@
-//! # cairn-txn: one serializable order above all engines
+//! # cairn-txn: serializable transactions over all engines
 //!
-//! A [`Shard`] is the transaction manager of one core. It owns the snapshots, the row locks, the buffered writes, the
-//! validation and the commit order of that core; engines below it see committed, durable batches only, and the log
-//! beside it sees opaque records. No IO, no threads, no async: every answer is immediate, and whatever has to be
-//! waited for (a lock, durability, a slow engine, bytes on disk) is a value that the caller waits on.
+//! A [`Shard`] is the transaction manager of one core: MVCC with optimistic validation and row locks. It owns the
+//! snapshots, locks, buffered writes and commit order. Engines receive only committed, durable batches, and the log
+//! receives opaque records. The crate does no I/O and has no threads or async code. Every call returns immediately, and
+//! anything that needs waiting (a lock, durability, a slow engine, a disk read) is returned as a value for the caller
+//! to wait on.
 //!
 //! ```text
 //!  session     begin   begin_statement   lock   get   put   commit -----------------------> answer the client
@@ -17,58 +18,62 @@
 //!  log                                                          |==== write, sync ====|
 //! ```
 //!
-//! **How a session drives it.** [`Shard::begin`], then for each statement [`Shard::begin_statement`] and any number of
-//! [`lock`](Shard::lock), [`get`](Shard::get), [`scan`](Shard::scan), [`put`](Shard::put), ...; then
-//! [`Shard::commit`] or [`Shard::abort`]. A statement that cannot go on now says what to wait for: [`Lock::Queued`]
+//! **Usage.** A session calls [`Shard::begin`]. For each statement it calls [`Shard::begin_statement`] and then
+//! [`lock`](Shard::lock), [`get`](Shard::get), [`scan`](Shard::scan), [`put`](Shard::put) and so on. It ends with
+//! [`Shard::commit`] or [`Shard::abort`]. A statement that cannot proceed returns what to wait for: [`Lock::Queued`]
 //! (until [`Event::Granted`]), [`TxnError::NotResident`] (until its task has run), [`TxnError::EngineBusy`] (until
-//! [`Event::Applied`]) or nothing ([`TxnError::Restart`]). Then [`Shard::restart_statement`] takes it back and it runs
-//! again from its beginning. Locks and queue places survive, so it makes progress.
+//! [`Event::Applied`]) or nothing ([`TxnError::Restart`]). The session then calls [`Shard::restart_statement`] and runs
+//! it again. Locks and queue positions survive a restart, so the statement makes progress.
 //!
 //! ## Why commit order is the serial order
 //!
-//! A shard is used by one thread, so a commit is one step: nothing comes between its validation and its publication.
-//! A serializable transaction has remembered every point and every range that an answer of it depended on
-//! (its read set), all of them read at one snapshot. At commit, [`Validator`] checks that no transaction that committed after that snapshot
-//! wrote into any of them, or at least ([`Sight`]) nothing that this one looked at. If so, running the whole transaction now, at its commit, would have given the same
-//! answers. Its writes become visible at the same moment. So the transaction is equivalent to one that ran entirely at
-//! its commit, and all of them are equivalent to a serial execution in commit order. A transaction that wrote nothing
-//! is equivalent to one that ran at its snapshot, which is a prefix of that order, so it need not validate anything and
-//! the read-only anomaly cannot arise. Both moments lie between the transaction's beginning and its answer: the order
-//! agrees with real time. (Beside transactions that are prepared on several shards there is one exception: `shard/prepare.rs`.)
+//! One thread owns a shard, so nothing runs between a commit's validation and its publication. A serializable
+//! transaction records every key and range that it reads, all at one snapshot. At commit, the [`Validator`] checks that
+//! no later commit wrote to any of them, or at least to the columns that were read ([`Sight`]). If so, running the
+//! whole transaction at its commit would have given the same results, and its writes become visible at that same point.
+//! All transactions are therefore equivalent to a serial execution in commit order.
 //!
-//! Locks are not needed for any of this. They make writers of one row queue instead of failing validation one
-//! after another. A writer that comes out of the queue finds a version newer than its snapshot; *snapshot extension* then
-//! validates its reads at now, and if they hold its snapshot moves to now, as if it had begun late. Only a true
-//! conflict answers 40001.
+//! A transaction without writes is equivalent to one that ran at its snapshot, which is a prefix of that order. It
+//! needs no validation, and the read-only anomaly cannot occur. Both the commit and the snapshot lie between a
+//! transaction's start and its response, so the order agrees with real time. Distributed transactions add one
+//! exception, which `shard/prepare.rs` describes.
 //!
-//! Below SERIALIZABLE nothing is remembered. REPEATABLE READ is snapshot isolation: the lock finds a newer version, and
-//! the first updater wins. READ COMMITTED takes a snapshot for each statement, and a statement that meets a newer row
-//! runs again on a newer snapshot (PostgreSQL re-checks that one row instead; running again is never weaker). Constraint
-//! reads ([`Shard::guard`], [`Shard::constraint_get`]) are validated at commit at every level.
+//! This argument does not need locks. They make the writers of a row queue instead of failing validation one after
+//! another. A writer that leaves the queue finds a version newer than its snapshot. *Snapshot extension* then validates
+//! its reads and advances its snapshot, as if it had begun later. Only a real conflict fails with 40001.
+//!
+//! Weaker levels record no reads. REPEATABLE READ is snapshot isolation, in which the first updater wins. READ
+//! COMMITTED takes a snapshot for each statement, and restarts a statement that finds a newer row. PostgreSQL rechecks
+//! only that row; a restart is never weaker. Constraint reads ([`Shard::guard`], [`Shard::constraint_get`]) are
+//! validated at every level.
 //!
 //! ## Why locks may be released before the commit is durable
 //!
-//! At submit the record has its place in the log. Whoever reads or overwrites the new versions afterwards submits
-//! later, so its record stands behind in the same log; the log makes prefixes durable, so no dependent survives a crash
-//! that its source did not. A transaction without a record of its own that was answered from unstable versions
-//! waits for the newest of them ([`Commit::wait`]). And if the log fails, nobody behind the failure was told "committed":
-//! the shard is poisoned as a whole, and those in the queue are told "unknown".
+//! Submitting a record fixes its position in the log. A transaction that reads or overwrites the new versions submits
+//! later, and the log makes prefixes durable, so no transaction survives a crash without those it depends on. A
+//! transaction without writes that read non-durable versions waits for the newest of them ([`Commit::wait`]). If the
+//! log fails, no later commit has been acknowledged: the shard is poisoned, and the waiting commits report an unknown
+//! outcome.
 //!
 //! ## Why READ ONLY may read at the durable timestamp
 //!
-//! What is durable is a prefix of the commit order, so it is one of the states the serial execution went through. Every
-//! commit that was answered before the transaction began is in that prefix, so real-time order holds. Nothing in it
-//! can be lost, so there is nothing to wait for; and a transaction that writes nothing need not be validated, so there is nothing
-//! to remember. A session that pipelines a read behind its own unanswered commit says so with [`Shard::begin_after`].
+//! The durable commits are a prefix of the commit order, and so a state of the serial execution. That prefix contains
+//! every commit that was acknowledged before the transaction began, which preserves real-time order. It cannot be lost,
+//! so the transaction never waits, and it needs no validation, so the transaction records no reads. A session that
+//! pipelines a read after its own unacknowledged commit uses [`Shard::begin_after`].
 //!
-//! ## What is deliberately missing
+//! ## Limits
 //!
-//! - Transactions across shards. Each shard will [prepare](Shard::prepare) its part and [decide](Shard::decide) when all have.
-//! - Lock escalation: each locked key costs about 200 bytes until the transaction ends.
-//! - Ranges see whole rows: who scans a table by its primary key depends on every column of what it pulled.
-//! - PostgreSQL's SSI accepts some schedules that backward validation refuses (a reader whose row was overwritten may still
-//!   commit before the writer there). Here it answers 40001 if it also writes.
-//! - Versions themselves, and their collection: engines keep them; [`Shard::watermark`] tells what they may forget.
+//! - There is no coordinator. In a distributed transaction, the caller [prepares](Shard::prepare) and
+//!   [decides](Shard::decide) each shard's part.
+//! - There is no lock escalation: each locked key costs about 200 bytes until the transaction ends.
+//! - Range reads cover whole rows: a scan by primary key depends on every column of the rows that it returns.
+//! - PostgreSQL's SSI accepts some schedules that backward validation rejects. There, a reader whose row was
+//!   overwritten can still be ordered before the writer; in Cairn it fails with 40001 if it also writes.
+//! - Engines store and garbage-collect the versions. [`Shard::watermark`] determines which they may remove.
+//!
+//! Reading order: `txn`, `readset` and `writeset` (one transaction), `locks`, `window` and `validate` (conflicts),
+//! `record` and `overlay` (committed data), then `shard`, starting with `begin`, `read`, `commit` and `apply`.
 
 mod blocks;
 pub mod bounds;
@@ -98,7 +103,7 @@ mod view;
 mod window;
 mod writeset;
 
-// What callers of this crate say to engines through it; they do not depend on engines/api themselves.
+// Re-exported so that callers need not depend on the engine API themselves.
 pub use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp};
 pub use cairn_engine_api::{Direction, Engine, EngineError, EngineStats, Entry, KeyRange, Persisted, SpaceOptions};
 

@@ -1,4 +1,4 @@
-//! How a transaction is isolated and what it may do.
+//! Isolation levels and access modes.
 
 /// Isolation level. `READ UNCOMMITTED` is [`Isolation::ReadCommitted`], as in PostgreSQL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -12,14 +12,14 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// May the transaction write?
+/// Whether a transaction may write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Access {
     /// Reads at the newest commit, even when it is not durable yet; may write.
     #[default]
     ReadWrite,
-    /// Reads at the newest *durable* commit, remembers nothing and never waits. Also the right choice for a lone
-    /// `SELECT` outside a transaction block. (While a commit that created or dropped a space is not durable yet, it reads
-    /// at the newest commit: statements are planned on the newest catalog.)
+    /// Reads at the newest *durable* commit, records no reads and never waits. Also suitable for a single `SELECT`
+    /// outside a transaction block. While a commit that created or dropped a space is not durable, it reads at the
+    /// newest commit instead, because statements are planned on the newest catalog.
     ReadOnly,
 }

@@ -1,5 +1,5 @@
-//! Versions that are committed in order but not yet in their engine: unstable ones (the log has them in its queue) and
-//! durable ones that a slow engine has not applied yet.
+//! The overlay: committed versions that are not in their engine yet, because they are not durable ("unstable") or
+//! because a slow engine has not applied them.
 //!
 //! ```text
 //!   submit          durable(upto)        applied(engine, index)
@@ -7,8 +7,8 @@
 //!     +-------------------+---------------------------+----------------------->  log order
 //!           in the overlay; readers look here first
 //! ```
-//! Per engine, versions leave in log order. So the newest visible version in the overlay is always newer than anything
-//! visible in the engine, and a version that stands in both for a moment is the same version.
+//! Each engine's versions leave the overlay in log order. The newest visible version in the overlay is therefore never
+//! older than one in the engine, and a version that is briefly in both is identical.
 
 use std::collections::{BTreeMap, btree_map};
 use std::iter::Peekable;
@@ -61,7 +61,7 @@ pub(crate) struct Visible<'a> {
 }
 
 impl Overlay {
-    /// Adds all operations of a record that was just submitted.
+    /// Adds one operation of a record that was just submitted.
     pub(crate) fn add(&mut self, record: &Rc<Record>, op: &Op<'_>) {
         match op {
             Op::CreateSpace { space, .. } => {
@@ -112,7 +112,7 @@ impl Overlay {
         if self.created.is_empty() { None } else { self.created.get(&space).copied() }
     }
 
-    /// The version of `key` visible at `at`, if it stands here.
+    /// Returns the version of `key` visible at `at`, if it is in the overlay.
     pub(crate) fn get(&self, space: SpaceId, key: &[u8], at: Timestamp) -> Option<Visible<'_>> {
         let single = self.spaces.get(&space).and_then(|versions| visible(versions.keys.get(key)?, at));
         if self.runs.is_empty() {
@@ -190,7 +190,7 @@ impl Overlay {
     }
 }
 
-/// Where `part`, a slice of `whole`, begins.
+/// Returns the offset of `part`, which is a subslice of `whole`.
 fn offset(whole: &[u8], part: &[u8]) -> u32 {
     let at = part.as_ptr() as usize - whole.as_ptr() as usize;
     assert!(at + part.len() <= whole.len(), "a row lies inside its record");
@@ -208,7 +208,7 @@ fn visible(chain: &[Version], at: Timestamp) -> Option<Visible<'_>> {
 #[derive(Debug)]
 pub(crate) enum OverlayScan<'a> {
     Singles(Singles<'a>),
-    /// There are large records too: for a key that several have, the newest version counts.
+    /// Merges with large records. If several contain a key, the newest version wins.
     Merged {
         singles: Peekable<Singles<'a>>,
         runs: Vec<Peekable<RunScan<'a>>>,

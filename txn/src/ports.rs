@@ -1,35 +1,34 @@
-//! What this crate asks of others: a log to submit records to, and a hand that applies batches to slow engines.
+//! The interfaces that the caller implements: the commit log, and the applier for slow engines.
 
 use std::sync::Arc;
 
 use cairn_base::{EngineCode, Fate, LogIndex};
 use cairn_engine_api::Stamp;
 
-/// The commit log of one core. Today the write-ahead log, later a Raft group.
+/// The commit log of one core: the WAL or a Raft group.
 pub trait CommitLog {
-    /// Takes one record, to be made durable after all earlier ones. Only buffers: never blocks, never waits for a disk.
-    /// Answers the record's place; places rise but may have gaps. Durability is reported by whoever drives the log, through
-    /// [`Shard::durable`](crate::Shard::durable).
+    /// Buffers a record, to be made durable after all earlier ones, and returns its index. Never blocks. Indexes
+    /// increase but may have gaps. The log driver reports durability through [`Shard::durable`](crate::Shard::durable).
     ///
-    /// A record that was refused will never take effect and the log stays usable; when the log has failed, the shard stops.
+    /// A rejected record never takes effect and leaves the log usable. If the log has failed, the shard stops.
     fn submit(&mut self, record: &[u8]) -> Result<LogIndex, CommitLogError>;
 }
 
-/// The log did not take a record. The texts are the log's words.
+/// The log did not accept a record. The strings are the log's error messages.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CommitLogError {
-    /// There is no space for it now. It will never take effect; the log goes on.
+    /// The disk is full. The record will never take effect, and the log remains usable.
     #[error("{0}")]
     Full(String),
-    /// This record cannot be taken, and will never take effect; the log goes on.
+    /// The record was rejected. It will never take effect, and the log remains usable.
     #[error("{0}")]
     Refused(String),
-    /// The log has failed. It takes nothing any more.
+    /// The log has failed and accepts no more records.
     #[error("{reason}")]
     Failed {
-        /// The log's words.
+        /// The log's error message.
         reason: String,
-        /// Can the record still take effect?
+        /// Whether the record may still take effect.
         fate: Fate,
     },
 }

@@ -1,4 +1,4 @@
-//! What a transaction has read: points and ranges, never just rows, so that a phantom is a conflict like any other.
+//! The read set. It records keys and ranges rather than rows, so a phantom conflicts like any other write.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 
 use crate::sight::Sight;
 
-/// One remembered read.
+/// One recorded read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Read<'a> {
     /// One key, present or not.
@@ -18,15 +18,15 @@ pub enum Read<'a> {
     Range(KeyRange<'a>),
 }
 
-/// Sights among which one is looked for before it is kept once more.
+/// The number of recent column sets that are searched before a duplicate is stored.
 const SIGHTS_RECENT: usize = 8;
 
-/// A remembered read, with where it was made and what was seen.
+/// A recorded read with its space and columns.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Remembered<'a> {
     pub(crate) space: SpaceId,
     pub(crate) read: Read<'a>,
-    /// Of a point. `None`: the whole row.
+    /// The columns of a point read. `None` means the whole row.
     pub(crate) sight: Option<&'a Arc<dyn Sight>>,
 }
 
@@ -35,16 +35,16 @@ pub(crate) struct Remembered<'a> {
 pub(crate) struct ReadSet {
     arena: Vec<u8>,
     reads: Vec<Stored>,
-    /// Those of points, by number. They are forgotten all at once.
+    /// The column sets of point reads. They are only ever cleared together.
     sights: Vec<Arc<dyn Sight>>,
-    /// Rises when the set was collapsed: marks from before cannot be returned to.
+    /// Incremented by each collapse, which invalidates earlier marks.
     epoch: u32,
-    /// Reads at the front that a collapse produced; they are never forgotten.
+    /// The end of the reads that a collapse produced. They are never truncated.
     collapsed: ReadMark,
     bytes_max: usize,
     /// Beyond this the set collapses: `bytes_max`, or more when the covers themselves are large.
     collapse_at: usize,
-    /// Has anything been remembered since [`Self::clear`]?
+    /// Whether anything was recorded since [`Self::clear`].
     used: bool,
 }
 
@@ -56,7 +56,7 @@ struct Stored {
 
 #[derive(Clone, Copy, Debug)]
 enum StoredRead {
-    /// With the number of its sight.
+    /// With the index of its column set.
     Point(Slice, Option<u32>),
     Range(Bound<Slice>, Bound<Slice>),
 }
@@ -68,7 +68,7 @@ struct Slice {
     len: u32,
 }
 
-/// A position to which later reads can be forgotten.
+/// A position to which the read set can be truncated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ReadMark {
     epoch: u32,
@@ -77,8 +77,8 @@ pub(crate) struct ReadMark {
 }
 
 impl ReadSet {
-    /// A set that keeps about `bytes_max` bytes; beyond that it remembers one covering range per space, which is
-    /// safe but can report conflicts that were none.
+    /// Creates a read set of at most about `bytes_max` bytes. Above that it collapses into one covering range per
+    /// space, which is safe but can cause false conflicts.
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
             arena: Vec::new(),
@@ -92,12 +92,12 @@ impl ReadSet {
         }
     }
 
-    /// How many reads are remembered.
+    /// Returns the number of recorded reads.
     pub(crate) fn len(&self) -> usize {
         self.reads.len()
     }
 
-    /// Every remembered read.
+    /// Iterates over all recorded reads.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Remembered<'_>> {
         self.reads.iter().map(|stored| self.resolve(stored))
     }
@@ -108,7 +108,7 @@ impl ReadSet {
         self.reads[..upto].iter().map(|stored| self.resolve(stored))
     }
 
-    /// Remembers a key, of whose row only `sight` was seen.
+    /// Records a read of one key, limited to the columns in `sight`.
     pub(crate) fn point(&mut self, space: SpaceId, key: &[u8], sight: Option<&Arc<dyn Sight>>) {
         if self.repeats(space, key, sight) {
             return;
@@ -124,8 +124,8 @@ impl ReadSet {
         self.push(space, StoredRead::Range(start, end));
     }
 
-    /// Remembers the part of `range` that a cursor has pulled: up to `last` in its direction, or all of it when the
-    /// cursor came to the end.
+    /// Records the part of `range` that a cursor has read: up to `last` in its direction, or all of it if `last` is
+    /// `None`.
     pub(crate) fn pulled(&mut self, space: SpaceId, range: KeyRange<'_>, direction: Direction, last: Option<&[u8]>) {
         let part = match (last, direction) {
             (None, _) => range,
@@ -135,7 +135,7 @@ impl ReadSet {
         self.range(space, part);
     }
 
-    /// Adds everything that `other` remembers.
+    /// Adds all reads of `other`.
     pub(crate) fn absorb(&mut self, other: &ReadSet) {
         for Remembered { space, read, sight } in other.iter() {
             match read {
@@ -149,7 +149,7 @@ impl ReadSet {
         ReadMark { epoch: self.epoch, reads: self.reads.len(), arena: self.arena.len() }
     }
 
-    /// Forgets the reads made since `mark`, as far as they can still be told apart.
+    /// Removes the reads made since `mark`, except those that were collapsed.
     pub(crate) fn truncate(&mut self, mark: ReadMark) {
         let mark = self.effective(mark);
         self.reads.truncate(mark.reads);
@@ -175,14 +175,14 @@ impl ReadSet {
         if mark.epoch == self.epoch { mark } else { self.collapsed }
     }
 
-    /// Is this what was read last, or a part of it?
+    /// Returns whether the last recorded read already covers this one.
     fn repeats(&self, space: SpaceId, key: &[u8], sight: Option<&Arc<dyn Sight>>) -> bool {
         let Some(Stored { space: last, what: StoredRead::Point(at, seen) }) = self.reads.last() else { return false };
         let covers = |seen: &u32| sight.is_some_and(|sight| Arc::ptr_eq(&self.sights[*seen as usize], sight));
         *last == space && self.slice(*at) == key && seen.as_ref().is_none_or(covers)
     }
 
-    /// The number of a sight.
+    /// Stores a column set if necessary and returns its index.
     fn keep_sight(&mut self, sight: &Arc<dyn Sight>) -> u32 {
         let recent = self.sights.iter().enumerate().rev().take(SIGHTS_RECENT);
         let known = recent.filter(|(_, known)| Arc::ptr_eq(known, sight)).map(|(number, _)| number).next();
@@ -255,15 +255,15 @@ impl ReadSet {
         }
         self.epoch += 1;
         self.collapsed = self.mark();
-        // Ends may be as long as keys get: never collapse again before something was added.
+        // The bounds can be as long as keys, so ensure that the set must grow before it collapses again.
         self.collapse_at = self.bytes_max.max(2 * (self.arena.len() + self.reads.len() * size_of::<Stored>()));
     }
 }
 
-/// A range that takes in several reads.
+/// A range that covers several reads.
 type Cover = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
-/// Moves `bound` outwards to take in `other`; ends of a cover are inclusive, which is safe.
+/// Widens `bound` to include `other`. The result is always inclusive, which is safe.
 fn widen(bound: &mut Bound<Vec<u8>>, other: Bound<&[u8]>, beyond: impl Fn(&[u8], &[u8]) -> bool) {
     let (Bound::Included(old) | Bound::Excluded(old)) = &*bound else { return };
     let (Bound::Included(new) | Bound::Excluded(new)) = other else {

@@ -1,7 +1,7 @@
-//! A large record as it stands: a sorted run.
+//! Sorted runs: large records that are searched in place.
 //!
-//! A record's keys are in (space, key) order, so a list of places is a search structure. A transaction of a million rows
-//! enters the overlay and the window by one pass over its bytes, and leaves them in one step, instead of a million
+//! A record's keys are in (space, key) order, so a list of their offsets supports binary search. A transaction with a
+//! million rows enters the overlay and the window in one pass and leaves them in one step, instead of a million
 //! insertions and removals on the core.
 
 use std::rc::Rc;
@@ -20,7 +20,7 @@ pub(crate) struct Run {
     contents: Contents,
 }
 
-/// What a record holds: found by one pass over its bytes, on any thread.
+/// The index of a record, built in one pass on any thread.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     spaces: Vec<RunSpace>,
@@ -34,7 +34,7 @@ pub(crate) struct Contents {
 #[derive(Debug)]
 struct RunSpace {
     space: SpaceId,
-    /// Places of the operations, in key order.
+    /// The offsets of the operations, in key order.
     places: Vec<u32>,
 }
 
@@ -70,7 +70,7 @@ impl Run {
         Self { record, contents }
     }
 
-    /// Does a space go with it?
+    /// Returns whether the record drops `space`.
     pub(crate) fn drops(&self, space: SpaceId) -> bool {
         self.contents.dropped.contains(&space)
     }
@@ -89,7 +89,7 @@ impl Run {
         self.contents.keys
     }
 
-    /// Does the record write into what `read` names?
+    /// Returns whether the record writes any key that `read` covers.
     pub(crate) fn touches(&self, space: SpaceId, read: Read<'_>) -> bool {
         if self.contents.created.contains(&space) || self.contents.dropped.contains(&space) {
             return true;

@@ -1,21 +1,21 @@
-//! "Certainly not changed lately": a quick answer for single keys.
+//! Recent-write filter. It reports that a key was certainly not written since a timestamp, and has no false negatives.
 //!
-//! A table of timestamps, one for each hash value: the newest commit of any key that hashes there. It never forgets, is
-//! never searched and never needs pruning; two keys in one slot only make an answer less certain. With a few hundred
-//! recent keys in 4096 slots, nearly every look into window and overlay ends here.
+//! The filter is a fixed table with the newest commit timestamp for each hash slot. It needs no search and no pruning,
+//! and a collision only causes a false positive. With a few hundred recent keys in 4096 slots, it avoids nearly all
+//! lookups in the window and the overlay.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 
 use cairn_base::{SpaceId, Timestamp};
 use rustc_hash::FxBuildHasher;
 
-/// Slots: 32 KiB, what a core's first cache holds.
+/// The number of slots. They take 32 KiB, the size of an L1 cache.
 const SLOTS: usize = 4_096;
 
 #[derive(Debug)]
 pub(crate) struct Sieve {
     newest: Box<[Timestamp]>,
-    /// Newest commit that was too large to note key by key.
+    /// The newest commit that was not recorded key by key.
     any: Timestamp,
 }
 
@@ -28,12 +28,12 @@ impl Sieve {
         self.newest[slot(space, key)] = at;
     }
 
-    /// Any key may have been written at `at`.
+    /// Records that any key may have been written at `at`.
     pub(crate) fn note_any(&mut self, at: Timestamp) {
         self.any = at;
     }
 
-    /// `false`: the key was certainly not written after `since`.
+    /// Returns `false` if the key was certainly not written after `since`.
     pub(crate) fn maybe_since(&self, space: SpaceId, key: &[u8], since: Timestamp) -> bool {
         self.any > since || self.newest[slot(space, key)] > since
     }
@@ -43,7 +43,7 @@ fn slot(space: SpaceId, key: &[u8]) -> usize {
     hash(space, key) as usize % SLOTS
 }
 
-/// The hash of a key that all of this crate uses.
+/// Hashes a key. The lock table uses the same function.
 pub(crate) fn hash(space: SpaceId, key: &[u8]) -> u64 {
     let mut hasher = FxBuildHasher.build_hasher();
     space.0.hash(&mut hasher);

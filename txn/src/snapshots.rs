@@ -1,11 +1,11 @@
-//! Which snapshots are open. Definitions: a *tracked* snapshot belongs to a transaction that may write, so that the
-//! window of recent commits must reach back to it; a *plain* one only holds back the garbage watermark.
+//! The set of open snapshots. A *tracked* snapshot belongs to a transaction that may write, so the window of recent
+//! commits must reach back to it. A *plain* snapshot only holds back the garbage collection watermark.
 
 use std::collections::VecDeque;
 
 use cairn_base::{LogIndex, Timestamp};
 
-/// What a transaction or statement reads: everything committed up to here.
+/// A snapshot: all commits up to a timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Snapshot {
     pub(crate) at: Timestamp,
@@ -24,7 +24,7 @@ pub(crate) struct ActiveSet {
 impl ActiveSet {
     pub(crate) fn add(&mut self, at: Timestamp) {
         self.len += 1;
-        // Closed ones at the back would pile up behind one old snapshot.
+        // Otherwise closed entries would accumulate after one old snapshot.
         while self.open.back().is_some_and(|(newest, count)| *count == 0 && *newest < at) {
             self.open.pop_back();
         }
@@ -38,7 +38,7 @@ impl ActiveSet {
         }
     }
 
-    /// Adds a timestamp that is there already; `false`: it is not.
+    /// Adds another use of a timestamp that is already open. Returns `false` if it is not.
     pub(crate) fn add_again(&mut self, at: Timestamp) -> bool {
         let slot = self.open.binary_search_by_key(&at, |(open, _)| *open).ok();
         let Some((_, count)) = slot.map(|slot| &mut self.open[slot]).filter(|(_, count)| *count > 0) else {

@@ -1,43 +1,44 @@
-//! What a shard lets other cores know, so that they read its engines without asking it.
+//! Read watermark. It lets reader cores read a shard's engines without sending it messages. Every commit at or below
+//! the watermark has been applied to the fast engines, and neither side ever waits for the other.
 //!
 //! ```text
-//!   the shard's core                                   other cores
-//!   applied by the engines: rise ------ high ------->  look: a moment to read at, held until the read is done
-//!   what may be forgotten: floor <----- held --------
-//!   shut ... the shape of tables changes ... open      what was read meanwhile does not count: still
+//!   primary core                                   reader cores
+//!   publish: commits are applied ---- high ---->   acquire: a snapshot, held until release
+//!   gc_watermark <------------------- held -----
+//!   begin_schema_change ... end_schema_change      is_valid: false if a schema change overlapped the read
 //! ```
-//! Neither side ever waits for the other.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cairn_base::Timestamp;
 
-/// Shared between the cores.
+/// The read watermark that the primary core shares with reader cores.
 #[derive(Debug)]
 pub struct Tide {
-    /// Everything that clients may know of is in the quick engines, and it is no newer than this. 0: it is not, for the moment.
+    /// The watermark: every acknowledged commit is applied to the fast engines and is at or below it. Zero while that
+    /// is not true.
     high: AtomicU64,
-    /// Odd while the shape of tables changes.
+    /// The schema epoch. Odd during a schema change.
     era: AtomicU64,
-    /// How many changes are under way. Only the shard's core counts.
+    /// The number of schema changes in progress. Only the primary core modifies it.
     changes: AtomicU64,
-    /// Versions that only snapshots below this see may have been forgotten.
+    /// Versions that only snapshots below this timestamp can see may have been garbage-collected.
     forgotten: AtomicU64,
-    /// What each of the other cores reads. 0: nothing.
+    /// The snapshot of each reader core, or zero.
     held: Box<[AtomicU64]>,
 }
 
-/// A moment at which another core reads.
+/// A snapshot that a reader core holds. It must be released explicitly with [`Tide::done`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Look {
-    /// The moment.
+    /// The snapshot timestamp.
     pub at: Timestamp,
-    /// Between which two changes of the tables' shape it lies.
+    /// The schema epoch in which it was taken.
     pub era: u64,
 }
 
 impl Tide {
-    /// For so many other cores.
+    /// Creates a watermark for `cores` reader cores.
     pub fn new(cores: usize) -> Self {
         Self {
             high: AtomicU64::default(),
@@ -48,34 +49,36 @@ impl Tide {
         }
     }
 
-    /// The engines have everything up to here. `None`: they lack something that a client may know of.
+    /// Publishes the timestamp up to which the engines have applied everything. `None` means that they lack an
+    /// acknowledged commit.
     pub(crate) fn rise(&self, to: Option<Timestamp>) {
         self.high.store(to.map_or(0, |at| at.0), Ordering::SeqCst);
     }
 
-    /// Versions that only snapshots below `wanted` see are to be forgotten. Answers the moment below which they may be.
+    /// Announces garbage collection up to `wanted`, and returns the timestamp up to which the reader cores allow it.
     pub(crate) fn floor(&self, wanted: Timestamp) -> Timestamp {
-        // First said, then looked: a core that does not see it here is seen there.
+        // Store before load: a reader that misses this store has its snapshot seen by the loads below.
         self.forgotten.fetch_max(wanted.0, Ordering::SeqCst);
         let held = self.held.iter().map(|held| held.load(Ordering::SeqCst)).filter(|at| *at != 0).min();
         held.map_or(wanted, |oldest| wanted.min(Timestamp(oldest)))
     }
 
-    /// The shape of tables is about to change. To be called by the shard's core.
+    /// Suspends reads before a schema change. Only the primary core may call it.
     pub fn shut(&self) {
         if self.changes.fetch_add(1, Ordering::SeqCst) == 0 {
             self.era.fetch_add(1, Ordering::SeqCst);
         }
     }
 
-    /// The change is in the engines, or has failed.
+    /// Ends a schema change, after it has been applied or has failed.
     pub fn open(&self) {
         if self.changes.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.era.fetch_add(1, Ordering::SeqCst);
         }
     }
 
-    /// A moment at which core number `core` can read now, and which is kept for it until [`Self::done`].
+    /// Takes a snapshot for reader core `core` and protects it until [`Self::done`]. Returns `None` while reads are
+    /// suspended.
     pub fn look(&self, core: usize) -> Option<Look> {
         let era = self.era.load(Ordering::SeqCst);
         if era % 2 == 1 {
@@ -94,12 +97,13 @@ impl Tide {
         }
     }
 
-    /// Did the tables keep their shape? Only then does count what was read.
+    /// Returns whether no schema change has begun since the snapshot was taken. Otherwise the results must be
+    /// discarded.
     pub fn still(&self, look: Look) -> bool {
         self.era.load(Ordering::SeqCst) == look.era
     }
 
-    /// The core has read what it wanted.
+    /// Releases the snapshot of reader core `core`.
     pub fn done(&self, core: usize) {
         self.held[core].store(0, Ordering::SeqCst);
     }
@@ -138,7 +142,7 @@ mod tests {
         assert!(!tide.still(before) && tide.look(0).is_some_and(|look| tide.still(look)));
     }
 
-    /// A core reads at moments that may be forgotten: never one that was.
+    /// A reader races with garbage collection and never gets a snapshot that was collected.
     #[test]
     fn a_moment_in_use_is_never_forgotten() {
         let tide = Tide::new(1);

@@ -1,4 +1,5 @@
-//! What commits write to some spaces, for a transaction on the same core that copies these spaces while they are used.
+//! Change subscriptions. They deliver the committed writes of some spaces to a transaction on the same core, which uses
+//! them to copy those spaces while they are in use.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -10,16 +11,16 @@ use cairn_engine_api::Op;
 
 use crate::record::{self, Ops};
 
-/// Every write to some spaces that was committed since [`Shard::trail`](crate::Shard::trail), in order. Records stay in memory until
-/// they have been followed, or this is dropped.
+/// The writes to some spaces that were committed since [`Shard::trail`](crate::Shard::trail), in commit order. Records
+/// stay in memory until they are consumed or the subscription is dropped.
 #[derive(Debug)]
 pub struct Trail {
     left: Rc<Left>,
-    /// Where the next operation stands in the first record; `None`: at its beginning.
+    /// The offset of the next operation in the first record. `None` means the first operation.
     place: Option<u32>,
 }
 
-/// What has not been followed yet.
+/// The records that have not been consumed yet.
 #[derive(Debug)]
 struct Left {
     spaces: Vec<SpaceId>,
@@ -27,8 +28,8 @@ struct Left {
 }
 
 impl Trail {
-    /// Hands on the next writes: space, key, and the row unless it was deleted. Looks at `most` operations; `true`: none is left. The write
-    /// for which `each` fails is the next one again.
+    /// Passes the next writes to `each` as space, key and row, where `None` is a deletion. Examines at most `most`
+    /// operations and returns whether none remain. If `each` fails, the next call repeats that write.
     pub fn follow<E>(
         &mut self,
         most: usize,
@@ -37,7 +38,7 @@ impl Trail {
         self.follow_upto(Timestamp::MAX, most, each)
     }
 
-    /// The same for the writes that a snapshot sees. Later ones stay.
+    /// Like [`Self::follow`], but stops before the first write that `snapshot` does not see.
     pub fn follow_upto<E>(
         &mut self,
         snapshot: Timestamp,
@@ -63,7 +64,7 @@ impl Trail {
     }
 }
 
-/// The shard's ends of all trails.
+/// The shard's side of all subscriptions.
 #[derive(Default)]
 pub(crate) struct Trails(Vec<Weak<Left>>);
 
@@ -74,7 +75,7 @@ impl Trails {
         Trail { left, place: None }
     }
 
-    /// A record has become visible. `false`: nobody wants to know any more.
+    /// Delivers a newly visible record. Returns whether any subscription remains.
     pub(crate) fn tell(&mut self, at: Timestamp, record: &Arc<[u8]>) -> bool {
         self.0.retain(|left| left.strong_count() > 0);
         for left in self.0.iter().filter_map(Weak::upgrade) {

@@ -16,7 +16,7 @@ use crate::readset::{ReadMark, ReadSet};
 use crate::snapshots::Snapshot;
 use crate::writeset::{Rewritten, WriteMark, WriteSet};
 
-/// Circles of waits that last so long are deadlocks: PostgreSQL's `deadlock_timeout`.
+/// PostgreSQL's default `deadlock_timeout`. A cycle of waits that a shorter lock timeout breaks is not a deadlock.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One transaction, owned by its session. Every operation goes through the [`Shard`](crate::Shard) that began it.
@@ -28,7 +28,8 @@ pub struct Txn {
     state: Option<Box<State>>,
 }
 
-/// Transactions dropped without an end. The shard owns the list, its transactions know it.
+/// Transactions that were dropped without a commit or abort. The shard owns the list, and its transactions reference it
+/// weakly.
 pub(crate) type Orphans = Rc<OrphanList>;
 type OrphanList = RefCell<Vec<Box<State>>>;
 
@@ -63,7 +64,7 @@ pub(crate) struct Guard {
     pub(crate) range: OwnedRange,
 }
 
-/// A place that a statement can be taken back to.
+/// A point to which a statement can be rolled back.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Marks {
     pub(crate) reads: ReadMark,
@@ -74,29 +75,29 @@ pub(crate) struct Marks {
 /// The running statement.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Statement {
-    /// Where it began.
+    /// The point to which a restart returns.
     pub(crate) start: Marks,
-    /// What it has done up to here need not be done again.
+    /// The point to which a resume returns.
     pub(crate) kept: Marks,
-    /// It is the one that took the transaction's snapshot.
+    /// Whether it took the transaction's snapshot.
     pub(crate) first: bool,
-    /// It was the first one and has read nothing: the next one takes the snapshot.
+    /// Whether it was the first statement and read nothing, so that the next one takes the snapshot.
     pub(crate) passes_on: bool,
     /// A lock found a version newer than the snapshot.
     pub(crate) stale: bool,
     /// It queued for a lock.
     pub(crate) waited: bool,
-    /// Some of what it has done has gone [ahead](crate::shard::ahead): it cannot begin again.
+    /// Whether some of its writes were [bulk-loaded](crate::shard::ahead), so that it cannot restart.
     pub(crate) is_final: bool,
 }
 
-/// What an engine that limits writes has let this transaction write.
+/// The transaction's admission state for one engine.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Admitted {
     pub(crate) engine: EngineCode,
     /// Written so far, rolled back bytes included.
     pub(crate) written: u64,
-    /// What the running statement may still write without asking.
+    /// The bytes that the running statement may write before it requests more.
     pub(crate) credit: u64,
 }
 
@@ -104,7 +105,7 @@ pub(crate) struct Admitted {
 pub(crate) struct State {
     pub(crate) isolation: Isolation,
     pub(crate) access: Access,
-    /// Serializable and writing: reads are remembered.
+    /// Whether reads are recorded, which they are for serializable read-write transactions.
     pub(crate) tracking: bool,
     /// Began READ ONLY: its snapshots are taken at the durable timestamp.
     pub(crate) durable_reads: bool,
@@ -116,9 +117,9 @@ pub(crate) struct State {
     pub(crate) after: LogIndex,
     pub(crate) statements: u64,
     pub(crate) statement: Statement,
-    /// Has the running statement read anything? Then its snapshot cannot move under it.
+    /// Whether the running statement has read anything, so that its snapshot cannot advance without a restart.
     pub(crate) has_read: Cell<bool>,
-    /// Newest commit that an answer to this transaction depended on.
+    /// The newest commit that any result of this transaction depended on.
     pub(crate) newest_read: Cell<LogIndex>,
     pub(crate) reads: RefCell<ReadSet>,
     pub(crate) guards: RefCell<Vec<Guard>>,
@@ -129,11 +130,12 @@ pub(crate) struct State {
     pub(crate) lock_timeout_nanos: Option<u64>,
     pub(crate) savepoints: Vec<Savepoint>,
     pub(crate) last_savepoint: u64,
-    /// Something reads on at the present snapshot: a serializable one cannot move.
+    /// Whether a reader still uses the current snapshot, so that a serializable transaction cannot advance it.
     pub(crate) pinned: bool,
-    /// Its snapshot has moved on while others were prepared, and may lack one that has committed elsewhere before what it shows.
+    /// Whether its snapshot advanced while other transactions were prepared. It may then miss one that committed on
+    /// another shard before commits that it sees.
     pub(crate) passed_undecided: bool,
-    /// What each engine has been asked for.
+    /// The admission state for each engine.
     pub(crate) admitted: SmallVec<[Admitted; 2]>,
     /// The shard's list, which owns this state once the transaction is dropped.
     pub(crate) home: Weak<OrphanList>,
@@ -169,7 +171,7 @@ impl State {
         }
     }
 
-    /// Makes an ended transaction a new one.
+    /// Reinitializes the state of an ended transaction for a new one.
     pub(crate) fn reset(&mut self, id: TxnId, isolation: Isolation, access: Access, after: LogIndex) {
         debug_assert_eq!(self.registered, Registered::No);
         self.locks.reset(id);
@@ -190,7 +192,7 @@ impl State {
         self.passed_undecided = false;
     }
 
-    /// Gives up what the transaction collected.
+    /// Discards the reads, writes and savepoints.
     pub(crate) fn clear(&mut self) {
         self.reads.get_mut().clear();
         self.guards.get_mut().clear();
@@ -199,29 +201,29 @@ impl State {
         self.admitted.clear();
     }
 
-    /// The present.
+    /// Returns the current point for a later rollback.
     pub(crate) fn marks(&mut self) -> Marks {
         Marks { reads: self.reads.get_mut().mark(), writes: self.writes.mark(), guards: self.guards.get_mut().len() }
     }
 
-    /// Undoes the writes and forgets the reads since `marks`. Locks stay.
+    /// Undoes the writes and discards the reads since `marks`. Locks remain.
     pub(crate) fn take_back(&mut self, marks: Marks) {
         self.reads.get_mut().truncate(marks.reads);
         self.writes.rollback(marks.writes);
         self.guards.get_mut().truncate(marks.guards);
     }
 
-    /// The next write asks its engine again.
+    /// Makes the next write request admission again.
     pub(crate) fn drop_credit(&mut self) {
         self.admitted.iter_mut().for_each(|admitted| admitted.credit = 0);
     }
 
-    /// The moment at which it reads a space.
+    /// Returns the timestamp at which the transaction reads `space`.
     pub(crate) fn moment(&self, space: SpaceId) -> Timestamp {
         self.writes.moment(space, self.snapshot.at)
     }
 
-    /// Remembers that an answer depended on the commit at `index`.
+    /// Records that a result depended on the commit at `index`.
     pub(crate) fn depends_on(&self, index: LogIndex) {
         self.newest_read.set(self.newest_read.get().max(index));
     }
@@ -254,7 +256,7 @@ impl Txn {
         self.state().isolation
     }
 
-    /// May it write?
+    /// Returns the access mode.
     pub fn access(&self) -> Access {
         self.state().access
     }
@@ -264,63 +266,65 @@ impl Txn {
         self.state().snapshot.at
     }
 
-    /// Has a first statement begun?
+    /// Returns whether the first statement has begun.
     pub fn has_started(&self) -> bool {
         self.state().statements > 0
     }
 
-    /// Does its commit depend on anything that it has read?
+    /// Returns whether its commit has reads to validate.
     pub fn has_reads(&self) -> bool {
         let state = self.state();
         state.reads.borrow().iter().next().is_some() || !state.guards.borrow().is_empty()
     }
 
-    /// Has it buffered any write?
+    /// Returns whether it has buffered any write.
     pub fn has_writes(&self) -> bool {
         !self.state().writes.is_empty()
     }
 
-    /// Did this transaction itself create `space`, unseen by others? Then no lock is needed in it.
+    /// Returns whether this transaction created `space`. Others cannot see such a space, so it needs no locks.
     pub fn created(&self, space: SpaceId) -> bool {
         self.state().writes.created(space)
     }
 
-    /// Has this transaction sent rows of `space` [ahead](crate::Shard::draft_ahead)? Then it has not only what it [has written](Self::written).
+    /// Returns whether rows of `space` were [bulk-loaded](crate::Shard::draft_ahead), so that [`Self::written`] does
+    /// not return all of them.
     pub fn is_ahead(&self, space: SpaceId) -> bool {
         self.state().writes.is_ahead(space)
     }
 
-    /// The key of the note that names what has gone ahead.
+    /// Returns the key of the bulk-load marker row.
     pub fn ahead_note(&self) -> Option<&[u8]> {
         self.state().writes.ahead().map(|ahead| ahead.note.1.as_slice())
     }
 
-    /// Can it be taken back to some place?
+    /// Returns whether it has an open savepoint.
     pub fn has_savepoints(&self) -> bool {
         !self.state().savepoints.is_empty()
     }
 
-    /// The log's place of what has gone ahead last.
+    /// Returns the log index of the last bulk-load record, or zero.
     pub fn ahead_index(&self) -> LogIndex {
         self.state().writes.ahead().map_or(LogIndex::ZERO, |ahead| ahead.index)
     }
 
-    /// What has gone ahead.
+    /// Returns the spaces that were bulk-loaded.
     pub fn ahead(&self) -> &[SpaceId] {
         self.state().writes.ahead().map_or(&[], |ahead| &ahead.spaces)
     }
 
-    /// What this transaction has written to a range and not taken back, in key order: rows, and `None` where it deleted.
+    /// Iterates over the buffered writes in a range, in key order. `None` is a deletion.
     pub fn written(&self, space: SpaceId, range: KeyRange<'_>) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         self.state().writes.scan(space, range, Direction::Forward)
     }
 
-    /// How far its writes have come.
+    /// Returns the current position in its write set.
     pub fn write_mark(&self) -> WriteMark {
         self.state().writes.mark()
     }
 
-    /// The keys that it has written since a mark, each once. Nothing behind the mark was taken back since.
+    /// Iterates over the keys written since `mark`, each once. The write set must not have been rolled back past
+    /// `mark`.
     pub fn written_since(&self, mark: WriteMark) -> impl Iterator<Item = Rewritten<'_>> {
         self.state().writes.since(mark)
     }
@@ -342,12 +346,13 @@ impl Txn {
         state.lock_timeout_nanos = timeout.map(|timeout| timeout.as_nanos().min(u128::from(u64::MAX)) as u64);
     }
 
-    /// The newest commit that its answers so far depend on. The log may not have it yet.
+    /// Returns the newest commit that its results depend on, which may not be durable yet.
     pub fn newest_read(&self) -> LogIndex {
         self.state().newest_read.get()
     }
 
-    /// Whatever it meets, it sees no newer state from now on: it fails instead. (READ COMMITTED goes on with the next statement.)
+    /// Prevents the snapshot from advancing: the transaction fails instead. READ COMMITTED still takes a new snapshot
+    /// for each statement.
     pub fn keep_snapshot(&mut self) {
         self.state_mut().pinned = true;
     }
@@ -361,7 +366,7 @@ impl Txn {
 impl Drop for Txn {
     fn drop(&mut self) {
         if let Some(state) = self.state.take() {
-            // Without a shard there is nothing left to take back.
+            // If the shard has been dropped, there is nothing to release.
             if let Some(home) = state.home.upgrade() {
                 home.borrow_mut().push(state);
             }

@@ -1,4 +1,4 @@
-//! The decision that makes transactions serializable: may this one commit now?
+//! The validation rule that makes transactions serializable.
 
 use std::fmt;
 
@@ -8,10 +8,10 @@ use crate::error::Conflict;
 use crate::readset::Read;
 use crate::window::{Change, Window};
 
-/// Decides whether reads still hold. Chosen when a shard is built, so that tests can plug in a broken one and see their
-/// checkers turn red; production has only [`BackwardValidator`].
+/// Decides whether a read is still valid. Production uses only [`BackwardValidator`]; tests substitute broken
+/// validators to prove that their checkers detect anomalies.
 pub trait Validator: fmt::Debug {
-    /// Has nobody written into `read` since it was made at `since`?
+    /// Checks that no commit after `since` wrote to what `read` covers.
     fn holds(&self, window: &Window, space: SpaceId, read: Read<'_>, since: Timestamp) -> Result<(), Conflict>;
 }
 
@@ -33,7 +33,7 @@ impl Validator for BackwardValidator {
     }
 }
 
-/// Deliberately wrong: takes every read for good. For tests of the tests only.
+/// Deliberately wrong: accepts every read. Used only to test the checkers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BlindValidator;
 
@@ -43,7 +43,7 @@ impl Validator for BlindValidator {
     }
 }
 
-/// Deliberately wrong: believes in rows and forgets ranges, so phantoms pass. For tests of the tests only.
+/// Deliberately wrong: ignores range reads, so it allows phantoms. Used only to test the checkers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RowsOnlyValidator;
 

@@ -1,4 +1,4 @@
-//! Snapshots that leave the core: what analytics reads on its own threads.
+//! Snapshot views, which analytical queries read on their own threads.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -25,8 +25,8 @@ pub struct Frozen {
 
 /// A transaction's snapshot and its own writes, readable on any thread with the engines' blocking reads.
 ///
-/// The transaction must stay open as long as the view is read: it holds the snapshot's versions. What was read is
-/// collected in the view's [`ReadLog`], shared by all clones; give it back with [`Shard::absorb`](crate::Shard::absorb).
+/// The transaction must stay open while the view is in use, because it protects the snapshot's versions. All clones
+/// record their reads in one [`ReadLog`]; pass it to [`Shard::absorb`](crate::Shard::absorb).
 #[derive(Clone, Debug)]
 pub struct SnapshotView {
     pub(crate) engines: Engines,
@@ -50,17 +50,17 @@ impl SnapshotView {
         self
     }
 
-    /// What commits have written, for those who keep copies; `None`: nobody has asked for it before this view was made.
+    /// Returns the change feed, or `None` if none was requested before this view was created.
     pub fn feed(&self) -> Option<&Arc<Feed>> {
         self.feed.as_ref()
     }
 
-    /// Later views shall have a feed.
+    /// Requests a change feed for later views.
     pub fn ask_for_feed(&self) {
         self.feed_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Was this space created by the transaction itself?
+    /// Returns whether the transaction created this space.
     pub fn is_own(&self, space: SpaceId) -> bool {
         self.own.created(space)
     }
@@ -70,7 +70,7 @@ impl SnapshotView {
         self.own.scan(space, range, Direction::Forward).map(|(key, _)| key)
     }
 
-    /// The reader's answer depends on every row of the space, whether it will read them here or has a copy: what a scan remembers.
+    /// Records a read of the whole space, as a full scan would. Used when the rows are read from a cache.
     pub fn depends_on(&self, space: SpaceId) {
         if !self.own.created(space) {
             self.reads.with(|reads| reads.range(space, KeyRange::ALL));
@@ -82,8 +82,8 @@ impl SnapshotView {
         &self.reads
     }
 
-    /// About how many rows a space has, for the choice among plans. What the transaction wrote itself, and what its snapshot
-    /// does not see, is counted or is not, as the engine likes.
+    /// Estimates the number of rows in a space, for the planner. The estimate ignores the snapshot and may omit the
+    /// transaction's own writes.
     pub fn rows_about(&self, space: SpaceId) -> u64 {
         self.engines.of(space).map_or(0, |entry| entry.engine.stats(Some(space)).rows)
     }
@@ -121,7 +121,7 @@ impl SnapshotView {
     }
 }
 
-/// A scan of a [`SnapshotView`]. Lending: an entry is valid until the next call. Remembers what was pulled when dropped.
+/// A scan of a [`SnapshotView`]. An entry is valid until the next call. Dropping the cursor records the read.
 pub struct ViewCursor<'a> {
     merge: Merge<'a>,
     reads: &'a ReadLog,
@@ -149,7 +149,7 @@ impl Drop for ViewCursor<'_> {
     }
 }
 
-/// Reads made on other threads. Costs nothing for transactions that need not remember theirs.
+/// The reads made on other threads. It is empty for transactions that do not record reads.
 #[derive(Debug)]
 pub struct ReadLog {
     reads: Option<Mutex<ReadSet>>,
@@ -160,14 +160,14 @@ impl ReadLog {
         Self { reads: tracking.then(|| Mutex::new(ReadSet::new(bytes_max))) }
     }
 
-    /// Are reads remembered at all?
+    /// Returns whether reads are recorded.
     pub fn is_tracking(&self) -> bool {
         self.reads.is_some()
     }
 
     pub(crate) fn with<R>(&self, act: impl FnOnce(&mut ReadSet) -> R) -> Option<R> {
         let reads = self.reads.as_ref()?;
-        // A reader that panicked between two pushes left whole entries behind.
+        // A reader that panicked cannot have left a partial entry.
         Some(act(&mut reads.lock().unwrap_or_else(std::sync::PoisonError::into_inner)))
     }
 }

@@ -1,14 +1,14 @@
-//! The window of recent commits: which keys changed, and when. Validation asks it; nothing else does.
+//! The window of recent commits: the keys that changed and their commit timestamps, for validation.
 //!
-//! It reaches back to the oldest tracked snapshot. Entries are never removed one by one: they are collected in
-//! generations, and a generation goes as a whole once every open snapshot is newer than all of it.
+//! It reaches back to the oldest tracked snapshot. Entries are grouped into generations, and a whole generation is
+//! removed once every open snapshot is newer than it.
 //!
 //! ```text
 //!   floor      generation          generation            generation (open)
 //!     |   [ ts 10 ... ts 31 ]  [ ts 32 ... ts 90 ]  [ ts 91 ... ts 97 ]
 //!     |                             ^ oldest tracked snapshot: 40, so the first generation may go
 //! ```
-//! Generations grow as their number does, so that one very long transaction costs the others only a few more look-ups.
+//! Generations get larger as their number grows, so one long transaction costs the others only a few more lookups.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -25,7 +25,7 @@ use crate::sieve::Sieve;
 /// Keys in the first generation.
 const GENERATION_KEYS: usize = 256;
 
-/// Every so many generations the size of a generation doubles.
+/// The generation size doubles after this many generations.
 const GENERATIONS_PER_DOUBLING: u32 = 4;
 
 /// Recent commits by key. See the module's documentation.
@@ -75,7 +75,7 @@ impl Window {
         Self { generations: VecDeque::new(), sieve: Sieve::new(), floor: start, newest: start, keys: 0, keys_max }
     }
 
-    /// Has a commit after `since` touched what `read` names?
+    /// Returns whether a commit after `since` wrote to what `read` covers.
     pub fn change(&self, space: SpaceId, read: Read<'_>, since: Timestamp) -> Change {
         if self.newest <= since {
             return Change::None;
@@ -92,23 +92,23 @@ impl Window {
         if recent.any(|generation| generation.changed(space, read, since)) { Change::Changed } else { Change::None }
     }
 
-    /// Keys remembered.
+    /// Returns the number of keys in the window.
     pub fn len(&self) -> usize {
         self.keys
     }
 
-    /// No key remembered?
+    /// Returns whether the window has no keys.
     pub fn is_empty(&self) -> bool {
         self.keys == 0
     }
 
-    /// `false`: the key was certainly not written after `since`.
+    /// Returns `false` if the key was certainly not written after `since`.
     pub(crate) fn maybe_since(&self, space: SpaceId, key: &[u8], since: Timestamp) -> bool {
         self.sieve.maybe_since(space, key, since)
     }
 
-    /// Begins the commit at `at`; its operations follow with [`Self::add`]. `observed`: a tracked snapshot is open that
-    /// may ask for them one day.
+    /// Starts the commit at `at`, whose operations follow through [`Self::add`]. `observed` is whether a tracked
+    /// snapshot is open that may validate against them.
     pub(crate) fn open(&mut self, at: Timestamp, observed: bool) {
         debug_assert!(at > self.newest);
         self.newest = at;
@@ -125,7 +125,7 @@ impl Window {
         generation.newest = at;
     }
 
-    /// Lets the commit at `at` pass: nobody but its own transaction can have read, or can read, what it writes.
+    /// Skips a commit whose writes no other transaction can read or have read.
     pub(crate) fn pass(&mut self, at: Timestamp) {
         self.newest = at;
         self.sieve.note_any(at);
@@ -138,7 +138,7 @@ impl Window {
         } else {
             self.sieve.note_any(at);
         }
-        // No generation is open when nobody observes.
+        // There is no generation if no tracked snapshot is open.
         let Some(generation) = self.generations.back_mut() else { return };
         let space = generation.spaces.entry(op.space()).or_default();
         space.newest = at;
@@ -156,7 +156,7 @@ impl Window {
         }
     }
 
-    /// Notes a large record; stands for [`Self::open`] and [`Self::add`].
+    /// Adds a large record. Replaces [`Self::open`] and [`Self::add`].
     pub(crate) fn add_run(&mut self, run: Rc<Run>, observed: bool) {
         self.open(run.record.at, observed);
         self.sieve.note_any(run.record.at);
@@ -166,7 +166,7 @@ impl Window {
         generation.runs.push(run);
     }
 
-    /// Forgets what no tracked snapshot at or after `oldest` can ask for, and what is beyond the limit.
+    /// Removes the generations that no snapshot at or after `oldest` needs, and those that exceed the limit.
     pub(crate) fn prune(&mut self, oldest: Timestamp) {
         while let Some(first) = self.generations.front() {
             let over_limit = self.keys > self.keys_max && self.generations.len() > 1;
@@ -181,7 +181,7 @@ impl Window {
 
     fn generation_keys_max(&self) -> usize {
         let doublings = self.generations.len() as u32 / GENERATIONS_PER_DOUBLING;
-        // Only whole generations are forgotten, so each is a small part of the limit.
+        // Only whole generations are removed, so each must be a small part of the limit.
         (GENERATION_KEYS << doublings.min(16)).min(self.keys_max / 4).max(1)
     }
 }

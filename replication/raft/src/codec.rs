@@ -1,5 +1,5 @@
-//! Bytes of messages and entries. The library's own codec is never given anything from a disk or a network: it can be made to overflow
-//! its stack. All integers are little-endian; `docs/formats/replication.md` has the grids.
+//! The encoding of Raft messages and entries. raft-rs's protobuf codec never receives bytes from a disk or the network,
+//! because crafted input can overflow its stack. Integers are little-endian; see `docs/formats/replication.md`.
 
 use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -9,32 +9,32 @@ pub type RaftMessage = Message;
 /// An entry as the library keeps it.
 pub type RaftEntry = Entry;
 
-/// Bytes that are no message, entry or description of ours.
+/// Bytes that are not a valid message, entry or group description.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed {0}")]
 pub struct Malformed(pub &'static str);
 
-/// Does this message only say that the leader lives?
+/// Returns whether the message is a heartbeat.
 pub fn is_heartbeat(message: &RaftMessage) -> bool {
     message.get_msg_type() == MessageType::MsgHeartbeat
 }
 
-/// Is this a follower's response to a heartbeat?
+/// Returns whether the message is a response to a heartbeat.
 pub fn is_heartbeat_response(message: &RaftMessage) -> bool {
     message.get_msg_type() == MessageType::MsgHeartbeatResponse
 }
 
-/// Is this an append, with or without entries?
+/// Returns whether the message is an append, with or without entries.
 pub fn is_append(message: &RaftMessage) -> bool {
     message.get_msg_type() == MessageType::MsgAppend
 }
 
-/// Do only leaders send this?
+/// Returns whether only a leader sends this kind of message.
 pub fn is_of_leader(message: &RaftMessage) -> bool {
     matches!(message.get_msg_type(), MessageType::MsgHeartbeat | MessageType::MsgAppend)
 }
 
-/// Kinds of messages that instances exchange, by their number on the wire. Everything else is the library's own business.
+/// The message types that instances exchange, with their wire numbers. All others are internal to raft-rs.
 const MESSAGES: [(u8, MessageType); 9] = [
     (1, MessageType::MsgAppend),
     (2, MessageType::MsgAppendResponse),
@@ -49,7 +49,7 @@ const MESSAGES: [(u8, MessageType); 9] = [
 /// Kinds of entries, by their number on the wire and on disk.
 const ENTRIES: [(u8, EntryType); 2] = [(0, EntryType::EntryNormal), (2, EntryType::EntryConfChangeV2)];
 
-/// Takes numbers and texts out of bytes, and never more than there are.
+/// A bounds-checked reader of numbers and strings.
 #[derive(Debug)]
 pub struct Reader {
     bytes: Bytes,
@@ -87,43 +87,43 @@ impl Reader {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// Bytes behind their length.
+    /// Reads length-prefixed bytes.
     pub fn sized(&mut self) -> Result<Bytes, Malformed> {
         let n = self.u32()? as usize;
         self.bytes(n)
     }
 
-    /// Text behind its length.
+    /// Reads a length-prefixed string.
     pub fn text(&mut self) -> Result<String, Malformed> {
         let bytes = self.sized()?;
         String::from_utf8(bytes.into()).map_err(|_| Malformed(self.what))
     }
 
-    /// A list of numbers behind its length.
+    /// Reads a length-prefixed list of numbers.
     pub fn numbers(&mut self) -> Result<Vec<u64>, Malformed> {
         let n = self.u32()?;
-        // No room is taken before the numbers are there.
+        // Do not preallocate: the length is untrusted.
         (0..n).map(|_| self.u64()).collect()
     }
 
-    /// Is everything read?
+    /// Returns whether all input has been read.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// Nothing may be left.
+    /// Fails if any input remains.
     pub fn end(self) -> Result<(), Malformed> {
         if self.bytes.is_empty() { Ok(()) } else { Err(Malformed(self.what)) }
     }
 }
 
-/// Appends bytes behind their length.
+/// Appends length-prefixed bytes.
 pub fn put_sized(out: &mut Vec<u8>, bytes: &[u8]) {
     put_length(out, bytes.len());
     out.extend_from_slice(bytes);
 }
 
-/// Appends numbers behind how many they are.
+/// Appends a length-prefixed list of numbers.
 pub fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
     put_length(out, numbers.len());
     numbers.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
@@ -245,7 +245,7 @@ mod tests {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] = !changed[at];
-            // Sizes that claim gigabytes take no memory: an error comes when the bytes end.
+            // A huge length allocates nothing, and fails at the end of the input.
             let _ = take_message(&mut Reader::new(changed.into(), "message"));
         }
     }

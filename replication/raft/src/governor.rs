@@ -1,50 +1,50 @@
-//! Who votes: as many members as copies are wanted, in different places if possible, and an arbiter where the copies are an even number.
-//! One step at a time, until there is nothing to do.
+//! The governor's choice of voters. It aims for as many voting replicas as the replication factor, in different failure
+//! domains, plus an arbiter if that number is even. It proposes one membership change at a time.
 //!
 //! ```text
-//!   voting copies     1    2 + arbiter    3    4 + arbiter    5
-//!   may be lost       0    1              1    2              2
+//!   voting replicas      1    2 + arbiter    3    4 + arbiter    5
+//!   failures tolerated   0    1              1    2              2
 //! ```
 
-/// Is a member there?
+/// The liveness of a member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Presence {
-    /// It answers.
+    /// It responds.
     Here,
-    /// It may come back at any moment.
+    /// It has not responded recently, but may return.
     Away,
-    /// It has been away for so long that a spare member should vote in its place.
+    /// It has been unreachable for so long that a spare member should replace it as a voter.
     Lost,
 }
 
-/// A member as far as it matters here.
+/// The properties of a member that the governor considers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Candidate<'a> {
-    /// Its number.
+    /// Its id.
     pub id: u64,
-    /// Does it vote?
+    /// Whether it is a voter.
     pub votes: bool,
-    /// Has it no rows?
+    /// Whether it is an arbiter, which stores no rows.
     pub arbiter: bool,
-    /// Is it there?
+    /// Its liveness.
     pub presence: Presence,
-    /// Does it have (nearly) everything?
+    /// Whether its log is nearly up to date.
     pub near: bool,
-    /// Where it stands: key and value.
+    /// Its failure domain, as keys and values.
     pub domain: &'a [(String, String)],
 }
 
-/// What is to be done next.
+/// The next membership change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// This member gets a vote.
+    /// Make this member a voter.
     Promote(u64),
-    /// This member goes on without its vote, as a spare.
+    /// Make this member a learner, which serves as a spare.
     Demote(u64),
 }
 
 impl Candidate<'_> {
-    /// How many of its places it shares with these.
+    /// Counts the failure domain values that it shares with `others`.
     fn crowding<'a>(&self, others: impl IntoIterator<Item = &'a Candidate<'a>>) -> usize {
         others.into_iter().filter(|other| other.id != self.id).map(|other| self.shared(other)).sum()
     }
@@ -55,8 +55,8 @@ impl Candidate<'_> {
     }
 }
 
-/// The next step towards `wanted` copies that vote. A spare member gets its vote before another one loses it, so none is missing in between.
-/// The leader keeps its vote.
+/// Returns the next step towards `wanted` voting replicas. A spare is promoted before a voter is demoted, so the number
+/// of voters never dips. The leader is never demoted.
 pub fn next_step(wanted: usize, leader: u64, members: &[Candidate<'_>]) -> Option<Step> {
     let (arbiters, copies): (Vec<_>, Vec<_>) = members.iter().copied().partition(|member| member.arbiter);
     let voting = copies.iter().filter(|copy| copy.votes).count();
@@ -69,7 +69,7 @@ pub fn next_step(wanted: usize, leader: u64, members: &[Candidate<'_>]) -> Optio
     }
 }
 
-/// One arbiter votes if it is `needed`, and else none.
+/// Returns the next step towards one voting arbiter if it is `needed`, and none otherwise.
 fn next_of_arbiters(needed: bool, copies: &[Candidate<'_>], arbiters: &[Candidate<'_>]) -> Option<Step> {
     let voters = || arbiters.iter().filter(|arbiter| arbiter.votes);
     if voters().count() > usize::from(needed) {
@@ -99,7 +99,7 @@ fn next_of_copies(wanted: usize, leader: u64, members: &[Candidate<'_>]) -> Opti
     if voters.iter().any(|voter| voter.presence != Presence::Here) {
         return None;
     }
-    // Would the copies stand further apart with this one in the place of another?
+    // Promote a spare if replacing a voter with it would spread the replicas over more failure domains.
     let crowding = |member: &Candidate<'_>| member.crowding(voters.iter().copied());
     let better = |spare: &&Candidate<'_>| others().any(|voter| crowding(spare) < crowding(voter) + spare.shared(voter));
     spares().filter(better).min_by_key(|spare| (crowding(spare), spare.id)).map(|spare| Step::Promote(spare.id))
@@ -110,10 +110,10 @@ mod tests {
     use super::Presence::{Away, Here, Lost};
     use super::*;
 
-    /// Stands for a data centre where there is an arbiter.
+    /// The data centre name that marks a member as an arbiter in these tests.
     const ARBITER: &str = "arbiter";
 
-    /// Members 1, 2, ...: does it vote, is it there, and in which data centre?
+    /// Returns the next step for members 1, 2, ..., each given as its vote, liveness and data centre.
     fn next(wanted: usize, members: &[(bool, Presence, &str)]) -> Option<Step> {
         let domain = |dc: &str| vec![("dc".to_owned(), dc.to_owned())];
         let domains: Vec<_> = members.iter().map(|(.., dc)| domain(dc)).collect();
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(next(2, &[voter, voter, lost, votes]), Some(Step::Demote(3)));
     }
 
-    /// Whatever the members are, it comes to rest, and then as many vote as can.
+    /// For any membership the governor converges, with as many voters as possible.
     #[test]
     fn it_comes_to_rest() {
         let places = ["a", "b", "c", ARBITER];

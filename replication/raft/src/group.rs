@@ -1,4 +1,4 @@
-//! This instance's part of a group, turn by turn.
+//! This instance's member of a Raft group: the state machine around raft-rs.
 
 mod appends;
 mod arbiter;
@@ -22,56 +22,57 @@ use crate::record::{Base, Entry, Parts, RecordKind, describe, description, piece
 use crate::restore::Restored;
 use crate::store::Store;
 
-/// Most bytes of entries in one message: heartbeats must not wait long behind it.
+/// Maximum bytes of entries in one message, so that heartbeats are not delayed behind it.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
-/// Messages with entries on their way to one member.
+/// Maximum number of appends in flight to one member.
 const IN_FLIGHT_MAX: usize = 256;
-/// Most bytes of committed entries handed out in one turn.
+/// Maximum bytes of committed entries that one turn returns.
 const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 /// The election timeout that a lease may rely on. Members can be configured with different timeouts, and a leader does
 /// not know those of its followers, so this is the smallest one that the server accepts.
 const LEASE_TICKS_MAX: usize = 8;
 /// A learner that lacks no more than this many entries may vote.
 const CAUGHT_UP: u64 = 1_000;
-/// Ticks without an answer from a member that works: heartbeats are answered within one.
+/// The number of ticks without a response that still counts as healthy. Heartbeats are normally answered within one.
 const PAUSE: u64 = 2;
 
-/// Where a group keeps its records: the core's log.
+/// The storage for a group's records: the core's WAL.
 pub trait Journal {
-    /// Why the log takes nothing any more.
+    /// The error of a failed log.
     type Error;
 
-    /// Adds a record behind all earlier ones, without waiting. Answers its place; places rise.
+    /// Appends a record without blocking and returns its WAL position. Positions increase.
     fn append(&mut self, kind: RecordKind, payload: &[u8]) -> Result<LogPlace, Self::Error>;
 }
 
-/// How a group behaves.
+/// The settings of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Settings {
-    /// This instance's number.
+    /// This instance's member id.
     pub id: u64,
-    /// Ticks without a leader before somebody stands for election, at least. Twice as many at most.
+    /// The minimum election timeout in ticks. The maximum is twice as long.
     pub election_ticks: usize,
     /// Ticks between heartbeats.
     pub heartbeat_ticks: usize,
-    /// From where election timeouts are drawn.
+    /// The seed for randomized election timeouts.
     pub seed: u64,
-    /// Longer batches travel in several entries, so that nothing urgent waits behind one.
+    /// Longer batches are split into several entries, so that they do not delay urgent messages.
     pub entry_bytes_max: usize,
 }
 
-/// What came out of a turn.
+/// The output of one [`Group::turn`].
 #[derive(Debug, Default)]
 pub struct Turn {
-    /// For other members. Any of them may be lost.
+    /// Messages to send to other members. Any of them may be lost.
     pub messages: Vec<Message>,
-    /// What a quorum has, in order. Tell [`Group::applied`] when it is done.
+    /// Newly committed entries, in order. Call [`Group::applied`] after applying them.
     pub committed: Vec<RaftEntry>,
-    /// A member that seems to lack entries, and the first one that is still here. If it does ([`Group::lacks`]), it needs an image.
+    /// A member that seems to need discarded entries, and the first index that is still retained. If it confirms that
+    /// ([`Group::lacks`]), it needs a snapshot.
     pub behind: Option<(u64, u64)>,
 }
 
-/// This instance does not lead, so it can add nothing.
+/// This instance is not the leader, so it cannot propose entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("this instance does not lead the group")]
 pub struct NotLeader;
@@ -93,35 +94,35 @@ pub enum StepDown {
     },
 }
 
-/// How far a member is, as the leader knows.
+/// A member's replication progress, as the leader knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Progress {
-    /// It has everything up to here.
+    /// The member's log matches the leader's up to this index.
     pub matched: u64,
-    /// Has it answered lately?
+    /// Whether it responded within the election timeout.
     pub active: bool,
 }
 
-/// A group in a few words.
+/// A summary of the group's state on this instance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupStatus {
     /// The term.
     pub term: u64,
-    /// Who leads; 0: nobody that this instance knows of.
+    /// The leader's id, or 0 if it is unknown.
     pub leader: u64,
-    /// Who got this instance's vote in this term; 0: nobody yet.
+    /// The member that this instance voted for in this term, or 0.
     pub vote: u64,
-    /// Last entry here.
+    /// The index of the last local entry.
     pub last: u64,
     /// That entry's term.
     pub last_term: u64,
-    /// Last entry that a quorum has, as this instance knows.
+    /// The commit index, as far as this instance knows.
     pub committed: u64,
     /// Last entry applied here.
     pub applied: u64,
 }
 
-/// Something that leaves once the log has synced a place.
+/// Messages that may be sent once the WAL is synced up to `place`.
 #[derive(Debug)]
 struct Unsynced {
     place: LogPlace,
@@ -135,36 +136,36 @@ pub struct Group {
     settings: Settings,
     members: Members,
     members_at: u64,
-    /// Where the history on disk begins.
+    /// The index and term at which the log on disk begins.
     base: (u64, u64),
     applied: u64,
     unsynced: VecDeque<Unsynced>,
     outbox: Vec<Message>,
-    /// Last place in the log that belongs to this group.
+    /// The WAL position of this group's last record.
     place: LogPlace,
-    /// Where the newest vote stands.
+    /// The WAL position of the newest vote.
     voted_at: LogPlace,
     /// Everything up to here is synced.
     synced: LogPlace,
-    /// Index and place of some entries, both rising: from where the log is needed.
+    /// A sparse map from entry index to WAL position, used to find how much of the WAL is needed.
     places: VecDeque<(u64, LogPlace)>,
     lease: Lease,
     /// Ticks since the start.
     ticks: u64,
-    /// This instance leads since then, if it does.
+    /// The tick at which this instance became the leader.
     leads_since: u64,
-    /// The members that this leader has heard.
+    /// When the leader last received a message from each member.
     heard: BTreeMap<u64, Heard>,
-    /// Ticks until this instance votes: it may have promised its vote to a leader that it has forgotten.
+    /// Ticks until this instance may vote after startup. Before the restart it may have backed a leader's lease.
     silent_ticks: usize,
-    /// Ticks for which it has promised its vote to the leader that it heard. The library forgets that with the leader, as soon as it hears of a
-    /// newer term: a vote that was asked for before would then count beside the leader's lease.
+    /// Ticks for which this instance still backs the leader's lease and refuses votes. raft-rs forgets the leader as
+    /// soon as it sees a newer term, and could then grant an earlier vote request during the lease.
     promised_ticks: usize,
-    /// Tell the leader where this instance stands: after an image it cannot know.
+    /// Whether to report this instance's log position to the leader, which cannot know it after a snapshot.
     announce: bool,
-    /// Who was asked last to take over.
+    /// The target of the last leadership transfer.
     heir: u64,
-    /// Arbiters may have forgotten everything up to here.
+    /// Arbiters may have discarded the entries up to this index.
     forgettable: u64,
     /// Log retention for the receivers of snapshots.
     held: Vec<Hold>,
@@ -174,19 +175,19 @@ pub struct Group {
     scratch: Vec<u8>,
 }
 
-/// When a member spoke, in ticks.
+/// When messages from a member arrived, in ticks.
 #[derive(Clone, Copy, Debug)]
 struct Heard {
     last: u64,
-    /// It has answered without a pause since then.
+    /// The start of its current uninterrupted period of responses.
     since: u64,
 }
 
-/// Entries distance between two remembered places.
+/// The number of entries between two recorded WAL positions.
 const PLACES_APART: u64 = 256;
 
 impl Group {
-    /// Takes up a group where it was left.
+    /// Opens a group from its restored state.
     pub fn open(settings: Settings, restored: Restored) -> raft::Result<Self> {
         let Restored { store, base, applied, places, place } = restored;
         let config = Config {
@@ -242,7 +243,7 @@ impl Group {
         Ok(group)
     }
 
-    /// Lets one tick pass. Ticks are counted, not timed: after a pause of the process one is enough.
+    /// Advances by one tick. Ticks are counted rather than timed, so one call is enough after a process pause.
     pub fn tick(&mut self) {
         self.ticks += 1;
         self.silent_ticks = self.silent_ticks.saturating_sub(1);
@@ -257,14 +258,14 @@ impl Group {
         self.settle();
     }
 
-    /// Takes in a message. What a member of this group could not have sent is dropped; the answer is `false` then.
+    /// Processes a message. Returns `false` and drops it if no healthy member of this group could have sent it.
     pub fn step(&mut self, mut message: Message) -> bool {
         if !self.is_sane(&message) {
             return false;
         }
         let asks_for_vote =
             matches!(message.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
-        // Who takes over from a leader that steps aside need not wait.
+        // The target of a leadership transfer need not wait for the lease.
         let is_heir = message.context == CAMPAIGN_TRANSFER;
         if asks_for_vote && (self.silent_ticks > 0 || (self.promised_ticks > 0 && !is_heir)) {
             return true;
@@ -278,7 +279,7 @@ impl Group {
         let is_needed = asks_for_vote && self.is_needed_by(&message);
         let (was_leader, term) = (self.is_leader(), message.term);
         if self.correct_rejection(&mut message) {
-            // Errors say that the message is not for this state, and have no effect.
+            // An error means that the message does not apply in this state and had no effect.
             let _ = self.raw.step(message);
         }
         if was_leader && !self.is_leader() {
@@ -292,7 +293,7 @@ impl Group {
             self.promised_ticks = self.settings.election_ticks;
         }
         if self.announce && leads && self.raw.raft.leader_id == from {
-            // The answer may get lost. Entries say that it has arrived.
+            // The report may be lost, so repeat it until the leader sends entries that follow this log.
             self.announce = !brings_entries;
             self.outbox.push(self.position(from));
         }
@@ -300,7 +301,7 @@ impl Group {
         true
     }
 
-    /// The library panics on what no healthy member sends.
+    /// Returns whether a healthy member could have sent the message. raft-rs panics on some that could not.
     fn is_sane(&self, message: &Message) -> bool {
         let raft = &self.raw.raft;
         let follows = |(nth, entry): (usize, &RaftEntry)| {
@@ -309,12 +310,12 @@ impl Group {
                 && entry.term >= message.log_term
         };
         let to_me = message.to == self.settings.id && message.from != self.settings.id && message.term > 0;
-        // The sender may have joined after everything that this instance knows.
+        // The sender may have joined after the last membership change that this instance knows.
         to_me
             && !self.members.is_expelled(message.from)
             && match message.get_msg_type() {
                 MessageType::MsgAppend => {
-                    // Committed entries never change. 0: this one is not in the log any more.
+                    // Committed entries never change. Term 0 means that the entry has been compacted.
                     let conflict = message.entries.iter().any(|entry| {
                         entry.index <= raft.raft_log.committed
                             && raft.raft_log.term(entry.index).is_ok_and(|term| term != 0 && term != entry.term)
@@ -327,7 +328,8 @@ impl Group {
             }
     }
 
-    /// "I have everything up to here." A leader counts on it, so it must be on the disk.
+    /// Builds an append response that reports this instance's position. The leader relies on it, so it covers only
+    /// persisted entries.
     fn position(&self, leader: u64) -> Message {
         let raft = &self.raw.raft;
         let index = raft.raft_log.committed.min(raft.raft_log.persisted);
@@ -338,23 +340,23 @@ impl Group {
         message
     }
 
-    /// Adds a batch to the history, if this instance leads. Answers its index. It counts once it comes back as committed.
+    /// Proposes a batch and returns its index. It takes effect when a turn returns it as committed.
     pub fn propose(&mut self, batch: Bytes) -> Result<u64, NotLeader> {
         self.propose_entries(pieces(batch, self.settings.entry_bytes_max))
     }
 
-    /// Makes a member's new addresses known.
+    /// Proposes a member's new addresses.
     pub fn describe(&mut self, member: &Member) -> Result<u64, NotLeader> {
         let (context, data) = description(member);
         self.propose_entries(vec![(context, data)])
     }
 
-    /// So many members are to vote from now on: see [`Self::govern`].
+    /// Proposes a new replication factor. See [`Self::govern`].
     pub fn want(&mut self, copies: u32) -> Result<u64, NotLeader> {
         self.propose_entries(vec![wish(copies)])
     }
 
-    /// All of them stand side by side, or none is taken.
+    /// Proposes the entries contiguously, or none of them.
     fn propose_entries(&mut self, entries: Vec<(Bytes, Bytes)>) -> Result<u64, NotLeader> {
         if !self.is_leader() {
             return Err(NotLeader);
@@ -368,7 +370,7 @@ impl Group {
         Ok(self.raw.raft.raft_log.last_index())
     }
 
-    /// Everything up to `place` of the log is synced.
+    /// Reports that the WAL is synced up to `place`.
     pub fn persisted(&mut self, place: LogPlace) {
         self.synced = self.synced.max(place);
         while let Some(unsynced) = self.unsynced.pop_front_if(|unsynced| unsynced.place <= self.synced) {
@@ -377,14 +379,15 @@ impl Group {
         }
     }
 
-    /// Brings the journal up to date and collects what is to be sent and applied. To be called after anything has happened.
+    /// Appends new state to the journal and returns the messages to send and the entries to apply. Call it after every
+    /// input.
     pub fn turn<J: Journal>(&mut self, journal: &mut J) -> Result<Turn, J::Error> {
         let mut turn = Turn::default();
         loop {
             while self.raw.has_ready() {
                 self.take_ready(journal, &mut turn)?;
             }
-            // Without anything new to sync, what was just recorded as waiting is done.
+            // A ready that wrote no records needs no sync and is complete already.
             let before = self.unsynced.len();
             self.persisted(self.synced);
             if self.unsynced.len() == before {
@@ -433,7 +436,7 @@ impl Group {
                 .extend(later.extract_if(.., |message| message.get_msg_type() == MessageType::MsgRequestVoteResponse));
         }
         if self.voted_at <= self.synced {
-            // "I hear you" and "you could win" promise nothing, and must not wait for many entries.
+            // Heartbeat and pre-vote responses depend on no entries, so they must not wait for a long sync.
             let promises_nothing = |message: &mut Message| {
                 matches!(
                     message.get_msg_type(),
@@ -443,14 +446,15 @@ impl Group {
             turn.messages.append(&mut messages);
             turn.messages.extend(later.extract_if(.., promises_nothing));
         }
-        // Who is the only one to vote leads at once. Others must not hear of a term that a crash could make it lead again.
+        // A sole voter becomes the leader immediately. Other members must not see a term that it could win again after
+        // a crash.
         messages.append(&mut later);
         self.unsynced.push_back(Unsynced { place: self.place, ready: ready.number(), messages });
         self.raw.advance_append_async(ready);
         Ok(())
     }
 
-    /// Reads a committed entry; changes of members take effect here. Call it for every one, in order.
+    /// Decodes a committed entry and applies membership changes. Call it for every committed entry, in order.
     pub fn apply<J: Journal>(&mut self, entry: &RaftEntry, journal: &mut J) -> Result<Entry, J::Error> {
         if entry.get_entry_type() != EntryType::EntryNormal {
             self.change_members(entry);
@@ -462,17 +466,17 @@ impl Group {
         Ok(self.parts.read(entry))
     }
 
-    /// Everything up to `index` is applied here.
+    /// Reports that everything up to `index` is applied on this instance.
     pub fn applied(&mut self, index: u64) {
         self.applied = self.applied.max(index);
         self.raw.advance_apply_to(self.applied);
         self.trim_log();
     }
 
-    /// The engines keep everything up to `index` without the log. Writes down that the history begins there. When the answer is synced,
-    /// the log is needed only from [`Self::needed_from`] on.
+    /// Records that the Raft log now begins after `index`, which the engines have persisted. Once the returned position
+    /// is synced, the WAL is needed only from [`Self::needed_from`] on.
     pub fn compact<J: Journal>(&mut self, index: u64, journal: &mut J) -> Result<LogPlace, J::Error> {
-        // An arbiter has no engines that keep anything: its log is what it has.
+        // An arbiter has no engines, so its log is its only copy of the entries.
         let index = if self.is_arbiter() { self.raw.store().first() - 1 } else { index.min(self.applied) };
         if index > self.base.0
             && let Some(term) = self.raw.store().term_of(index)
@@ -486,7 +490,7 @@ impl Group {
         Ok(self.place)
     }
 
-    /// The first place of the log that a start after `written` (see [`Self::compact`]) needs.
+    /// Returns the first WAL position that a restart needs. `written` is the result of [`Self::compact`].
     pub fn needed_from(&mut self, written: LogPlace) -> LogPlace {
         while let Some((index, _)) = self.places.get(1)
             && *index <= self.base.0 + 1
@@ -512,8 +516,9 @@ impl Group {
         Base { index, term, members_at: self.members_at, voting, members: self.members.clone(), is_new: false }
     }
 
-    /// How the history of a member begins that has everything up to `index`: with an image of that moment. Entries behind it are kept for
-    /// it for `ticks`. `None`: members changed after that moment, or the entry is gone; a newer image will do.
+    /// Returns the log base for a member that receives a snapshot at `index`, and retains the later entries for
+    /// `ticks`. Returns `None` if the membership changed after `index` or the entry has been discarded; a newer
+    /// snapshot is needed then.
     pub fn base_for_image(&mut self, member: u64, index: u64, ticks: usize) -> Option<Base> {
         if index < self.members_at {
             return None;
@@ -523,21 +528,24 @@ impl Group {
         Some(Base { index, term, is_new: true, ..self.description() })
     }
 
-    /// An image has come whose history begins with `base`. Is it of use still? If so, what follows it here is kept where it does follow:
-    /// this instance may have acknowledged it. Nothing may be taken in between this answer and the next start.
+    /// Returns whether a received snapshot with this `base` should be installed. Local entries that follow it are
+    /// preserved, because this instance may have acknowledged them. If it returns `true`, the group must process no
+    /// messages until it is reopened.
     pub fn welcomes(&mut self, base: &mut Base) -> bool {
         let lacks = self.raw.store().term_of(base.index) != Some(base.term);
         base.is_new = fault!(ImageForgetsTheTail) || lacks;
         if !lacks && self.is_arbiter() {
-            // It has the entry, and has only not heard that it is committed. With the image it would forget what stands before.
+            // The arbiter has the entry and only lacks the commit index. Installing the snapshot would discard earlier
+            // entries.
             self.raw.raft.raft_log.commit_to(base.index);
             return false;
         }
         base.index > self.applied
     }
 
-    /// The leader has entries from `first` on, and takes this instance for older. Is it, so that it needs an image? If not, the leader is
-    /// told. (Entries that are not committed do not count: they may be others' by now.)
+    /// Returns whether this instance needs a snapshot, given that the leader retains entries from `first` on. Also
+    /// schedules a position report to the leader. Uncommitted entries do not count, because they may have been
+    /// replaced.
     pub fn lacks(&mut self, first: u64) -> bool {
         self.announce = true;
         self.status().committed + 1 < first
@@ -547,7 +555,7 @@ impl Group {
         self.raw.store()
     }
 
-    /// Does this instance lead?
+    /// Returns whether this instance is the leader.
     pub fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
@@ -557,17 +565,17 @@ impl Group {
         self.step_down.take()
     }
 
-    /// Does it still lead in this term?
+    /// Returns whether this instance is still the leader in `term`.
     pub fn leads_in(&self, term: u64) -> bool {
         self.is_leader() && self.raw.raft.term == term
     }
 
-    /// Who leads, as far as this instance knows.
+    /// Returns the leader, as far as this instance knows.
     pub fn leader(&self) -> Option<u64> {
         Some(self.raw.raft.leader_id).filter(|leader| *leader != raft::INVALID_ID)
     }
 
-    /// The group in a few words.
+    /// Returns a summary of the group's state.
     pub fn status(&self) -> GroupStatus {
         let raft = &self.raw.raft;
         GroupStatus {
@@ -581,25 +589,26 @@ impl Group {
         }
     }
 
-    /// Who belongs to the group.
+    /// Returns the group's members.
     pub fn members(&self) -> &Members {
         &self.members
     }
 
-    /// This instance's number.
+    /// Returns this instance's member id.
     pub fn id(&self) -> u64 {
         self.settings.id
     }
 
-    /// `member` answers something that this leader sent at `sent`, by the leader's clock.
+    /// Reports that `member` responded to a message that this leader sent at `sent`, by the leader's clock.
     pub fn answered(&mut self, member: u64, sent: u64) {
         if self.is_leader() {
             self.lease.answered(member, sent);
         }
     }
 
-    /// Until when this leader may answer clients, by its own clock, if a tick takes `tick`. Check it after reading, before the answer
-    /// leaves: the process may have stood still in between. `None`: it may not.
+    /// Returns when the leader's lease expires, by its own clock, or `None` if it has no lease. `tick` is the duration
+    /// of a tick. Check the lease after reading and before responding, because the process may have been paused in
+    /// between.
     pub fn lease_until(&self, now: u64, tick: u64) -> Option<u64> {
         if !self.is_leader() {
             return None;
@@ -609,16 +618,18 @@ impl Group {
             return Some(now + tick);
         }
         let heard = self.lease.quorum_heard(self.settings.id, now, conf)?;
-        // Whoever heard this leader votes for nobody else for so many ticks. The first one may have been about to end, and clocks differ.
+        // A follower refuses votes for this many ticks after a message from the leader. Subtract one, because the first
+        // tick may have been about to end, and 10% for clock drift.
         let ticks = self.settings.election_ticks.min(LEASE_TICKS_MAX) as u64 - 1;
         Some(heard + ticks * tick / 10 * 9)
     }
 
-    /// The library draws election timeouts from the system's randomness. Ours come from the seed.
+    /// Sets the election timeout from the seed, because raft-rs would use system randomness. Resets the leader state on
+    /// a non-leader.
     fn settle(&mut self) {
         let ticks = self.settings.election_ticks as u64;
         let mixed = mix(self.settings.seed ^ mix(self.settings.id ^ mix(self.raw.raft.term)));
-        // An arbiter stands for election when all copies have had the time to.
+        // An arbiter starts an election only after all replicas have had time to.
         let patience = if self.is_arbiter() { 2 * ticks } else { ticks };
         self.raw.raft.set_randomized_election_timeout((patience + mixed % ticks) as usize);
         if !self.is_leader() {
@@ -637,8 +648,8 @@ impl std::fmt::Debug for Group {
     }
 }
 
-/// Remembers where an entry stands, roughly: what is remembered lies at or before what is asked for. And at or before entries that it replaces:
-/// the log must lead up to those as well, for if the machine stops now, it may end with them.
+/// Records a lower bound of an entry's WAL position. The bound also covers the entries that it replaces, because after
+/// a crash the WAL may end with those.
 pub(crate) fn note_place(places: &mut VecDeque<(u64, LogPlace)>, index: u64, place: LogPlace) {
     let mut replaced = None;
     while let Some((_, before)) = places.pop_back_if(|(last, _)| *last >= index) {
@@ -646,7 +657,7 @@ pub(crate) fn note_place(places: &mut VecDeque<(u64, LogPlace)>, index: u64, pla
     }
     let before = places.back().copied();
     match replaced {
-        // Where the first one of those stood is not known, but that it was behind the one noted before.
+        // The position of the first replaced entry is unknown, but it is after the previously recorded one.
         Some(replaced) => places.push_back((index, before.map_or(replaced, |(_, before)| before))),
         None if before.is_none_or(|(last, _)| index >= last + PLACES_APART) => places.push_back((index, place)),
         None => {}

@@ -1,4 +1,5 @@
-//! The committed history outside of its group: a leader gives it away in pieces, and whoever keeps them reads them again.
+//! Export of the committed log. The leader sends it in pieces, for example to a WAL archive, and [`HistoryReader`]
+//! decodes them.
 //!
 //! ```text
 //!   piece   end: index u64, term u64 | entries as in the log
@@ -10,26 +11,26 @@ use crate::codec::{Malformed, Reader, put_entry, take_entry};
 use crate::group::Group;
 use crate::record::{Entry, Parts};
 
-/// The last entry of a copy of the history.
+/// The last entry of an exported log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HistoryEnd {
-    /// Its place.
+    /// Its index.
     pub index: u64,
-    /// Its term: histories that differ before it differ here, too.
+    /// Its term. Logs that diverge earlier have different terms here too.
     pub term: u64,
 }
 
-/// Committed entries in a row; perhaps none.
+/// A possibly empty sequence of consecutive committed entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HistoryPiece {
     /// The last of them.
     pub end: HistoryEnd,
-    /// What [`HistoryReader`] takes.
+    /// The input for [`HistoryReader`].
     pub bytes: Vec<u8>,
 }
 
 impl HistoryEnd {
-    /// What a piece says of its own end.
+    /// Reads the end position from the header of a piece.
     pub fn of_piece(piece: &[u8]) -> Result<Self, Malformed> {
         let number = |at: usize| piece.get(at..)?.first_chunk().map(|bytes| u64::from_le_bytes(*bytes));
         let end = number(0).zip(number(8)).map(|(index, term)| Self { index, term });
@@ -38,8 +39,8 @@ impl HistoryEnd {
 }
 
 impl Group {
-    /// What is committed behind `end`, up to about `bytes_max`. `None`: the history had another entry there, or what follows is no longer
-    /// at hand.
+    /// Returns the committed entries after `end`, up to about `bytes_max`. Returns `None` if the log has a different
+    /// entry at `end` or has discarded it.
     pub fn history_behind(&self, end: HistoryEnd, bytes_max: usize) -> Option<HistoryPiece> {
         let store = self.store();
         if store.term_of(end.index)? != end.term {
@@ -60,7 +61,7 @@ impl Group {
     }
 }
 
-/// Reads pieces, one after the other.
+/// Decodes consecutive pieces.
 #[derive(Debug, Default)]
 pub struct HistoryReader {
     parts: Parts,

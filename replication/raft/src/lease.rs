@@ -1,20 +1,20 @@
-//! How long a leader may answer: as long as nobody else can have been elected.
+//! The leader lease. A leader may respond to clients only while no other leader can have been elected.
 
 use std::collections::HashMap;
 
 use raft::ProgressTracker;
 
-/// When each member last heard this leader, by the leader's own clock.
+/// When each member last received a message from this leader, by the leader's clock.
 #[derive(Debug, Default)]
 pub(crate) struct Lease {
-    /// Member -> when the newest message that it has answered was sent.
+    /// For each member, the send time of the newest message that it has responded to.
     heard: HashMap<u64, u64>,
-    /// A leadership that is being handed over answers nobody.
+    /// Set by a leadership transfer, which ends the lease.
     given_up: bool,
 }
 
 impl Lease {
-    /// `member` answers what was sent at `sent`.
+    /// Records that `member` responded to a message sent at `sent`.
     pub(crate) fn answered(&mut self, member: u64, sent: u64) {
         let heard = self.heard.entry(member).or_default();
         *heard = (*heard).max(sent);
@@ -28,7 +28,8 @@ impl Lease {
         *self = Self::default();
     }
 
-    /// The latest moment at which a quorum had heard the leader. `now` stands for itself.
+    /// Returns the latest time by which a quorum had received a message from the leader. The leader itself counts at
+    /// `now`.
     pub(crate) fn quorum_heard(&self, own: u64, now: u64, members: &ProgressTracker) -> Option<u64> {
         if self.given_up {
             return None;

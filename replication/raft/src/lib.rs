@@ -1,8 +1,8 @@
-//! # cairn-raft: one history on several machines
+//! # cairn-raft: Raft consensus without I/O
 //!
-//! A [`Group`] is this instance's part of one Raft group: who leads it, what a quorum has, who belongs to it. The library underneath is
-//! raft-rs. No IO, no threads, no clock: the caller brings messages, ticks and what its log has synced, and takes away messages,
-//! records for its log and committed entries.
+//! A [`Group`] is this instance's member of one Raft group, built on raft-rs. It handles elections, replication,
+//! membership and leases. It does no I/O and has no threads or clock: the caller passes in messages, ticks and the
+//! synced WAL position, and receives messages, WAL records and committed entries.
 //!
 //! ```text
 //!  leader      propose(batch) ---> entry ---+---> journal --- synced ---> persisted(place) ---+
@@ -10,22 +10,22 @@
 //!                                           +---> messages ---> others' journals --- acks ----+
 //!  follower    step(message)  ---> entries ------> journal --- synced ---> ack leaves         committed --> engines
 //! ```
-//! **The group's log is the commit log.** An entry is written once, as a record of the core's log; so are votes, and who the members are.
-//! [`Journal`] is the port to it. Places in that log and positions in the group's history are different numbers: an entry that was never
-//! committed may be replaced by another one at the same position, and stands further back in the log then. The last one counts.
+//! **The Raft log is the commit log.** Entries, votes and membership are written once, as records of the core's WAL,
+//! through [`Journal`]. WAL positions differ from Raft indexes: an uncommitted entry may be replaced by another with
+//! the same index at a later WAL position, and the last one is valid.
 //!
-//! **What it promises**
-//! - A follower's answer leaves after what it acknowledges is synced; a leader's entries leave at once.
-//! - Two instances never lead at the same time as far as clients can tell: a leader answers only while its [lease](Group::lease_until)
-//!   holds, and nobody votes for another one before that has ended.
-//! - The same messages in the same order give the same decisions: election timeouts come from a seed.
-//! - Bytes from others are [checked](codec) before the library sees them; it panics on what cannot be.
+//! **Invariants**
+//! - A follower acknowledges entries only after they are synced. A leader sends entries before its own sync.
+//! - Clients never observe two leaders: a leader responds only during its [lease](Group::lease_until), and no member
+//!   votes for another leader before the lease expires.
+//! - Decisions are deterministic, because election timeouts come from a seed.
+//! - Messages are [decoded](codec) and checked before raft-rs receives them, because it panics on impossible input.
 //!
-//! **What is deliberately missing**: sockets, images of engines, and what an entry means. A member too far behind for the entries that
-//! are still here is [named](Turn::behind), and its instance fetches an image.
+//! The caller handles sockets, snapshots and the meaning of entries. A member that needs discarded entries is
+//! [reported](Turn::behind), and its instance fetches a snapshot.
 //!
-//! Reading order: `member` (who), `record` (what the log keeps), `store` (entries at hand), `group` (the turns), `governor` (who
-//! votes), `restore` (after a start), `history` (copies for others).
+//! Reading order: `member`, `record` (the WAL records), `store` (entries in memory), `group` (the state machine),
+//! `lease`, `governor` (the choice of voters), `restore` (startup), `history` (log export).
 
 pub mod codec;
 pub mod governor;

@@ -1,39 +1,39 @@
-//! Who belongs to a group.
+//! Group membership.
 
 use std::collections::BTreeMap;
 
 use crate::codec::{Malformed, Reader, put_sized};
 
-/// One instance, as all others know it.
+/// The replicated description of one instance.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Member {
-    /// Its number in the group. Never used again, not even after the instance has gone.
+    /// Its id in the group. Ids are never reused.
     pub id: u64,
     /// Its name.
     pub name: String,
-    /// Where other instances reach it.
+    /// Its address for other instances.
     pub peer: String,
-    /// Where PostgreSQL clients reach it.
+    /// Its address for PostgreSQL clients.
     pub clients: String,
     /// Its tier.
     pub tier: String,
-    /// Where it stands: key and value, in the order of the keys.
+    /// Its failure domain, as keys and values sorted by key.
     pub failure_domain: Vec<(String, String)>,
-    /// It may vote, and has no rows.
+    /// Whether it is an arbiter, which may vote but stores no rows.
     pub arbiter: bool,
 }
 
-/// How an arbiter is written: a word among the places of its failure domain.
+/// The stored form of the arbiter flag: a word in the failure domain list.
 const ARBITER: &str = "arbiter";
 
-/// What a member does for the group.
+/// A member's role in the group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
     /// It counts for the quorum and may lead.
     Voter,
-    /// It gets everything, and has no say (yet).
+    /// It receives all entries but does not vote.
     Learner,
-    /// It has left.
+    /// It was permanently removed.
     Expelled,
 }
 
@@ -45,22 +45,22 @@ pub struct Members {
 }
 
 impl Members {
-    /// Those that belong to the group.
+    /// Iterates over the members that have not been expelled.
     pub fn present(&self) -> impl Iterator<Item = &Member> {
         self.by_id.values().filter(|(_, expelled)| !expelled).map(|(member, _)| member)
     }
 
-    /// The member with this number, whether it is still here or not.
+    /// Returns the member with this id, even if it was expelled.
     pub fn get(&self, id: u64) -> Option<&Member> {
         self.by_id.get(&id).map(|(member, _)| member)
     }
 
-    /// Has this member been sent away?
+    /// Returns whether this member was expelled.
     pub fn is_expelled(&self, id: u64) -> bool {
         self.by_id.get(&id).is_some_and(|(_, expelled)| *expelled)
     }
 
-    /// Does this member have no rows?
+    /// Returns whether this member is an arbiter.
     pub fn is_arbiter(&self, id: u64) -> bool {
         self.get(id).is_some_and(|member| member.arbiter)
     }
@@ -70,22 +70,22 @@ impl Members {
         self.present().find(|member| member.name == name)
     }
 
-    /// A number that no member ever had.
+    /// Returns an id that has never been used.
     pub fn next_id(&self) -> u64 {
         self.by_id.last_key_value().map_or(1, |(last, _)| last + 1)
     }
 
-    /// How many copies are to vote: so many can't all be lost at once.
+    /// Returns the replication factor: the target number of voting replicas.
     pub fn copies(&self) -> usize {
         self.copies as usize
     }
 
-    /// So many copies are to vote.
+    /// Sets the replication factor.
     pub fn want(&mut self, copies: u32) {
         self.copies = copies;
     }
 
-    /// A new member, or a new description of a present one. Who has left stays away.
+    /// Adds a member or updates its description. Has no effect on an expelled member.
     pub fn describe(&mut self, member: Member) {
         let known = self.by_id.entry(member.id).or_insert_with(|| (member.clone(), false));
         if !known.1 {

@@ -1,4 +1,4 @@
-//! What a group keeps in the core's log.
+//! The records that a group writes to the core's WAL.
 
 use bytes::Bytes;
 use raft::eraftpb::{self, ConfState, EntryType, HardState};
@@ -9,11 +9,11 @@ use crate::member::{Member, Members};
 /// Kinds of records. Number 1 belongs to the log of an instance without replication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordKind {
-    /// An entry, and how far the group was committed as this instance knew then.
+    /// An entry, with the commit index that this instance knew when it wrote the record.
     Entry = 2,
     /// The newest term, and whom this instance voted for.
     Vote = 3,
-    /// Where the history begins, and who belongs to the group.
+    /// The start of the log, and the membership.
     Base = 4,
 }
 
@@ -24,25 +24,26 @@ impl RecordKind {
     }
 }
 
-/// Where a group's history begins for this instance: its engines have everything up to here. And who belongs to the group.
+/// The start of this instance's Raft log, up to which its engines have everything, and the group's membership.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Base {
-    /// Last entry covered; 0: this instance has nothing, and waits for an image.
+    /// The last entry covered. Zero means that this instance has no data and waits for a snapshot.
     pub index: u64,
     /// That entry's term.
     pub term: u64,
-    /// The entry that last changed who belongs to the group.
+    /// The index of the last membership change.
     pub members_at: u64,
-    /// Who votes, as the library keeps it.
+    /// The voters and learners, in raft-rs's representation.
     pub voting: ConfState,
     /// Names and addresses.
     pub members: Members,
-    /// An image: entries of before are not what follows here.
+    /// Whether it comes from a snapshot that invalidates all earlier local entries.
     pub is_new: bool,
 }
 
 impl Base {
-    /// A group of one member, whose engines have everything up to `index`. It wants one copy: see [`Members::want`].
+    /// Returns the base of a new group with one member, whose engines have everything up to `index`. Its replication
+    /// factor is 1; see [`Members::want`].
     pub fn found(index: u64, member: Member) -> Self {
         let voting = ConfState { voters: vec![member.id], ..ConfState::default() };
         let mut members = Members::default();
@@ -82,40 +83,40 @@ impl Base {
     }
 }
 
-/// A committed entry, as whoever applies it sees it.
+/// A decoded committed entry.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Entry {
-    /// Its place in the group's history.
+    /// Its Raft index.
     pub index: u64,
-    /// What it says.
+    /// Its contents.
     pub payload: Payload,
 }
 
-/// What an entry says.
+/// The contents of an entry.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Payload {
     /// A transaction's batch.
     Commit(Bytes),
-    /// Something of the group's own: a new leader's first entry, a change of members.
+    /// An internal entry: a new leader's first entry or a membership change.
     Own,
-    /// A piece of a large batch. It is no point to stop at: whoever starts again needs all pieces.
+    /// A non-final part of a large batch. It is not a valid restart point, because recovery needs all parts.
     Part,
 }
 
 /// The context of an entry that describes a member. A batch has none.
 const MEMBER: &[u8] = b"m";
-/// The context of an entry that says how many copies are wanted.
+/// The context of an entry that sets the replication factor.
 const COPIES: &[u8] = b"c";
 /// The context of a piece of a batch. The last piece has none.
 const PART: &[u8] = b"p";
 
-/// Puts large batches together again. Their pieces stand side by side in the history; those of a leader that was replaced in the middle
-/// have no end, and count for nothing.
+/// Reassembles large batches, whose parts are consecutive entries. If a leader was replaced in the middle of a batch,
+/// that batch has no final part and is ignored.
 #[derive(Debug, Default)]
 pub(crate) struct Parts {
     pieces: Vec<Bytes>,
     term: u64,
-    /// Where the first piece stands.
+    /// The index of the first part.
     first: u64,
 }
 
@@ -143,7 +144,7 @@ impl Parts {
         Entry { index: entry.index, payload }
     }
 
-    /// The last entry before a batch whose end has not come.
+    /// Returns the index before the first part of an incomplete batch.
     pub(crate) fn before(&self) -> Option<u64> {
         (!self.pieces.is_empty()).then(|| self.first - 1)
     }
@@ -160,22 +161,22 @@ pub(crate) fn pieces(batch: Bytes, bytes_max: usize) -> Vec<(Bytes, Bytes)> {
     pieces
 }
 
-/// Does this entry change who belongs to the group, or how a member is described?
+/// Returns whether the entry changes the membership, a member's description or the replication factor.
 pub(crate) fn is_about_members(entry: &eraftpb::Entry) -> bool {
     entry.get_entry_type() != EntryType::EntryNormal || entry.context == MEMBER || entry.context == COPIES
 }
 
-/// Is this entry a transaction's batch, all of it?
+/// Returns whether the entry is a batch or the final part of one.
 pub(crate) fn is_whole_batch(entry: &eraftpb::Entry) -> bool {
     entry.get_entry_type() == EntryType::EntryNormal && entry.context.is_empty() && !entry.data.is_empty()
 }
 
-/// What an entry says about the members, if it leaves their votes as they are. Answers whether it does.
+/// Applies an entry that describes a member or sets the replication factor. Returns `false` for any other entry.
 pub(crate) fn describe(members: &mut Members, entry: &eraftpb::Entry) -> bool {
     if entry.get_entry_type() != EntryType::EntryNormal || !is_about_members(entry) {
         return false;
     }
-    // Who proposed it encoded it: all instances leave out the same ones.
+    // All instances decode the same bytes, so they all ignore the same malformed entries.
     let mut data = Reader::new(entry.data.clone(), "members");
     if entry.context == MEMBER {
         Member::take(&mut data).into_iter().for_each(|member| members.describe(member));
@@ -192,7 +193,7 @@ pub(crate) fn description(member: &Member) -> (Bytes, Bytes) {
     (Bytes::from_static(MEMBER), data.into())
 }
 
-/// Context and data of an entry that says how many copies are wanted.
+/// Returns the context and data of an entry that sets the replication factor.
 pub(crate) fn wish(copies: u32) -> (Bytes, Bytes) {
     (Bytes::from_static(COPIES), copies.to_le_bytes().to_vec().into())
 }

@@ -1,4 +1,4 @@
-//! From the log's records back to a group.
+//! Restoring a group from its WAL records.
 
 use std::collections::VecDeque;
 
@@ -12,13 +12,13 @@ use crate::member::Members;
 use crate::record::{Base, Entry, Parts, RecordKind, is_about_members, is_whole_batch, take_entry_record, take_vote};
 use crate::store::Store;
 
-/// The log does not hold a group's history.
+/// The WAL does not contain a valid Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RestoreError {
     /// Not a record of a group.
     #[error("record {} of the log: {source}", place.0)]
     Malformed {
-        /// Its place.
+        /// Its WAL position.
         place: LogPlace,
         /// What was expected.
         #[source]
@@ -27,20 +27,20 @@ pub enum RestoreError {
     /// An entry is missing.
     #[error("record {} of the log holds entry {index}, but the one before it is missing", place.0)]
     Gap {
-        /// Its place.
+        /// Its WAL position.
         place: LogPlace,
-        /// The entry behind the gap.
+        /// The entry after the gap.
         index: u64,
     },
 }
 
-/// Takes in records, oldest first, and gives out what is certainly committed as soon as it is.
+/// Reads WAL records in order, and returns each entry as soon as it is known to be committed.
 #[derive(Debug, Default)]
 pub struct Restoring {
     store: Option<Store>,
     base: Base,
     commit: u64,
-    /// Given out up to here.
+    /// The last index that was returned.
     given: u64,
     places: VecDeque<(u64, LogPlace)>,
     place: LogPlace,
@@ -58,13 +58,13 @@ pub struct Restored {
 }
 
 impl Restoring {
-    /// Begins with engines that keep everything up to `kept` without the log.
+    /// Starts a restore for engines that have persisted everything up to `kept`.
     pub fn new(kept: u64) -> Self {
         Self { given: kept, ..Self::default() }
     }
 
-    /// Some engine keeps everything up to `index`: engines get only what is committed, whatever the log says of it. To be told when the
-    /// log has ended: entries of these places that stand earlier in it may have been replaced.
+    /// Reports that some engine has persisted everything up to `index`, which proves that those entries are committed.
+    /// Call it only at the end of the WAL, because entries read before that may still be replaced.
     pub fn is_committed(&mut self, index: u64) {
         self.commit = self.commit.max(index);
     }
@@ -88,7 +88,7 @@ impl Restoring {
             RecordKind::Base => {
                 let base = Base::take(payload).map_err(malformed)?;
                 let store = self.store.get_or_insert_default();
-                // One that is older than all entries left has a successor further on.
+                // A base that is older than all remaining entries is superseded by a later one.
                 if base.is_new {
                     let hard = store.hard.clone();
                     *store = Store::new(base.index, base.term);
@@ -108,8 +108,8 @@ impl Restoring {
         let (index, term) = (entry.index, entry.term);
         let store = self.store.get_or_insert_default();
         if self.base.index < index && (store.last() == 0 || index < store.first()) {
-            // The log begins in the middle of the history, perhaps with entries that were replaced. What is before these is covered,
-            // whatever its term was.
+            // The WAL starts in the middle of the Raft log, possibly with entries that were later replaced. A
+            // checkpoint covers all earlier entries, whatever their term.
             let hard = store.hard.clone();
             *store = Store::new(index - 1, 0);
             store.hard = hard;
@@ -121,7 +121,7 @@ impl Restoring {
         if !store.put(entry) {
             return Err(RestoreError::Gap { place, index });
         }
-        // A vote in that term may stand in a segment that has gone.
+        // The vote for that term may have been in a truncated segment.
         store.hard.term = store.hard.term.max(term);
         Ok(())
     }
@@ -137,55 +137,55 @@ impl Restoring {
         Some(entry)
     }
 
-    /// Is there a history at all? An instance without one needs an image.
+    /// Returns whether this instance has a Raft log. Otherwise it needs a snapshot.
     pub fn has_history(&self) -> bool {
         self.base.index > 0
     }
 
-    /// The last entry, its term, and up to where the history is committed for certain.
+    /// Returns the last index, its term, and the known commit index.
     pub fn end(&self) -> (u64, u64, u64) {
         let last = self.store.as_ref().map_or(0, Store::last).max(self.base.index);
         let term = self.store.as_ref().and_then(|store| store.term_of(last)).unwrap_or(self.base.term);
         (last, term, self.commit.min(last))
     }
 
-    /// The newest batch that is still at hand.
+    /// Returns the newest batch that is still in the log.
     pub fn newest(&self) -> Option<Bytes> {
         let store = self.store.as_ref()?;
         let mut entries = (store.first()..=store.last()).rev().filter_map(|index| store.get(index));
         entries.find(|entry| is_whole_batch(entry)).map(|entry| entry.data.clone())
     }
 
-    /// Who belongs to the group, as far as this instance knows.
+    /// Returns the membership, as far as this instance knows it.
     pub fn members(&self) -> &Members {
         &self.base.members
     }
 
-    /// The description of a group that goes on with this member alone, and with everything that stands here.
+    /// Returns the base of a group that continues with only this member and all local entries.
     pub fn alone(&self, id: u64) -> Base {
         let mut base = self.base.clone();
         let others: Vec<u64> = base.members.present().map(|member| member.id).filter(|other| *other != id).collect();
         others.into_iter().for_each(|other| base.members.expel(other));
-        // Whatever later entries say about members is over, too.
+        // This also supersedes the membership changes in later entries.
         base.members_at = self.end().0;
         base.voting = ConfState { voters: vec![id], ..ConfState::default() };
         base.is_new = false;
         base
     }
 
-    /// Term and vote, which stay even where the history has gone.
+    /// Returns the term and the vote, which survive even without a log.
     pub fn vote(&self) -> (u64, u64) {
         self.store.as_ref().map_or((0, 0), |store| (store.hard.term, store.hard.vote))
     }
 
-    /// The log has ended, and what [`Self::next_committed`] gave is applied.
+    /// Ends the restore. Every entry from [`Self::next_committed`] must have been applied.
     pub fn finish(self) -> Restored {
         let mut store = self.store.unwrap_or_default();
         store.voting = self.base.voting.clone();
         store.hard.term = store.hard.term.max(self.base.term);
         let last = store.last();
         store.hard.commit = self.commit.min(last).max(self.base.index);
-        // The first change of members that is not in the description comes again, with everything behind it.
+        // The first membership change that the base does not include must be applied again, with all later entries.
         let described = self.base.members_at.max(self.base.index);
         let change = (described + 1..=last).find(|index| store.get(*index).is_some_and(is_about_members));
         let applied = change.map_or(self.given, |change| self.given.min(change - 1));
@@ -221,7 +221,7 @@ mod tests {
             put_entry_record(&mut payload, index, &entry);
             take(RecordKind::Entry, index, &payload);
         }
-        // Entry 12 had come before the description of 11 was written.
+        // Entry 12 arrived before the base for entry 11 was written.
         base.members_at = 11;
         take(RecordKind::Base, 13, &described(&base));
         assert_eq!(restoring.finish().applied, 11);

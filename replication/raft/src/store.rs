@@ -1,4 +1,4 @@
-//! The entries at hand, as the library asks for them.
+//! The in-memory Raft log, which implements raft-rs's `Storage`.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -8,16 +8,16 @@ use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 
 use crate::codec::entry_bytes;
 
-/// Entries behind a point that everybody here has applied, in memory.
+/// The entries after a point that this instance has applied.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
-    /// Last entry that is not here any more: its index and term.
+    /// The index and term of the last discarded entry.
     before: (u64, u64),
     entries: VecDeque<Entry>,
     bytes: usize,
     pub(crate) hard: HardState,
     pub(crate) voting: ConfState,
-    /// A member asked for entries that are gone.
+    /// A member that needs discarded entries.
     behind: Cell<Option<u64>>,
 }
 
@@ -43,12 +43,12 @@ impl Store {
         self.entries.get(usize::try_from(index.checked_sub(self.first())?).ok()?)
     }
 
-    /// The term of an entry, or of the last one that is gone.
+    /// Returns the term of a retained entry or of the last discarded one.
     pub(crate) fn term_of(&self, index: u64) -> Option<u64> {
         if index == self.before.0 { Some(self.before.1) } else { self.get(index).map(|entry| entry.term) }
     }
 
-    /// Adds an entry behind the one before it; what stood there and after it never was. `false`: there would be a gap.
+    /// Appends an entry, replacing any entries from its index on. Returns `false` if that would leave a gap.
     pub(crate) fn put(&mut self, entry: Entry) -> bool {
         if entry.index <= self.before.0 || entry.index > self.last() + 1 {
             return false;
@@ -61,7 +61,7 @@ impl Store {
         true
     }
 
-    /// Forgets entries up to `index`.
+    /// Discards the entries up to `index`.
     pub(crate) fn forget(&mut self, index: u64) {
         while self.first() <= index
             && let Some(entry) = self.entries.pop_front()
@@ -71,7 +71,7 @@ impl Store {
         }
     }
 
-    /// The history begins behind `index` now: everything here is older, or goes on from there.
+    /// Makes the log start after `index`. Later entries are retained only if they follow that entry.
     pub(crate) fn begin_behind(&mut self, index: u64, term: u64) {
         if index == self.before.0 {
             // Only the term may have been unknown.
@@ -86,7 +86,7 @@ impl Store {
         self.before = (index, term);
     }
 
-    /// Who asked for entries that are gone, once.
+    /// Returns, once, the member that needs discarded entries.
     pub(crate) fn take_behind(&self) -> Option<u64> {
         self.behind.take()
     }
@@ -130,7 +130,7 @@ impl Storage for Store {
         Ok(self.last())
     }
 
-    /// Images travel on connections of their own, so the library never gets one to send.
+    /// Records the member and returns no snapshot. Snapshots use their own connections and bypass raft-rs.
     fn snapshot(&self, _: u64, to: u64) -> raft::Result<Snapshot> {
         self.behind.set(Some(to));
         Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable))

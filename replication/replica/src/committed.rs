@@ -1,4 +1,4 @@
-//! What a quorum has, on its way to the shard.
+//! Applying committed Raft entries to the shard.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,41 +10,41 @@ use cairn_raft::{Group, Journal, Payload};
 use cairn_txn::record::RecordError;
 use cairn_txn::{Foreign, ReplayError, Shard};
 
-/// Batches that slow engines may be behind before a follower takes no more.
+/// The number of unapplied batches in a slow engine above which a follower pauses.
 const BACKLOG_MAX: usize = 20_000;
-/// A batch of at least so many bytes is to be read on another thread: it would keep the core for too long.
+/// A batch of at least this size is parsed on another thread, because it would stall the core.
 const LARGE_BYTES: usize = 1 << 20;
 
-/// What the shard is used for now.
+/// The shard's current role.
 #[derive(Debug)]
 pub enum Role<'a> {
-    /// It takes over what others have committed.
+    /// It applies the leader's commits.
     Follower(&'a mut Shard),
-    /// What it has committed comes back.
+    /// It receives confirmation of its own commits.
     Leader(&'a mut Shard),
-    /// It takes nothing: slow engines finish what the leader it was has given them.
+    /// It has stepped down and applies nothing until slow engines have finished its earlier commits.
     Between,
-    /// It has no engines: it hears how far the history is, and not what it says.
+    /// It has no engines and tracks only the commit index.
     Arbiter(&'a mut Shard),
 }
 
-/// A batch that is to be read elsewhere. The answer goes to [`Committed::go_on`]; nothing behind it is applied before.
+/// A batch to parse on another thread. Pass the result to [`Committed::go_on`]; later entries wait for it.
 #[derive(Debug)]
 pub struct Large {
     batch: Bytes,
 }
 
 impl Large {
-    /// Reads it. Takes its time.
+    /// Parses the batch. This is slow.
     pub fn read(&self) -> Result<Foreign, RecordError> {
         Foreign::read(Arc::from(self.batch.as_ref()), true)
     }
 }
 
-/// What is committed could not be applied: this instance cannot go on. Others can.
+/// A committed entry could not be applied, so this instance must stop. Other instances can continue.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError<E: std::error::Error> {
-    /// The log takes nothing any more.
+    /// The WAL has failed.
     #[error("{0}")]
     Log(E),
     /// The shard refuses a record.
@@ -66,12 +66,12 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// Begins with a shard that has everything up to `applied`.
+    /// Creates a queue for a shard that has applied everything up to `applied`.
     pub fn behind(applied: LogIndex) -> Self {
         Self { applied: applied.0, ..Self::default() }
     }
 
-    /// A quorum has these.
+    /// Queues newly committed entries.
     pub fn add(&mut self, entries: Vec<RaftEntry>) {
         self.waiting.extend(entries);
     }
@@ -81,12 +81,12 @@ impl Committed {
         self.applied
     }
 
-    /// Is everything applied that is known to be committed?
+    /// Returns whether all queued entries have been applied.
     pub fn is_done(&self) -> bool {
         self.waiting.is_empty() && self.reading.is_none()
     }
 
-    /// Gives the shard what it can take now. `Some`: it needs this batch read first.
+    /// Applies as many entries as the shard accepts. Returns a batch if that must be parsed first.
     pub fn apply<J: Journal<Error: std::error::Error>>(
         &mut self,
         group: &mut Group,
@@ -94,7 +94,8 @@ impl Committed {
         mut role: Role<'_>,
     ) -> Result<Option<Large>, ApplyError<J::Error>> {
         let before = self.applied;
-        // After a start the group hands out again what the shard has, and must hear that it is done.
+        // After a restart the group returns entries that the shard already has, and they must be reported as applied
+        // too.
         let mut met = 0;
         let mut large = None;
         while self.reading.is_none() && !must_wait(&role) {
@@ -138,7 +139,7 @@ impl Committed {
         Ok(large)
     }
 
-    /// The large batch was read.
+    /// Applies a large batch after it has been parsed.
     pub fn go_on<E: std::error::Error>(
         &mut self,
         group: &mut Group,

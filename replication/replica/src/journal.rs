@@ -1,4 +1,4 @@
-//! From a shard's commits down to the log.
+//! The adapters from a shard's commits to its Raft group, and from the group to the WAL.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -32,12 +32,12 @@ impl Journal for GroupJournal<'_> {
     }
 }
 
-/// A shard's way to its group.
+/// The commit log of a replicated shard, which proposes each record to the group.
 #[derive(Debug)]
 pub struct Proposals {
     /// The group.
     pub group: Rc<RefCell<Group>>,
-    /// Whoever drives it is asked for a turn.
+    /// The log whose driver is woken after each proposal.
     pub log: Log,
 }
 

@@ -1,54 +1,54 @@
-//! When an instance begins to serve, when it stops, and how long its answers may leave.
+//! Role changes: when an instance starts and stops serving as the leader, and whether its lease is valid.
 
 use cairn_base::fault;
 use cairn_raft::Group;
 
 use crate::Committed;
 
-/// What an instance does with its shard.
+/// The role of an instance's shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
-    /// Others' commits are applied.
+    /// It applies the leader's commits.
     Follower,
     /// Transactions run.
     Leader,
-    /// From leader to follower.
+    /// It is changing from leader to follower.
     Between,
-    /// It has none, and never serves.
+    /// It stores no rows and never serves clients.
     Arbiter,
 }
 
-/// What it has to do next.
+/// A role change that the instance must make.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
     /// Let transactions run.
     Lead,
-    /// End them: another instance leads, or may.
+    /// End all transactions, because another instance is or may be the leader.
     StepDown,
 }
 
-/// This instance's part in leading.
+/// This instance's leadership state.
 #[derive(Debug, Default)]
 pub struct Leadership {
-    /// The term in which it was elected, and the entry from which on it serves: its own first one, and so everything before it.
+    /// The term in which it was elected, and the index of its first entry, which it must apply before it serves.
     elected: Option<(u64, u64)>,
-    /// Until when answers may leave, as far as was worked out.
+    /// The cached expiry time of the lease.
     lease: u64,
 }
 
 impl Leadership {
-    /// What follows from the group's state.
+    /// Returns the role change that the group's state requires.
     pub fn next(&mut self, group: &Group, stage: Stage, committed: &Committed) -> Option<Change> {
         let status = group.status();
         let term = group.is_leader().then_some(status.term);
-        // A leader that was replaced and elected again meanwhile is another one.
+        // A leader that was replaced and re-elected in the meantime must step down first.
         let is_another = self.elected.map(|(term, _)| term) != term;
         if is_another {
             self.elected = term.map(|term| (term, status.last));
         }
         match (stage, self.elected) {
             (Stage::Leader, _) if is_another => {
-                // It begins to lead as any other, if it does.
+                // If it was re-elected, it then starts to lead like any follower.
                 self.elected = None;
                 Some(Change::StepDown)
             }
@@ -61,8 +61,8 @@ impl Leadership {
         }
     }
 
-    /// May an answer leave at `now`? Ask after reading, not before: the process may have stood still in between. `tick`: the group's, in
-    /// the same unit.
+    /// Returns whether the lease is valid at `now`. Call it after reading, because the process may have been paused in
+    /// between. `tick` is the duration of a group tick, in the same unit.
     pub fn may_answer(&mut self, group: &Group, now: u64, tick: u64) -> bool {
         if self.lease <= now {
             self.lease = group.lease_until(now, tick).unwrap_or(0);
@@ -70,7 +70,7 @@ impl Leadership {
         self.lease > now
     }
 
-    /// No answer leaves any more: somebody else is about to lead.
+    /// Discards the cached lease before another instance takes over.
     pub fn give_up(&mut self) {
         self.lease = 0;
     }

@@ -1,25 +1,23 @@
-//! # cairn-replica: a shard that several instances keep
+//! # cairn-replica: a replicated shard
 //!
-//! A shard knows transactions and no other instance; a group knows what instances have agreed on and not what it means. Between them
-//! stands what is here: who leads runs transactions and proposes what they commit, everybody applies what is committed, and roles change
-//! as the group decides. The server runs this between its sockets, the simulator (`tests/sim`) the very same on simulated disks and a
-//! simulated network. So nothing here waits, starts a thread or tells the time.
+//! This crate connects a shard, which runs transactions, to its Raft group, which orders opaque entries. The leader
+//! runs transactions and proposes their commit records, every replica applies the committed entries, and roles follow
+//! the group's elections. The server and the simulator (`tests/sim`) run the same code, so it never blocks, starts a
+//! thread or reads a clock.
 //!
 //! ```text
-//!   leader's transactions --- Proposals ---> Group ---> GroupJournal ---> the core's log ---> disk
+//!   leader's transactions --- Proposals ---> Group ---> GroupJournal ---> the core's WAL ---> disk
 //!                                              |
-//!                        Committed <-----------+  what a quorum has
+//!                        Committed <-----------+  committed entries
 //!                            |
-//!                            +---> Shard::follow (others' commits), Shard::durable (own ones)
-//!
-//!   Leadership: may this instance begin to serve? must it stop? may an answer leave?
+//!                            +---> Shard::follow (on followers), Shard::durable (on the leader)
 //! ```
-//! **What it promises**
-//! - Engines get only what a quorum has, in the group's order, on every instance alike. So a change of roles repairs nothing.
-//! - A new leader serves once it has applied everything that was committed before its election.
-//! - A leader that might have been replaced answers nobody.
+//! **Invariants**
+//! - Engines receive only committed entries, in the same order on every instance, so a role change needs no repair.
+//! - A new leader serves only after it has applied everything that was committed before its election.
+//! - A leader responds to clients only while its lease is valid.
 //!
-//! Reading order: `journal` (down to the log), `committed` (up to the shard), `leadership`, `restore` (after a start).
+//! Reading order: `journal`, `committed`, `leadership`, `restore`.
 
 mod committed;
 mod journal;

@@ -1,4 +1,4 @@
-//! From a log to a group and a shard that has everything committed.
+//! Recovery of a replica: restores the group from the WAL and replays its committed entries into the shard.
 
 use cairn_base::LogIndex;
 use cairn_base::seam::Rng;
@@ -7,27 +7,27 @@ use cairn_storage::{Log, LogHome, Registered, kept_by_any};
 use cairn_txn::Shard;
 use cairn_wal::{OpenError, Record, Recovery, Resume, Wal, WalError};
 
-/// An instance could not be brought back.
+/// Recovery of a replica failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The log could not be opened, or a record of it not be applied.
+    /// The WAL could not be opened, or a record could not be applied.
     #[error("{0}")]
     Open(#[from] OpenError),
-    /// The log takes nothing.
+    /// The WAL could not be written.
     #[error("{0}")]
     Write(#[from] WalError),
-    /// What the log holds is no history of a group.
+    /// The WAL does not contain a valid Raft log.
     #[error("{0}")]
     Group(#[from] cairn_raft::RestoreError),
-    /// Others count on what was there: votes, and entries that this instance has acknowledged.
+    /// The WAL has lost synced records. Other members rely on the votes and acknowledged entries in them.
     #[error(
         "the log ends at record {}, and was synced up to record {}: start with an empty directory, and the instance joins as a new one",
         last.0, synced.0
     )]
     LostTail {
-        /// Where it ends.
+        /// The last record in the WAL.
         last: LogIndex,
-        /// What was synced.
+        /// The last record known to have been synced.
         synced: LogIndex,
     },
     /// The shard refuses a record.
@@ -46,9 +46,9 @@ pub struct Replayed {
     pub undecided: u64,
 }
 
-/// Reads the log and gives the shard what was certainly committed and it lacks; then the log takes records. `image`: the
-/// engines have just got one that the log does not know of; once this has returned, it does. `None`: there is no history, this instance
-/// has never had anything.
+/// Reads the WAL, replays the committed entries that the shard lacks, and opens the WAL for writing. `image` is the
+/// base of a snapshot that was just installed in the engines, and is appended to the WAL. Returns `None` if this
+/// instance has no Raft log yet.
 pub fn restore(
     home: LogHome,
     group: u16,
@@ -93,13 +93,14 @@ pub fn restore_with_report(
         wal.sync()?;
         restoring.take(RecordKind::Base, index.into(), &payload)?;
     }
-    // Engines get only what is committed, and one that were ahead of the shard would hide its rows from readers of an older moment. Only
-    // now: before its end the log may show entries that others have replaced.
+    // Whatever an engine has persisted is committed, and the shard must catch up with it, or readers would use a
+    // snapshot older than the engine's rows. This must wait for the end of the WAL, because earlier entries may have
+    // been replaced.
     restoring.is_committed(kept_by_any(engines).index.0);
     transactions += replay(&mut restoring, shard, engines)?;
     let (last_entry, _, committed) = restoring.end();
     if engines.is_empty() {
-        // The beginning of its history is all that an arbiter has of what stands before.
+        // An arbiter has no checkpoint, so the start of its log represents all earlier entries.
         shard.durable(LogIndex(committed));
     }
     log.set(wal);
@@ -113,7 +114,7 @@ fn replay(restoring: &mut Restoring, shard: &mut Shard, engines: &[Registered]) 
     while let Some(entry) = restoring.next_committed() {
         let index = LogIndex(entry.index);
         match entry.payload {
-            // The history of an arbiter may begin in the middle of a large batch.
+            // An arbiter's log may start in the middle of a large batch.
             Payload::Commit(batch) if !engines.is_empty() => {
                 shard.replay(&batch, index)?;
                 transactions += 1;

@@ -1,26 +1,26 @@
-//! Which of two ways to hold groups gets more done: both are tried, again and again, and timed beside each other.
+//! Chooses between the two commit delay strategies by measuring both in alternation.
 
-/// Writes of one stretch, in which nothing is changed.
+/// Writes per measurement interval. The strategy is fixed during an interval.
 const STRETCH_WRITES: u32 = 8;
-/// Of at least so many stretches the last one goes the way that seemed slower.
+/// The slower strategy is tried at most once in this many intervals.
 const TURNS_MIN: u32 = 8;
-/// One in the unit of [`Trial::all_take_longer`].
+/// The fixed-point representation of 1 in [`Trial::all_take_longer`].
 const WHOLE: i64 = 1000;
 
-/// Compares two ways by the time that a commit takes. Only stretches that follow each other are compared, because loads and machines
+/// Compares the strategies by time per commit. Only adjacent intervals are compared, because the load and the machine
 /// change.
 #[derive(Debug, Default)]
 pub(super) struct Trial {
-    /// How much longer a commit takes when all are waited for, in thousandths of what it takes otherwise: moving average.
+    /// The moving average of how much slower waiting for all transactions is, in thousandths.
     all_take_longer: i64,
-    /// Stretches since the last comparison.
+    /// Intervals since the last comparison.
     turn: u32,
     stretch: Stretch,
-    /// What a commit took in the stretch before.
+    /// The time per commit in the previous interval.
     before: i64,
 }
 
-/// What was done so far.
+/// The counters of the current interval.
 #[derive(Debug, Default)]
 struct Stretch {
     writes: u32,
@@ -29,24 +29,24 @@ struct Stretch {
 }
 
 impl Trial {
-    /// One that found it better not to wait for all.
+    /// Returns a trial that prefers not to wait for all transactions.
     #[cfg(test)]
     pub(super) fn against_all() -> Self {
         Self { all_take_longer: 1, ..Self::default() }
     }
 
-    /// Are all waited for at present? At first they are.
+    /// Returns whether the current strategy is to wait for all transactions, which is the initial one.
     pub(super) fn waits_for_all(&self) -> bool {
         let all_are_quicker = self.all_take_longer <= 0;
         all_are_quicker != self.tries_the_other()
     }
 
-    /// The clearer the difference, the rarer the slower way is tried.
+    /// Returns whether this interval tries the slower strategy. A larger difference makes that rarer.
     fn tries_the_other(&self) -> bool {
         self.turn >= TURNS_MIN - 1 + self.all_take_longer.unsigned_abs() as u32 / 4
     }
 
-    /// A group of `commits` was written so long after the one before.
+    /// Reports that a group of `commits` completed `nanos` after the previous one.
     pub(super) fn written(&mut self, commits: usize, nanos: u64) {
         self.stretch.writes += 1;
         self.stretch.commits += commits;
@@ -58,7 +58,7 @@ impl Trial {
         let takes = (stretch.nanos / stretch.commits.max(1) as u64).max(1) as i64;
         if self.tries_the_other() {
             let (all, others) = if self.waits_for_all() { (takes, self.before) } else { (self.before, takes) };
-            // One stretch that was disturbed does not decide.
+            // Clamp the ratio, so that one disturbed interval cannot decide.
             let longer = (WHOLE * all / others - WHOLE).clamp(-WHOLE / 2, WHOLE);
             self.all_take_longer = (15 * self.all_take_longer + longer) / 16;
             self.turn = 0;
@@ -73,7 +73,7 @@ impl Trial {
 mod tests {
     use super::*;
 
-    /// So many writes; a commit takes this long with and without waiting for all. Answers for what share of them all were waited for.
+    /// Simulates `writes` writes with these times per commit. Returns the fraction that waited for all transactions.
     fn run(trial: &mut Trial, writes: u32, all: u64, others: u64) -> f64 {
         let mut waits = 0;
         for _ in 0..writes {

@@ -1,11 +1,11 @@
-//! The waits-for graph, walked depth first. Its edges are read from the queues: nothing has to be kept in step.
+//! Depth-first search of the waits-for graph. Its edges are read from the lock queues, so the graph is not stored.
 
 use rustc_hash::FxHashSet;
 
 use super::mode::TxnId;
 
-/// A cycle through `start`, as the transactions on it in waiting order (`start` first), or `None`.
-/// `blockers` answers for whom a transaction waits (nobody, when it does not wait); the last one is followed first.
+/// Returns a cycle through `start` as a list of transactions in waiting order, beginning with `start`. `blockers`
+/// returns the transactions that one waits for; the last of them is followed first.
 pub(super) fn cycle(start: TxnId, blockers: impl Fn(TxnId) -> Vec<TxnId>) -> Option<Vec<TxnId>> {
     let mut seen = FxHashSet::default();
     let mut path = vec![(start, blockers(start))];

@@ -1,11 +1,11 @@
-//! Who holds one lock: few as a vector, many (a table lock under a thousand sessions) as a map.
+//! The holders of one lock: a vector for a few, and a map for many, such as a table lock with a thousand sessions.
 
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use super::mode::{LockMode, TxnId};
 
-/// From here on a map is faster.
+/// The number of holders above which a map is faster.
 const FEW: usize = 8;
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Holders {
         }
     }
 
-    /// Sets what `txn` holds; `None` takes it out.
+    /// Sets the mode that `txn` holds. `None` removes it.
     pub(super) fn set(&mut self, txn: TxnId, mode: Option<LockMode>) {
         let before = match &mut self.many {
             Some(map) => match mode {
@@ -46,7 +46,7 @@ impl Holders {
         self.grow();
     }
 
-    /// Does anybody but `txn`, which holds `own`, stand in the way of `wanted`?
+    /// Returns whether another holder conflicts with `wanted`. `own` is the mode that the requester already holds.
     pub(super) fn block(&self, wanted: LockMode, own: Option<LockMode>) -> bool {
         let conflicting = LockMode::ALL.into_iter().filter(|mode| mode.conflicts(wanted));
         let count: u32 = conflicting.map(|mode| self.counts[mode as usize]).sum();

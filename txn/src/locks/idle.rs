@@ -1,10 +1,10 @@
-//! Locks that nobody has any more. They stay for a while: transactions take the same tables' locks again and again, and what is there
-//! need not be made.
+//! A cache of idle lock entries. Transactions take the same table locks repeatedly, so entries are reused instead of
+//! being recreated.
 
-/// How many stay.
+/// The size of the cache.
 const ROOM: usize = 64;
 
-/// The places of those that became idle last. Some may be in use again.
+/// The slots that most recently became idle. Some may be in use again.
 #[derive(Debug, Default)]
 pub(super) struct Idle {
     slots: Vec<u32>,
@@ -12,7 +12,7 @@ pub(super) struct Idle {
 }
 
 impl Idle {
-    /// Adds one. Returns the one that leaves for it.
+    /// Adds a slot and returns the one that it evicts.
     pub(super) fn add(&mut self, slot: u32) -> Option<u32> {
         if self.slots.len() < ROOM {
             self.slots.push(slot);

@@ -1,14 +1,14 @@
-//! Where the lock of a key stands, by the key's hash: one table, or many once it has grown, so that no growth takes long.
+//! The hash index from a key to its lock slot. A large index is partitioned, so that no resize takes long.
 
 use hashbrown::HashTable;
 
-/// Numbers in one table at most.
+/// Maximum number of entries before partitioning.
 const ONE: usize = 8_192;
 
-/// Tables otherwise.
+/// The number of partitions.
 const PARTS: usize = 256;
 
-/// Numbers by the hash of what they stand for.
+/// Slot numbers by key hash.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     one: HashTable<u32>,
@@ -27,7 +27,7 @@ impl Index {
         table.find(hash, is_it).copied()
     }
 
-    /// Adds a number that is not there. `rehash` tells the hash of others.
+    /// Inserts a slot number that is not present. `rehash` returns the hash of any slot.
     pub(super) fn insert(&mut self, hash: u64, number: u32, rehash: impl Fn(&u32) -> u64) {
         if self.parts.is_empty() && self.len == ONE {
             self.divide(&rehash);
@@ -36,7 +36,7 @@ impl Index {
         self.table(hash).insert_unique(hash, number, rehash);
     }
 
-    /// Takes a number out.
+    /// Removes a slot number.
     pub(super) fn remove(&mut self, hash: u64, number: u32) {
         if let Ok(found) = self.table(hash).find_entry(hash, |other| *other == number) {
             found.remove();
@@ -65,7 +65,8 @@ impl Index {
     }
 }
 
-/// Bits that a table of this size does not use itself: the lowest say where a number stands in it, the highest tell it from its neighbours.
+/// Selects a partition by bits that the table does not use: it takes the lowest bits for the bucket and the highest for
+/// the tag.
 fn part(hash: u64) -> usize {
     (hash >> 18) as usize % PARTS
 }

@@ -19,7 +19,7 @@ use crate::sieve::hash;
 /// An idle lock table keeps room for this many locks.
 const IDLE_SLOTS_MAX: usize = 65_536;
 
-/// Of a transaction with more locks it is not asked whether anybody waits for one of them.
+/// For a transaction with more locks than this, deadlock detection runs without first checking them for waiters.
 const LOOKED_AT: usize = 1_024;
 
 /// The lock table. See the module's documentation.
@@ -29,17 +29,17 @@ pub(crate) struct LockManager {
     entries: Blocks<Option<Entry>>,
     free: Blocks<u32>,
     idle: Idle,
-    /// Of an idle table that was very large. See [`Self::shed`].
+    /// The memory of a large table that became idle. [`Self::shed`] frees it incrementally.
     remains: (Blocks<Option<Entry>>, Blocks<u32>),
     waiting: FxHashMap<TxnId, Waiting>,
     tickets: FxHashMap<Ticket, TxnId>,
-    /// Granted to a transaction that does not know it yet.
+    /// Locks that were granted to a waiter and are not in its [`HeldLocks`] yet.
     granted: FxHashMap<Ticket, Held>,
     deadlines: BTreeSet<(u64, Ticket)>,
     last_ticket: u64,
 }
 
-/// What is wanted of the lock table.
+/// A lock request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request<'a> {
     pub(crate) space: SpaceId,
@@ -50,17 +50,17 @@ pub(crate) struct Request<'a> {
     pub(crate) deadline: Option<u64>,
 }
 
-/// Answer of the lock table.
+/// The result of a lock request.
 #[derive(Debug)]
 pub(crate) enum Acquired {
     /// Newly taken, or taken while the transaction waited for it.
     Now,
     /// Held in this mode or a stronger one since earlier.
     Before,
-    /// Taken by somebody else; the request did not want to wait.
+    /// Another transaction holds it, and the request does not wait.
     Busy,
     Queued(Ticket),
-    /// Waiting would close this circle.
+    /// Waiting would complete this cycle.
     Deadlock(Vec<WaitEdge>),
 }
 
@@ -70,9 +70,9 @@ pub(crate) struct HeldLocks {
     pub(crate) txn: TxnId,
     log: Blocks<Held>,
     pending: Option<Ticket>,
-    /// It never waits for long.
+    /// Whether its lock timeout is shorter than the deadlock timeout.
     pub(crate) is_impatient: bool,
-    /// Granted while the transaction waited, and not asked for again yet.
+    /// The slot that was granted during a wait and has not been requested again yet.
     arrived: Option<u32>,
 }
 
@@ -111,8 +111,7 @@ impl HeldLocks {
 }
 
 impl LockManager {
-    /// Asks for a lock. Asking again for what is being waited for keeps the place in the queue; asking for something else
-    /// gives it up.
+    /// Requests a lock. Repeating the pending request retains its queue position; any other request cancels it.
     pub(crate) fn acquire(&mut self, held: &mut HeldLocks, request: Request<'_>, events: &mut Vec<Event>) -> Acquired {
         self.settle(held);
         if let Some(ticket) = held.pending {
@@ -139,7 +138,7 @@ impl LockManager {
         }
     }
 
-    /// Takes note of a lock that was granted while the transaction waited. `true` when there was one.
+    /// Records a lock that was granted while the transaction waited. Returns whether there was one.
     pub(crate) fn settle(&mut self, held: &mut HeldLocks) -> bool {
         let Some(ticket) = held.pending else { return false };
         let Some(arrived) = self.granted.remove(&ticket) else { return false };
@@ -149,19 +148,19 @@ impl LockManager {
         true
     }
 
-    /// Gives up waiting, after taking note of a lock that was granted meanwhile.
+    /// Cancels the pending request, after recording a lock that was granted in the meantime.
     pub(crate) fn stop_waiting(&mut self, held: &mut HeldLocks, events: &mut Vec<Event>) {
         self.settle(held);
         self.cancel_pending(held, events);
     }
 
-    /// What the transaction holds on a key.
+    /// Returns the mode in which the transaction holds a lock on a key.
     pub(crate) fn mode_of(&self, txn: TxnId, space: SpaceId, key: &[u8]) -> Option<LockMode> {
         let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key))?;
         self.entries.get(slot as usize).as_ref()?.holders.mode_of(txn)
     }
 
-    /// Would a transaction, or a new one, have to queue for this lock?
+    /// Returns whether `txn`, or a new transaction if it is `None`, would have to wait for this lock.
     pub(crate) fn would_wait(&self, txn: Option<TxnId>, space: SpaceId, key: &[u8], mode: LockMode) -> bool {
         let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key));
         let Some(entry) = slot.and_then(|slot| self.entries.get(slot as usize).as_ref()) else { return false };
@@ -169,7 +168,7 @@ impl LockManager {
         own.is_none_or(|own| own < mode) && !entry.free_for(mode, own)
     }
 
-    /// Stops a wait. `false` when nobody waits with this ticket (it was granted, timed out or ended).
+    /// Cancels a wait. Returns `false` if it was already granted, timed out or cancelled.
     pub(crate) fn cancel(&mut self, ticket: Ticket, events: &mut Vec<Event>) -> bool {
         let Some(txn) = self.tickets.remove(&ticket) else { return false };
         let waiting = self.waiting.remove(&txn).expect("a ticket has a waiter");
@@ -181,7 +180,7 @@ impl LockManager {
         true
     }
 
-    /// What was taken since `mark`: space, key and the mode held now.
+    /// Returns the space, key and current mode of each lock taken since `mark`.
     pub(crate) fn taken_since<'a>(
         &'a self,
         held: &'a HeldLocks,
@@ -193,7 +192,7 @@ impl LockManager {
         })
     }
 
-    /// Gives back what was taken since `mark` (0: everything), and stops waiting.
+    /// Releases the locks taken since `mark`, or all locks if it is 0, and cancels the pending request.
     pub(crate) fn release_to(&mut self, held: &mut HeldLocks, mark: usize, events: &mut Vec<Event>) {
         self.stop_waiting(held, events);
         held.arrived = None;
@@ -223,7 +222,7 @@ impl LockManager {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Gives back some of the memory that very many locks took, if there is any.
+    /// Frees part of the memory left by a transaction with many locks.
     pub(crate) fn shed(&mut self) {
         let (entries, free) = &mut self.remains;
         if !(entries.is_empty() || entries.shed() | free.shed()) {
@@ -231,7 +230,7 @@ impl LockManager {
         }
     }
 
-    /// Is there any?
+    /// Returns whether [`Self::shed`] has memory to free.
     pub(crate) fn has_remains(&self) -> bool {
         !self.remains.0.is_empty()
     }
@@ -241,7 +240,7 @@ impl LockManager {
         self.entries.len() + self.free.len() + self.index.capacity()
     }
 
-    /// Locks that somebody has, and transactions that wait.
+    /// Returns the numbers of held locks and of waiting transactions.
     pub(crate) fn counts(&self) -> (usize, usize) {
         (self.index.len() - self.idle_entries(), self.waiting.len())
     }
@@ -268,7 +267,8 @@ impl LockManager {
         self.tickets.insert(ticket, held.txn);
         self.deadlines.extend(deadline.map(|deadline| (deadline, ticket)));
         let searches = self.is_waited_for(held) && !fault!(NoDeadlockSearch);
-        // Whoever gives up before PostgreSQL looks for deadlocks is in none, unless it closes the circle itself.
+        // A waiter whose lock timeout is shorter than `deadlock_timeout` is not part of a deadlock, as in PostgreSQL,
+        // unless it completes the cycle itself.
         let gives_up = |txn| txn != held.txn && self.waiting.get(&txn).is_some_and(|waiting| waiting.is_impatient);
         let blockers = |txn| if gives_up(txn) { Vec::new() } else { self.blockers(txn) };
         let circle = searches.then(|| graph::cycle(held.txn, blockers));
@@ -281,8 +281,7 @@ impl LockManager {
         Acquired::Queued(ticket)
     }
 
-    /// Could somebody wait for this transaction, which just began to wait? Most often nobody does, and then it closes no
-    /// circle.
+    /// Returns whether any transaction could be waiting for this one. Usually none is, and then there can be no cycle.
     fn is_waited_for(&self, held: &HeldLocks) -> bool {
         let entry = |taken: &Held| self.entries.get(taken.slot as usize).as_ref();
         held.log.len() > LOOKED_AT || held.log.iter_from(0).any(|taken| entry(taken).is_some_and(Entry::has_waiters))
@@ -339,7 +338,7 @@ impl LockManager {
         }
     }
 
-    /// Grants what can be granted on one key. One that nobody wants is forgotten, after a while.
+    /// Grants all grantable requests on one key. An unused entry moves to the idle cache.
     fn grant(&mut self, slot: u32, events: &mut Vec<Event>) {
         if fault!(LostWakeUp) {
             return;
@@ -398,7 +397,7 @@ impl LockManager {
         let only_idle =
             |table: &Self| table.index.len() <= table.idle.slots().len() && table.index.len() == table.idle_entries();
         if self.entries.len() > IDLE_SLOTS_MAX && only_idle(self) {
-            // A transaction with very many locks is over.
+            // A transaction with many locks has ended.
             (self.index, self.idle) = Default::default();
             self.remains = (std::mem::take(&mut self.entries), std::mem::take(&mut self.free));
         }

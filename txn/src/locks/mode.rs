@@ -1,4 +1,4 @@
-//! PostgreSQL's row lock modes, and the words of a lock request.
+//! PostgreSQL's row lock modes, and the types of lock requests and results.
 
 /// How strongly a key is locked. Each mode conflicts with everything that a weaker one conflicts with.
 ///
@@ -24,7 +24,7 @@ impl LockMode {
     /// All modes, weakest first.
     pub const ALL: [Self; 4] = [Self::KeyShare, Self::Share, Self::NoKeyUpdate, Self::Update];
 
-    /// May two transactions not hold `self` and `other` at once?
+    /// Returns whether two transactions cannot hold `self` and `other` at the same time.
     pub const fn conflicts(self, other: Self) -> bool {
         self as u8 + other as u8 >= 3
     }
@@ -33,7 +33,7 @@ impl LockMode {
 /// What to do when the lock is taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {
-    /// Queue, for as long as the transaction's lock timeout says.
+    /// Wait, up to the transaction's lock timeout.
     Wait,
     /// Fail with 55P03.
     NoWait,
@@ -41,13 +41,13 @@ pub enum Wait {
     SkipLocked,
 }
 
-/// Answer to a lock request.
+/// The result of a lock request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum Lock {
-    /// The lock is held, and what is at the key is not newer than the (possibly moved) snapshot.
+    /// The lock is held, and the key has no version newer than the snapshot, which may have advanced.
     Granted,
-    /// Somebody else has it and [`Wait::SkipLocked`] was said.
+    /// Another transaction holds it, and the request specified [`Wait::SkipLocked`].
     Skipped,
     /// Wait for [`Event::Granted`](crate::Event::Granted) with this ticket, then
     /// [`restart_statement`](crate::Shard::restart_statement) and run the statement again: it will find the lock held.

@@ -1,4 +1,4 @@
-//! One lock: its holders and those who wait for it, in order.
+//! One lock: its holders and its queue of waiters.
 
 use std::collections::VecDeque;
 
@@ -15,12 +15,12 @@ pub(super) struct Entry {
     pub(super) key: KeyBuf,
     pub(super) hash: u64,
     pub(super) holders: Holders,
-    /// Stands among the [idle](super::idle::Idle), and may be in use again.
+    /// Whether it is in the [idle cache](super::idle::Idle). It may be in use again.
     pub(super) is_kept: bool,
     queue: VecDeque<Waiter>,
 }
 
-/// Somebody in the queue.
+/// A queued request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiter {
     pub(super) txn: TxnId,
@@ -40,7 +40,7 @@ impl Entry {
         self.holders.is_empty() && self.queue.is_empty()
     }
 
-    /// May a transaction that holds `own` have `mode` at once?
+    /// Returns whether `mode` can be granted immediately to a transaction that holds `own`.
     pub(super) fn free_for(&self, mode: LockMode, own: Option<LockMode>) -> bool {
         if fault!(TwoHolders) {
             return true;
@@ -62,9 +62,9 @@ impl Entry {
         self.queue.retain(|waiter| waiter.ticket != ticket);
     }
 
-    /// Takes the first waiter out of the queue that may have its lock now.
+    /// Removes and returns the first waiter whose request can be granted.
     pub(super) fn next_grant(&mut self) -> Option<Waiter> {
-        // Of those who must go on waiting, the strongest request stands in for all: it conflicts with whatever they do.
+        // The strongest blocked request represents all earlier ones, because it conflicts with everything that they do.
         let mut strongest: Option<LockMode> = None;
         for slot in 0..self.queue.len() {
             let waiter = self.queue[slot];
@@ -81,21 +81,21 @@ impl Entry {
         None
     }
 
-    /// Those who wait, in order.
+    /// Iterates over the waiters in queue order.
     pub(super) fn waiters(&self) -> impl Iterator<Item = &Waiter> {
         self.queue.iter()
     }
 
-    /// Does anybody wait here?
+    /// Returns whether the queue is not empty.
     pub(super) fn has_waiters(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    /// Whom `waiter` waits for, as far as the search for a circle needs to know: the nearest conflicting waiter before it, and
-    /// the conflicting holders.
+    /// Returns the transactions that `waiter` waits for, as far as deadlock detection needs them: the nearest earlier
+    /// conflicting waiter and the conflicting holders.
     ///
-    /// Waiters further on need no arrow of their own. One that is not stronger waits only for what conflicts with
-    /// `waiter` too. One that is stronger conflicts with the nearest, because that already conflicts with `waiter`.
+    /// Waiters further ahead need no edge. One that is not stronger waits only for transactions that also conflict with
+    /// `waiter`. One that is stronger conflicts with the nearest, because the nearest conflicts with `waiter`.
     pub(super) fn blockers(&self, waiter: Ticket) -> Vec<TxnId> {
         let Some(slot) = self.queue.iter().position(|other| other.ticket == waiter) else { return Vec::new() };
         let Waiter { txn, mode, .. } = self.queue[slot];

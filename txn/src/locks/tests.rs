@@ -266,7 +266,7 @@ fn a_thousand_sharers_of_a_table() {
 fn a_thousand_waiters_for_one_row_are_served_in_order() {
     let mut locks = Table::new(1000);
     locks.take(0, b"hot", LockMode::Update);
-    // Everybody holds something of their own, as a transaction in the middle does.
+    // Every waiter already holds another lock, like a transaction in progress.
     let tickets: Vec<Ticket> = (1..1000)
         .map(|txn| {
             locks.take(txn, &txn.to_be_bytes(), LockMode::Update);

@@ -1,4 +1,4 @@
-//! Reading a record, whatever the bytes are.
+//! Decoding of commit records. Malformed input gives an error, never a panic.
 
 use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::{Op, SpaceOptions};
@@ -17,9 +17,9 @@ pub enum RecordError {
     /// An operation that does not exist.
     #[error("commit record has an unknown operation {tag} at byte {at}")]
     Tag {
-        /// What stands there.
+        /// The unknown tag.
         tag: u8,
-        /// Where.
+        /// Its offset.
         at: usize,
     },
     /// A setting's text is not UTF-8.
@@ -55,12 +55,12 @@ impl<'a> RecordView<'a> {
         self.at
     }
 
-    /// How many operations the header promises.
+    /// Returns the number of operations according to the header.
     pub fn len(&self) -> usize {
         self.ops as usize
     }
 
-    /// No operations?
+    /// Returns whether the record has no operations.
     pub fn is_empty(&self) -> bool {
         self.ops == 0
     }
@@ -98,13 +98,14 @@ impl<'a> Iterator for Ops<'a> {
 }
 
 impl<'a> Ops<'a> {
-    /// The operation at `at`, a place that [`Self::position`] named, of bytes that decode.
+    /// Decodes the operation at offset `at`, which came from [`Self::position`], of a well-formed record.
     pub(crate) fn op_at(bytes: &'a [u8], at: u32) -> Op<'a> {
         let mut ops = Self { bytes, at: at as usize, left: 1, broken: false };
         ops.op().expect("own records are well formed")
     }
 
-    /// The same for a place that this function named, or the first one; and the next place, unless that was the last operation.
+    /// Decodes the operation at offset `at`, or the first one. Also returns the next offset, unless it was the last
+    /// operation.
     pub(crate) fn op_and_next(bytes: &'a [u8], at: Option<u32>) -> (Op<'a>, Option<u32>) {
         let mut ops = Self { bytes, at: at.map_or(HEADER_BYTES, |at| at as usize), left: 1, broken: false };
         let op = ops.op().expect("own records are well formed");

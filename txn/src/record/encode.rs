@@ -1,4 +1,4 @@
-//! Writing a record into the buffer that everybody will share.
+//! Encoding of commit records into the buffer that the log, the overlay and the engines share.
 
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ impl RecordWriter {
         bytes
     }
 
-    /// The same for a record whose commit is still to come: see [`stamp`].
+    /// Like [`Self::finish`], but leaves the timestamp for [`stamp`] to fill in.
     pub(crate) fn finish_unstamped(mut self) -> Arc<[u8]> {
         assert_eq!(self.at, self.bytes.len(), "a record's length was summed up wrongly");
         let ops = self.ops;
@@ -116,7 +116,7 @@ impl RecordWriter {
     }
 }
 
-/// Writes the commit's timestamp into a record that nobody else has yet.
+/// Writes the commit timestamp into a record that is not shared yet.
 pub(crate) fn stamp(record: &mut Arc<[u8]>, at: Timestamp) {
     stamp_bytes(Arc::get_mut(record).expect("a record is shared after its commit"), at);
 }

@@ -1,7 +1,7 @@
 //! The commit record: one transaction's batch as bytes.
 //!
-//! The same contiguous buffer goes to the log, stands behind the overlay and is applied to the engines: after encoding
-//! nothing is copied. Layout (little endian; `docs/formats/commit-record.md` has the grid):
+//! The same buffer goes to the log, backs the overlay and is applied to the engines, so nothing is copied after
+//! encoding. The layout is little-endian and is specified in `docs/formats/commit-record.md`:
 //!
 //! ```text
 //!  header  version u8 | reserved [u8; 3] | operations u32 | commit timestamp u64                       16 bytes
@@ -42,8 +42,8 @@ const TAG_DROP: u8 = 2;
 const TAG_PUT: u8 = 3;
 const TAG_DELETE: u8 = 4;
 
-/// Decodes `record` and applies the operations that belong to `engine` (registered as `code`) under `stamp`. Blocks as
-/// long as the engine does; for applier threads and recovery. A record without operations for the engine is no call.
+/// Decodes `record` and applies the operations for `engine`, which is registered as `code`. Does not call the engine if
+/// there are none. May block, so it is meant for applier threads and recovery.
 pub fn apply(engine: &dyn Engine, code: EngineCode, record: &[u8], stamp: Stamp) -> Result<(), ApplyError> {
     let mut ops = Vec::new();
     for op in RecordView::parse(record)?.ops() {
@@ -55,7 +55,7 @@ pub fn apply(engine: &dyn Engine, code: EngineCode, record: &[u8], stamp: Stamp)
     if ops.is_empty() { Ok(()) } else { Ok(engine.apply(&ops, stamp)?) }
 }
 
-/// Operations as a record, in the order given: for those who copy an engine's rows elsewhere.
+/// Encodes operations as a record, in the given order. Used to copy an engine's rows to another instance or a backup.
 pub fn encode(ops: &[Op<'_>], at: Timestamp) -> Arc<[u8]> {
     let length = |op: &Op<'_>| match op {
         Op::CreateSpace { options, .. } => RecordWriter::create_len(options),
@@ -100,13 +100,13 @@ impl Record {
         RecordView::parse(&self.bytes).expect("own records are well formed")
     }
 
-    /// Every operation with the place where it stands.
+    /// Iterates over the operations with their offsets.
     pub(crate) fn ops(&self) -> impl Iterator<Item = (u32, Op<'_>)> {
         ops(&self.bytes)
     }
 }
 
-/// Every operation of a record, which this process encoded itself, with the place where it stands.
+/// Iterates over the operations of a well-formed record, with their offsets.
 pub(crate) fn ops(record: &[u8]) -> impl Iterator<Item = (u32, Op<'_>)> {
     let mut ops = RecordView::parse(record).expect("own records are well formed").ops();
     std::iter::from_fn(move || {

@@ -1,10 +1,12 @@
-//! What the log has of a very large record: the file in which it was written down before its commit.
+//! References to large records. The log stores only the reference, and the record is in a file written before the
+//! commit.
 
 use cairn_base::Timestamp;
 
 use super::{HEADER_BYTES, stamp_bytes};
 
-/// Version of this format: where others have theirs, so that whoever knows no references refuses them.
+/// The format version. It has the same position as in a commit record, so a reader that does not know references
+/// rejects them.
 const VERSION: u8 = 2;
 
 /// Bytes of a reference.
@@ -13,7 +15,7 @@ const BYTES: usize = 36;
 /// Names a record in a file beside the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reference {
-    /// When it committed. In the file there is none yet.
+    /// The commit timestamp, which the file does not contain.
     pub at: Timestamp,
     /// The file's number.
     pub file: u64,
@@ -34,7 +36,7 @@ impl Reference {
         bytes
     }
 
-    /// Reads a log's record. `None`: it is no reference, but the thing itself.
+    /// Parses a log record. Returns `None` if it is not a reference.
     pub fn parse(record: &[u8]) -> Option<Self> {
         let record: &[u8; BYTES] = record.try_into().ok().filter(|record: &&[u8; BYTES]| record[0] == VERSION)?;
         let word = |at: usize| u64::from_le_bytes(record[at..at + 8].try_into().expect("eight bytes"));
@@ -42,7 +44,7 @@ impl Reference {
         Some(Self { at: Timestamp(word(8)), file: word(16), bytes: word(24), checksum })
     }
 
-    /// Makes of the file's bytes the record that committed.
+    /// Turns the file's bytes into the committed record by adding the timestamp.
     pub fn complete(&self, file: &mut [u8]) {
         if file.len() >= HEADER_BYTES {
             stamp_bytes(file, self.at);

@@ -1,14 +1,16 @@
-//! Rows that go ahead of their transaction: what it writes into spaces of its own need not wait in memory for its end.
+//! Bulk load. Rows that a transaction writes to spaces it has created are logged and applied in batches before it
+//! commits, so they need not stay in memory.
 //!
 //! ```text
 //!   transaction   create space 9 | 8 MB of rows | 8 MB of rows | ... | commit: the catalog names space 9
 //!   log                                      record         record     record
 //! ```
-//! Nobody else knows of such a space before the commit, so its rows may be in the log and in the engine as if they had been committed. So a
-//! table of any size can be filled, copied or indexed in one transaction.
+//! No other transaction knows such a space before the commit, so its rows can be in the log and the engine as if they
+//! were committed. One transaction can therefore fill, copy or index a table of any size.
 //!
-//! A transaction that fails drops the spaces. What a crash leaves of them is named by a *note*: a row of the caller's that comes with the
-//! first rows and goes with the commit. Whoever starts drops the spaces that a note names.
+//! A failed transaction drops the spaces. For cleanup after a crash, the caller supplies a *marker* row that lists
+//! them. The marker is written with the first batch and deleted by the commit, and startup drops the spaces of any
+//! marker that it finds.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,7 +26,7 @@ use crate::run::{Contents, Run};
 use crate::txn::{State, Txn};
 use crate::writeset::{Ahead, SpaceChange, WriteSet};
 
-/// Rows on their way ahead.
+/// Rows that were removed from a write set for bulk loading and are not encoded yet.
 #[derive(Debug)]
 pub struct AheadDraft {
     writes: WriteSet,
@@ -32,7 +34,7 @@ pub struct AheadDraft {
     bytes_max: usize,
 }
 
-/// What a record of such rows is about.
+/// The spaces and the marker row of one bulk-load record.
 #[derive(Debug)]
 pub struct Going {
     spaces: Vec<SpaceId>,
@@ -40,7 +42,7 @@ pub struct Going {
 }
 
 impl AheadDraft {
-    /// Makes the record. Takes its time.
+    /// Encodes the record. This is slow, so call it on a worker thread.
     pub fn encode(self) -> (Encoded, Going) {
         let Self { writes, going, bytes_max } = self;
         let created = || {
@@ -65,8 +67,8 @@ impl AheadDraft {
 }
 
 impl Shard {
-    /// The spaces of its own to which a transaction has written so much that the rows should go ahead; `None`: it has not, or may still
-    /// take back what it wrote there.
+    /// Returns the spaces, created by this transaction, whose rows should be bulk-loaded now. Returns `None` if the
+    /// transaction has written too little, or if a savepoint could still roll those rows back.
     pub fn to_go_ahead(&self, txn: &Txn, bytes_min: usize) -> Option<Vec<SpaceId>> {
         let state = txn.state();
         let writes = &state.writes;
@@ -75,14 +77,14 @@ impl Shard {
         }
         let (first, going) = going(writes)?;
         let rows: usize = going.iter().map(|space| writes.keys_in(*space)).sum();
-        // The others are copied each time.
+        // Rows of other spaces are copied for every batch, so they must be the minority.
         let is_most = rows >= writes.len() / 2;
         let can_return = state.savepoints.iter().any(|savepoint| savepoint.writes.spaces > first);
         (is_most && !can_return).then_some(going)
     }
 
-    /// Takes what a transaction has written to spaces for written to others, which it has just created: pairs of old and new ones. So the
-    /// rows can go ahead. There must be no savepoints: nobody could return to one.
+    /// Redirects the transaction's writes to spaces that it has just created, so that they can be bulk-loaded. `pairs`
+    /// holds the old and the new ids. The transaction must have no savepoints, because this invalidates them.
     pub fn rename_spaces(&self, txn: &mut Txn, pairs: &[(SpaceId, SpaceId)]) {
         let state = txn.state_mut();
         assert!(state.savepoints.is_empty(), "who has savepoints keeps the names");
@@ -92,9 +94,9 @@ impl Shard {
         state.statement.is_final = true;
     }
 
-    /// Takes out what goes ahead. `note`, with the value `named`, is where a start finds the names of these spaces and of those before; the
-    /// key is the same each time. What the running statement has done so far stands. Then comes [`Self::go_ahead`], or the transaction has
-    /// to be aborted.
+    /// Removes the rows to be bulk-loaded from the write set. `note` is the key of the marker row, which is the same
+    /// for every batch, and `named` is its value, which lists these spaces and those of earlier batches. The running
+    /// statement's work so far can no longer be undone. The caller must then call [`Self::go_ahead`] or abort.
     pub fn draft_ahead(&self, txn: &mut Txn, note: (SpaceId, Vec<u8>), named: &[u8]) -> Option<AheadDraft> {
         let state = txn.state_mut();
         let (first, spaces) = going(&state.writes)?;
@@ -109,8 +111,8 @@ impl Shard {
         Some(AheadDraft { writes, going: Going { spaces, note }, bytes_max: self.config.batch_bytes_max })
     }
 
-    /// Gives the log what was taken out. After an error the transaction has to be aborted. Who wants to hold little in memory waits until
-    /// [`Event::Applied`](crate::Event::Applied) says that engines have it.
+    /// Submits a bulk-load record to the log. After an error the transaction must be aborted. To bound memory use, wait
+    /// for [`Event::Applied`](crate::Event::Applied) before loading more.
     pub fn go_ahead(&mut self, txn: &mut Txn, encoded: Encoded, going: Going) -> Result<LogIndex, TxnError> {
         self.check_alive()?;
         if encoded.is_too_large() {
@@ -123,13 +125,13 @@ impl Shard {
         let mut spaces = state.writes.ahead().map(|before| before.spaces.clone()).unwrap_or_default();
         spaces.extend(going.spaces.into_iter().filter(|space| !state.writes.is_ahead(*space)));
         state.writes.set_ahead(Some(Arc::new(Ahead { spaces, upto: at, index, note: going.note })));
-        // The engines know of these bytes themselves.
+        // The engines now account for these bytes themselves.
         state.admitted.clear();
         self.apply_wanted.set(self.apply_wanted.get().max(index));
         Ok(index)
     }
 
-    /// Makes a record visible that only its own transaction may read.
+    /// Publishes a record that only its own transaction can read.
     fn publish_unseen(&mut self, bytes: Arc<[u8]>, contents: Contents, at: Timestamp, index: LogIndex) {
         let record = Rc::new(Record { bytes, at, index });
         let engines = self.enqueue_run(&record, &contents);
@@ -138,7 +140,8 @@ impl Shard {
         self.append(record);
     }
 
-    /// A transaction that has failed drops what went ahead of it. Where the log does not take that, the next start does it.
+    /// Drops the bulk-loaded spaces of a failed transaction. If the log rejects the record, the next startup drops
+    /// them.
     pub(super) fn call_back(&mut self, state: &mut State) {
         let Some(ahead) = state.writes.set_ahead(None) else { return };
         if self.poisoned.is_some() {
@@ -155,7 +158,7 @@ impl Shard {
     }
 }
 
-/// Takes out everything for a record of its commit. What has gone ahead is still known, should that fail.
+/// Takes all writes for the commit record. The bulk-load state remains, for cleanup if the commit fails.
 pub(super) fn take(writes: &mut WriteSet) -> WriteSet {
     settle(writes);
     let taken = std::mem::take(writes);
@@ -163,7 +166,7 @@ pub(super) fn take(writes: &mut WriteSet) -> WriteSet {
     taken
 }
 
-/// The transaction is about to commit: drops spaces that it has given up since, and the note.
+/// Prepares for the commit: drops bulk-loaded spaces whose creation was rolled back, and deletes the marker.
 pub(super) fn settle(writes: &mut WriteSet) {
     let Some(ahead) = writes.ahead().cloned() else { return };
     for space in &ahead.spaces {
@@ -174,7 +177,7 @@ pub(super) fn settle(writes: &mut WriteSet) {
     writes.write(ahead.note.0, &ahead.note.1, None);
 }
 
-/// The spaces whose rows can go ahead, and the number of the change that made the first of them.
+/// Returns the index of the space change that created the first bulk-loadable space, and all such spaces.
 fn going(writes: &WriteSet) -> Option<(usize, Vec<SpaceId>)> {
     let own = writes.spaces().iter().enumerate().filter_map(|(number, change)| match change {
         SpaceChange::Created(space, _) => Some((number, *space)),

@@ -1,4 +1,4 @@
-//! From durable to applied.
+//! Applying durable records to the engines, in log order.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use crate::event::Event;
 use crate::record::{self, Record};
 use crate::snapshots::Snapshot;
 
-/// What has more bytes goes to the applier where there is one, like what has more operations than
+/// A record with more bytes than this goes to the applier thread, if there is one. See also
 /// [`ShardConfig::apply_ops_max`](super::ShardConfig::apply_ops_max).
 const APPLY_BYTES_MAX: usize = 4 * MIB;
 
 impl Shard {
-    /// The log has everything up to `upto`, as far as clients were promised, but a crash of the system may still take it away:
-    /// clients are answered, engines wait for [`Self::durable`]. So no engine ever keeps what the log can lose. Reports
-    /// [`Event::Durable`].
+    /// Reports that the log has written everything up to `upto` as its durability mode requires, although an OS crash
+    /// could still lose it. Emits [`Event::Durable`] so that clients get their response. Engines wait for
+    /// [`Self::durable`], so no engine ever persists a record that the log can lose.
     pub fn acknowledge(&mut self, upto: LogIndex) {
         if self.poisoned.is_some() || upto <= self.acknowledged.index {
             return;
@@ -31,9 +31,9 @@ impl Shard {
         self.events.push(Event::Durable(upto));
     }
 
-    /// The log says that everything up to `upto` is durable. Applies what became durable to the engines of this core and
-    /// hands it to the applier for the slow ones; reports [`Event::Durable`]. An engine that fails poisons the
-    /// shard: what is committed cannot be refused any more.
+    /// Reports that everything up to `upto` is durable. Applies the new records to fast engines, queues them for slow
+    /// ones, and emits [`Event::Durable`]. An engine error poisons the shard, because a committed record cannot be
+    /// rejected.
     pub fn durable(&mut self, upto: LogIndex) {
         if self.poisoned.is_some() || upto <= self.durable.index {
             return;
@@ -56,7 +56,7 @@ impl Shard {
         self.report_applied();
     }
 
-    /// A slow engine has applied everything up to `index`.
+    /// Reports that the applier has applied everything up to `index` to `engine`.
     pub fn applied(&mut self, engine: EngineCode, index: LogIndex) {
         if self.poisoned.is_some() {
             return;
@@ -73,18 +73,19 @@ impl Shard {
         self.report_applied();
     }
 
-    /// Is the applier at work on a fast engine? Then its writer is taken, perhaps for long.
+    /// Returns whether the applier thread is applying records to this fast engine, and so may occupy its writer for a
+    /// long time.
     pub fn is_away(&self, engine: EngineCode) -> bool {
         self.progress(engine).is_some_and(|progress| progress.away != LogIndex::ZERO)
     }
 
-    /// Is everything up to `index` durable and applied by all engines?
+    /// Returns whether everything up to `index` is durable and applied by all engines.
     pub fn is_applied(&self, index: LogIndex) -> bool {
         self.progress.iter().all(|progress| progress.unapplied.front().is_none_or(|oldest| oldest.index > index))
     }
 
-    /// What `engine` may claim to hold after a checkpoint now: the newest durable record when it has applied all
-    /// that concerns it, its own last one otherwise. This is the `upto` of
+    /// Returns the position that a checkpoint of `engine` would cover now: the newest durable record if the engine has
+    /// applied all of its durable records, and otherwise the last one that it applied. This is the `upto` argument of
     /// [`Engine::checkpoint`](cairn_engine_api::Engine::checkpoint).
     pub fn checkpoint_point(&self, engine: EngineCode) -> Persisted {
         let durable = self.durable_point();
@@ -97,13 +98,13 @@ impl Shard {
         }
     }
 
-    /// Everything up to here is applied by all engines.
+    /// Returns the index up to which all engines have applied everything. `newest` is the last index in the log.
     pub(super) fn applied_through(&self) -> LogIndex {
         let oldest = self.progress.iter().filter_map(|progress| progress.unapplied.front()).map(|record| record.index);
         oldest.min().map_or(self.last.index.max(self.durable.index), |oldest| LogIndex(oldest.0 - 1))
     }
 
-    /// The next record to deliver, in log order.
+    /// Removes and returns the next durable record, in log order.
     fn next_durable(&mut self, upto: LogIndex) -> Option<Rc<Record>> {
         let is_durable = |record: &mut Rc<Record>| record.index <= upto;
         if fault!(ApplyOutOfOrder) {
@@ -155,7 +156,7 @@ impl Shard {
 }
 
 impl Progress {
-    /// Does this engine still have to apply `record`?
+    /// Returns whether this engine still has to apply `record`.
     fn concerns(&self, record: &Record) -> bool {
         self.unapplied.binary_search_by_key(&record.index, |queued| queued.index).is_ok()
     }

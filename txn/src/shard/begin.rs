@@ -1,4 +1,4 @@
-//! Beginning, snapshots, statements and their restart, aborting.
+//! Beginning and aborting transactions, taking snapshots, and restarting statements.
 
 use cairn_base::{LogIndex, SpaceId, Timestamp, fault};
 use cairn_engine_api::KeyRange;
@@ -12,7 +12,7 @@ use crate::readset::Read;
 use crate::txn::{Registered, State, Statement, Txn};
 use crate::window::Change;
 
-/// Ended transactions kept for reuse.
+/// Maximum number of transaction states that are retained for reuse.
 const IDLE_MAX: usize = 1_024;
 
 impl Shard {
@@ -21,8 +21,9 @@ impl Shard {
         self.begin_after(isolation, access, LogIndex::ZERO)
     }
 
-    /// Begins a transaction that must see the commit at `after`, even when it is READ ONLY and that commit is not durable
-    /// yet: for sessions that pipeline a read behind a commit they have not waited for. [`LogIndex::MAX`]: whatever is newest.
+    /// Begins a transaction that sees the commit at `after`, even if the transaction is READ ONLY and that commit is
+    /// not durable yet. Sessions use this to pipeline a read after an unacknowledged commit. [`LogIndex::MAX`] means
+    /// the newest commit.
     pub fn begin_after(&mut self, isolation: Isolation, access: Access, after: LogIndex) -> Result<Txn, TxnError> {
         self.check_alive()?;
         self.reap();
@@ -45,7 +46,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Makes a transaction READ COMMITTED in the middle of its first statement, if it has written nothing: what it has read does not count.
+    /// Switches a transaction to READ COMMITTED during its first statement, so that its reads are not validated.
+    /// Returns `false` and does nothing if it has written anything or run more statements.
     pub fn read_committed(&mut self, txn: &mut Txn) -> bool {
         let state = txn.state_mut();
         let is_fresh = state.statements == 1 && state.writes.is_empty();
@@ -59,7 +61,7 @@ impl Shard {
     pub fn begin_statement(&mut self, txn: &mut Txn) -> Result<(), TxnError> {
         self.check_alive()?;
         let state = txn.state_mut();
-        // The statement before may have been given up in a queue.
+        // The previous statement may have been abandoned while it waited for a lock.
         self.locks.stop_waiting(&mut state.locks, &mut self.events);
         let first = state.statements == 0 || state.statement.passes_on;
         if first {
@@ -74,18 +76,20 @@ impl Shard {
         state.has_read.set(false);
         state.drop_credit();
         let start = state.marks();
-        // An imported snapshot stays what it is, as one that an earlier statement took.
+        // An imported snapshot is fixed, like one that an earlier statement took.
         state.statement = Statement { start, kept: start, first: first && !imported, ..Statement::default() };
         Ok(())
     }
 
-    /// The running statement has done nothing but take locks. If it was the first one, the next one chooses the snapshot as if it were.
+    /// Declares that the running statement has only taken locks. If it was the first statement, the next one takes the
+    /// transaction's snapshot instead.
     pub fn leave_snapshot_open(&mut self, txn: &mut Txn) {
         let statement = &mut txn.state_mut().statement;
         statement.passes_on = statement.first;
     }
 
-    /// The running statement has read nothing yet, and sees this moment, if it may have a snapshot of its own.
+    /// Takes a new snapshot if the running statement is entitled to its own. The statement must not have read anything
+    /// yet.
     pub fn see_newest(&mut self, txn: &mut Txn) {
         let state = txn.state_mut();
         if state.statement.first || state.isolation == Isolation::ReadCommitted {
@@ -93,8 +97,8 @@ impl Shard {
         }
     }
 
-    /// Begins a statement that is a part of the running one, and sees what that sees. It is the one that is taken back or resumed until
-    /// [`Self::settle_statement`].
+    /// Begins a nested statement that shares the running statement's snapshot. Until [`Self::settle_statement`],
+    /// restarts and resumes apply to the nested statement.
     pub fn begin_part(&mut self, txn: &mut Txn) -> Result<(), TxnError> {
         self.check_alive()?;
         let state = txn.state_mut();
@@ -104,27 +108,27 @@ impl Shard {
         Ok(())
     }
 
-    /// What the running statement has done so far need not be done again: [`Self::resume_statement`] returns here. For
-    /// statements that work through very many rows.
+    /// Sets the point to which [`Self::resume_statement`] returns. Statements that process many rows use it to avoid
+    /// repeating work.
     pub fn keep_progress(&mut self, txn: &mut Txn) {
         let state = txn.state_mut();
         self.locks.settle(&mut state.locks);
         state.statement.kept = state.marks();
     }
 
-    /// What the running statement has done so far stands, whatever happens to the rest of it: [`Self::restart_statement`]
-    /// returns here. For statements whose later parts depend on what earlier ones have answered.
+    /// Sets the point to which [`Self::restart_statement`] returns, so that a restart preserves the work done so far.
+    /// Used by statements whose later parts depend on the results of earlier ones.
     pub fn settle_statement(&mut self, txn: &mut Txn) {
         self.keep_progress(txn);
         let state = txn.state_mut();
         state.statement.start = state.statement.kept;
-        // Its snapshot has been read: only a statement that is taken back whole may choose another one freely.
+        // Results from this snapshot are now final. Only a statement that restarts completely may replace it freely.
         state.statement.first = false;
     }
 
-    /// Takes the running statement back to where it last kept its progress, so that it can go on from there: after the
-    /// fetch that [`TxnError::NotResident`] asked for, and after [`TxnError::EngineBusy`]. Its snapshot stays. `false`: a
-    /// lock has found that the snapshot is out of date, so only [`Self::restart_statement`] helps; nothing was done.
+    /// Rolls the running statement back to its last [`Self::keep_progress`], without changing its snapshot. Call it
+    /// after the fetch for [`TxnError::NotResident`] or after [`TxnError::EngineBusy`]. Returns `false` and does
+    /// nothing if a lock found the snapshot to be stale; then only [`Self::restart_statement`] can continue.
     pub fn resume_statement(&mut self, txn: &mut Txn) -> Result<bool, TxnError> {
         self.check_alive()?;
         let state = txn.state_mut();
@@ -137,12 +141,13 @@ impl Shard {
         Ok(true)
     }
 
-    /// Takes the running statement back so that it can run again: undoes its writes, forgets its reads, keeps its locks
-    /// and its place in the queue. Call it after [`TxnError::Restart`], after the wait that
-    /// [`Lock::Queued`](crate::Lock::Queued) asked for, and after the fetch that [`TxnError::NotResident`] asked for.
+    /// Rolls the running statement back so that it can run again. Its writes and reads are discarded; its locks and its
+    /// position in a lock queue remain. Call it after [`TxnError::Restart`], after waiting for
+    /// [`Lock::Queued`](crate::Lock::Queued), or after the fetch for [`TxnError::NotResident`].
     ///
-    /// A statement that met newer rows gets a newer snapshot: always under READ COMMITTED; under SERIALIZABLE
-    /// if earlier statements' reads still hold; under REPEATABLE READ if it was the first one. Otherwise 40001.
+    /// A statement that found newer rows gets a new snapshot: always under READ COMMITTED, under SERIALIZABLE if the
+    /// reads of earlier statements are still valid, and under REPEATABLE READ if it is the first statement. Otherwise
+    /// it fails with 40001.
     pub fn restart_statement(&mut self, txn: &mut Txn) -> Result<(), TxnError> {
         self.check_alive()?;
         self.stats.restarts += 1;
@@ -163,21 +168,22 @@ impl Shard {
         result
     }
 
-    /// The transaction has waited for something outside, and wants to see what others have committed meanwhile. A
-    /// serializable one may if nothing that it has read has changed; READ COMMITTED does with its next statement anyway.
+    /// Advances the snapshot of a serializable transaction after an external wait, if its reads are still valid. READ
+    /// COMMITTED takes a new snapshot at its next statement anyway.
     pub fn renew_snapshot(&mut self, txn: &mut Txn) {
         let state = txn.state_mut();
         if state.tracking {
-            // Something has changed: it goes on seeing what it saw.
+            // On a conflict the transaction continues with its old snapshot.
             let _ = self.extend(state);
         }
     }
 
-    /// The running statement needs all rows of a space that nobody else can write any more, as when it copies them or checks a new
-    /// constraint. If some are newer than its snapshot it gets a newer one, where its isolation level allows that.
+    /// Ensures that the snapshot includes all rows of a space that other transactions can no longer write, for example
+    /// to copy them or to check a new constraint. Takes a new snapshot if one is needed and the isolation level allows
+    /// it.
     ///
     /// # Errors
-    /// [`TxnError::Serialization`] where it does not.
+    /// [`TxnError::Serialization`] if the isolation level does not allow it.
     pub fn see_all_of(&mut self, txn: &mut Txn, space: SpaceId) -> Result<(), TxnError> {
         let state = txn.state_mut();
         if self.window.change(space, Read::Range(KeyRange::ALL), state.snapshot.at) == Change::None {
@@ -193,7 +199,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Ends a transaction and everything it did.
+    /// Aborts a transaction, discarding its writes and releasing its locks.
     pub fn abort(&mut self, txn: Txn) {
         self.stats.aborts += 1;
         self.finish(txn.into_state());
@@ -205,7 +211,7 @@ impl Shard {
             return Ok(());
         }
         if state.isolation == Isolation::ReadCommitted || (first && !state.tracking) {
-            // A READ ONLY transaction would take the durable snapshot again, and meet the same newer row again.
+            // Otherwise a READ ONLY transaction would take the durable snapshot again and find the same newer row.
             if stale {
                 state.after = state.after.max(self.last.index);
             }
@@ -221,7 +227,7 @@ impl Shard {
         if stale { Err(self.refuse(Conflict::ConcurrentUpdate)) } else { Ok(()) }
     }
 
-    /// Moves a serializable transaction's snapshot to now if nothing that it read has changed.
+    /// Advances a serializable transaction's snapshot to the newest commit if nothing that it read has changed.
     pub(super) fn extend(&mut self, state: &mut State) -> Result<(), Conflict> {
         if state.snapshot.at == self.last.at {
             return Ok(());
@@ -236,15 +242,15 @@ impl Shard {
         Ok(())
     }
 
-    /// Counts a 40001 and makes it.
+    /// Counts a serialization failure (40001) and returns its error.
     pub(super) fn refuse(&mut self, conflict: Conflict) -> TxnError {
         self.stats.serialization_failures += 1;
         TxnError::Serialization(conflict)
     }
 
-    /// Opens the newest snapshot that suits the transaction, and closes the one it had.
+    /// Replaces the transaction's snapshot with the newest one that it may use.
     pub(super) fn take_snapshot(&mut self, state: &mut State) {
-        // Whoever knows a new space's id (the catalog names it at commit) must find it, durable or not.
+        // The catalog publishes a new space's id at commit, so the space must be visible even before it is durable.
         let seen = state.after.max(state.snapshot.index).max(self.spaces_changed);
         let plain = state.durable_reads && seen <= self.acknowledged.index;
         let (snapshot, registered) =
@@ -280,7 +286,7 @@ impl Shard {
         self.window.prune(self.tracked.oldest().unwrap_or(self.last.at));
     }
 
-    /// Gives up the snapshots of a transaction.
+    /// Closes all snapshots of a transaction.
     pub(super) fn close_reads(&mut self, state: &mut State) {
         self.close_snapshot(state);
         if let Some(at) = state.guard_hold.take() {
@@ -288,8 +294,8 @@ impl Shard {
         }
     }
 
-    /// Gives back everything that a transaction holds and keeps its memory for the next one. Very many locks go a little at a
-    /// time.
+    /// Releases everything that a transaction holds and recycles its state. A large transaction is released
+    /// incrementally.
     pub(super) fn finish(&mut self, mut state: Box<State>) {
         self.close_reads(&mut state);
         self.call_back(&mut state);
@@ -302,7 +308,7 @@ impl Shard {
         self.keep_idle(state);
     }
 
-    /// Keeps an ended transaction's memory.
+    /// Clears the state of an ended transaction and retains it for reuse.
     pub(super) fn keep_idle(&mut self, mut state: Box<State>) {
         state.clear();
         if self.idle.len() < IDLE_MAX {
@@ -310,7 +316,7 @@ impl Shard {
         }
     }
 
-    /// Aborts transactions that were dropped without an end.
+    /// Aborts transactions that were dropped without a commit or abort.
     pub(super) fn reap(&mut self) {
         if self.orphans.borrow().is_empty() || fault!(OrphansStay) {
             return;

@@ -1,4 +1,5 @@
-//! Committing: validate, stamp, submit, publish, release. [`super::prepare`] does the same in two steps.
+//! The commit path: validate, assign a timestamp, submit to the log, publish, release locks. [`super::prepare`] does
+//! the same in two phases.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,27 +20,27 @@ use crate::trail::Trail;
 use crate::txn::{State, Txn};
 use crate::writeset::{SpaceChange, WriteSet};
 
-/// A transaction has its place in the commit order.
+/// The result of a successful commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Commit {
-    /// The commit's timestamp; of a transaction without writes, its snapshot.
+    /// The commit timestamp, or the snapshot of a transaction without writes.
     pub at: Timestamp,
-    /// The client may be answered when this index is durable; `None`: at once.
+    /// The client may get its response once this index is durable. `None` means immediately.
     pub wait: Option<LogIndex>,
-    /// Is that this transaction's own record? (Others wait for what they have read.)
+    /// Whether `wait` is this transaction's own record. Otherwise it is the newest commit that it read.
     pub wrote: bool,
 }
 
 impl Shard {
-    /// Commits. The transaction is over in either case: an error has aborted it.
+    /// Commits a transaction. On an error the transaction is aborted.
     ///
-    /// Its effects are visible to all transactions that begin from now on; answer the client when
-    /// [`Commit::wait`] is durable. If the shard is poisoned before that, the commit's fate is unknown.
+    /// Its writes are visible to transactions that begin from now on. Respond to the client when [`Commit::wait`] is
+    /// durable. If the shard is poisoned before that, the outcome is unknown.
     pub fn commit(&mut self, txn: Txn) -> Result<Commit, TxnError> {
         self.end_with(txn, None)
     }
 
-    /// Commits a transaction whose writes were taken out and encoded.
+    /// Commits a transaction. `encoded` is its record, if that was encoded beforehand.
     pub(super) fn end_with(&mut self, txn: Txn, encoded: Option<Encoded>) -> Result<Commit, TxnError> {
         self.reap();
         let mut state = txn.into_state();
@@ -51,7 +52,7 @@ impl Shard {
         result
     }
 
-    /// Counts a transaction that did not commit, unless it only waits.
+    /// Counts a failed commit as an abort, unless it only waits for a prepared transaction.
     #[cold]
     pub(super) fn count_failure(&mut self, error: &TxnError) {
         self.stats.aborts += u64::from(!matches!(error, TxnError::Undecided(_)));
@@ -92,21 +93,21 @@ impl Shard {
             }
         };
         state.writes.set_ahead(None);
-        // From here on the commit stands. Its own snapshot needs no window any more.
+        // The commit can no longer fail, so the window need not reach back to its snapshot.
         self.close_snapshot(state);
         self.publish(bytes, contents, at, index);
         self.stats.commits += 1;
         Ok(Commit { at, wait: Some(index), wrote: true })
     }
 
-    /// The next place in the commit order.
+    /// Returns the next commit timestamp.
     pub(super) fn next_timestamp(&self) -> Timestamp {
         let next = self.last.at.max(self.floor).advance(self.clock.wall_micros());
         if fault!(ReuseATimestamp) { self.last.at } else { next }
     }
 
-    /// Does every space written to still exist? Locks above this layer see to it; but a record that no engine can apply must never
-    /// reach the log, because no later start could get past it.
+    /// Checks that every written space still exists. Table locks normally ensure this, but a record that no engine can
+    /// apply must never reach the log, because recovery could not get past it.
     pub(super) fn check_spaces(&self, writes: &WriteSet) -> Result<(), TxnError> {
         if self.dropped.is_empty() {
             return Ok(());
@@ -123,7 +124,7 @@ impl Shard {
         gone.map_or(Ok(()), |space| Err(TxnError::Engine(EngineError::NoSuchSpace(space))))
     }
 
-    /// Would every read give the same answer now?
+    /// Checks that every read and every guard would give the same result now.
     pub(super) fn validate(&self, state: &mut State) -> Result<(), Conflict> {
         let validator = &self.config.validator;
         if state.tracking && state.snapshot.at != self.last.at {
@@ -156,7 +157,7 @@ impl Shard {
         })
     }
 
-    /// The same for one that was encoded before, and may stand in a file.
+    /// Submits a record that was encoded beforehand. If it is in a file of its own, submits a reference to that file.
     pub(super) fn submit_encoded(
         &mut self,
         encoded: Encoded,
@@ -174,12 +175,13 @@ impl Shard {
         Ok((bytes, contents, index))
     }
 
-    /// What is committed to these spaces from now on.
+    /// Subscribes to the writes that are committed to these spaces from now on.
     pub fn trail(&self, spaces: Vec<SpaceId>) -> Trail {
         self.feeder.trail(spaces)
     }
 
-    /// Makes a submitted record visible: overlay, window, engines' queues. `contents`: where they are known already.
+    /// Makes a submitted record visible by adding it to the overlay, the window and the engines' queues. `contents` is
+    /// its index, if that has been built already.
     pub(super) fn publish(&mut self, bytes: Arc<[u8]>, contents: Option<Contents>, at: Timestamp, index: LogIndex) {
         self.feeder.tell(at, &bytes);
         let record = Rc::new(Record { bytes, at, index });
@@ -201,7 +203,7 @@ impl Shard {
         self.append(record);
     }
 
-    /// The record is the newest one.
+    /// Registers `record` as the newest commit.
     pub(super) fn append(&mut self, record: Rc<Record>) {
         self.last = Snapshot { at: record.at, index: record.index };
         self.unstable.push_back(record);
@@ -224,7 +226,7 @@ impl Shard {
         }
     }
 
-    /// The same for a large record. Answers which engines these are.
+    /// Queues a large record for the engines that have to apply it, and returns those engines.
     pub(super) fn enqueue_run(&mut self, record: &Rc<Record>, contents: &Contents) -> SmallVec<[EngineCode; 2]> {
         let mut engines: SmallVec<[EngineCode; 2]> = SmallVec::new();
         let spaces = contents.created.iter().copied().chain(contents.written()).chain(contents.dropped.iter().copied());
@@ -250,13 +252,14 @@ impl Shard {
     }
 }
 
-/// Writes that reach the record: those in spaces that exist after the commit.
+/// Returns the writes that go into the record: those to spaces that exist after the commit.
 fn surviving(writes: &WriteSet) -> impl Iterator<Item = WrittenKey<'_>> {
     let any_dropped = writes.spaces().iter().any(|change| matches!(change, SpaceChange::Dropped(_)));
     writes.iter().filter(move |(space, ..)| !(any_dropped && writes.dropped(*space)))
 }
 
-/// Space changes that reach the record: a space created and dropped by the same transaction never was, unless it has gone ahead.
+/// Returns the space changes that go into the record. A space that the transaction both created and dropped is omitted,
+/// unless it was bulk-loaded.
 fn space_changes(writes: &WriteSet) -> impl Iterator<Item = &SpaceChange> {
     writes.spaces().iter().filter(|change| match change {
         SpaceChange::Created(space, _) => !writes.dropped(*space) && !writes.is_ahead(*space),
@@ -272,10 +275,10 @@ pub(super) fn encoded_len(writes: &WriteSet) -> usize {
     spaces.sum::<usize>() + rows_len(surviving(writes))
 }
 
-/// A written key in its space: its row, or `None` where it was deleted.
+/// A space, a key, and the new row or `None` for a deletion.
 type WrittenKey<'a> = (SpaceId, &'a [u8], Option<&'a [u8]>);
 
-/// Bytes that rows take in a record.
+/// Returns the encoded length of `rows`.
 pub(super) fn rows_len<'a>(rows: impl Iterator<Item = WrittenKey<'a>>) -> usize {
     let length = |(_, key, row): WrittenKey<'_>| match row {
         Some(row) => RecordWriter::put_len(key.len(), row.len()),

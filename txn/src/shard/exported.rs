@@ -1,7 +1,8 @@
-//! Snapshots that transactions share: `pg_export_snapshot()` and `SET TRANSACTION SNAPSHOT`, with which a parallel dump reads the
-//! same data on all its connections.
+//! Exported snapshots: `pg_export_snapshot()` and `SET TRANSACTION SNAPSHOT`, which let a parallel dump read the same
+//! data on all its connections.
 //!
-//! A snapshot's name says all about it. Nothing is kept for it: whoever names it may have it as long as somebody has it open.
+//! The name encodes the whole snapshot, so exporting stores nothing. A snapshot can be imported while any transaction
+//! has it open.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,7 +20,7 @@ use crate::txn::{Registered, Txn};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ExportedSnapshot {
     snapshot: Snapshot,
-    /// Of a transaction that may write.
+    /// Whether it belongs to a transaction that may write.
     tracked: bool,
 }
 
@@ -46,7 +47,7 @@ impl FromStr for ExportedSnapshot {
 }
 
 impl ExportedSnapshot {
-    /// The newest commit that it shows. The log may not have it yet.
+    /// Returns the newest commit in the snapshot, which may not be durable yet.
     pub fn newest(&self) -> Persisted {
         Persisted { at: self.snapshot.at, index: self.snapshot.index }
     }
@@ -66,8 +67,8 @@ impl Txn {
 }
 
 impl Shard {
-    /// Gives a transaction that has not run a statement yet the snapshot of another one. `false`: nobody has it open any more, or
-    /// the transaction may write and the other one may not.
+    /// Imports a snapshot into a transaction that has not run a statement yet. Returns `false` if no transaction has
+    /// the snapshot open any more, or if the importer may write and the exporter may not.
     pub fn import_snapshot(&mut self, txn: &mut Txn, name: ExportedSnapshot) -> Result<bool, TxnError> {
         self.check_alive()?;
         let state = txn.state_mut();

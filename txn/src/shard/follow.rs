@@ -1,4 +1,4 @@
-//! Records that another instance has committed: this one follows.
+//! Applying replicated records on a follower.
 
 use std::sync::Arc;
 
@@ -9,19 +9,19 @@ use super::{ReplayError, Shard};
 use crate::record::{ApplyError, RecordError, RecordView};
 use crate::run::Contents;
 
-/// A record from another instance that was read through once: its bytes are not trusted. Made on any thread.
+/// A commit record from another instance. Its bytes are untrusted, so they are checked once, on any thread.
 #[derive(Debug)]
 pub struct Foreign {
     bytes: Arc<[u8]>,
     at: Timestamp,
-    /// Those that it changes.
+    /// The spaces that it changes.
     spaces: Vec<SpaceId>,
-    /// Of a large one.
+    /// The index of a large record.
     contents: Option<Contents>,
 }
 
 impl Foreign {
-    /// Reads a record. Takes its time: a second for some million keys.
+    /// Checks and parses a record. Takes about a second for a few million keys.
     pub fn read(bytes: Arc<[u8]>, large: bool) -> Result<Self, RecordError> {
         let view = RecordView::parse(&bytes)?;
         let at = view.at();
@@ -38,9 +38,9 @@ impl Foreign {
 }
 
 impl Shard {
-    /// Takes over a durable record from a leader. It is visible from now on, and goes to the engines as an own commit would; slow
-    /// ones apply it on their own threads. Between records of this kind the shard may serve readers; it may begin to lead at any time,
-    /// and has nothing to repair then. A refused record was not taken over.
+    /// Applies a durable record from the leader. It becomes visible and reaches the engines like a local commit. The
+    /// shard can serve readers between such records, and can become the leader at any time without repair. A rejected
+    /// record has no effect.
     pub fn follow(&mut self, record: Foreign, index: LogIndex) -> Result<(), ReplayError> {
         let Foreign { bytes, at, spaces, contents } = record;
         if index <= self.last.index || at <= self.last.at {
@@ -52,12 +52,13 @@ impl Shard {
         Ok(())
     }
 
-    /// The spaces that followed records have changed since the last call.
+    /// Returns the spaces that replicated records have changed since the last call.
     pub fn take_followed(&mut self) -> FxHashSet<SpaceId> {
         std::mem::take(&mut self.followed)
     }
 
-    /// Batches that slow engines have not applied yet. Whoever feeds [`Self::follow`] waits while there are many.
+    /// Returns the number of batches that the slowest engine has not applied. Callers of [`Self::follow`] use it for
+    /// backpressure.
     pub fn backlog(&self) -> usize {
         self.progress.iter().map(|progress| progress.unapplied.len()).max().unwrap_or(0)
     }

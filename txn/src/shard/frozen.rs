@@ -12,8 +12,8 @@ use crate::view::{Frozen, ReadLog, SnapshotView};
 use crate::writeset::{SpaceChange, WriteSet};
 
 impl Shard {
-    /// The transaction's snapshot for reading `spaces` on other threads: with its own writes to them, waiting for nothing
-    /// but [`Frozen::ready`]. The transaction stays open, unchanged, while the view is read.
+    /// Returns a view of the transaction's snapshot and its own writes to `spaces`, for reading on other threads.
+    /// Readers must wait for [`Frozen::ready`]. The transaction must stay open and unchanged while the view is in use.
     pub fn frozen(&self, txn: &Txn, spaces: &[SpaceId]) -> Result<Frozen, TxnError> {
         self.check_alive()?;
         let state = txn.state();
@@ -35,7 +35,7 @@ impl Shard {
         Ok(Frozen { view, ready })
     }
 
-    /// Takes over what was read through a view, so that it is validated with the transaction's other reads.
+    /// Adds the reads made through a view to the transaction's read set, for validation.
     pub fn absorb(&self, txn: &mut Txn, log: &ReadLog) {
         let state = txn.state_mut();
         if state.tracking {
@@ -43,8 +43,8 @@ impl Shard {
         }
     }
 
-    /// The newest record in the snapshot that the engine of `space` has not applied; or the space's creation, even when
-    /// the snapshot is older than it.
+    /// Returns the newest record in the snapshot that the engine of `space` has not applied, or the record that creates
+    /// the space, even if that is newer than the snapshot.
     fn ready(&self, space: SpaceId, state: &State) -> LogIndex {
         let Some(progress) = self.progress(space.engine()) else { return LogIndex::ZERO };
         let moment = state.moment(space);
@@ -54,7 +54,7 @@ impl Shard {
     }
 }
 
-/// A copy of what the transaction wrote to `spaces`.
+/// Copies the transaction's writes to `spaces`.
 fn own_writes(state: &State, spaces: &[SpaceId]) -> WriteSet {
     let mut own = WriteSet::default();
     own.set_ahead(state.writes.ahead().cloned());

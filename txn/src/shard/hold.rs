@@ -1,4 +1,4 @@
-//! Do reads still hold? Asked at commit, and when a snapshot wants to move to now.
+//! Read validation. It runs at commit, and before a serializable snapshot advances to the newest commit.
 
 use cairn_base::{SpaceId, Timestamp};
 
@@ -9,12 +9,12 @@ use crate::sight::Sight;
 use crate::txn::State;
 
 impl Shard {
-    /// Would every read of a transaction give the same answer now?
+    /// Checks that every read of a transaction would give the same result now.
     pub(super) fn reads_hold(&self, state: &State) -> Result<(), Conflict> {
         state.reads.borrow().iter().try_for_each(|read| self.holds(state, read))
     }
 
-    /// Would those from before the running statement?
+    /// Returns whether the reads made before the running statement are still valid.
     pub(super) fn earlier_reads_hold(&self, state: &State) -> bool {
         let reads = state.reads.borrow();
         reads.before(state.statement.start.reads).all(|read| self.holds(state, read).is_ok())
@@ -32,7 +32,8 @@ impl Shard {
         }
     }
 
-    /// Does a row that was written since the snapshot look as it did? A row that cannot be read now does not.
+    /// Returns whether the columns that were read are unchanged in a row that was written after the snapshot. Returns
+    /// `false` if the row cannot be read now.
     fn looks_the_same(&self, state: &State, space: SpaceId, key: &[u8], sight: &dyn Sight) -> bool {
         let versions = || -> Result<bool, TxnError> {
             let (then, now) =
@@ -45,7 +46,7 @@ impl Shard {
         versions().unwrap_or(false)
     }
 
-    /// A committed row.
+    /// Reads the committed row at `at`.
     fn row_at(&self, state: &State, space: SpaceId, key: &[u8], at: Timestamp) -> Result<Option<Vec<u8>>, TxnError> {
         let mut row = Vec::new();
         Ok(self.get_at(state, space, key, at, &mut row)?.then_some(row))

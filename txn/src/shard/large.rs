@@ -1,14 +1,15 @@
-//! Very large transactions: what takes long at their end is done on another thread, or a little at a time.
+//! Large transactions. The slow parts of their commit run on another thread or in small steps, so they do not stall the
+//! core.
 //!
 //! ```text
-//!   core            take_writes                                             commit_encoded      release_some, release_some, ...
-//!   any thread          '---- Draft::encode ---> Encoded ---> a file ------------^
+//!   core         take_writes                                          commit_encoded    release_some, ...
+//!   any thread       '--- Draft::encode ---> Encoded ---> a file -----------^
 //! ```
 //!
-//! The log writes one thing at a time, and whoever commits behind a record of some hundred megabytes would wait until it is on the disk.
-//! So such a record may be written to a file of its own before ([`Encoded::lay_by`]). Nothing has happened by then: the log knows
-//! nothing of the file, and a crash leaves it without a meaning. At the commit reads are validated, the time is chosen, and the log is
-//! given a [`Reference`] of some bytes in one step as with any other transaction; so nobody sees a half of it or comes between.
+//! The log has one write in flight at a time, so a record of hundreds of megabytes would delay all later commits. Such
+//! a record can first be written to a file of its own ([`Encoded::lay_by`]). That has no effect yet: the log does not
+//! mention the file, and recovery ignores it. The commit then validates, assigns the timestamp and submits a small
+//! [`Reference`] in one step, so it is atomic like any other commit.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,15 +26,16 @@ use crate::run::Contents;
 use crate::txn::Txn;
 use crate::writeset::WriteSet;
 
-/// A transaction of so many keys is worth another thread when it is prepared.
+/// Minimum number of keys for which a prepared transaction is encoded on another thread.
 pub(super) const KEYS_MIN: usize = 4_096;
-/// A commit of so many bytes is worth another thread, and so is one of [`ShardConfig::run_ops_min`](super::ShardConfig::run_ops_min) keys.
+/// Minimum number of bytes for which a commit is encoded on another thread.
+/// [`ShardConfig::run_ops_min`](super::ShardConfig::run_ops_min) keys have the same effect.
 const BYTES_MIN: usize = 2 * MIB;
 
-/// Locks given back at a time.
+/// Number of locks that one step releases.
 pub(super) const LOCKS_AT_ONCE: usize = 1_024;
 
-/// All that a transaction wrote, on its way into a record.
+/// The writes of a transaction, ready to be encoded.
 #[derive(Debug)]
 pub struct Draft {
     writes: WriteSet,
@@ -44,29 +46,29 @@ pub struct Draft {
 #[derive(Debug)]
 pub struct Encoded {
     ops_bytes: usize,
-    /// Empty where the record would be too large.
+    /// Empty if the record would be too large.
     record: Arc<[u8]>,
     contents: Contents,
     laid_by: Option<LaidBy>,
 }
 
-/// A file in which a record stands that has not committed yet.
+/// A file that contains the record of a transaction that has not committed yet.
 pub struct LaidBy {
-    /// Its number.
+    /// The file's number.
     pub file: u64,
     /// CRC32C of its bytes.
     pub checksum: u32,
-    /// Called when nothing comes of the commit. Must not take long.
+    /// Called if the transaction does not commit, so that the file can be removed. Must not block.
     pub needless: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl LaidBy {
-    /// What the log is told of a record that commits at `at`.
+    /// Returns the reference to log for a record that commits at `at`.
     pub(super) fn reference(&self, at: Timestamp, record: &[u8]) -> Reference {
         Reference { at, file: self.file, bytes: record.len() as u64, checksum: self.checksum }
     }
 
-    /// The log has taken the reference.
+    /// Cancels the removal of the file, because the log has accepted the reference.
     pub(super) fn keep(mut self) {
         self.needless = None;
     }
@@ -91,7 +93,7 @@ impl Draft {
         Self { writes, bytes_max }
     }
 
-    /// Makes the record. Takes its time: a second for some million keys.
+    /// Encodes the record. Takes about a second for a few million keys.
     pub fn encode(self) -> Encoded {
         let ops_bytes = encoded_len(&self.writes);
         if ops_bytes == 0 || ops_bytes > self.bytes_max {
@@ -106,17 +108,17 @@ impl Encoded {
         Self { ops_bytes, contents: Contents::of(&record), record, laid_by: None }
     }
 
-    /// One that no log would take.
+    /// Returns a placeholder for a record that exceeds the size limit.
     pub(super) fn too_large(ops_bytes: usize) -> Self {
         Self { ops_bytes, record: Arc::default(), contents: Contents::default(), laid_by: None }
     }
 
-    /// The record, but for the time of its commit. Empty where it cannot commit.
+    /// Returns the record without its commit timestamp. It is empty if the record cannot be committed.
     pub fn record(&self) -> &[u8] {
         &self.record
     }
 
-    /// [`Self::record`] is in a file that will be there after any crash: the log needs only its name.
+    /// Declares that [`Self::record`] is durable in `file`, so that the log needs only a reference to it.
     pub fn lay_by(&mut self, file: LaidBy) {
         self.laid_by = Some(file);
     }
@@ -133,17 +135,17 @@ impl Encoded {
         (self.record, self.contents)
     }
 
-    /// Spaces that must be there when it commits.
+    /// Returns the spaces that must exist when the record commits.
     pub(super) fn written(&self) -> impl Iterator<Item = SpaceId> {
         self.contents.written().filter(|space| !self.contents.created.contains(space))
     }
 
-    /// Spaces that go with it.
+    /// Returns the spaces that the record drops.
     pub(super) fn dropped(&self) -> impl Iterator<Item = SpaceId> {
         self.contents.dropped.iter().copied()
     }
 
-    /// The record as it commits at `at`, and the file that has it.
+    /// Stamps the record with `at` and returns it with its index and its file.
     pub(super) fn stamped(mut self, at: Timestamp) -> (Arc<[u8]>, Contents, Option<LaidBy>) {
         stamp(&mut self.record, at);
         (self.record, self.contents, self.laid_by)
@@ -151,8 +153,8 @@ impl Encoded {
 }
 
 impl Shard {
-    /// Takes out what a transaction has written, if it is so much that another thread should encode it. Afterwards the
-    /// transaction can only end: by [`Self::commit_encoded`], or by [`Self::abort`].
+    /// Takes a transaction's writes if they are large enough to encode on another thread. After that, only
+    /// [`Self::commit_encoded`] and [`Self::abort`] are allowed.
     pub fn take_writes(&self, txn: &mut Txn) -> Option<Draft> {
         let writes = &mut txn.state_mut().writes;
         let bytes_max = self.config.batch_bytes_max;
@@ -160,13 +162,14 @@ impl Shard {
         large.then(|| Draft::new(ahead::take(writes), bytes_max))
     }
 
-    /// [`Self::commit`] for a transaction whose writes were taken out.
+    /// Commits a transaction whose writes were taken by [`Self::take_writes`] and encoded.
     pub fn commit_encoded(&mut self, txn: Txn, encoded: Encoded) -> Result<Commit, TxnError> {
         self.end_with(txn, Some(encoded))
     }
 
-    /// Gives back some locks and some memory of a transaction that has ended with very much. `true`: there is more. [`Self::tick`] does the
-    /// same for all; who wants its own gone before it answers calls this until there are none.
+    /// Releases some locks and memory of a large transaction that has ended. Returns whether more remain.
+    /// [`Self::tick`] does the same in the background; a session that must release everything before it responds calls
+    /// this in a loop.
     pub fn release_some(&mut self, txn: TxnId) -> bool {
         let Some(place) = self.leaving.iter().position(|state| state.locks.txn == txn) else { return false };
         let state = &mut self.leaving[place];

@@ -1,4 +1,4 @@
-//! Locking rows, and meeting rows that are newer than the snapshot.
+//! Row locking, and handling of locked rows that are newer than the snapshot.
 
 use cairn_base::{SpaceId, fault};
 
@@ -13,10 +13,10 @@ use crate::window::Change;
 impl Shard {
     /// Locks a key until the transaction ends (or rolls back to a savepoint from before). The key need not hold a row.
     ///
-    /// On [`Lock::Granted`] no version of the key is newer than the snapshot: where one was, the snapshot has moved to now,
-    /// and a read that follows sees it. If the snapshot could not move, the answer is [`TxnError::Restart`] (only this
-    /// statement is out of date) or [`TxnError::Serialization`]. Lock before you read where you can: then
-    /// nothing that the statement read can be out of date.
+    /// After [`Lock::Granted`], no version of the key is newer than the snapshot: if one was, the snapshot has advanced
+    /// and later reads see it. If the snapshot cannot advance, the result is [`TxnError::Restart`] when only this
+    /// statement is stale, and [`TxnError::Serialization`] otherwise. Lock before reading where possible, so that the
+    /// statement's reads cannot be stale.
     pub fn lock(
         &mut self,
         txn: &mut Txn,
@@ -32,8 +32,8 @@ impl Shard {
         Ok(answer)
     }
 
-    /// Like [`Self::lock`] without looking at what the key holds: for constraint checks, which read the newest version
-    /// anyway ([`Self::constraint_get`]).
+    /// Like [`Self::lock`], but does not check for a newer version. Used by constraint checks, which read the newest
+    /// version anyway ([`Self::constraint_get`]).
     pub fn lock_constraint(
         &mut self,
         txn: &mut Txn,
@@ -67,23 +67,23 @@ impl Shard {
         }
     }
 
-    /// Stops waiting (the client cancelled). `false` when the wait was already over. A lock that was granted in the
-    /// meantime stays until the transaction ends.
+    /// Cancels a lock wait. Returns `false` if the wait had already ended. A lock that was granted in the meantime is
+    /// held until the transaction ends.
     pub fn cancel_wait(&mut self, ticket: Ticket) -> bool {
         self.locks.cancel(ticket, &mut self.events)
     }
 
-    /// What this transaction holds on a key.
+    /// Returns the mode in which the transaction holds a lock on a key.
     pub fn lock_held(&self, txn: &Txn, space: SpaceId, key: &[u8]) -> Option<LockMode> {
         self.locks.mode_of(txn.id(), space, key)
     }
 
-    /// Where this transaction holds locks, and which.
+    /// Returns the space and mode of each lock that the transaction holds.
     pub fn locks_held<'a>(&'a self, txn: &'a Txn) -> impl Iterator<Item = (SpaceId, LockMode)> {
         self.locks.taken_since(&txn.state().locks, 0).map(|(space, _, mode)| (space, mode))
     }
 
-    /// Would a transaction, or a new one, have to queue for this lock?
+    /// Returns whether `txn`, or a new transaction if it is `None`, would have to wait for this lock.
     pub fn would_wait(&self, txn: Option<&Txn>, space: SpaceId, key: &[u8], mode: LockMode) -> bool {
         self.locks.would_wait(txn.map(Txn::id), space, key, mode)
     }
@@ -108,7 +108,7 @@ impl Shard {
         }
     }
 
-    /// The window need not reach back to the snapshots of READ ONLY transactions: look at the rows themselves.
+    /// Compares the row versions themselves, because the window may not reach back to a READ ONLY snapshot.
     fn compare_versions(&self, state: &State, space: SpaceId, key: &[u8]) -> Result<Change, TxnError> {
         let (mut then, mut now) = (Vec::new(), Vec::new());
         let was = self.get_at(state, space, key, state.snapshot.at, &mut then)?;
@@ -116,7 +116,7 @@ impl Shard {
         Ok(if was == is && then == now { Change::None } else { Change::Changed })
     }
 
-    /// The key has a version newer than the snapshot.
+    /// Advances the snapshot, restarts the statement or fails, after a lock found a version newer than the snapshot.
     fn overtaken(&mut self, state: &mut State, conflict: Conflict) -> Result<(), TxnError> {
         if state.tracking {
             return self.overtaken_tracking(state, conflict);
@@ -125,7 +125,7 @@ impl Shard {
         if !renewable {
             return Err(self.refuse(conflict));
         }
-        // What was written without reading anything does not depend on the snapshot.
+        // A statement that has not read anything does not depend on the snapshot.
         if state.has_read.get() {
             state.statement.stale = true;
             return Err(TxnError::Restart);

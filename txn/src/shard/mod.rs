@@ -1,4 +1,5 @@
-//! One core's transaction manager: its state here, one file per kind of operation beside it.
+//! The transaction manager of one core. This file defines its state, and each sibling file implements one kind of
+//! operation.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -53,24 +54,24 @@ pub use prepare::{Decision, PrepareDraft, PreparedAt, Proposal, Unfinished};
 pub use replay::ReplayError;
 pub use watch::{SeenLock, SeenLocks};
 
-/// What can be set about a shard.
+/// The settings of a shard.
 #[derive(Clone, Debug)]
 pub struct ShardConfig {
     /// Longest encoded batch of one transaction in bytes; default and maximum [`BATCH_BYTES_MAX`].
     pub batch_bytes_max: usize,
-    /// Bytes of reads that a serializable transaction remembers one by one; beyond, it remembers one covering range per
-    /// space. Default 64 MiB.
+    /// Maximum size in bytes of a serializable transaction's read set. Above it, the reads collapse into one covering
+    /// range per space. Default 64 MiB.
     pub reads_bytes_max: usize,
-    /// Keys of recent commits kept for validation. Beyond, the oldest are forgotten and transactions from before fail
-    /// with 40001. Default 16 million (about 1.5 GB when all of them are needed at once).
+    /// Maximum number of recently committed keys that are retained for validation. Above it, the oldest are discarded
+    /// and transactions with older snapshots fail with 40001. Default 16 million, or about 1.5 GB.
     pub window_keys_max: usize,
-    /// Batches of at least this many operations are searched where they stand instead of being taken apart key by key.
-    /// Default 4096; any value is correct.
+    /// A batch with at least this many operations is searched in place instead of being indexed key by key. Default
+    /// 4096; any value is correct.
     pub run_ops_min: usize,
-    /// Batches of more operations than this go to the applier even for engines that apply quickly, and so does what follows
-    /// them until they are applied. Default: none, so that shards over such engines need no applier.
+    /// A batch with more operations than this goes to the applier even for a fast engine, and so do later batches until
+    /// it is applied. There is no limit by default, so shards with only fast engines need no applier.
     pub apply_ops_max: usize,
-    /// How validation decides.
+    /// The validation algorithm.
     pub validator: Rc<dyn Validator>,
 }
 
@@ -98,25 +99,25 @@ pub struct Shard {
     floor: Timestamp,
     /// Newest commit.
     last: Snapshot,
-    /// Newest commit whose client may be answered: durable, or as good as the log's durability promises.
+    /// Newest commit that may be acknowledged to its client under the log's durability mode.
     acknowledged: Snapshot,
-    /// Newest durable commit: engines have it, or will be given it next.
+    /// Newest durable commit. The engines have applied it or have it queued.
     durable: Snapshot,
     /// Newest commit that created or dropped a space.
     spaces_changed: LogIndex,
-    /// Spaces dropped since the start: nothing may be committed to them. Numbers of spaces are not used again.
+    /// Spaces dropped since startup. No commit may write to them. Space ids are never reused.
     dropped: FxHashSet<SpaceId>,
-    /// Spaces that followed records have changed.
+    /// Spaces that replicated records have changed.
     followed: FxHashSet<SpaceId>,
-    /// Prepared transactions, in the order in which they were.
+    /// Prepared transactions, in the order in which they were prepared.
     undecided: Vec<prepare::Undecided>,
-    /// A space was dropped, or a transaction is undecided: commits look closer.
+    /// Whether a space was dropped or a transaction is prepared, so that commits need extra checks.
     has_obstacles: bool,
-    /// What [`TxnError::Undecided`] gave back last.
+    /// The commit that last returned [`TxnError::Undecided`].
     unfinished: Option<Unfinished>,
     /// Submitted and not durable (acknowledged or not), in log order.
     unstable: VecDeque<Rc<Record>>,
-    /// By engine code.
+    /// Apply progress, indexed by engine code.
     progress: Vec<Progress>,
     overlay: Overlay,
     window: Window,
@@ -124,13 +125,13 @@ pub struct Shard {
     tracked: ActiveSet,
     plain: ActiveSet,
     pins: pin::Pins,
-    /// Where other cores read these engines, too.
+    /// Set if reader cores read these engines too.
     tide: Option<Arc<Tide>>,
     events: Vec<Event>,
     feeder: Feeder,
-    /// Somebody waits until everything up to here is applied.
+    /// The index that a session is waiting to see applied, or zero.
     apply_wanted: Cell<LogIndex>,
-    /// When to let those try again who met a busy engine, in monotonic nanoseconds.
+    /// When sessions that found an engine busy should retry, in monotonic nanoseconds.
     busy_retry: Cell<Option<u64>>,
     #[expect(clippy::vec_box, reason = "the boxes move into transactions and back")]
     idle: Vec<Box<State>>,
@@ -143,18 +144,18 @@ pub struct Shard {
     stats: ShardStats,
 }
 
-/// Where one engine stands.
+/// The apply progress of one engine.
 #[derive(Debug, Default)]
 struct Progress {
     /// Submitted and not applied by this engine, in log order.
     unapplied: VecDeque<Rc<Record>>,
     /// Last record applied.
     applied: Persisted,
-    /// Last record that a fast engine gets from the applier; zero when it has applied all of those.
+    /// The last record that was sent to the applier for a fast engine. Zero once all such records are applied.
     away: LogIndex,
 }
 
-/// Counters since the shard was made, and sizes now.
+/// Cumulative counters and current sizes of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ShardStats {
     /// Transactions that committed writes.
@@ -163,13 +164,13 @@ pub struct ShardStats {
     pub reads: u64,
     /// Transactions that were rolled back or failed to commit.
     pub aborts: u64,
-    /// 40001: commits refused by validation, and statements refused because a row was updated concurrently.
+    /// Serialization failures (40001), from validation at commit or from concurrent updates.
     pub serialization_failures: u64,
-    /// 40P01.
+    /// Deadlocks (40P01).
     pub deadlocks: u64,
-    /// Snapshots moved forward instead of a 40001.
+    /// Snapshots that advanced instead of failing with 40001.
     pub extensions: u64,
-    /// Statements started again.
+    /// Statement restarts.
     pub restarts: u64,
     /// Lock requests that had to wait.
     pub lock_waits: u64,
@@ -186,9 +187,9 @@ pub struct ShardStats {
 }
 
 impl Shard {
-    /// A shard over engines whose newest common state is `start` (nothing: `Persisted::default()`). Records after it are
-    /// handed in with [`Self::replay`] before service starts, followed by [`Self::finish_recovery`]. Shards without slow engines take
-    /// [`NoApplier`](crate::NoApplier).
+    /// Creates a shard over engines that have all persisted everything up to `start`, which is `Persisted::default()`
+    /// for new engines. Pass later records to [`Self::replay`] and call [`Self::finish_recovery`] before the first
+    /// transaction. A shard without slow engines can use [`NoApplier`](crate::NoApplier).
     pub fn new(
         mut config: ShardConfig,
         engines: Engines,
@@ -197,7 +198,7 @@ impl Shard {
         clock: Rc<dyn Clock>,
         start: Persisted,
     ) -> Self {
-        // Places in a record are 32 bits wide.
+        // Offsets in a record are 32 bits wide.
         config.batch_bytes_max = config.batch_bytes_max.min(BATCH_BYTES_MAX);
         let start_at = Snapshot { at: start.at, index: start.index };
         let codes = engines.slots().map(|(code, _)| usize::from(code.0) + 1).max().unwrap_or(0);
@@ -246,23 +247,23 @@ impl Shard {
         &self.engines
     }
 
-    /// The most that a transaction may hold of what it writes, in bytes.
+    /// Returns the maximum size in bytes of a transaction's buffered writes.
     pub fn batch_bytes_max(&self) -> usize {
         self.config.batch_bytes_max
     }
 
-    /// What happened since the last call. No allocation and no work when nothing did.
+    /// Drains the events since the last call. Does not allocate.
     pub fn take_events(&mut self) -> std::vec::Drain<'_, Event> {
         self.events.drain(..)
     }
 
-    /// Has nothing happened since [`Self::take_events`]?
+    /// Returns whether there are no events to take.
     pub fn no_events(&self) -> bool {
         self.events.is_empty()
     }
 
-    /// Lets time pass: ends lock waits whose timeout is over and cleans up after dropped transactions. Call it when
-    /// [`Self::next_deadline`] has come, and now and then.
+    /// Expires lock waits, aborts dropped transactions and frees some memory. Call it at [`Self::next_deadline`], and
+    /// periodically.
     pub fn tick(&mut self) {
         self.reap();
         if let Some(txn) = self.leaving.last().map(|state| state.locks.txn) {
@@ -277,7 +278,7 @@ impl Shard {
         }
     }
 
-    /// When [`Self::tick`] has something to do next, on the clock's monotonic time in nanoseconds.
+    /// Returns when [`Self::tick`] next has work, in monotonic nanoseconds.
     pub fn next_deadline(&self) -> Option<u64> {
         if !self.leaving.is_empty() || self.locks.has_remains() {
             return Some(0);
@@ -291,17 +292,17 @@ impl Shard {
         self.last.at
     }
 
-    /// Its place in the history.
+    /// Returns the log index of the newest commit.
     pub fn newest_index(&self) -> LogIndex {
         self.last.index
     }
 
-    /// Everything up to here is durable.
+    /// Returns the position up to which everything is durable.
     pub fn durable_point(&self) -> Persisted {
         Persisted { index: self.durable.index, at: self.durable.at }
     }
 
-    /// No snapshot below this is open or will be opened: versions that only older snapshots see may be forgotten.
+    /// Returns the garbage collection watermark. No snapshot below it is open or will be opened.
     pub fn watermark(&self) -> Timestamp {
         if fault!(WatermarkIgnoresSnapshots) {
             return self.durable.at;
@@ -311,7 +312,7 @@ impl Shard {
         self.tide.as_ref().map_or(oldest, |tide| tide.floor(oldest))
     }
 
-    /// Transactions at work that may write: begun, past their first snapshot, not ended.
+    /// Returns the number of open read-write transactions that have taken a snapshot.
     pub fn writers(&self) -> usize {
         self.tracked.len()
     }
@@ -329,8 +330,9 @@ impl Shard {
         }
     }
 
-    /// Stops the shard after its log or an engine failed: the overlay is dropped, and every further call answers
-    /// [`TxnError::Poisoned`]. Commits that wait for durability have an unknown fate; open transactions did not happen.
+    /// Stops the shard after a log or engine failure. The overlay is dropped and every later call returns
+    /// [`TxnError::Poisoned`]. Commits that wait for durability have an unknown outcome, and open transactions are
+    /// aborted.
     pub fn poison(&mut self, reason: impl Into<String>) {
         if self.poisoned.is_some() {
             return;

@@ -1,4 +1,4 @@
-//! Snapshots that are read after their statement has ended: cursors.
+//! Pinned snapshots, which SQL cursors read after their statement has ended.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use cairn_base::Timestamp;
 use super::Shard;
 use crate::txn::Txn;
 
-/// How often each timestamp is pinned.
+/// The pin count of each timestamp.
 #[derive(Debug, Default)]
 pub(super) struct Pins(BTreeMap<Timestamp, usize>);
 
@@ -18,8 +18,9 @@ impl Pins {
 }
 
 impl Shard {
-    /// Keeps the versions that the transaction sees now until [`Self::unpin`], though the transaction may take newer snapshots or
-    /// end. Answers what to unpin. A serializable transaction keeps this snapshot from now on: what is still to be read is read at it.
+    /// Protects the transaction's current snapshot from garbage collection until [`Self::unpin`], even if the
+    /// transaction takes newer snapshots or ends. Returns the timestamp to unpin. A serializable transaction can no
+    /// longer advance its snapshot, because the cursor still reads at it.
     pub fn pin(&mut self, txn: &mut Txn) -> Timestamp {
         let state = txn.state_mut();
         state.pinned = true;
@@ -28,7 +29,7 @@ impl Shard {
         at
     }
 
-    /// Nobody reads at a timestamp that was pinned any more.
+    /// Releases a pin.
     pub fn unpin(&mut self, at: Timestamp) {
         if let Some(count) = self.pins.0.get_mut(&at) {
             *count -= 1;

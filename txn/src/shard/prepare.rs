@@ -1,23 +1,25 @@
-//! Commits in two phases: first a transaction promises that it can commit, then somebody decides.
+//! Two-phase commit. Once a transaction is prepared, nothing can prevent its commit.
 //!
 //! ```text
-//!   draft_prepare ---- PrepareDraft::encode ----> prepare ............................ decide
-//!   what it wrote,     any thread                 validate; store all of it as rows    commit: its record, as it was encoded then
-//!   locked and read                               keep the locks, watch what was read  abort: the rows go, nothing else
+//!   draft_prepare --- PrepareDraft::encode ---> prepare ......................... decide
+//!   takes writes,     on any thread             validates, stores it as rows,     commit: logs the stored record
+//!   locks and reads                             holds locks, protects reads       abort: deletes the rows
 //! ```
-//! What is prepared is stored by an ordinary commit, as rows of the space that the caller names. So it is durable when that
-//! commit is, images hold it when the log behind it has gone, and whoever applies the log has it, too. The record of the later
-//! commit stands in those rows as it will be logged, with the removal of these very rows in it: it needs only its timestamp.
-//! [`Shard::restore_prepared`] gives a stored transaction its locks and reads back, before the first session is served.
+//! An ordinary commit stores the prepared transaction as rows in a space that the caller chooses. It therefore becomes
+//! durable, is checkpointed and is replicated like any other data. The rows contain the final commit record, which
+//! includes the deletion of those rows and lacks only its timestamp. [`Shard::restore_prepared`] restores the locks and
+//! the read set before the first session is served.
 //!
-//! A prepared transaction cannot fail any more. What it has written and locked is safe behind its locks. What it has read must
-//! stay as it is until the decision, so a commit that writes there waits ([`TxnError::Undecided`]). A prepared
-//! transaction itself waits for nobody, so these waits close no circle.
+//! Locks protect a prepared transaction's writes. Its reads must stay valid until the decision, so a commit that would
+//! overwrite them waits ([`TxnError::Undecided`]). A prepared transaction never waits, so these waits cannot deadlock.
 //!
-//! Transactions over several shards go the same way: each shard prepares its part, and decides when all have. So one that is prepared
-//! here may have committed, and others after it. Whoever begins a transaction knows that and chooses the moment; a snapshot that moves on
-//! by itself does not, so its transaction is validated even if it has written nothing. And nobody commits ahead of such a
-//! [part](PrepareDraft::into_part) who has read what it replaces: whoever begins after the part's client was answered would have to see that commit, too.
+//! In a distributed transaction, each participant prepares its part and receives the decision later. A transaction that
+//! is prepared on this shard may thus have committed already, followed by others. This has two consequences:
+//! - The caller accounts for it when it chooses a transaction's first snapshot, but a snapshot that advances
+//!   automatically does not. Such a transaction is validated even if it wrote nothing.
+//! - A transaction that read what a [participant](PrepareDraft::into_part) overwrites may not commit before it.
+//!   Otherwise a transaction that begins after the participant's client was acknowledged would have to see that commit
+//!   too.
 
 use std::ops::Bound;
 use std::rc::Rc;
@@ -40,15 +42,16 @@ use crate::run::{Contents, Run};
 use crate::txn::{State, Txn};
 use crate::writeset::{SpaceChange, WriteSet};
 
-/// Longest row of a stored transaction.
+/// Maximum size of one row of a stored transaction.
 const PART_BYTES: usize = MIB;
 
-/// Where a prepared transaction is stored: rows whose keys begin with `key`. Row 0 holds the caller's note, the others the rest.
+/// The location of a prepared transaction: the rows whose keys start with `key`. Row 0 holds the caller's note, and the
+/// other rows hold the transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PreparedAt {
-    /// A space of an engine that keeps its rows.
+    /// A space of a persistent engine.
     pub space: SpaceId,
-    /// What their keys begin with; no other key does.
+    /// The key prefix. No other key starts with it.
     pub key: Vec<u8>,
 }
 
@@ -58,16 +61,16 @@ impl PreparedAt {
     }
 }
 
-/// What becomes of a prepared transaction.
+/// The outcome of a prepared transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Decision {
-    /// Everything that it wrote is there from now on.
+    /// COMMIT PREPARED.
     Commit,
-    /// Nothing of it ever was.
+    /// ROLLBACK PREPARED.
     Abort,
 }
 
-/// All that a transaction wrote, locked and read, on its way to being stored.
+/// The writes, locks and reads of a transaction, ready to be encoded for PREPARE.
 #[derive(Debug)]
 pub struct PrepareDraft {
     at: PreparedAt,
@@ -84,7 +87,7 @@ pub struct PrepareDraft {
 pub struct Proposal {
     at: PreparedAt,
     parts: u32,
-    /// What its commit will log.
+    /// The record that its commit will log.
     record: Encoded,
     reads: Watched,
     /// The rows that store it.
@@ -92,7 +95,8 @@ pub struct Proposal {
     is_part: bool,
 }
 
-/// A commit that met a prepared transaction. [`Shard::go_on`] ends it after the wait; dropped, it is aborted.
+/// A commit that is waiting for a prepared transaction. [`Shard::go_on`] resumes it. Dropping it aborts the
+/// transaction.
 #[derive(Debug)]
 #[must_use = "its transaction is aborted otherwise"]
 pub struct Unfinished {
@@ -106,7 +110,7 @@ enum Rest {
     Prepare(Box<Proposal>),
 }
 
-/// A transaction that awaits its decision.
+/// A prepared transaction that awaits its decision.
 pub(super) struct Undecided {
     at: PreparedAt,
     parts: u32,
@@ -114,35 +118,37 @@ pub(super) struct Undecided {
     writes: Run,
     reads: Watched,
     is_part: bool,
-    /// Only its locks are left.
+    /// Holds only the locks.
     state: Box<State>,
 }
 
 impl Undecided {
-    /// Does it write anything that another transaction has read?
+    /// Returns whether it writes anything in `reads`.
     fn replaces(&self, reads: &ReadSet) -> bool {
         reads.iter().any(|read| self.writes.touches(read.space, read.read))
     }
 }
 
 impl PrepareDraft {
-    /// Of a transaction over several shards, whose client may be answered before this one hears of the decision. That is not stored:
-    /// after a start the caller keeps readers away until it knows.
+    /// Marks this as one participant of a distributed transaction, whose client may be acknowledged before this shard
+    /// receives the decision. The mark is not stored: after a restart, the caller must block readers until it knows the
+    /// outcome.
     #[must_use]
     pub fn into_part(self) -> Self {
         Self { is_part: true, ..self }
     }
 
-    /// Is it worth another thread?
+    /// Returns whether it is large enough to encode on another thread.
     pub fn is_large(&self) -> bool {
         self.writes.len() + self.locks.len() >= KEYS_MIN
     }
 
-    /// Makes the records. Takes its time where very much was written.
+    /// Encodes the records. This is slow for a large transaction.
     pub fn encode(mut self) -> Proposal {
         let claims = self.locks.iter().map(|(_, _, key)| key.len() + 16).sum::<usize>()
             + self.reads.iter().map(|(_, range)| span_bytes(range)).sum::<usize>();
-        // One more than it takes, for what the removal of the parts itself adds. To remove a row that is not there is no error.
+        // Overestimates by one part, to cover the deletions of the parts themselves. Deleting a missing row is
+        // harmless.
         let parts = ((encoded_len(&self.writes) + claims) / PART_BYTES + 3) as u32;
         for part in 0..parts {
             self.writes.write(self.at.space, &self.at.part(part), None);
@@ -170,8 +176,8 @@ fn span_bytes(range: KeyRange<'_>) -> usize {
 }
 
 impl Shard {
-    /// Takes out what a transaction has done, for [`Self::prepare`]. Afterwards it can only be prepared or aborted. `note` is the
-    /// caller's, and stored with it.
+    /// Takes a transaction's writes, locks and reads for [`Self::prepare`]. After that it can only be prepared or
+    /// aborted. `note` is opaque data that is stored with it.
     pub fn draft_prepare(&self, txn: &mut Txn, at: PreparedAt, note: Vec<u8>) -> PrepareDraft {
         let state = txn.state_mut();
         let locks = self.locks.taken_since(&state.locks, 0).map(|(space, key, mode)| (space, mode, key.to_vec()));
@@ -183,8 +189,8 @@ impl Shard {
         PrepareDraft { at, note, writes, bytes_max: self.config.batch_bytes_max, locks, reads, is_part: false }
     }
 
-    /// The first phase: from now on the transaction can commit, whatever happens to others or to this process, once
-    /// [`Commit::wait`] is durable. An error has aborted it, except for [`TxnError::Undecided`].
+    /// Prepares a transaction. Once [`Commit::wait`] is durable, neither a conflict nor a crash can prevent its commit.
+    /// Any error except [`TxnError::Undecided`] aborts it.
     pub fn prepare(&mut self, txn: Txn, proposal: Proposal) -> Result<Commit, TxnError> {
         self.reap();
         let mut state = txn.into_state();
@@ -214,7 +220,7 @@ impl Shard {
             return Err(self.refuse(Conflict::ConcurrentUpdate));
         }
         self.validate(state).map_err(|conflict| self.refuse(conflict))?;
-        // The order of decisions is not ours to choose: neither may write what the other has read.
+        // Decisions can arrive in any order, so neither transaction may write what the other has read.
         let meets = |other: &Undecided| {
             writes_into(proposal.record.record(), &other.reads)
                 || proposal.reads.iter().any(|(space, range)| other.writes.touches(space, Read::Range(range)))
@@ -230,7 +236,8 @@ impl Shard {
         Ok((commit, Stored { at, parts, bytes, contents, reads, is_part }))
     }
 
-    /// The second phase. [`TxnError::LogFull`] and [`TxnError::LogRefused`] have decided nothing: ask again.
+    /// Commits or aborts a prepared transaction. After [`TxnError::LogFull`] or [`TxnError::LogRefused`] it is still
+    /// prepared, and the caller should retry.
     pub fn decide(&mut self, at: &PreparedAt, decision: Decision) -> Result<Commit, TxnError> {
         self.check_alive()?;
         let slot = self.undecided.iter().position(|undecided| undecided.at == *at);
@@ -286,8 +293,8 @@ impl Shard {
         self.commit(txn)
     }
 
-    /// Takes up a transaction that was prepared before the start (or by the leader before this one): `body` is what its rows hold
-    /// behind the note, in their order. To be called before anybody else may lock or write.
+    /// Restores a transaction that was prepared before a restart or by the previous leader. `body` is the concatenation
+    /// of its rows after the note. Call it before any other transaction can lock or write.
     pub fn restore_prepared(&mut self, at: PreparedAt, body: &[u8]) -> Result<(), RestoreError> {
         let Body { record, locks, reads } = Body::parse(body)?;
         RecordView::parse(record)?.ops().try_for_each(|op| op.map(drop))?;
@@ -338,33 +345,34 @@ impl Shard {
         self.note_obstacles();
     }
 
-    /// Will a prepared transaction have written into a space if it commits?
+    /// Returns whether the commit of a prepared transaction would write to `space`.
     pub fn may_write(&self, at: &PreparedAt, space: SpaceId) -> bool {
         let found = self.undecided.iter().find(|undecided| undecided.at == *at);
         found.is_some_and(|undecided| undecided.writes.touches(space, Read::Range(KeyRange::ALL)))
     }
 
-    /// Who holds the locks of a prepared transaction.
+    /// Returns the id under which a prepared transaction holds its locks.
     pub fn prepared_txn(&self, at: &PreparedAt) -> Option<TxnId> {
         self.undecided.iter().find(|undecided| undecided.at == *at).map(|undecided| undecided.txn)
     }
 
-    /// Will a prepared transaction have written this key if it commits? Whatever its commit removes must stay until then.
+    /// Returns whether the commit of any prepared transaction would write this key. A row that such a commit deletes
+    /// must remain until then.
     pub fn may_write_key(&self, space: SpaceId, key: &[u8]) -> bool {
         self.undecided.iter().any(|undecided| undecided.writes.touches(space, Read::Point(key)))
     }
 
-    /// Transactions that are prepared and not decided.
+    /// Returns the number of prepared transactions.
     pub fn undecided(&self) -> usize {
         self.undecided.len()
     }
 
-    /// The last key of a space that prepared transactions will write: for those who number rows.
+    /// Returns the largest key in `space` that prepared transactions would write. Used to allocate row ids.
     pub fn last_undecided_key(&self, space: SpaceId) -> Option<&[u8]> {
         self.undecided.iter().filter_map(|undecided| undecided.writes.last_key(space)).max()
     }
 
-    /// Ends a commit that had to wait.
+    /// Resumes a commit or prepare that waited for a prepared transaction.
     pub fn go_on(&mut self, unfinished: Unfinished) -> Result<Commit, TxnError> {
         match unfinished.rest {
             Rest::Commit(encoded) => self.end_with(unfinished.txn, encoded),
@@ -372,13 +380,12 @@ impl Shard {
         }
     }
 
-    /// What the last [`TxnError::Undecided`] was about. To be taken at once.
+    /// Takes the commit that has just returned [`TxnError::Undecided`]. Call it immediately after that error.
     pub fn take_unfinished(&mut self) -> Option<Unfinished> {
         self.unfinished.take()
     }
 
-    /// Is anything in the way of a commit? Asked only when there may be: after a space was dropped, or while a prepared
-    /// transaction awaits its decision.
+    /// Checks a commit against dropped spaces and prepared transactions. Called only if there are any.
     pub(super) fn check_obstacles(&mut self, state: &mut State, encoded: &mut Option<Encoded>) -> Result<(), TxnError> {
         match encoded {
             None => self.check_spaces(&state.writes)?,
@@ -409,14 +416,15 @@ impl Shard {
         }
     }
 
-    /// 40001 where a prepared transaction has written to a space that is to go. Locks above this layer see to that; but its commit
-    /// cannot be refused, and no later start could get past it.
+    /// Fails with 40001 if a prepared transaction has written to a space that is being dropped. Table locks normally
+    /// prevent this, but the prepared commit cannot be rejected, and recovery could not get past it.
     fn check_promised_spaces(&mut self, mut dropped: impl Iterator<Item = SpaceId>) -> Result<(), TxnError> {
         let is_written = |space| self.undecided.iter().any(|one| one.writes.touches(space, Read::Range(KeyRange::ALL)));
         if dropped.any(is_written) { Err(self.refuse(Conflict::ConcurrentUpdate)) } else { Ok(()) }
     }
 
-    /// 40001 unless all that a transaction without writes has read is so now, whatever becomes of those that are prepared.
+    /// Fails with 40001 unless the reads of a transaction without writes are valid now, whatever the outcome of the
+    /// prepared transactions.
     #[cold]
     pub(super) fn check_nothing_missed(&mut self, state: &mut State) -> Result<(), TxnError> {
         self.validate(state).map_err(|conflict| self.refuse(conflict))?;
@@ -425,7 +433,7 @@ impl Shard {
         if is_missed { Err(self.refuse(Conflict::ReadWriteDependency)) } else { Ok(()) }
     }
 
-    /// Queues a commit behind the decision on a prepared transaction, and takes its state out for [`Self::take_unfinished`].
+    /// Queues a commit behind a prepared transaction's decision, and saves its state for [`Self::take_unfinished`].
     fn wait_for_decision(&mut self, state: &mut State, rest: Rest, (space, other): (SpaceId, TxnId)) -> TxnError {
         let deadline = state.lock_timeout_nanos.map(|timeout| self.clock.monotonic_nanos().saturating_add(timeout));
         let key = decision_key(other);
@@ -458,7 +466,7 @@ struct Stored {
     is_part: bool,
 }
 
-/// Whoever waits for a decision waits for this lock. Its key is none of a row.
+/// Returns the key of the lock on which commits wait for a decision. No row has this key.
 fn decision_key(txn: TxnId) -> Vec<u8> {
     [&b"undecided"[..], &txn.0.to_be_bytes()].concat()
 }
@@ -467,7 +475,7 @@ fn undecided_run(bytes: Arc<[u8]>, contents: Contents) -> Run {
     Run::new(Rc::new(Record { bytes, at: Timestamp::ZERO, index: LogIndex::ZERO }), contents)
 }
 
-/// Does a record write what somebody has read?
+/// Returns whether a record writes any key in `reads`.
 fn writes_into(record: &[u8], reads: &Watched) -> bool {
     crate::record::ops(record).any(|(_, op)| match op {
         Op::Put { space, key, .. } | Op::Delete { space, key } => reads.contains(space, key),
@@ -476,14 +484,14 @@ fn writes_into(record: &[u8], reads: &Watched) -> bool {
 }
 
 impl Proposal {
-    /// Keys of the rows that the decision will remove; there may be more than it finds.
+    /// Returns the keys that the decision will delete. Some of them may not exist.
     pub fn removes(&self) -> impl Iterator<Item = Vec<u8>> {
         (0..self.parts).map(|part| self.at.part(part))
     }
 }
 
 impl Unfinished {
-    /// Gives it up.
+    /// Abandons the commit and returns its transaction.
     pub fn into_txn(self) -> Txn {
         self.txn
     }

@@ -16,13 +16,14 @@ use crate::sight::Sight;
 use crate::txn::{Guard, State, Txn};
 
 impl Shard {
-    /// Reads one row at the transaction's snapshot. On `Ok(true)` its bytes have been appended to `out`; on `Ok(false)` and
-    /// on an error `out` is as it was.
+    /// Reads one row at the transaction's snapshot. On `Ok(true)` the row is appended to `out`; otherwise `out` is
+    /// unchanged.
     pub fn get(&self, txn: &Txn, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Result<bool, TxnError> {
         self.get_seen(txn, space, key, None, out)
     }
 
-    /// The same for a reader that uses only what `sight` sees of the row: changes of the rest are no conflicts.
+    /// Like [`Self::get`], for a reader that uses only the columns in `sight`. Changes to other columns do not conflict
+    /// with this read.
     pub fn get_seen(
         &self,
         txn: &Txn,
@@ -86,10 +87,9 @@ impl Shard {
         self.scan_at(state, space, range, direction, self.last.at, false)
     }
 
-    /// Reads the newest version of a key, own writes first, at any isolation level, and remembers nothing. For checks
-    /// whose answer a lock of this transaction keeps true until it ends: uniqueness under `Update` on the key, existence of
-    /// a referenced row under `KeyShare`. Such a check holds at commit by itself; remembering the read would only
-    /// report changes of the row that do not matter.
+    /// Reads the newest version of a key, including own writes, at any isolation level and without recording the read.
+    /// Use it for checks that one of this transaction's locks keeps true: uniqueness under `Update` on the key, or the
+    /// existence of a referenced row under `KeyShare`. Recording such a read would only cause false conflicts.
     pub fn get_locked(&self, txn: &Txn, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Result<bool, TxnError> {
         let state = self.reading(txn)?;
         match own_row(state, space, key, out) {
@@ -98,7 +98,7 @@ impl Shard {
         }
     }
 
-    /// [`Self::get_locked`] without the transaction's own writes: the row as it will be if this transaction fails.
+    /// Like [`Self::get_locked`], but ignores the transaction's own writes.
     pub fn get_committed(&self, txn: &Txn, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Result<bool, TxnError> {
         let state = self.reading(txn)?;
         if state.writes.created(space) {
@@ -107,7 +107,8 @@ impl Shard {
         self.get_at(state, space, key, self.last.at, out)
     }
 
-    /// [`Self::get_locked`] for a range: whoever writes there holds a lock of which this transaction holds the other side.
+    /// Like [`Self::get_locked`], for a range. The transaction must hold a lock that conflicts with every writer of
+    /// that range.
     pub fn scan_locked<'a>(
         &'a self,
         txn: &'a Txn,
@@ -119,7 +120,7 @@ impl Shard {
         self.scan_at(state, space, range, direction, self.last.at, false)
     }
 
-    /// At commit, at any isolation level, nothing in `range` may have changed since the snapshot; otherwise 40001.
+    /// Makes the commit fail with 40001, at any isolation level, if anything in `range` has changed since the snapshot.
     pub fn guard(&self, txn: &Txn, space: SpaceId, range: KeyRange<'_>) -> Result<(), TxnError> {
         let state = self.reading(txn)?;
         if state.tracking {
@@ -130,9 +131,8 @@ impl Shard {
         Ok(())
     }
 
-    /// The task that reads a range of rows into memory on a reader pool, at the transaction's snapshot; for executors
-    /// that know what they will need. `None` when the space's engine holds everything in memory,
-    /// or does not know the space yet.
+    /// Returns a task that loads a range of rows into memory on a reader pool, for executors that know what they will
+    /// read. Returns `None` if the engine holds everything in memory or has not created the space yet.
     pub fn prefetch(
         &self,
         txn: &Txn,
@@ -149,8 +149,7 @@ impl Shard {
         Ok(in_engine.then(task))
     }
 
-    /// The task that reads several rows into memory, as [`Self::prefetch`] does for a range: for executors that walk an
-    /// index and know which rows come next.
+    /// Like [`Self::prefetch`], for a list of keys. Used by index scans, which know the rows that they will read next.
     pub fn prefetch_keys(&self, txn: &Txn, space: SpaceId, keys: Vec<Vec<u8>>) -> Result<Option<ReadTask>, TxnError> {
         let engine = self.engines.of(space)?;
         let in_engine = engine.resident && self.overlay.creation(space).is_none();
@@ -171,7 +170,7 @@ impl Shard {
         state.guards.borrow_mut().push(Guard { since, space, range });
     }
 
-    /// Reads below the own writes.
+    /// Reads a committed row from the overlay or the engine, ignoring the transaction's own writes.
     pub(super) fn get_at(
         &self,
         state: &State,
@@ -189,7 +188,7 @@ impl Shard {
             }
         }
         if let Some(index) = self.overlay.creation(space) {
-            // The engine does not know the space yet, whether the snapshot is older than it or not.
+            // The engine has not created the space yet, regardless of the snapshot's age.
             state.depends_on(index);
             return Ok(false);
         }
@@ -252,15 +251,15 @@ impl Shard {
         }
     }
 
-    /// The oldest commit that a snapshot at `at` sees and the engine of `space` has not applied: only what was written
-    /// since can stand in the overlay.
+    /// Returns the oldest commit that is visible at `at` and not yet applied by the engine of `space`. Only keys
+    /// written since then can be in the overlay.
     fn oldest_unapplied(&self, space: SpaceId, at: Timestamp) -> Option<Timestamp> {
         let oldest = self.progress(space.engine())?.unapplied.front()?.at;
         (oldest <= at).then_some(oldest)
     }
 }
 
-/// What the transaction itself wrote to `key`; `None` when the committed state has to be asked.
+/// Reads the transaction's own write of `key`. Returns `None` if the committed state must be read instead.
 fn own_row(state: &State, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Option<bool> {
     if state.writes.is_empty() {
         return None;

@@ -1,4 +1,4 @@
-//! Recovery: records from the log go to the engines before service starts.
+//! Recovery: replaying log records into the engines before the first transaction.
 
 use cairn_base::{EngineCode, LogIndex, Timestamp};
 use cairn_engine_api::{Persisted, Stamp};
@@ -11,10 +11,10 @@ use crate::window::Window;
 /// A record could not be replayed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// Not a record, or an engine failed.
+    /// The record is malformed, or an engine failed.
     #[error("replay record {}: {source}", index.0)]
     Apply {
-        /// The record's place.
+        /// The record's log index.
         index: LogIndex,
         /// What went wrong.
         #[source]
@@ -23,15 +23,15 @@ pub enum ReplayError {
     /// Records must come in log order with rising timestamps.
     #[error("record {} at {} does not follow record {} at {}", index.0, at.0, last.index.0, last.at.0)]
     Order {
-        /// The record's place.
+        /// The record's log index.
         index: LogIndex,
         /// The record's timestamp.
         at: Timestamp,
         /// What was replayed before.
         last: Persisted,
     },
-    /// An engine kept records that the log has lost. New records would get their places, and the engine would take
-    /// them for what it already has.
+    /// An engine has persisted records that the log has lost. New records would reuse their indexes, and the engine
+    /// would skip them as already applied.
     #[error(
         "engine {} has applied record {}, but the log ends at record {}: the log has lost its tail",
         engine.0, applied.index.0, last.index.0
@@ -39,7 +39,7 @@ pub enum ReplayError {
     EngineAhead {
         /// The engine.
         engine: EngineCode,
-        /// What it has.
+        /// The position that it has persisted.
         applied: Persisted,
         /// Where the log ends.
         last: Persisted,
@@ -47,9 +47,8 @@ pub enum ReplayError {
 }
 
 impl Shard {
-    /// Applies one record of the log to the engines that lack it, slow ones too (this blocks), and moves the clock past
-    /// it. Records come in log order, before the first transaction; those that an engine already has are skipped by
-    /// that engine.
+    /// Applies one log record to the engines that have not persisted it, and advances the commit timestamp. Blocks on
+    /// slow engines. Records must be passed in log order, before the first transaction.
     pub fn replay(&mut self, record: &[u8], index: LogIndex) -> Result<(), ReplayError> {
         assert!(self.last_txn == 0, "recovery comes before the first transaction");
         let failed = |source| ReplayError::Apply { index, source };
@@ -73,7 +72,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The log has no more records: checks that no engine is ahead of it. Call it before the first transaction.
+    /// Checks, at the end of the log, that no engine is ahead of it. Call it before the first transaction.
     pub fn finish_recovery(&self) -> Result<(), ReplayError> {
         let last = self.durable_point();
         for (engine, registered) in self.engines.slots() {

@@ -8,7 +8,7 @@ use crate::locks::LockMode;
 use crate::txn::{Savepoint, SavepointId, State, Txn};
 
 impl Shard {
-    /// Opens a savepoint. Names, and what happens when one is used twice, are the session's business.
+    /// Opens a savepoint. The session handles savepoint names.
     pub fn savepoint(&mut self, txn: &mut Txn) -> SavepointId {
         let state = txn.state_mut();
         self.locks.settle(&mut state.locks);
@@ -19,9 +19,9 @@ impl Shard {
         id
     }
 
-    /// Undoes everything written since the savepoint, releases the locks taken since, and closes the savepoints opened
-    /// since; the savepoint itself stays open. Reads stay remembered, because the client has seen them; so does what
-    /// only a lock kept true ([`Shard::get_locked`]), which becomes a remembered read as the lock goes.
+    /// Undoes the writes, releases the locks and closes the savepoints made since `savepoint`, which stays open. Reads
+    /// remain in the read set, because the client has seen their results. A read that relied on a released lock
+    /// ([`Shard::get_locked`]) is added to the read set.
     pub fn rollback_to(&mut self, txn: &mut Txn, savepoint: SavepointId) -> Result<(), TxnError> {
         let state = txn.state_mut();
         let depth = find(state, savepoint)?;
@@ -40,13 +40,13 @@ impl Shard {
                 .for_each(|(space, key, _)| reads.point(space, key, None));
         }
         self.locks.release_to(&mut state.locks, locks, &mut self.events);
-        // The statement that failed is over: a restart must not return to where it began.
+        // The failed statement has ended, so a restart must not return to its start.
         state.statement.start = state.marks();
         state.statement.kept = state.statement.start;
         Ok(())
     }
 
-    /// Closes a savepoint and those opened since; what was done since becomes part of what is around it.
+    /// Closes a savepoint and all later ones, without undoing their work.
     pub fn release(&mut self, txn: &mut Txn, savepoint: SavepointId) -> Result<(), TxnError> {
         let state = txn.state_mut();
         let depth = find(state, savepoint)?;
@@ -56,6 +56,6 @@ impl Shard {
 }
 
 fn find(state: &State, savepoint: SavepointId) -> Result<usize, TxnError> {
-    // Identities rise, so the open ones are in order.
+    // Ids increase, so the open savepoints are sorted.
     state.savepoints.binary_search_by_key(&savepoint.0, |open| open.id.0).map_err(|_| TxnError::NoSuchSavepoint)
 }

@@ -1,4 +1,4 @@
-//! One shard writes the engines, others on other cores read them: see [`Tide`](crate::Tide).
+//! Sharing engines with reader cores: one shard writes them and others read them. See [`Tide`](crate::Tide).
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ impl Shard {
         self.tell();
     }
 
-    /// Another core's shard writes these engines, and everything up to `at` is there: the next statement reads that.
+    /// On a reader core, makes the next statement read at `at`. The writing shard must have applied everything up to
+    /// it.
     pub fn stand_at(&mut self, at: Timestamp) {
         if at > self.last.at {
             let moment = Snapshot { at, index: self.last.index };
@@ -23,7 +24,7 @@ impl Shard {
         }
     }
 
-    /// Tells other cores up to where they can read. Slow engines are not for them.
+    /// Publishes the timestamp up to which reader cores can read. They do not read slow engines.
     pub(super) fn tell(&self) {
         let Some(tide) = &self.tide else { return };
         let is_there = |(code, registered): (cairn_base::EngineCode, &crate::engines::Registered)| {

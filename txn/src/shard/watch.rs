@@ -1,4 +1,4 @@
-//! For those who watch: who holds what, and who waits for whom.
+//! Lock monitoring: which transactions hold locks and which wait for them.
 
 use cairn_base::SpaceId;
 use rustc_hash::FxHashSet;
@@ -9,29 +9,29 @@ use crate::locks::{LockMode, TxnId};
 /// A lock that a transaction holds or waits for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SeenLock {
-    /// Whose it is.
+    /// The transaction that holds or requests it.
     pub txn: TxnId,
-    /// Where.
+    /// The space of the key.
     pub space: SpaceId,
-    /// On which key.
+    /// The locked key.
     pub key: Vec<u8>,
-    /// How strong.
+    /// The lock mode.
     pub mode: LockMode,
-    /// Held, or waited for.
+    /// Whether it is held rather than awaited.
     pub granted: bool,
 }
 
-/// All locks at one moment.
+/// A listing of all locks.
 #[derive(Clone, Debug, Default)]
 pub struct SeenLocks {
-    /// Those in spaces that were asked for one by one, and all that are waited for.
+    /// The locks in the spaces that were requested in detail, and all awaited locks.
     pub each: Vec<SeenLock>,
-    /// Who holds locks in which of the other spaces.
+    /// The transactions that hold locks in each other space.
     pub owners: FxHashSet<(TxnId, SpaceId)>,
 }
 
 impl Shard {
-    /// All locks. `each`: those of this space are listed one by one; of others there may be millions.
+    /// Lists all locks. `each` selects the spaces whose locks are listed individually; others may have millions.
     pub fn seen_locks(&self, each: impl Fn(SpaceId) -> bool) -> SeenLocks {
         self.locks.seen(each)
     }
@@ -41,7 +41,7 @@ impl Shard {
         self.locks.waits_in(txn)
     }
 
-    /// The transactions that one waits for. (Of those who wait before it, the nearest.)
+    /// Returns the transactions that `txn` waits for: the conflicting holders and the nearest conflicting waiter.
     pub fn blockers(&self, txn: TxnId) -> Vec<TxnId> {
         self.locks.blockers(txn)
     }

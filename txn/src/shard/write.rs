@@ -11,10 +11,10 @@ use crate::mode::Access;
 use crate::txn::{Admitted, State, Txn};
 use crate::writeset::SpaceChange;
 
-/// Engines are asked for this many bytes at a time.
+/// Minimum number of bytes that one admission request asks for.
 const CREDIT_BYTES: u64 = 64 * KIB as u64;
 
-/// How long a session that met a busy engine waits at most before it tries again, in nanoseconds.
+/// Maximum time before a session that found an engine busy retries, in nanoseconds.
 const BUSY_RETRY_NANOS: u64 = 10_000_000;
 
 impl Shard {
@@ -24,12 +24,12 @@ impl Shard {
         self.write(txn.state_mut(), space, key, Some(value))
     }
 
-    /// Writes a row whose key nobody else can know of (a fresh row id), so that it needs no lock.
+    /// Writes a row without a lock. No other transaction may know the key, as with a new row id.
     pub fn put_fresh(&self, txn: &mut Txn, space: SpaceId, key: &[u8], value: &[u8]) -> Result<(), TxnError> {
         self.write(txn.state_mut(), space, key, Some(value))
     }
 
-    /// Deletes a row. The key must be locked in mode `NoKeyUpdate` or `Update`. Deleting what is not there is no error.
+    /// Deletes a row. The key must be locked in mode `NoKeyUpdate` or `Update`. Deleting a missing row is not an error.
     pub fn delete(&self, txn: &mut Txn, space: SpaceId, key: &[u8]) -> Result<(), TxnError> {
         self.debug_check_lock(txn, space, key);
         self.write(txn.state_mut(), space, key, None)
@@ -54,8 +54,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Drops a space at commit, with all that this transaction wrote to it. The caller holds the table's lock in mode
-    /// `Update`, so that nobody else reads or writes there.
+    /// Drops a space at commit, including this transaction's writes to it. The caller must hold the table's lock in
+    /// mode `Update`, which excludes all other readers and writers.
     pub fn drop_space(&self, txn: &mut Txn, space: SpaceId) -> Result<(), TxnError> {
         self.writable(txn.state())?;
         self.engines.of(space)?;
@@ -83,8 +83,8 @@ impl Shard {
         }
     }
 
-    /// Spends admitted bytes, and asks the engine for more when they are used up. A deletion frees memory in the
-    /// end, so a full engine takes it.
+    /// Charges `bytes` to the transaction's credit, and requests more from the engine when it runs out. A full engine
+    /// accepts deletions, because they eventually free memory.
     fn admit(&self, state: &mut State, space: SpaceId, bytes: u64, deletes: bool) -> Result<(), TxnError> {
         let registered = self.engines.of(space)?;
         if !registered.admission {
@@ -110,7 +110,8 @@ impl Shard {
         Ok(())
     }
 
-    /// 53100 while an engine of one of these spaces finds no space on its disk: what waits for it to catch up would wait for long.
+    /// Fails with 53100 if the engine of any of these spaces has a full disk, because waiting for it could take
+    /// indefinitely.
     pub fn check_disk(&self, spaces: &[SpaceId]) -> Result<(), TxnError> {
         for space in spaces {
             let admission = self.engines.of(*space)?.engine.capabilities().admission;
@@ -136,7 +137,7 @@ impl Shard {
     }
 }
 
-/// Where `state` keeps what `engine` has admitted.
+/// Returns the index of `engine` in `state.admitted`, adding an entry if necessary.
 fn admitted_slot(state: &mut State, engine: EngineCode) -> usize {
     let found = state.admitted.iter().position(|admitted| admitted.engine == engine);
     found.unwrap_or_else(|| {

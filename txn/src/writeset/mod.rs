@@ -1,4 +1,4 @@
-//! What a transaction has written: new versions by key, in order, with everything needed to undo.
+//! The write set: a transaction's new versions in key order, with undo information.
 //!
 //! ```text
 //!   arena    | space key | value | space key | value | value' |    append-only; a savepoint is a place in it
@@ -33,13 +33,13 @@ pub(crate) struct WriteSet {
     order: Order,
     undo: Blocks<(u32, Value)>,
     spaces: Vec<SpaceChange>,
-    /// Where each of these changes was made.
+    /// The position at which each space change was made.
     spaces_at: Vec<WriteMark>,
-    /// Rows that are not here any more.
+    /// The state of the bulk load, whose rows are no longer buffered.
     ahead: Option<Arc<Ahead>>,
     /// Bytes that the entries would take in a record, roughly; only ever an over-estimate.
     bytes: usize,
-    /// Has anything been written, or taken back, since [`Self::clear`]? Most transactions only read.
+    /// Whether anything was written or rolled back since [`Self::clear`]. Most transactions only read.
     used: bool,
 }
 
@@ -64,32 +64,32 @@ pub(crate) enum SpaceChange {
     Dropped(SpaceId),
 }
 
-/// What has gone [ahead](crate::shard::ahead) of a transaction.
+/// The state of a transaction's [bulk load](crate::shard::ahead).
 #[derive(Debug)]
 pub(crate) struct Ahead {
-    /// Spaces of its own that engines know already.
+    /// The spaces created by the transaction that already exist in their engines.
     pub(crate) spaces: Vec<SpaceId>,
-    /// They have everything that it had written by this commit.
+    /// The timestamp of the last bulk-load record.
     pub(crate) upto: Timestamp,
-    /// Its place in the log.
+    /// The log index of that record.
     pub(crate) index: LogIndex,
-    /// The row that names the spaces.
+    /// The key of the marker row, which lists the spaces.
     pub(crate) note: (SpaceId, Vec<u8>),
 }
 
-/// A place in a transaction's writes.
+/// A position in a transaction's write set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct WriteMark {
     arena: At,
     entries: usize,
     undo: usize,
-    /// Changes of spaces before it.
+    /// The number of earlier space changes.
     pub(crate) spaces: usize,
     bytes: usize,
 }
 
 impl WriteMark {
-    /// Is this place in what there was at the other one?
+    /// Returns whether this position is at or before `other`.
     pub(crate) fn is_within(&self, other: &WriteMark) -> bool {
         self.entries <= other.entries && self.undo <= other.undo && self.spaces <= other.spaces
     }
@@ -98,14 +98,14 @@ impl WriteMark {
 /// A written key: its row, or `None` where it was deleted.
 pub(crate) type Written<'a> = Option<&'a [u8]>;
 
-/// A key that a transaction has written since some place in its writes.
+/// A key that a transaction has written since a [`WriteMark`].
 #[derive(Clone, Copy, Debug)]
 pub struct Rewritten<'a> {
-    /// Where it is.
+    /// Its space.
     pub space: SpaceId,
     /// The key.
     pub key: &'a [u8],
-    /// What the transaction had written to it before; `None`: nothing, so that it had what was committed.
+    /// The transaction's write of it before the mark, or `None` if there was none.
     pub before: Option<Option<&'a [u8]>>,
     /// Its row, or `None` where it is deleted.
     pub now: Option<&'a [u8]>,
@@ -157,7 +157,7 @@ impl WriteSet {
         &self.spaces
     }
 
-    /// Did this transaction create `space`? Then neither engine nor overlay knows it.
+    /// Returns whether this transaction created `space`.
     pub(crate) fn created(&self, space: SpaceId) -> bool {
         self.spaces.iter().any(|change| matches!(change, SpaceChange::Created(created, _) if *created == space))
     }
@@ -166,28 +166,29 @@ impl WriteSet {
         self.spaces.iter().any(|change| matches!(change, SpaceChange::Dropped(dropped) if *dropped == space))
     }
 
-    /// Did this transaction create `space`, and has nothing of it gone ahead? Then all its rows are here.
+    /// Returns whether this transaction created `space` and has not bulk-loaded it, so that all its rows are in the
+    /// write set.
     pub(crate) fn has_whole(&self, space: SpaceId) -> bool {
         self.created(space) && !self.is_ahead(space)
     }
 
-    /// Are rows of this space in its engine that nobody but this transaction may see?
+    /// Returns whether `space` has bulk-loaded rows in its engine, which only this transaction can see.
     pub(crate) fn is_ahead(&self, space: SpaceId) -> bool {
         self.ahead.as_ref().is_some_and(|ahead| ahead.spaces.contains(&space))
     }
 
-    /// What has gone ahead.
+    /// Returns the state of the bulk load.
     pub(crate) fn ahead(&self) -> Option<&Arc<Ahead>> {
         self.ahead.as_ref()
     }
 
-    /// Replaces it.
+    /// Replaces the state of the bulk load and returns the old one.
     pub(crate) fn set_ahead(&mut self, ahead: Option<Arc<Ahead>>) -> Option<Arc<Ahead>> {
         self.used |= ahead.is_some();
         std::mem::replace(&mut self.ahead, ahead)
     }
 
-    /// The moment at which a transaction reads a space, if it reads others at `snapshot`.
+    /// Returns the timestamp at which to read `space`: `snapshot`, or later if that is needed to see bulk-loaded rows.
     pub(crate) fn moment(&self, space: SpaceId, snapshot: Timestamp) -> Timestamp {
         match &self.ahead {
             Some(ahead) if ahead.spaces.contains(&space) => snapshot.max(ahead.upto),
@@ -244,13 +245,13 @@ impl WriteSet {
         self.order.between(self.lower_bound(space, b""), self.upper_end(space))
     }
 
-    /// Where the change of this number was made among [`Self::spaces`].
+    /// Returns the position at which the space change with this index was made.
     pub(crate) fn space_mark(&self, number: usize) -> WriteMark {
         self.spaces_at[number]
     }
 
-    /// Takes everything out, and keeps what was there at `mark` and what was written since to other spaces than `going`. Marks up to
-    /// this one stay good. All spaces are still created and dropped.
+    /// Returns the whole write set, and retains its contents up to `mark`, later writes to spaces other than `going`,
+    /// and all space changes. Marks up to `mark` remain valid.
     pub(crate) fn part(&mut self, mark: WriteMark, going: &[SpaceId]) -> WriteSet {
         let kept = self.beginning(mark);
         let whole = std::mem::replace(self, kept);
@@ -260,8 +261,8 @@ impl WriteSet {
         whole
     }
 
-    /// What was written to the first space of each pair was written to the second, which the transaction has just created. Marks from
-    /// before are worth nothing any more.
+    /// Moves the writes from the first space of each pair to the second, which the transaction has just created.
+    /// Invalidates all marks.
     pub(crate) fn rename(&mut self, pairs: &[(SpaceId, SpaceId)]) {
         for number in 0..self.entries.len() {
             let head = self.arena.get_mut(self.entries.get(number).key_at, SPACE_BYTES as u32);
@@ -270,7 +271,7 @@ impl WriteSet {
             }
         }
         let mut entries: Vec<u32> = self.order.iter().collect();
-        // Those of one space are in order already.
+        // The sort is stable, and the entries of each space are already in order.
         entries.sort_by_key(|entry| self.key(*entry).0);
         let mut order = Order::default();
         entries.into_iter().for_each(|entry| order.insert(order.end(), self.head(entry), entry));
@@ -282,7 +283,7 @@ impl WriteSet {
         }
     }
 
-    /// A copy of what there was at `mark`, with all changes of spaces.
+    /// Copies the write set as it was at `mark`, with all space changes.
     fn beginning(&self, mark: WriteMark) -> Self {
         let mut entries = self.entries.beginning(mark.entries);
         for at in (mark.undo..self.undo.len()).rev() {
@@ -344,7 +345,7 @@ impl WriteSet {
         self.bytes = mark.bytes;
     }
 
-    /// Forgets everything and keeps a little memory for the next transaction.
+    /// Removes everything and retains a little memory for the next transaction.
     pub(crate) fn clear(&mut self) {
         if !std::mem::take(&mut self.used) {
             return;
@@ -359,12 +360,12 @@ impl WriteSet {
         self.bytes = 0;
     }
 
-    /// Does it take long to forget all this?
+    /// Returns whether clearing it would take long.
     pub(crate) fn is_large(&self) -> bool {
         self.arena.is_large() || self.entries.is_large()
     }
 
-    /// Gives back a part of what very many writes take, which are not needed any more; `false`: the rest is little.
+    /// Frees part of a large write set that is no longer needed. Returns whether it is still large.
     pub(crate) fn shed(&mut self) -> bool {
         self.arena.shed() | self.entries.shed() | self.undo.shed()
     }
@@ -421,7 +422,7 @@ impl WriteSet {
         })
     }
 
-    /// The place behind the last key of `space`.
+    /// Returns the position after the last key of `space`.
     fn upper_end(&self, space: SpaceId) -> Place {
         match space.0.checked_add(1) {
             Some(next) => self.lower_bound(SpaceId(next), b""),

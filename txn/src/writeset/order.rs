@@ -1,12 +1,12 @@
-//! An order over numbered entries whose keys live elsewhere (in an arena): a B-tree of two levels.
+//! A two-level B-tree of entry numbers whose keys are stored in an arena.
 //!
 //! ```text
 //!   lasts:  [      c ] [    f ] [      z ]     the beginning of each chunk's last key
 //!   chunks: [ a b  c ] [ d  f ] [ g x  z ]     beginnings of keys, in order, at most CHUNK in each
 //!           [ 4 0  7 ] [ 2  9 ] [ 1 3  8 ]     numbers of entries
 //! ```
-//! Most keys are told apart by their beginnings, so that a search in very many hardly ever looks at the keys themselves. A small transaction
-//! has one chunk: a sorted vector. Inserting in key order, as COPY does, appends.
+//! Most keys differ in their prefixes, so a search rarely reads the keys themselves. A small transaction has one chunk,
+//! which is a sorted vector. Inserting in key order, as COPY does, appends.
 
 use std::cmp::Ordering;
 
@@ -15,7 +15,7 @@ use cairn_base::SpaceId;
 /// Most entries of a chunk.
 const CHUNK: usize = 512;
 
-/// The beginning of a key, its space included: as a number it has the keys' order, but for keys that begin alike.
+/// Returns the space and the first 12 bytes of a key as a number. It orders keys unless their prefixes are equal.
 pub(super) fn head(space: SpaceId, key: &[u8]) -> u128 {
     let mut bytes = [0; 16];
     let (of_space, of_key) = bytes.split_at_mut(4);
@@ -28,7 +28,7 @@ pub(super) fn head(space: SpaceId, key: &[u8]) -> u128 {
 /// Entries in order.
 #[derive(Debug, Default)]
 pub(super) struct Order {
-    /// Only a lone one may be empty.
+    /// A chunk can be empty only if it is the only one.
     chunks: Vec<Chunk>,
     lasts: Vec<u128>,
 }
@@ -39,7 +39,7 @@ struct Chunk {
     entries: Vec<u32>,
 }
 
-/// A place between entries or at one.
+/// A position in the order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Place {
     chunk: usize,
@@ -47,7 +47,8 @@ pub(super) struct Place {
 }
 
 impl Order {
-    /// The first place whose entry is not before what is searched, which begins with `head`. `compare` says how an entry stands to it.
+    /// Returns the position of the first entry that is not less than the search key, whose prefix is `head`. `compare`
+    /// compares an entry with the search key.
     pub(super) fn lower_bound(&self, head: u128, compare: impl Fn(u32) -> Ordering) -> Place {
         let before = |own: u128, entry: Option<&u32>| {
             own < head || (own == head && entry.is_none_or(|entry| compare(*entry) == Ordering::Less))
@@ -64,21 +65,21 @@ impl Order {
         self.chunks.last()?.entries.last().copied()
     }
 
-    /// The place behind everything.
+    /// Returns the position after the last entry.
     pub(super) fn end(&self) -> Place {
         Place { chunk: self.chunks.len(), slot: 0 }
     }
 
-    /// The entry at `place`, if any stands there.
+    /// Returns the entry at `place`, if any.
     pub(super) fn at(&self, place: Place) -> Option<u32> {
         self.chunks.get(place.chunk)?.entries.get(place.slot).copied()
     }
 
-    /// Puts `entry`, whose key begins with `head`, before what stands at `place`, which came from [`Self::lower_bound`].
+    /// Inserts `entry`, whose key has the prefix `head`, at `place`, which came from [`Self::lower_bound`].
     pub(super) fn insert(&mut self, place: Place, head: u128, entry: u32) {
         let Place { mut chunk, mut slot } = place;
         if chunk == self.chunks.len() {
-            // Behind everything: begins a new chunk instead of leaving two halves.
+            // When appending, start a new chunk instead of splitting the last one.
             if self.chunks.last().is_none_or(|last| last.entries.len() >= CHUNK) {
                 let room = if self.chunks.is_empty() { 0 } else { CHUNK };
                 self.chunks.push(Chunk { heads: Vec::with_capacity(room), entries: Vec::with_capacity(room) });
@@ -102,7 +103,7 @@ impl Order {
         self.note_last(chunk);
     }
 
-    /// Takes out the entry at `place`.
+    /// Removes the entry at `place`.
     pub(super) fn remove(&mut self, place: Place) {
         let Place { chunk, slot } = place;
         self.chunks[chunk].heads.remove(slot);
@@ -119,7 +120,7 @@ impl Order {
         self.lasts[chunk] = self.chunks[chunk].heads.last().copied().unwrap_or(0);
     }
 
-    /// How many entries stand from one place up to another.
+    /// Returns the number of entries between two positions.
     pub(super) fn between(&self, from: Place, upto: Place) -> usize {
         let len = |chunk: &Chunk| chunk.entries.len();
         let before = |place: Place| self.chunks.iter().take(place.chunk).map(len).sum::<usize>() + place.slot;
@@ -150,7 +151,7 @@ impl Order {
         self.chunks.iter().flat_map(|chunk| chunk.entries.iter().copied())
     }
 
-    /// Forgets all entries and keeps the first chunk's memory.
+    /// Removes all entries and retains the first chunk's memory.
     pub(super) fn clear(&mut self) {
         self.chunks.truncate(1);
         if let Some(first) = self.chunks.first_mut() {
@@ -162,7 +163,7 @@ impl Order {
     }
 }
 
-/// The first number below `len` for which `before` does not hold, as it does for all in front of it.
+/// Returns the first index below `len` for which `before` is false, by binary search.
 fn first_not(len: usize, before: impl Fn(usize) -> bool) -> usize {
     let (mut from, mut upto) = (0, len);
     while from < upto {

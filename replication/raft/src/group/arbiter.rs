@@ -1,15 +1,15 @@
-//! A member that votes and has no rows: of the history it keeps what some copy still lacks.
+//! Arbiters: voters that store no rows and retain only the entries that some replica still lacks.
 //!
 //! ```text
-//!   copy      1 ............................ 90     leads
-//!   copy      1 .......... 70                       stood still for a moment
+//!   replica   1 ............................ 90     leader
+//!   replica   1 .......... 70                       was paused
 //!   arbiter                71 .............. 90     two of three have entry 90, so it is committed
 //! ```
-//! If the leader dies now, the other copy cannot be elected: it lacks what was committed. The arbiter can. It brings the copy up to date
-//! and hands the leadership over to it.
+//! If the leader fails now, the other replica cannot be elected, because it lacks committed entries. The arbiter is
+//! elected instead, brings the replica up to date, and transfers the leadership to it.
 //!
-//! So an arbiter forgets only what all copies that vote have. The leader [tells](Group::shared) it, and gives no copy a vote that lacks
-//! any of that.
+//! An arbiter therefore discards only entries that all voting replicas have. The leader sends it [that
+//! index](Group::shared), and never promotes a replica that lacks any of those entries.
 
 use cairn_base::fault;
 use raft::eraftpb::Message;
@@ -19,13 +19,13 @@ use crate::member::{Member, Role};
 use crate::record::Base;
 
 impl Group {
-    /// Does this instance vote without having rows?
+    /// Returns whether this instance is an arbiter.
     pub fn is_arbiter(&self) -> bool {
         self.members.is_arbiter(self.settings.id)
     }
 
-    /// Up to here every copy that votes has everything, and every one that will: arbiters may [forget](Self::forget_shared) it. `None`:
-    /// this instance cannot say so now.
+    /// Returns the index up to which all current and future voting replicas have every entry, so that arbiters may
+    /// [discard](Self::forget_shared) them. Returns `None` if this instance cannot determine it now.
     pub fn shared(&mut self) -> Option<u64> {
         let shared = self.all_copies_have()?;
         self.forgettable = self.forgettable.max(shared);
@@ -33,11 +33,11 @@ impl Group {
     }
 
     fn all_copies_have(&self) -> Option<u64> {
-        // A copy that is about to vote is not among the voters yet.
+        // A replica that is being promoted is not among the voters yet.
         if self.is_changing() { None } else { self.copies_have(|_| true) }
     }
 
-    /// What all voting copies have of which `counts` is true.
+    /// Returns the index that all voting replicas selected by `counts` have reached.
     fn copies_have(&self, counts: impl Fn(u64) -> bool) -> Option<u64> {
         if !self.is_leader() || self.is_arbiter() {
             return None;
@@ -46,12 +46,14 @@ impl Group {
         matched.map(|progress| progress.matched).min().map(|matched| matched.min(self.applied))
     }
 
-    /// How the history of an arbiter begins: where all copies are, not where the leader is. What follows is kept for it for `ticks`.
-    /// `None`: as with [`Self::base_for_image`], or a copy that votes is away.
+    /// Returns the log base for an arbiter: the position of the slowest replica rather than the leader's. Retains the
+    /// later entries for `ticks`. Returns `None` as [`Self::base_for_image`] does, or if a voting replica is
+    /// unreachable.
     pub fn base_for_arbiter(&mut self, member: u64, ticks: usize) -> Option<Base> {
         let answers = |id| self.progress(id).is_some_and(|progress| progress.active);
         let index = match self.role(member) {
-            // What it has missed was committed without it, so by the copies. And without it nothing may be committed now.
+            // The replicas committed the entries that this voter missed. Ignore unreachable replicas, because no
+            // further commit may be possible without the arbiter.
             Role::Voter => self.copies_have(answers)?,
             _ => self.all_copies_have()?,
         };
@@ -60,7 +62,7 @@ impl Group {
         Some(base)
     }
 
-    /// The leader says what all copies have: see [`Self::shared`]. An arbiter need not keep it.
+    /// On an arbiter, discards the entries that all replicas have. `shared` comes from the leader's [`Self::shared`].
     pub fn forget_shared(&mut self, shared: u64) {
         if self.is_arbiter() {
             let upto = if fault!(ArbiterForgets) { self.applied } else { shared.min(self.applied) };
@@ -68,7 +70,7 @@ impl Group {
         }
     }
 
-    /// Does a member have so much that it may vote?
+    /// Returns whether a member's log is recent enough for it to vote.
     pub(super) fn could_vote(&self, member: &Member) -> bool {
         let has_arbiters = self.members.present().any(|member| member.arbiter);
         let needed = if member.arbiter || !has_arbiters { 0 } else { self.forgettable };
@@ -76,14 +78,16 @@ impl Group {
         self.progress(member.id).is_some_and(|it| it.matched + CAUGHT_UP >= last && it.matched >= needed)
     }
 
-    /// Does somebody want to lead who lacks what this arbiter has? Then nobody else may be there who could.
+    /// Returns whether a candidate lacks entries that this arbiter has. The arbiter may then be the only electable
+    /// member.
     pub(super) fn is_needed_by(&self, candidate: &Message) -> bool {
         let status = self.status();
         let lacks = (candidate.log_term, candidate.index) < (status.last_term, status.last);
         self.is_arbiter() && !self.is_leader() && self.promised_ticks == 0 && lacks
     }
 
-    /// A copy seems to lack what this arbiter has forgotten. It has all of that, but may not know that it was committed, and name less.
+    /// Probes a replica again that seems to need entries which this arbiter has discarded. The replica has them, but
+    /// may not know that they are committed and so reports a lower index.
     pub(super) fn ask_again(&mut self, copy: u64, first: u64) {
         if self.is_arbiter()
             && let Some(progress) = self.raw.raft.mut_prs().get_mut(copy)
@@ -93,7 +97,8 @@ impl Group {
         }
     }
 
-    /// Does this arbiter lead for long, because the copies that are here lack what it no longer keeps?
+    /// Returns whether this arbiter has led for a whole election timeout because the reachable replicas need entries
+    /// that it has discarded.
     pub fn is_stuck(&self) -> bool {
         let first = self.raw.store().first();
         let helps = |copy: &Member| {
@@ -106,7 +111,7 @@ impl Group {
             && !self.voting_copies().any(helps)
     }
 
-    /// An arbiter that was elected lets a copy lead, as soon as that has everything.
+    /// On an arbiter that is the leader, transfers the leadership to a replica once that has caught up.
     pub(super) fn step_aside(&mut self) {
         if self.is_leader() && self.is_arbiter() && self.raw.raft.lead_transferee.is_none() {
             self.hand_over();

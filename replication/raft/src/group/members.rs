@@ -1,4 +1,4 @@
-//! Who belongs to a group, who votes, and who leads next.
+//! Membership changes and leadership transfer.
 
 use std::cmp::Reverse;
 
@@ -10,26 +10,27 @@ use crate::codec::Reader;
 use crate::governor::{Candidate, Presence, Step, next_step};
 use crate::member::{Member, Role};
 
-/// Election timeouts after which a silent member is given up for lost.
+/// The number of election timeouts after which an unresponsive member counts as lost.
 const LOST_AFTER: u64 = 12;
 
 impl Group {
-    /// Adds a member without a say. It gets everything from now on.
+    /// Adds a member as a learner.
     pub fn add(&mut self, member: &Member) -> Result<(), NotLeader> {
         self.change(ConfChangeType::AddLearnerNode, member)
     }
 
-    /// Gives a member its vote.
+    /// Makes a member a voter.
     pub fn promote(&mut self, member: &Member) -> Result<(), NotLeader> {
         self.change(ConfChangeType::AddNode, member)
     }
 
-    /// Sends a member away for ever.
+    /// Permanently removes a member.
     pub fn expel(&mut self, member: &Member) -> Result<(), NotLeader> {
         self.change(ConfChangeType::RemoveNode, member)
     }
 
-    /// Takes the next step towards as many voters as are wanted, if this instance leads and no other change is under way. Answers which.
+    /// Proposes and returns the governor's next step, if this instance is the leader and no membership change is in
+    /// progress.
     pub fn govern(&mut self) -> Option<Step> {
         if !self.is_leader() || self.is_changing() {
             return None;
@@ -54,7 +55,7 @@ impl Group {
     }
 
     fn change(&mut self, kind: ConfChangeType, member: &Member) -> Result<(), NotLeader> {
-        // An arbiter leads only until a copy can.
+        // An arbiter leads only until a replica can take over.
         if !self.is_leader() || self.is_arbiter() {
             return Err(NotLeader);
         }
@@ -63,7 +64,7 @@ impl Group {
         self.raw.propose_conf_change(context, change_of(kind, member.id)).map_err(|_| NotLeader)
     }
 
-    /// Is a change of members under way? Another one would be dropped.
+    /// Returns whether a membership change is in progress. raft-rs would drop another one.
     pub fn is_changing(&self) -> bool {
         self.raw.raft.has_pending_conf()
     }
@@ -84,7 +85,7 @@ impl Group {
                 }
                 change
             }
-            // The library asks for such a change to be applied, too: as none.
+            // raft-rs turns a dropped change into an empty entry, which changes nothing.
             _ => return,
         };
         if let Ok(voting) = self.raw.apply_conf_change(&change) {
@@ -92,12 +93,12 @@ impl Group {
         }
         let raft = &mut self.raw.raft;
         if raft.state == StateRole::Leader && raft.prs().get(raft.id).is_none() {
-            // The library would look for this instance among the members at the next commit.
+            // Otherwise raft-rs would look up this instance among the members at the next commit.
             raft.become_follower(raft.term, raft::INVALID_ID);
         }
     }
 
-    /// What a member does for the group.
+    /// Returns a member's role.
     pub fn role(&self, id: u64) -> Role {
         let conf = self.raw.raft.prs().conf();
         match () {
@@ -107,26 +108,26 @@ impl Group {
         }
     }
 
-    /// How far a member is, if this instance leads.
+    /// Returns a member's replication progress, if this instance is the leader.
     pub fn progress(&self, id: u64) -> Option<Progress> {
         let progress = self.raw.raft.prs().get(id).filter(|_| self.is_leader())?;
         let answers = self.heard.contains_key(&id) && self.silence(id) <= self.settings.election_ticks as u64;
         Some(Progress { matched: progress.matched, active: id == self.settings.id || answers })
     }
 
-    /// Would enough voters be there for the group to go on, if this member had left?
+    /// Returns whether the group would still have a responsive quorum without this member.
     pub fn can_spare(&self, id: u64) -> bool {
         let others = || self.members.present().filter(|it| it.id != id && self.role(it.id) == Role::Voter);
         let there = others().filter(|it| self.progress(it.id).is_some_and(|progress| progress.active)).count();
         self.role(id) != Role::Voter || 2 * there > others().count()
     }
 
-    /// Ticks since this leader last heard a member.
+    /// Returns the ticks since this leader last received a message from a member.
     pub(super) fn silence(&self, id: u64) -> u64 {
         self.ticks - self.heard.get(&id).map_or(0, |heard| heard.last).max(self.leads_since)
     }
 
-    /// A learner that has caught up and could vote.
+    /// Returns a learner that has caught up and could vote.
     pub fn ripe(&self) -> Option<&Member> {
         self.members.present().find(|member| {
             let answers = self.progress(member.id).is_some_and(|progress| progress.active);
@@ -134,8 +135,8 @@ impl Group {
         })
     }
 
-    /// Hands the leadership over to a copy that votes, and stops answering clients. `false`: there is nobody. If nothing comes of it, ask
-    /// again: it will be another one, if there is one.
+    /// Starts a leadership transfer to a voting replica and ends the lease. Returns `false` if there is none. If the
+    /// transfer fails, another call chooses a different replica when possible.
     pub fn hand_over(&mut self) -> bool {
         self.transfer_leadership(None)
     }
@@ -180,7 +181,8 @@ impl Group {
         let others = self.voting_copies().filter(|member| is_wanted(member.id));
         let progress = others.filter_map(|member| Some((self.progress(member.id)?, member.id)));
         let last = self.status().last;
-        // Who does not answer may have stopped, too, and who has just started must apply much before it serves anybody.
+        // An unresponsive member may have stopped too, and one that just started must apply many entries before it can
+        // serve.
         let fitness = |(progress, id): &(Progress, u64)| {
             let steady = self.heard.get(id).map_or(u64::MAX, |heard| heard.since);
             let is_near = progress.matched + CAUGHT_UP >= last;
@@ -189,7 +191,7 @@ impl Group {
         progress.filter(|(progress, _)| progress.active).max_by_key(fitness).map(|(_, id)| id)
     }
 
-    /// Members that vote and have rows.
+    /// Iterates over the voters that store rows.
     pub(super) fn voting_copies(&self) -> impl Iterator<Item = &Member> {
         self.members.present().filter(|member| !member.arbiter && self.role(member.id) == Role::Voter)
     }
