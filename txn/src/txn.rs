@@ -33,6 +33,30 @@ pub struct Txn {
 pub(crate) type Orphans = Rc<OrphanList>;
 type OrphanList = RefCell<Vec<Box<State>>>;
 
+/// Maximum number of transaction states that are retained for reuse.
+const IDLE_MAX: usize = 1_024;
+
+/// The states of ended transactions, retained so that beginning a transaction does not allocate.
+#[derive(Default)]
+pub(crate) struct StatePool {
+    #[expect(clippy::vec_box, reason = "the boxes move into transactions and back")]
+    idle: Vec<Box<State>>,
+}
+
+impl StatePool {
+    pub(crate) fn take(&mut self) -> Option<Box<State>> {
+        self.idle.pop()
+    }
+
+    /// Clears the state of an ended transaction and retains it for reuse.
+    pub(crate) fn recycle(&mut self, mut state: Box<State>) {
+        state.clear();
+        if self.idle.len() < IDLE_MAX {
+            self.idle.push(state);
+        }
+    }
+}
+
 /// A savepoint inside a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct SavepointId(pub(crate) u64);
@@ -211,6 +235,12 @@ impl State {
         self.reads.get_mut().truncate(marks.reads);
         self.writes.rollback(marks.writes);
         self.guards.get_mut().truncate(marks.guards);
+    }
+
+    /// Records a range that must not change between `since` and the commit.
+    pub(crate) fn remember_guard(&self, space: SpaceId, range: KeyRange<'_>, since: Timestamp) {
+        let range = OwnedRange::copy(range);
+        self.guards.borrow_mut().push(Guard { since, space, range });
     }
 
     /// Makes the next write request admission again.

@@ -135,8 +135,8 @@ impl Shard {
     fn publish_unseen(&mut self, bytes: Arc<[u8]>, contents: Contents, at: Timestamp, index: LogIndex) {
         let record = Rc::new(Record { bytes, at, index });
         let engines = self.enqueue_run(&record, &contents);
-        self.window.pass(at);
-        self.overlay.add_run(Rc::new(Run::new(Rc::clone(&record), contents)), engines);
+        self.store.window.pass(at);
+        self.store.overlay.add_run(Rc::new(Run::new(Rc::clone(&record), contents)), engines);
         self.append(record);
     }
 

@@ -12,9 +12,6 @@ use crate::readset::Read;
 use crate::txn::{Registered, State, Statement, Txn};
 use crate::window::Change;
 
-/// Maximum number of transaction states that are retained for reuse.
-const IDLE_MAX: usize = 1_024;
-
 impl Shard {
     /// Begins a transaction. It takes its snapshot at its first statement, as in PostgreSQL.
     pub fn begin(&mut self, isolation: Isolation, access: Access) -> Result<Txn, TxnError> {
@@ -28,7 +25,7 @@ impl Shard {
         self.check_alive()?;
         self.reap();
         self.last_txn += 1;
-        let mut state = match self.idle.pop() {
+        let mut state = match self.idle.take() {
             Some(state) => state,
             None => Box::new(State::new(self.config.reads_bytes_max, &self.orphans)),
         };
@@ -153,7 +150,7 @@ impl Shard {
         self.stats.restarts += 1;
         let state = txn.state_mut();
         if state.statement.is_final {
-            return Err(self.refuse(Conflict::ConcurrentUpdate));
+            return Err(self.stats.refuse(Conflict::ConcurrentUpdate));
         }
         self.locks.settle(&mut state.locks);
         if !fault!(RestartKeepsWrites) {
@@ -186,14 +183,14 @@ impl Shard {
     /// [`TxnError::Serialization`] if the isolation level does not allow it.
     pub fn see_all_of(&mut self, txn: &mut Txn, space: SpaceId) -> Result<(), TxnError> {
         let state = txn.state_mut();
-        if self.window.change(space, Read::Range(KeyRange::ALL), state.snapshot.at) == Change::None {
+        if self.store.window.change(space, Read::Range(KeyRange::ALL), state.snapshot.at) == Change::None {
             return Ok(());
         }
         if state.tracking {
-            return self.extend(state).map_err(|conflict| self.refuse(conflict));
+            return self.extend(state).map_err(|conflict| self.stats.refuse(conflict));
         }
         if state.isolation != Isolation::ReadCommitted && (state.pinned || !state.statement.first) {
-            return Err(self.refuse(Conflict::ConcurrentUpdate));
+            return Err(self.stats.refuse(Conflict::ConcurrentUpdate));
         }
         self.take_snapshot(state);
         Ok(())
@@ -220,11 +217,11 @@ impl Shard {
         }
         if state.tracking {
             return match self.extend(state) {
-                Err(conflict) if stale => Err(self.refuse(conflict)),
+                Err(conflict) if stale => Err(self.stats.refuse(conflict)),
                 _ => Ok(()),
             };
         }
-        if stale { Err(self.refuse(Conflict::ConcurrentUpdate)) } else { Ok(()) }
+        if stale { Err(self.stats.refuse(Conflict::ConcurrentUpdate)) } else { Ok(()) }
     }
 
     /// Advances a serializable transaction's snapshot to the newest commit if nothing that it read has changed.
@@ -235,17 +232,11 @@ impl Shard {
         if state.pinned {
             return Err(Conflict::ConcurrentUpdate);
         }
-        self.reads_hold(state)?;
+        self.validation().reads_hold(state)?;
         self.stats.extensions += 1;
         state.passed_undecided |= !self.undecided.is_empty();
         self.take_snapshot(state);
         Ok(())
-    }
-
-    /// Counts a serialization failure (40001) and returns its error.
-    pub(super) fn refuse(&mut self, conflict: Conflict) -> TxnError {
-        self.stats.serialization_failures += 1;
-        TxnError::Serialization(conflict)
     }
 
     /// Replaces the transaction's snapshot with the newest one that it may use.
@@ -283,7 +274,7 @@ impl Shard {
 
     fn forget_tracked(&mut self, at: Timestamp) {
         self.tracked.remove(at);
-        self.window.prune(self.tracked.oldest().unwrap_or(self.last.at));
+        self.store.window.prune(self.tracked.oldest().unwrap_or(self.last.at));
     }
 
     /// Closes all snapshots of a transaction.
@@ -305,15 +296,7 @@ impl Shard {
             return;
         }
         self.locks.release_to(&mut state.locks, 0, &mut self.events);
-        self.keep_idle(state);
-    }
-
-    /// Clears the state of an ended transaction and retains it for reuse.
-    pub(super) fn keep_idle(&mut self, mut state: Box<State>) {
-        state.clear();
-        if self.idle.len() < IDLE_MAX {
-            self.idle.push(state);
-        }
+        self.idle.recycle(state);
     }
 
     /// Aborts transactions that were dropped without a commit or abort.

@@ -5,14 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp, fault};
-use cairn_engine_api::{EngineError, Op};
+use cairn_engine_api::Op;
 use smallvec::SmallVec;
 
 use super::large::Encoded;
 use super::{Shard, ahead};
-use crate::error::{Conflict, TxnError};
+use crate::error::TxnError;
 use crate::ports::CommitLogError;
-use crate::readset::Read;
 use crate::record::{Record, RecordWriter};
 use crate::run::{Contents, Run};
 use crate::snapshots::Snapshot;
@@ -46,16 +45,10 @@ impl Shard {
         let mut state = txn.into_state();
         let result = self.try_commit(&mut state, encoded);
         if let Err(error) = &result {
-            self.count_failure(error);
+            self.stats.count_failure(error);
         }
         self.finish(state);
         result
-    }
-
-    /// Counts a failed commit as an abort, unless it only waits for a prepared transaction.
-    #[cold]
-    pub(super) fn count_failure(&mut self, error: &TxnError) {
-        self.stats.aborts += u64::from(!matches!(error, TxnError::Undecided(_)));
     }
 
     fn try_commit(&mut self, state: &mut State, mut encoded: Option<Encoded>) -> Result<Commit, TxnError> {
@@ -79,7 +72,7 @@ impl Shard {
         if self.has_obstacles {
             self.check_obstacles(state, &mut encoded)?;
         }
-        self.validate(state).map_err(|conflict| self.refuse(conflict))?;
+        self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
         let at = self.next_timestamp();
         let (bytes, contents, index) = match encoded {
             None => {
@@ -104,39 +97,6 @@ impl Shard {
     pub(super) fn next_timestamp(&self) -> Timestamp {
         let next = self.last.at.max(self.floor).advance(self.clock.wall_micros());
         if fault!(ReuseATimestamp) { self.last.at } else { next }
-    }
-
-    /// Checks that every written space still exists. Table locks normally ensure this, but a record that no engine can
-    /// apply must never reach the log, because recovery could not get past it.
-    pub(super) fn check_spaces(&self, writes: &WriteSet) -> Result<(), TxnError> {
-        if self.dropped.is_empty() {
-            return Ok(());
-        }
-        let mut spaces: SmallVec<[_; 8]> = surviving(writes).map(|(space, ..)| space).collect();
-        spaces.dedup();
-        let gone = spaces.into_iter().find(|space| self.dropped.contains(space) && !writes.created(*space));
-        gone.map_or(Ok(()), |space| Err(TxnError::Engine(EngineError::NoSuchSpace(space))))
-    }
-
-    pub(super) fn check_written(&self, encoded: &Encoded) -> Result<(), TxnError> {
-        let mut spaces = encoded.written();
-        let gone = spaces.find(|space| self.dropped.contains(space));
-        gone.map_or(Ok(()), |space| Err(TxnError::Engine(EngineError::NoSuchSpace(space))))
-    }
-
-    /// Checks that every read and every guard would give the same result now.
-    pub(super) fn validate(&self, state: &mut State) -> Result<(), Conflict> {
-        let validator = &self.config.validator;
-        if state.tracking && state.snapshot.at != self.last.at {
-            self.reads_hold(state)?;
-        }
-        if fault!(SkipGuards) {
-            return Ok(());
-        }
-        let mut guards = state.guards.get_mut().iter();
-        guards.try_for_each(|guard| {
-            validator.holds(&self.window, guard.space, Read::Range(guard.range.as_range()), guard.since)
-        })
     }
 
     pub(super) fn submit(&mut self, bytes: &[u8]) -> Result<LogIndex, TxnError> {
@@ -190,14 +150,14 @@ impl Shard {
             let contents = contents.unwrap_or_else(|| Contents::of(&record.bytes));
             let engines = self.enqueue_run(&record, &contents);
             let run = Rc::new(Run::new(Rc::clone(&record), contents));
-            self.window.add_run(Rc::clone(&run), observed);
-            self.overlay.add_run(run, engines);
+            self.store.window.add_run(Rc::clone(&run), observed);
+            self.store.overlay.add_run(run, engines);
         } else {
             self.enqueue(&record);
-            self.window.open(at, observed);
+            self.store.window.open(at, observed);
             for (_, op) in record.ops() {
-                self.overlay.add(&record, &op);
-                self.window.add(&op);
+                self.store.overlay.add(&record, &op);
+                self.store.window.add(&op);
             }
         }
         self.append(record);
@@ -213,11 +173,11 @@ impl Shard {
     fn enqueue(&mut self, record: &Rc<Record>) {
         let mut engines: SmallVec<[EngineCode; 2]> = SmallVec::new();
         for (_, op) in record.ops() {
-            self.enqueue_for(op.space().engine(), &mut engines, record);
+            self.store.enqueue_for(op.space().engine(), &mut engines, record);
             match op {
-                Op::CreateSpace { space, .. } => drop(self.dropped.remove(&space)),
+                Op::CreateSpace { space, .. } => drop(self.store.dropped.remove(&space)),
                 Op::DropSpace { space } => {
-                    self.dropped.insert(space);
+                    self.store.dropped.insert(space);
                     self.has_obstacles = true;
                 }
                 Op::Put { .. } | Op::Delete { .. } => continue,
@@ -231,29 +191,22 @@ impl Shard {
         let mut engines: SmallVec<[EngineCode; 2]> = SmallVec::new();
         let spaces = contents.created.iter().copied().chain(contents.written()).chain(contents.dropped.iter().copied());
         for space in spaces {
-            self.enqueue_for(space.engine(), &mut engines, record);
+            self.store.enqueue_for(space.engine(), &mut engines, record);
         }
         for space in &contents.created {
-            self.dropped.remove(space);
+            self.store.dropped.remove(space);
         }
-        self.dropped.extend(&contents.dropped);
+        self.store.dropped.extend(&contents.dropped);
         self.note_obstacles();
         if !contents.created.is_empty() || !contents.dropped.is_empty() {
             self.spaces_changed = record.index;
         }
         engines
     }
-
-    fn enqueue_for(&mut self, engine: EngineCode, engines: &mut SmallVec<[EngineCode; 2]>, record: &Rc<Record>) {
-        if engines.last() != Some(&engine) && !engines.contains(&engine) {
-            engines.push(engine);
-            self.progress[usize::from(engine.0)].unapplied.push_back(Rc::clone(record));
-        }
-    }
 }
 
 /// Returns the writes that go into the record: those to spaces that exist after the commit.
-fn surviving(writes: &WriteSet) -> impl Iterator<Item = WrittenKey<'_>> {
+pub(super) fn surviving(writes: &WriteSet) -> impl Iterator<Item = WrittenKey<'_>> {
     let any_dropped = writes.spaces().iter().any(|change| matches!(change, SpaceChange::Dropped(_)));
     writes.iter().filter(move |(space, ..)| !(any_dropped && writes.dropped(*space)))
 }

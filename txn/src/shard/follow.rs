@@ -60,7 +60,7 @@ impl Shard {
     /// Returns the number of batches that the slowest engine has not applied. Callers of [`Self::follow`] use it for
     /// backpressure.
     pub fn backlog(&self) -> usize {
-        self.progress.iter().map(|progress| progress.unapplied.len()).max().unwrap_or(0)
+        self.store.progress.iter().map(|progress| progress.unapplied.len()).max().unwrap_or(0)
     }
 }
 

@@ -19,13 +19,13 @@ impl Shard {
         let state = txn.state();
         assert!(state.statements > 0, "begin_statement comes before the first read");
         state.has_read.set(true);
-        let ready = spaces.iter().map(|space| self.ready(*space, state)).max().unwrap_or(LogIndex::ZERO);
+        let ready = spaces.iter().map(|space| self.store.ready(*space, state)).max().unwrap_or(LogIndex::ZERO);
         if ready > LogIndex::ZERO {
             self.apply_wanted.set(self.apply_wanted.get().max(ready));
         }
         let (feed, feed_wanted) = self.feeder.feed(self.last.at);
         let view = SnapshotView {
-            engines: self.engines.clone(),
+            engines: self.store.engines.clone(),
             at: state.snapshot.at,
             own: Arc::new(own_writes(state, spaces)),
             reads: Arc::new(ReadLog::new(state.tracking, self.config.reads_bytes_max)),
@@ -41,16 +41,6 @@ impl Shard {
         if state.tracking {
             log.with(|reads| state.reads.get_mut().absorb(reads));
         }
-    }
-
-    /// Returns the newest record in the snapshot that the engine of `space` has not applied, or the record that creates
-    /// the space, even if that is newer than the snapshot.
-    fn ready(&self, space: SpaceId, state: &State) -> LogIndex {
-        let Some(progress) = self.progress(space.engine()) else { return LogIndex::ZERO };
-        let moment = state.moment(space);
-        let visible = progress.unapplied.partition_point(|record| record.at <= moment);
-        let newest = visible.checked_sub(1).map_or(LogIndex::ZERO, |newest| progress.unapplied[newest].index);
-        newest.max(self.overlay.creation(space).unwrap_or(LogIndex::ZERO))
     }
 }
 

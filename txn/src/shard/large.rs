@@ -179,7 +179,7 @@ impl Shard {
             return true;
         }
         let state = self.leaving.swap_remove(place);
-        self.keep_idle(state);
+        self.idle.recycle(state);
         false
     }
 }

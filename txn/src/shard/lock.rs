@@ -6,7 +6,6 @@ use super::Shard;
 use crate::error::{Conflict, TxnError};
 use crate::locks::{Acquired, Lock, LockMode, Request, Ticket, Wait};
 use crate::mode::Isolation;
-use crate::readset::Read;
 use crate::txn::{State, Txn};
 use crate::window::Change;
 
@@ -90,30 +89,11 @@ impl Shard {
 
     /// Makes sure that the newest version of a key is visible.
     fn catch_up(&mut self, state: &mut State, space: SpaceId, key: &[u8]) -> Result<(), TxnError> {
-        match self.change_since_snapshot(state, space, key)? {
+        match self.store.change_since_snapshot(state, space, key, self.last.at)? {
             Change::None => Ok(()),
             Change::Changed => self.overtaken(state, Conflict::ConcurrentUpdate),
             Change::Unknown => self.overtaken(state, Conflict::SnapshotTooOld),
         }
-    }
-
-    fn change_since_snapshot(&self, state: &State, space: SpaceId, key: &[u8]) -> Result<Change, TxnError> {
-        let since = state.snapshot.at;
-        if since == self.last.at {
-            return Ok(Change::None);
-        }
-        match self.window.change(space, Read::Point(key), since) {
-            Change::Unknown if state.durable_reads => self.compare_versions(state, space, key),
-            known => Ok(known),
-        }
-    }
-
-    /// Compares the row versions themselves, because the window may not reach back to a READ ONLY snapshot.
-    fn compare_versions(&self, state: &State, space: SpaceId, key: &[u8]) -> Result<Change, TxnError> {
-        let (mut then, mut now) = (Vec::new(), Vec::new());
-        let was = self.get_at(state, space, key, state.snapshot.at, &mut then)?;
-        let is = self.get_at(state, space, key, self.last.at, &mut now)?;
-        Ok(if was == is && then == now { Change::None } else { Change::Changed })
     }
 
     /// Advances the snapshot, restarts the statement or fails, after a lock found a version newer than the snapshot.
@@ -123,7 +103,7 @@ impl Shard {
         }
         let renewable = state.isolation == Isolation::ReadCommitted || state.statement.first;
         if !renewable {
-            return Err(self.refuse(conflict));
+            return Err(self.stats.refuse(conflict));
         }
         // A statement that has not read anything does not depend on the snapshot.
         if state.has_read.get() {
@@ -139,8 +119,8 @@ impl Shard {
         if self.extend(state).is_ok() {
             return Ok(());
         }
-        if state.pinned || !self.earlier_reads_hold(state) {
-            return Err(self.refuse(conflict));
+        if state.pinned || !self.validation().earlier_reads_hold(state) {
+            return Err(self.stats.refuse(conflict));
         }
         state.statement.stale = true;
         Err(TxnError::Restart)

@@ -8,23 +8,22 @@ use std::sync::Arc;
 
 use cairn_base::limits::{BATCH_BYTES_MAX, MIB};
 use cairn_base::seam::Clock;
-use cairn_base::{EngineCode, Fate, LogIndex, SpaceId, Timestamp, fault};
+use cairn_base::{Fate, LogIndex, SpaceId, Timestamp, fault};
 use cairn_engine_api::Persisted;
 use rustc_hash::FxHashSet;
 
+use self::store::CommittedStore;
 use crate::engines::Engines;
-use crate::error::TxnError;
+use crate::error::{Conflict, TxnError};
 use crate::event::Event;
 use crate::feed::Feeder;
 use crate::locks::LockManager;
-use crate::overlay::Overlay;
 use crate::ports::{Applier, CommitLog};
 use crate::record::Record;
 use crate::snapshots::{ActiveSet, Snapshot};
 use crate::tide::Tide;
-use crate::txn::{Orphans, State};
+use crate::txn::{Orphans, State, StatePool};
 use crate::validate::{BackwardValidator, Validator};
-use crate::window::Window;
 
 pub(crate) mod ahead;
 mod apply;
@@ -33,7 +32,6 @@ mod commit;
 mod exported;
 mod follow;
 mod frozen;
-mod hold;
 mod large;
 mod lock;
 mod pin;
@@ -42,6 +40,8 @@ mod read;
 mod replay;
 mod savepoint;
 mod shared;
+mod store;
+mod validation;
 mod watch;
 mod write;
 
@@ -91,7 +91,7 @@ impl Default for ShardConfig {
 /// One core's transactions. Used by one thread; see the crate's documentation for the model.
 pub struct Shard {
     config: ShardConfig,
-    engines: Engines,
+    store: CommittedStore,
     log: Box<dyn CommitLog>,
     applier: Box<dyn Applier>,
     clock: Rc<dyn Clock>,
@@ -105,8 +105,6 @@ pub struct Shard {
     durable: Snapshot,
     /// Newest commit that created or dropped a space.
     spaces_changed: LogIndex,
-    /// Spaces dropped since startup. No commit may write to them. Space ids are never reused.
-    dropped: FxHashSet<SpaceId>,
     /// Spaces that replicated records have changed.
     followed: FxHashSet<SpaceId>,
     /// Prepared transactions, in the order in which they were prepared.
@@ -117,10 +115,6 @@ pub struct Shard {
     unfinished: Option<Unfinished>,
     /// Submitted and not durable (acknowledged or not), in log order.
     unstable: VecDeque<Rc<Record>>,
-    /// Apply progress, indexed by engine code.
-    progress: Vec<Progress>,
-    overlay: Overlay,
-    window: Window,
     locks: LockManager,
     tracked: ActiveSet,
     plain: ActiveSet,
@@ -133,26 +127,14 @@ pub struct Shard {
     apply_wanted: Cell<LogIndex>,
     /// When sessions that found an engine busy should retry, in monotonic nanoseconds.
     busy_retry: Cell<Option<u64>>,
-    #[expect(clippy::vec_box, reason = "the boxes move into transactions and back")]
-    idle: Vec<Box<State>>,
+    idle: StatePool,
     /// Ended transactions that still hold locks.
-    #[expect(clippy::vec_box, reason = "as above")]
+    #[expect(clippy::vec_box, reason = "the boxes come from transactions and return to the pool")]
     leaving: Vec<Box<State>>,
     orphans: Orphans,
     last_txn: u64,
     poisoned: Option<String>,
     stats: ShardStats,
-}
-
-/// The apply progress of one engine.
-#[derive(Debug, Default)]
-struct Progress {
-    /// Submitted and not applied by this engine, in log order.
-    unapplied: VecDeque<Rc<Record>>,
-    /// Last record applied.
-    applied: Persisted,
-    /// The last record that was sent to the applier for a fast engine. Zero once all such records are applied.
-    away: LogIndex,
 }
 
 /// Cumulative counters and current sizes of a shard.
@@ -186,6 +168,20 @@ pub struct ShardStats {
     pub window_keys: usize,
 }
 
+impl ShardStats {
+    /// Counts a serialization failure (40001) and returns its error.
+    fn refuse(&mut self, conflict: Conflict) -> TxnError {
+        self.serialization_failures += 1;
+        TxnError::Serialization(conflict)
+    }
+
+    /// Counts a failed commit as an abort, unless it only waits for a prepared transaction.
+    #[cold]
+    fn count_failure(&mut self, error: &TxnError) {
+        self.aborts += u64::from(!matches!(error, TxnError::Undecided(_)));
+    }
+}
+
 impl Shard {
     /// Creates a shard over engines that have all persisted everything up to `start`, which is `Persisted::default()`
     /// for new engines. Pass later records to [`Self::replay`] and call [`Self::finish_recovery`] before the first
@@ -201,13 +197,10 @@ impl Shard {
         // Offsets in a record are 32 bits wide.
         config.batch_bytes_max = config.batch_bytes_max.min(BATCH_BYTES_MAX);
         let start_at = Snapshot { at: start.at, index: start.index };
-        let codes = engines.slots().map(|(code, _)| usize::from(code.0) + 1).max().unwrap_or(0);
-        let progress = (0..codes).map(|_| Progress { applied: start, ..Progress::default() }).collect();
-        let window = Window::new(start.at, config.window_keys_max);
         Self {
-            config,
             floor: engines.floor(),
-            engines,
+            store: CommittedStore::new(engines, start, config.window_keys_max),
+            config,
             log,
             applier,
             clock,
@@ -215,15 +208,11 @@ impl Shard {
             acknowledged: start_at,
             durable: start_at,
             spaces_changed: LogIndex::ZERO,
-            dropped: FxHashSet::default(),
             followed: FxHashSet::default(),
             undecided: Vec::new(),
             has_obstacles: false,
             unfinished: None,
             unstable: VecDeque::new(),
-            progress,
-            overlay: Overlay::default(),
-            window,
             locks: LockManager::default(),
             tracked: ActiveSet::default(),
             plain: ActiveSet::default(),
@@ -233,7 +222,7 @@ impl Shard {
             feeder: Feeder::default(),
             apply_wanted: Cell::new(LogIndex::ZERO),
             busy_retry: Cell::new(None),
-            idle: Vec::new(),
+            idle: StatePool::default(),
             leaving: Vec::new(),
             orphans: Orphans::default(),
             last_txn: 0,
@@ -244,7 +233,7 @@ impl Shard {
 
     /// The engines, for readers on other threads.
     pub fn engines(&self) -> &Engines {
-        &self.engines
+        &self.store.engines
     }
 
     /// Returns the maximum size in bytes of a transaction's buffered writes.
@@ -274,7 +263,7 @@ impl Shard {
         self.locks.expire(now, &mut self.events);
         if self.busy_retry.get().is_some_and(|retry| retry <= now) {
             self.busy_retry.set(None);
-            self.events.push(Event::Applied(self.applied_through()));
+            self.events.push(Event::Applied(self.store.applied_through(self.last.index.max(self.durable.index))));
         }
     }
 
@@ -324,8 +313,8 @@ impl Shard {
             snapshots: self.tracked.len() + self.plain.len(),
             locks,
             waiting,
-            overlay_versions: self.overlay.len(),
-            window_keys: self.window.len(),
+            overlay_versions: self.store.overlay.len(),
+            window_keys: self.store.window.len(),
             ..self.stats
         }
     }
@@ -340,7 +329,7 @@ impl Shard {
         self.poisoned = Some(reason.into());
         self.tell();
         self.unstable.clear();
-        self.overlay.clear();
+        self.store.overlay.clear();
         self.events.push(Event::Poisoned);
     }
 
@@ -354,10 +343,6 @@ impl Shard {
             None => Ok(()),
             Some(reason) => Err(TxnError::Poisoned { reason: reason.clone(), fate: Fate::DidNotHappen }),
         }
-    }
-
-    fn progress(&self, engine: EngineCode) -> Option<&Progress> {
-        self.progress.get(usize::from(engine.0))
     }
 }
 

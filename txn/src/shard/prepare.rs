@@ -202,7 +202,7 @@ impl Shard {
                 Ok(commit)
             }
             Err(error) => {
-                self.count_failure(&error);
+                self.stats.count_failure(&error);
                 self.finish(state);
                 Err(error)
             }
@@ -214,12 +214,12 @@ impl Shard {
         if proposal.record.is_too_large() || proposal.rows.is_too_large() {
             return Err(TxnError::TooLarge { limit: self.config.batch_bytes_max as u64 });
         }
-        self.check_written(&proposal.record)?;
+        self.store.check_written(&proposal.record)?;
         self.check_promised_spaces(proposal.record.dropped())?;
         if self.undecided.iter().any(|other| proposal.record.written().any(|space| other.writes.drops(space))) {
-            return Err(self.refuse(Conflict::ConcurrentUpdate));
+            return Err(self.stats.refuse(Conflict::ConcurrentUpdate));
         }
-        self.validate(state).map_err(|conflict| self.refuse(conflict))?;
+        self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
         // Decisions can arrive in any order, so neither transaction may write what the other has read.
         let meets = |other: &Undecided| {
             writes_into(proposal.record.record(), &other.reads)
@@ -388,8 +388,8 @@ impl Shard {
     /// Checks a commit against dropped spaces and prepared transactions. Called only if there are any.
     pub(super) fn check_obstacles(&mut self, state: &mut State, encoded: &mut Option<Encoded>) -> Result<(), TxnError> {
         match encoded {
-            None => self.check_spaces(&state.writes)?,
-            Some(encoded) => self.check_written(encoded)?,
+            None => self.store.check_spaces(&state.writes)?,
+            Some(encoded) => self.store.check_written(encoded)?,
         }
         if self.undecided.is_empty() || fault!(PreparedReadsLapse) {
             return Ok(());
@@ -401,7 +401,7 @@ impl Shard {
             }))?,
             Some(encoded) => self.check_promised_spaces(encoded.dropped())?,
         }
-        self.validate(state).map_err(|conflict| self.refuse(conflict))?;
+        self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
         let disturbs = |other: &Undecided| match &*encoded {
             None => state.writes.iter().any(|(space, key, _)| other.reads.contains(space, key)),
             Some(encoded) => writes_into(encoded.record(), &other.reads),
@@ -420,17 +420,17 @@ impl Shard {
     /// prevent this, but the prepared commit cannot be rejected, and recovery could not get past it.
     fn check_promised_spaces(&mut self, mut dropped: impl Iterator<Item = SpaceId>) -> Result<(), TxnError> {
         let is_written = |space| self.undecided.iter().any(|one| one.writes.touches(space, Read::Range(KeyRange::ALL)));
-        if dropped.any(is_written) { Err(self.refuse(Conflict::ConcurrentUpdate)) } else { Ok(()) }
+        if dropped.any(is_written) { Err(self.stats.refuse(Conflict::ConcurrentUpdate)) } else { Ok(()) }
     }
 
     /// Fails with 40001 unless the reads of a transaction without writes are valid now, whatever the outcome of the
     /// prepared transactions.
     #[cold]
     pub(super) fn check_nothing_missed(&mut self, state: &mut State) -> Result<(), TxnError> {
-        self.validate(state).map_err(|conflict| self.refuse(conflict))?;
+        self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
         let reads = state.reads.get_mut();
         let is_missed = self.undecided.iter().any(|other| other.replaces(reads));
-        if is_missed { Err(self.refuse(Conflict::ReadWriteDependency)) } else { Ok(()) }
+        if is_missed { Err(self.stats.refuse(Conflict::ReadWriteDependency)) } else { Ok(()) }
     }
 
     /// Queues a commit behind a prepared transaction's decision, and saves its state for [`Self::take_unfinished`].
@@ -452,7 +452,7 @@ impl Shard {
     }
 
     pub(super) fn note_obstacles(&mut self) {
-        self.has_obstacles = !self.dropped.is_empty() || !self.undecided.is_empty();
+        self.has_obstacles = !self.store.dropped.is_empty() || !self.undecided.is_empty();
     }
 }
 

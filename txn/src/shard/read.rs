@@ -3,17 +3,16 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use cairn_base::{SpaceId, Timestamp, fault};
-use cairn_engine_api::{Cursor, Direction, EngineError, KeyRange};
+use cairn_base::SpaceId;
+use cairn_engine_api::{Direction, KeyRange};
 
 use super::Shard;
 use crate::bounds::OwnedRange;
-use crate::cursor::{Merge, Pulled, TxnCursor};
-use crate::engines::Registered;
+use crate::cursor::TxnCursor;
 use crate::error::TxnError;
 use crate::fetch::ReadTask;
 use crate::sight::Sight;
-use crate::txn::{Guard, State, Txn};
+use crate::txn::{State, Txn};
 
 impl Shard {
     /// Reads one row at the transaction's snapshot. On `Ok(true)` the row is appended to `out`; otherwise `out` is
@@ -39,7 +38,7 @@ impl Shard {
         if state.tracking {
             state.reads.borrow_mut().point(space, key, sight);
         }
-        self.get_at(state, space, key, state.moment(space), out)
+        self.store.get_at(state, space, key, state.moment(space), out)
     }
 
     /// Opens a cursor over a range at the transaction's snapshot, in key order or against it.
@@ -52,7 +51,7 @@ impl Shard {
     ) -> Result<TxnCursor<'a>, TxnError> {
         let state = self.reading(txn)?;
         let tracking = state.tracking && !state.writes.created(space);
-        self.scan_at(state, space, range, direction, state.moment(space), tracking)
+        self.store.scan_at(state, space, range, direction, state.moment(space), tracking)
     }
 
     /// Reads one row for a constraint (uniqueness, foreign key): under SERIALIZABLE like [`Self::get`]; below, the newest
@@ -66,8 +65,8 @@ impl Shard {
             return Ok(found);
         }
         let range = KeyRange { start: Bound::Included(key), end: Bound::Included(key) };
-        self.remember_guard(state, space, range, self.last.at);
-        self.get_at(state, space, key, self.last.at, out)
+        state.remember_guard(space, range, self.last.at);
+        self.store.get_at(state, space, key, self.last.at, out)
     }
 
     /// Opens a cursor for a constraint: under SERIALIZABLE like [`Self::scan`]; below, over the newest committed versions,
@@ -83,8 +82,8 @@ impl Shard {
         if state.tracking {
             return self.scan(txn, space, range, direction);
         }
-        self.remember_guard(state, space, range, self.last.at);
-        self.scan_at(state, space, range, direction, self.last.at, false)
+        state.remember_guard(space, range, self.last.at);
+        self.store.scan_at(state, space, range, direction, self.last.at, false)
     }
 
     /// Reads the newest version of a key, including own writes, at any isolation level and without recording the read.
@@ -94,7 +93,7 @@ impl Shard {
         let state = self.reading(txn)?;
         match own_row(state, space, key, out) {
             Some(found) => Ok(found),
-            None => self.get_at(state, space, key, self.last.at, out),
+            None => self.store.get_at(state, space, key, self.last.at, out),
         }
     }
 
@@ -104,7 +103,7 @@ impl Shard {
         if state.writes.created(space) {
             return Ok(false);
         }
-        self.get_at(state, space, key, self.last.at, out)
+        self.store.get_at(state, space, key, self.last.at, out)
     }
 
     /// Like [`Self::get_locked`], for a range. The transaction must hold a lock that conflicts with every writer of
@@ -117,7 +116,7 @@ impl Shard {
         direction: Direction,
     ) -> Result<TxnCursor<'a>, TxnError> {
         let state = self.reading(txn)?;
-        self.scan_at(state, space, range, direction, self.last.at, false)
+        self.store.scan_at(state, space, range, direction, self.last.at, false)
     }
 
     /// Makes the commit fail with 40001, at any isolation level, if anything in `range` has changed since the snapshot.
@@ -126,7 +125,7 @@ impl Shard {
         if state.tracking {
             state.reads.borrow_mut().range(space, range);
         } else {
-            self.remember_guard(state, space, range, state.snapshot.at);
+            state.remember_guard(space, range, state.snapshot.at);
         }
         Ok(())
     }
@@ -140,8 +139,8 @@ impl Shard {
         range: KeyRange<'_>,
         direction: Direction,
     ) -> Result<Option<ReadTask>, TxnError> {
-        let engine = self.engines.of(space)?;
-        let in_engine = engine.resident && self.overlay.creation(space).is_none();
+        let engine = self.store.engines.of(space)?;
+        let in_engine = engine.resident && self.store.overlay.creation(space).is_none();
         let task = || {
             let engine = Arc::clone(&engine.engine);
             ReadTask::range(engine, space, OwnedRange::copy(range), direction, txn.state().moment(space))
@@ -151,8 +150,8 @@ impl Shard {
 
     /// Like [`Self::prefetch`], for a list of keys. Used by index scans, which know the rows that they will read next.
     pub fn prefetch_keys(&self, txn: &Txn, space: SpaceId, keys: Vec<Vec<u8>>) -> Result<Option<ReadTask>, TxnError> {
-        let engine = self.engines.of(space)?;
-        let in_engine = engine.resident && self.overlay.creation(space).is_none();
+        let engine = self.store.engines.of(space)?;
+        let in_engine = engine.resident && self.store.overlay.creation(space).is_none();
         let task = || ReadTask::keys(Arc::clone(&engine.engine), space, keys, txn.state().moment(space));
         Ok(in_engine.then(task))
     }
@@ -163,99 +162,6 @@ impl Shard {
         assert!(state.statements > 0, "begin_statement comes before the first read");
         state.has_read.set(true);
         Ok(state)
-    }
-
-    fn remember_guard(&self, state: &State, space: SpaceId, range: KeyRange<'_>, since: Timestamp) {
-        let range = OwnedRange::copy(range);
-        state.guards.borrow_mut().push(Guard { since, space, range });
-    }
-
-    /// Reads a committed row from the overlay or the engine, ignoring the transaction's own writes.
-    pub(super) fn get_at(
-        &self,
-        state: &State,
-        space: SpaceId,
-        key: &[u8],
-        at: Timestamp,
-        out: &mut Vec<u8>,
-    ) -> Result<bool, TxnError> {
-        if let Some(oldest) = self.oldest_unapplied(space, at) {
-            let maybe = self.window.maybe_since(space, key, Timestamp(oldest.0 - 1));
-            if let Some(version) = maybe.then(|| self.overlay.get(space, key, at)).flatten() {
-                state.depends_on(version.index);
-                out.extend_from_slice(version.row.unwrap_or_default());
-                return Ok(version.row.is_some());
-            }
-        }
-        if let Some(index) = self.overlay.creation(space) {
-            // The engine has not created the space yet, regardless of the snapshot's age.
-            state.depends_on(index);
-            return Ok(false);
-        }
-        let engine = self.engines.of(space)?;
-        match engine_get(engine, space, key, at, out) {
-            Err(EngineError::NotResident) => {
-                let task = ReadTask::key(Arc::clone(&engine.engine), space, key, at);
-                Err(TxnError::NotResident(Box::new(task)))
-            }
-            other => Ok(other?),
-        }
-    }
-
-    fn scan_at<'a>(
-        &'a self,
-        state: &'a State,
-        space: SpaceId,
-        range: KeyRange<'a>,
-        direction: Direction,
-        at: Timestamp,
-        tracking: bool,
-    ) -> Result<TxnCursor<'a>, TxnError> {
-        let registered = self.engines.of(space)?;
-        let own = (!state.writes.is_empty()).then(|| state.writes.scan(space, range, direction));
-        let unapplied = self.oldest_unapplied(space, at).is_some() && !fault!(ScanSkipsTheOverlay);
-        let overlay = unapplied.then(|| self.overlay.scan(space, range, at, direction));
-        let creation = self.overlay.creation(space);
-        creation.into_iter().for_each(|index| state.depends_on(index));
-        let engine = match state.writes.has_whole(space) || creation.is_some() {
-            true => None,
-            false => Some(self.engine_scan(registered, space, range, at, direction)?),
-        };
-        let merge = Merge::new(direction, own, overlay, engine);
-        let pulled = Pulled::default();
-        Ok(TxnCursor { merge, state, engine: registered, space, at, range, direction, tracking, pulled })
-    }
-
-    fn engine_scan<'a>(
-        &self,
-        registered: &'a Registered,
-        space: SpaceId,
-        range: KeyRange<'_>,
-        at: Timestamp,
-        direction: Direction,
-    ) -> Result<Box<dyn Cursor + 'a>, TxnError> {
-        let result = match registered.resident {
-            false => registered.engine.scan(space, range, at, direction),
-            true => {
-                let resident = registered.engine.capabilities().resident;
-                resident.expect("powers do not change").scan_resident(space, range, at, direction)
-            }
-        };
-        match result {
-            Err(EngineError::NotResident) => {
-                let engine = Arc::clone(&registered.engine);
-                let task = ReadTask::range(engine, space, OwnedRange::copy(range), direction, at);
-                Err(TxnError::NotResident(Box::new(task)))
-            }
-            other => Ok(other?),
-        }
-    }
-
-    /// Returns the oldest commit that is visible at `at` and not yet applied by the engine of `space`. Only keys
-    /// written since then can be in the overlay.
-    fn oldest_unapplied(&self, space: SpaceId, at: Timestamp) -> Option<Timestamp> {
-        let oldest = self.progress(space.engine())?.unapplied.front()?.at;
-        (oldest <= at).then_some(oldest)
     }
 }
 
@@ -271,18 +177,4 @@ fn own_row(state: &State, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Opti
         }
         None => state.writes.has_whole(space).then_some(false),
     }
-}
-
-fn engine_get(
-    registered: &Registered,
-    space: SpaceId,
-    key: &[u8],
-    at: Timestamp,
-    out: &mut Vec<u8>,
-) -> Result<bool, EngineError> {
-    if !registered.resident {
-        return registered.engine.get(space, key, at, out);
-    }
-    let resident = registered.engine.capabilities().resident.expect("powers do not change");
-    resident.get_resident(space, key, at, out)
 }

@@ -58,24 +58,24 @@ impl Shard {
             return Err(ReplayError::Order { index, at, last });
         }
         let stamp = Stamp { at, index, watermark: self.last.at };
-        for (code, registered) in self.engines.slots() {
+        for (code, registered) in self.store.engines.slots() {
             if registered.engine.persisted().index < index {
                 record::apply(registered.engine.as_ref(), code, record, stamp).map_err(failed)?;
             }
         }
         self.last = Snapshot { at, index };
         (self.acknowledged, self.durable) = (self.last, self.last);
-        for progress in &mut self.progress {
+        for progress in &mut self.store.progress {
             progress.applied = Persisted { index, at };
         }
-        self.window = Window::new(at, self.config.window_keys_max);
+        self.store.window = Window::new(at, self.config.window_keys_max);
         Ok(())
     }
 
     /// Checks, at the end of the log, that no engine is ahead of it. Call it before the first transaction.
     pub fn finish_recovery(&self) -> Result<(), ReplayError> {
         let last = self.durable_point();
-        for (engine, registered) in self.engines.slots() {
+        for (engine, registered) in self.store.engines.slots() {
             let applied = registered.engine.persisted();
             if applied.index > last.index || applied.at > last.at {
                 return Err(ReplayError::EngineAhead { engine, applied, last });

@@ -28,10 +28,11 @@ impl Shard {
     pub(super) fn tell(&self) {
         let Some(tide) = &self.tide else { return };
         let is_there = |(code, registered): (cairn_base::EngineCode, &crate::engines::Registered)| {
-            registered.slow_apply || self.progress[usize::from(code.0)].away == LogIndex::ZERO
+            registered.slow_apply || self.store.progress[usize::from(code.0)].away == LogIndex::ZERO
         };
-        let whole =
-            self.poisoned.is_none() && self.acknowledged.at == self.durable.at && self.engines.slots().all(is_there);
+        let whole = self.poisoned.is_none()
+            && self.acknowledged.at == self.durable.at
+            && self.store.engines.slots().all(is_there);
         tide.rise(whole.then_some(self.durable.at));
     }
 }

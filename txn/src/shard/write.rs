@@ -49,7 +49,7 @@ impl Shard {
     /// checked at once.
     pub fn create_space(&self, txn: &mut Txn, space: SpaceId, options: SpaceOptions) -> Result<(), TxnError> {
         self.writable(txn.state())?;
-        self.engines.of(space)?.engine.validate(&options)?;
+        self.store.engines.of(space)?.engine.validate(&options)?;
         txn.state_mut().writes.change_space(SpaceChange::Created(space, options));
         Ok(())
     }
@@ -58,7 +58,7 @@ impl Shard {
     /// mode `Update`, which excludes all other readers and writers.
     pub fn drop_space(&self, txn: &mut Txn, space: SpaceId) -> Result<(), TxnError> {
         self.writable(txn.state())?;
-        self.engines.of(space)?;
+        self.store.engines.of(space)?;
         txn.state_mut().writes.change_space(SpaceChange::Dropped(space));
         Ok(())
     }
@@ -86,7 +86,7 @@ impl Shard {
     /// Charges `bytes` to the transaction's credit, and requests more from the engine when it runs out. A full engine
     /// accepts deletions, because they eventually free memory.
     fn admit(&self, state: &mut State, space: SpaceId, bytes: u64, deletes: bool) -> Result<(), TxnError> {
-        let registered = self.engines.of(space)?;
+        let registered = self.store.engines.of(space)?;
         if !registered.admission {
             return Ok(());
         }
@@ -114,7 +114,7 @@ impl Shard {
     /// indefinitely.
     pub fn check_disk(&self, spaces: &[SpaceId]) -> Result<(), TxnError> {
         for space in spaces {
-            let admission = self.engines.of(*space)?.engine.capabilities().admission;
+            let admission = self.store.engines.of(*space)?.engine.capabilities().admission;
             if let Some(Admit::NoSpace { what }) = admission.map(|admission| admission.admit(0)) {
                 return Err(TxnError::EngineNoSpace { what });
             }

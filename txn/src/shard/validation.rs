@@ -1,14 +1,44 @@
 //! Read validation. It runs at commit, and before a serializable snapshot advances to the newest commit.
 
-use cairn_base::{SpaceId, Timestamp};
+use cairn_base::{SpaceId, Timestamp, fault};
 
 use super::Shard;
+use super::store::CommittedStore;
 use crate::error::{Conflict, TxnError};
 use crate::readset::{Read, Remembered};
 use crate::sight::Sight;
 use crate::txn::State;
+use crate::validate::Validator;
+
+/// Validates reads against the commits up to the newest one.
+pub(super) struct Validation<'a> {
+    validator: &'a dyn Validator,
+    store: &'a CommittedStore,
+    /// The timestamp of the newest commit.
+    newest: Timestamp,
+}
 
 impl Shard {
+    pub(super) fn validation(&self) -> Validation<'_> {
+        Validation { validator: &*self.config.validator, store: &self.store, newest: self.last.at }
+    }
+}
+
+impl Validation<'_> {
+    /// Checks that every read and every guard would give the same result now.
+    pub(super) fn validate(&self, state: &mut State) -> Result<(), Conflict> {
+        if state.tracking && state.snapshot.at != self.newest {
+            self.reads_hold(state)?;
+        }
+        if fault!(SkipGuards) {
+            return Ok(());
+        }
+        let mut guards = state.guards.get_mut().iter();
+        guards.try_for_each(|guard| {
+            self.validator.holds(&self.store.window, guard.space, Read::Range(guard.range.as_range()), guard.since)
+        })
+    }
+
     /// Checks that every read of a transaction would give the same result now.
     pub(super) fn reads_hold(&self, state: &State) -> Result<(), Conflict> {
         state.reads.borrow().iter().try_for_each(|read| self.holds(state, read))
@@ -21,7 +51,7 @@ impl Shard {
     }
 
     fn holds(&self, state: &State, Remembered { space, read, sight }: Remembered<'_>) -> Result<(), Conflict> {
-        let verdict = self.config.validator.holds(&self.window, space, read, state.snapshot.at);
+        let verdict = self.validator.holds(&self.store.window, space, read, state.snapshot.at);
         match (verdict, read, sight) {
             (Err(Conflict::ReadWriteDependency), Read::Point(key), Some(sight))
                 if self.looks_the_same(state, space, key, sight.as_ref()) =>
@@ -37,7 +67,7 @@ impl Shard {
     fn looks_the_same(&self, state: &State, space: SpaceId, key: &[u8], sight: &dyn Sight) -> bool {
         let versions = || -> Result<bool, TxnError> {
             let (then, now) =
-                (self.row_at(state, space, key, state.snapshot.at)?, self.row_at(state, space, key, self.last.at)?);
+                (self.row_at(state, space, key, state.snapshot.at)?, self.row_at(state, space, key, self.newest)?);
             Ok(match (then, now) {
                 (Some(then), Some(now)) => sight.same(&then, &now),
                 (then, now) => then.is_none() && now.is_none(),
@@ -49,6 +79,6 @@ impl Shard {
     /// Reads the committed row at `at`.
     fn row_at(&self, state: &State, space: SpaceId, key: &[u8], at: Timestamp) -> Result<Option<Vec<u8>>, TxnError> {
         let mut row = Vec::new();
-        Ok(self.get_at(state, space, key, at, &mut row)?.then_some(row))
+        Ok(self.store.get_at(state, space, key, at, &mut row)?.then_some(row))
     }
 }

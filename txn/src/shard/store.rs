@@ -1,0 +1,287 @@
+//! The committed data of a shard: its engines, the overlay of versions that they have not applied yet, and the window
+//! of recent commits. Every committed version is in the overlay until its engine has applied it.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cairn_base::limits::MIB;
+use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp, fault};
+use cairn_engine_api::{Cursor, Direction, EngineError, KeyRange, Persisted, Stamp};
+use rustc_hash::FxHashSet;
+use smallvec::SmallVec;
+
+use super::commit::surviving;
+use super::large::Encoded;
+use crate::bounds::OwnedRange;
+use crate::cursor::{Merge, Pulled, TxnCursor};
+use crate::engines::{Engines, Registered};
+use crate::error::TxnError;
+use crate::fetch::ReadTask;
+use crate::overlay::Overlay;
+use crate::ports::Applier;
+use crate::readset::Read;
+use crate::record::{self, Record};
+use crate::txn::State;
+use crate::window::{Change, Window};
+use crate::writeset::WriteSet;
+
+/// A record with more bytes than this goes to the applier thread, if there is one. See also
+/// [`ShardConfig::apply_ops_max`](super::ShardConfig::apply_ops_max).
+const APPLY_BYTES_MAX: usize = 4 * MIB;
+
+/// The engines and the committed records that are on their way to them.
+pub(super) struct CommittedStore {
+    pub(super) engines: Engines,
+    /// Apply progress, indexed by engine code.
+    pub(super) progress: Vec<Progress>,
+    pub(super) overlay: Overlay,
+    pub(super) window: Window,
+    /// Spaces dropped since startup. No commit may write to them. Space ids are never reused.
+    pub(super) dropped: FxHashSet<SpaceId>,
+}
+
+/// The apply progress of one engine.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Submitted and not applied by this engine, in log order.
+    pub(super) unapplied: VecDeque<Rc<Record>>,
+    /// Last record applied.
+    pub(super) applied: Persisted,
+    /// The last record that was sent to the applier for a fast engine. Zero once all such records are applied.
+    pub(super) away: LogIndex,
+}
+
+impl Progress {
+    /// Returns whether this engine still has to apply `record`.
+    fn concerns(&self, record: &Record) -> bool {
+        self.unapplied.binary_search_by_key(&record.index, |queued| queued.index).is_ok()
+    }
+}
+
+impl CommittedStore {
+    /// Creates the store over engines that have applied everything up to `start`.
+    pub(super) fn new(engines: Engines, start: Persisted, window_keys_max: usize) -> Self {
+        let codes = engines.slots().map(|(code, _)| usize::from(code.0) + 1).max().unwrap_or(0);
+        let progress = (0..codes).map(|_| Progress { applied: start, ..Progress::default() }).collect();
+        let window = Window::new(start.at, window_keys_max);
+        Self { engines, progress, overlay: Overlay::default(), window, dropped: FxHashSet::default() }
+    }
+
+    /// Reads a committed row from the overlay or the engine, ignoring the transaction's own writes.
+    pub(super) fn get_at(
+        &self,
+        state: &State,
+        space: SpaceId,
+        key: &[u8],
+        at: Timestamp,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, TxnError> {
+        if let Some(oldest) = self.oldest_unapplied(space, at) {
+            let maybe = self.window.maybe_since(space, key, Timestamp(oldest.0 - 1));
+            if let Some(version) = maybe.then(|| self.overlay.get(space, key, at)).flatten() {
+                state.depends_on(version.index);
+                out.extend_from_slice(version.row.unwrap_or_default());
+                return Ok(version.row.is_some());
+            }
+        }
+        if let Some(index) = self.overlay.creation(space) {
+            // The engine has not created the space yet, regardless of the snapshot's age.
+            state.depends_on(index);
+            return Ok(false);
+        }
+        let engine = self.engines.of(space)?;
+        match engine_get(engine, space, key, at, out) {
+            Err(EngineError::NotResident) => {
+                let task = ReadTask::key(Arc::clone(&engine.engine), space, key, at);
+                Err(TxnError::NotResident(Box::new(task)))
+            }
+            other => Ok(other?),
+        }
+    }
+
+    pub(super) fn scan_at<'a>(
+        &'a self,
+        state: &'a State,
+        space: SpaceId,
+        range: KeyRange<'a>,
+        direction: Direction,
+        at: Timestamp,
+        tracking: bool,
+    ) -> Result<TxnCursor<'a>, TxnError> {
+        let registered = self.engines.of(space)?;
+        let own = (!state.writes.is_empty()).then(|| state.writes.scan(space, range, direction));
+        let unapplied = self.oldest_unapplied(space, at).is_some() && !fault!(ScanSkipsTheOverlay);
+        let overlay = unapplied.then(|| self.overlay.scan(space, range, at, direction));
+        let creation = self.overlay.creation(space);
+        creation.into_iter().for_each(|index| state.depends_on(index));
+        let engine = match state.writes.has_whole(space) || creation.is_some() {
+            true => None,
+            false => Some(engine_scan(registered, space, range, at, direction)?),
+        };
+        let merge = Merge::new(direction, own, overlay, engine);
+        let pulled = Pulled::default();
+        Ok(TxnCursor { merge, state, engine: registered, space, at, range, direction, tracking, pulled })
+    }
+
+    /// Returns the oldest commit that is visible at `at` and not yet applied by the engine of `space`. Only keys
+    /// written since then can be in the overlay.
+    fn oldest_unapplied(&self, space: SpaceId, at: Timestamp) -> Option<Timestamp> {
+        let oldest = self.progress(space.engine())?.unapplied.front()?.at;
+        (oldest <= at).then_some(oldest)
+    }
+
+    /// Returns the newest record in the snapshot that the engine of `space` has not applied, or the record that creates
+    /// the space, even if that is newer than the snapshot.
+    pub(super) fn ready(&self, space: SpaceId, state: &State) -> LogIndex {
+        let Some(progress) = self.progress(space.engine()) else { return LogIndex::ZERO };
+        let moment = state.moment(space);
+        let visible = progress.unapplied.partition_point(|record| record.at <= moment);
+        let newest = visible.checked_sub(1).map_or(LogIndex::ZERO, |newest| progress.unapplied[newest].index);
+        newest.max(self.overlay.creation(space).unwrap_or(LogIndex::ZERO))
+    }
+
+    /// Returns whether `key` was written after the snapshot. `newest` is the timestamp of the newest commit.
+    pub(super) fn change_since_snapshot(
+        &self,
+        state: &State,
+        space: SpaceId,
+        key: &[u8],
+        newest: Timestamp,
+    ) -> Result<Change, TxnError> {
+        let since = state.snapshot.at;
+        if since == newest {
+            return Ok(Change::None);
+        }
+        match self.window.change(space, Read::Point(key), since) {
+            Change::Unknown if state.durable_reads => self.compare_versions(state, space, key, newest),
+            known => Ok(known),
+        }
+    }
+
+    /// Compares the row versions themselves, because the window may not reach back to a READ ONLY snapshot.
+    fn compare_versions(
+        &self,
+        state: &State,
+        space: SpaceId,
+        key: &[u8],
+        newest: Timestamp,
+    ) -> Result<Change, TxnError> {
+        let (mut then, mut now) = (Vec::new(), Vec::new());
+        let was = self.get_at(state, space, key, state.snapshot.at, &mut then)?;
+        let is = self.get_at(state, space, key, newest, &mut now)?;
+        Ok(if was == is && then == now { Change::None } else { Change::Changed })
+    }
+
+    /// Checks that every written space still exists. Table locks normally ensure this, but a record that no engine can
+    /// apply must never reach the log, because recovery could not get past it.
+    pub(super) fn check_spaces(&self, writes: &WriteSet) -> Result<(), TxnError> {
+        if self.dropped.is_empty() {
+            return Ok(());
+        }
+        let mut spaces: SmallVec<[_; 8]> = surviving(writes).map(|(space, ..)| space).collect();
+        spaces.dedup();
+        let gone = spaces.into_iter().find(|space| self.dropped.contains(space) && !writes.created(*space));
+        gone.map_or(Ok(()), |space| Err(TxnError::Engine(EngineError::NoSuchSpace(space))))
+    }
+
+    pub(super) fn check_written(&self, encoded: &Encoded) -> Result<(), TxnError> {
+        let mut spaces = encoded.written();
+        let gone = spaces.find(|space| self.dropped.contains(space));
+        gone.map_or(Ok(()), |space| Err(TxnError::Engine(EngineError::NoSuchSpace(space))))
+    }
+
+    pub(super) fn enqueue_for(
+        &mut self,
+        engine: EngineCode,
+        engines: &mut SmallVec<[EngineCode; 2]>,
+        record: &Rc<Record>,
+    ) {
+        if engines.last() != Some(&engine) && !engines.contains(&engine) {
+            engines.push(engine);
+            self.progress[usize::from(engine.0)].unapplied.push_back(Rc::clone(record));
+        }
+    }
+
+    /// Applies a durable record to the fast engines, and passes it to `applier` for the others.
+    pub(super) fn deliver(
+        &mut self,
+        record: &Rc<Record>,
+        stamp: Stamp,
+        ops_max: usize,
+        applier: &mut dyn Applier,
+    ) -> Result<(), record::ApplyError> {
+        let is_long = record.view().len() > ops_max || (record.bytes.len() > APPLY_BYTES_MAX && ops_max != usize::MAX);
+        for (code, registered) in self.engines.slots() {
+            let progress = &mut self.progress[usize::from(code.0)];
+            let away = progress.away != LogIndex::ZERO || is_long;
+            if registered.slow_apply || away {
+                // Stays in the engine's queue until the applier reports it.
+                if progress.concerns(record) {
+                    if !registered.slow_apply {
+                        progress.away = record.index;
+                    }
+                    applier.submit(Arc::clone(&record.bytes), code, stamp);
+                    if fault!(OverlayForgetsEarly) {
+                        self.overlay.applied(record, code);
+                    }
+                }
+                continue;
+            }
+            if progress.unapplied.pop_front_if(|oldest| oldest.index == record.index).is_some() {
+                record::apply(registered.engine.as_ref(), code, &record.bytes, stamp)?;
+                progress.applied = Persisted { index: record.index, at: record.at };
+                self.overlay.applied(record, code);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the index up to which all engines have applied everything. `newest` is the last index in the log.
+    pub(super) fn applied_through(&self, newest: LogIndex) -> LogIndex {
+        let oldest = self.progress.iter().filter_map(|progress| progress.unapplied.front()).map(|record| record.index);
+        oldest.min().map_or(newest, |oldest| LogIndex(oldest.0 - 1))
+    }
+
+    pub(super) fn progress(&self, engine: EngineCode) -> Option<&Progress> {
+        self.progress.get(usize::from(engine.0))
+    }
+}
+
+fn engine_get(
+    registered: &Registered,
+    space: SpaceId,
+    key: &[u8],
+    at: Timestamp,
+    out: &mut Vec<u8>,
+) -> Result<bool, EngineError> {
+    if !registered.resident {
+        return registered.engine.get(space, key, at, out);
+    }
+    let resident = registered.engine.capabilities().resident.expect("powers do not change");
+    resident.get_resident(space, key, at, out)
+}
+
+fn engine_scan<'a>(
+    registered: &'a Registered,
+    space: SpaceId,
+    range: KeyRange<'_>,
+    at: Timestamp,
+    direction: Direction,
+) -> Result<Box<dyn Cursor + 'a>, TxnError> {
+    let result = match registered.resident {
+        false => registered.engine.scan(space, range, at, direction),
+        true => {
+            let resident = registered.engine.capabilities().resident;
+            resident.expect("powers do not change").scan_resident(space, range, at, direction)
+        }
+    };
+    match result {
+        Err(EngineError::NotResident) => {
+            let engine = Arc::clone(&registered.engine);
+            let task = ReadTask::range(engine, space, OwnedRange::copy(range), direction, at);
+            Err(TxnError::NotResident(Box::new(task)))
+        }
+        other => Ok(other?),
+    }
+}
