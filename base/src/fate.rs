@@ -1,12 +1,12 @@
-//! Did it happen? Every error that can reach a client of a commit says so.
+//! Commit outcomes. Every error that a committing client can receive carries one.
 
 /// What is known about an operation that ended in an error (Materialize's determinate / indeterminate split).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// It took effect and will survive.
+    /// It took effect and is durable.
     Happened,
-    /// It had no effect and never will; it may be tried again.
+    /// It had no effect and never will, so it can be retried.
     DidNotHappen,
-    /// Nobody can tell yet: the answer was lost after the request was handed over.
+    /// The outcome is unknown: the request was submitted, but its result was lost.
     Unknown,
 }

@@ -1,11 +1,11 @@
-//! Deliberate bugs, for tests that test the tests.
+//! Deliberate bugs, which prove that the tests can detect them.
 //!
-//! `fault!(Name)` in production code is the literal `false` in every build that serves users. With the feature
-//! `deliberate-bugs`, which only test builds turn on, it asks whether that one bug is switched on in this process. Each of
-//! them is one line. Those of `Fault::ALL` must turn a check of the simulator red, those of `Fault::CLUSTER` one of its runs with
-//! several instances, those of `Fault::TIERS` the simulator of one database over several clusters; those of `Fault::THREADS` need two threads and are for the model checker, the sanitizers and the torture test of memtx.
+//! In a normal build, `fault!(Name)` is the literal `false`. With the feature `deliberate-bugs`, which only test builds
+//! enable, it returns whether that bug is switched on in this process. Each bug is one line of production code, and one
+//! tool must detect it: the single-node simulator for `Fault::ALL`, the replica set simulator for `Fault::CLUSTER`, the
+//! sharding simulator for `Fault::TIERS`, and memtx's model checker, sanitizers or torture test for `Fault::THREADS`.
 
-/// Is this deliberate bug switched on? `false` without the feature `deliberate-bugs`.
+/// Returns whether this deliberate bug is switched on. Always `false` without the feature `deliberate-bugs`.
 #[cfg(not(feature = "deliberate-bugs"))]
 #[macro_export]
 macro_rules! fault {
@@ -14,7 +14,7 @@ macro_rules! fault {
     };
 }
 
-/// Is this deliberate bug switched on? `false` without the feature `deliberate-bugs`.
+/// Returns whether this deliberate bug is switched on. Always `false` without the feature `deliberate-bugs`.
 #[cfg(feature = "deliberate-bugs")]
 #[macro_export]
 macro_rules! fault {
@@ -42,19 +42,19 @@ mod selected {
             }
 
             impl Fault {
-                /// All that the simulator must notice.
+                /// The bugs that the single-node simulator must detect.
                 pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-                /// Those of several instances.
+                /// The bugs in replication.
                 pub const CLUSTER: &[Self] = &[$(Self::$split,)*];
 
-                /// Those of one database over several clusters.
+                /// The bugs in transactions across replica sets.
                 pub const TIERS: &[Self] = &[$(Self::$far,)*];
 
-                /// Those of memory shared by threads, which the simulator cannot see.
+                /// The bugs in shared memory, which the simulators cannot detect.
                 pub const THREADS: &[Self] = &[$(Self::$race,)*];
 
-                /// What the bug does, in words.
+                /// Describes the bug.
                 pub const fn what(self) -> &'static str {
                     match self {
                         $(Self::$name => $what,)*
@@ -134,8 +134,8 @@ mod selected {
         ON.store(fault.map_or(0, |fault| fault as u32 + 1), Relaxed);
     }
 
-    /// Switches on the bug that an environment variable names, or all off where it is not set. The error is a name that no
-    /// bug has.
+    /// Switches on the bug that an environment variable names, or all off if it is not set. Returns an unknown name as
+    /// the error.
     pub fn switch_from_environment(variable: &str) -> Result<(), String> {
         let Ok(name) = std::env::var(variable) else {
             switch(None);
@@ -147,7 +147,7 @@ mod selected {
         Ok(())
     }
 
-    /// Is this bug switched on?
+    /// Returns whether this bug is switched on.
     pub fn is_on(fault: Fault) -> bool {
         ON.load(Relaxed) == fault as u32 + 1
     }

@@ -1,4 +1,4 @@
-//! Frames: how bytes that must survive are told from bytes that did not.
+//! Checksummed frames, which distinguish intact data on disk from torn or corrupt data.
 //!
 //! ```text
 //!  0            4             8          12     13          16
@@ -7,10 +7,10 @@
 //! +------------+-------------+----------+------+-----------+-----------------+
 //!   u32          u32           u32        u8     reserved    `length` bytes
 //! ```
-//! Integers are little-endian. Both checksums are CRC32C and begin at a *seed* that the file chooses: a frame of another
-//! file, or of an earlier life of the same file, then never passes. The header has a checksum of its own over bytes 4 to
-//! 16, so that a length can be trusted before anything of that length is read, and so that a reader can look for frames
-//! behind a damaged one cheaply. Kind 0 is never written: zeroed space is not a frame.
+//! Integers are little-endian. Both checksums are CRC32C with a *seed* that depends on the file, so a frame from
+//! another file, or from before the file was recycled, fails them. The header has its own checksum over bytes 4 to 16,
+//! so that a reader can trust the length before reading the payload and can cheaply search for frames after a damaged
+//! one. Kind 0 is never written, so zeroed space is not a frame.
 
 use crate::fault;
 use crate::limits::FRAME_PAYLOAD_BYTES_MAX;
@@ -25,12 +25,12 @@ const KIND: usize = 12;
 const RESERVED: std::ops::Range<usize> = 13..16;
 const _: () = assert!(RESERVED.end == FRAME_HEADER_BYTES);
 
-/// What a frame's checksums begin with. Zero for files that are written once and never recycled.
+/// The initial value of a frame's checksums. Zero for files that are never recycled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FrameSeed(pub u32);
 
 impl FrameSeed {
-    /// A seed derived from bytes that identify the file and its present life.
+    /// Derives a seed from bytes that identify the current use of a file.
     pub fn of(identity: &[u8]) -> Self {
         Self(crc32c::crc32c(identity))
     }
@@ -65,18 +65,18 @@ pub struct FrameHeader {
 /// Why bytes are not a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The bytes end before the frame does. What is there may be sound: it was torn off, or more must be read.
+    /// The input ends inside the frame. Either the frame is torn or more must be read.
     #[error("the frame is cut off: {have} of {need} bytes")]
     Incomplete {
         /// Bytes of the whole frame, or of the header while the length is not known.
         need: usize,
-        /// Bytes there are.
+        /// The bytes available.
         have: usize,
     },
-    /// The header's checksum is wrong, so nothing in it can be believed. Zeroed space answers this too.
+    /// The header's checksum is wrong. Zeroed space gives this error too.
     #[error("the frame's header is corrupt")]
     CorruptHeader,
-    /// The header is sound and the payload's checksum is wrong.
+    /// The header is valid, but the payload's checksum is wrong.
     #[error("the frame's payload is corrupt")]
     CorruptPayload,
 }
@@ -84,22 +84,22 @@ pub enum FrameError {
 /// Appends a frame whose payload is `parts`, one after the other.
 ///
 /// # Panics
-/// When `kind` is 0 or the payload exceeds [`FRAME_PAYLOAD_BYTES_MAX`]: the caller holds its own limits below that.
+/// If `kind` is 0 or the payload exceeds [`FRAME_PAYLOAD_BYTES_MAX`].
 pub fn encode(seed: FrameSeed, kind: u8, parts: &[&[u8]], out: &mut Vec<u8>) {
     let start = begin(out);
     parts.iter().for_each(|part| out.extend_from_slice(part));
     finish(seed, kind, start, out);
 }
 
-/// Leaves room for a header at the end of `out`; the payload is appended behind it, then [`finish`] is called with the
-/// returned position. For payloads that grow in place, without a copy.
+/// Reserves a header at the end of `out` and returns its position. Append the payload and then call [`finish`]. This
+/// avoids copying a payload that is built in place.
 pub fn begin(out: &mut Vec<u8>) -> usize {
     let start = out.len();
     out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
     start
 }
 
-/// Writes the header of the frame that [`begin`] opened at `start` and whose payload is everything behind it.
+/// Writes the header that [`begin`] reserved at `start`. The payload is the rest of `out`.
 ///
 /// # Panics
 /// As [`encode`].

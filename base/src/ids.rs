@@ -80,11 +80,11 @@ impl Timestamp {
     }
 }
 
-/// Position of a record in one instance's log. In a cluster instances have the same history at different places.
+/// The position of a record in one instance's WAL. Replicas store the same Raft entries at different positions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct LogPlace(pub u64);
 
-/// The log itself counts its records as an instance that is alone does.
+/// The WAL numbers its records with [`LogIndex`], because the two are equal without replication.
 impl From<LogIndex> for LogPlace {
     fn from(index: LogIndex) -> Self {
         Self(index.0)
@@ -97,8 +97,8 @@ impl From<LogPlace> for LogIndex {
     }
 }
 
-/// Position of a batch in the history of its shard, which is the same on every instance; 0 means "none". An instance that is alone with
-/// its data keeps that history as its log, so that a batch's position is also its record's.
+/// The position of a batch in its shard's commit log, which is the same on every replica. Zero means none. Without
+/// replication it is also the record's WAL position.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Default)]
 pub struct LogIndex(pub u64);
 

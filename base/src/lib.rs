@@ -1,32 +1,26 @@
-//! # cairn-base: the words that every layer shares
+//! # cairn-base: types, encodings and OS interfaces that all layers share
 //!
-//! Base knows no layer. It holds what two layers must agree on to the bit, and the four seams through which everything
-//! that is not a pure function leaves the process:
+//! This crate depends on no other part of Cairn. Its modules, in reading order:
 //!
-//! ```text
-//!    sql    txn    engines    wal    replication    server
-//!     |      |        |        |          |           |
-//!     +------+--------+--------+----------+-----------+
-//!                             |
-//!    ids     what a position, a place and a moment are       LogIndex, SpaceId, Timestamp
-//!    fate    did it happen?                                  Fate
-//!    key     bytes that compare as the values do             KeyWriter, KeyReader
-//!    frame   bytes that know whether they are whole          frame::encode, frame::decode
-//!    fault   is this deliberate bug on? (never where users are)       fault!(Name)
-//!    limits  how large anything may be                       checked at compile time
-//!    seam    the way out of the process                      Clock, Rng, Disk, Net
-//!                             |
-//!              real world  ---+---  simulated world
-//! ```
+//! | module | contents |
+//! |---|---|
+//! | [`ids`] | [`LogIndex`], [`SpaceId`] and [`Timestamp`] |
+//! | [`outcome`] | [`CommitOutcome`]: whether a failed operation took effect |
+//! | [`limits`] | all size limits, checked against each other at compile time |
+//! | [`key`] | the order-preserving key encoding |
+//! | [`frame`] | checksummed frames for files |
+//! | [`seam`] | the clock, random number, disk and network interfaces, real and simulated |
+//! | [`mod@fault`] | deliberate bugs for testing the tests, absent from normal builds |
 //!
-//! **What it promises**
-//! - Encodings ([`key`], [`frame`]) are formats on disk: golden tests hold their bytes, and decoding is total. Foreign
-//!   bytes give an error, never a panic.
-//! - Code written against the [`seam`]s runs unchanged in a simulator: the same seed gives the same run, and
-//!   [`seam::sim::SimDisk`] loses after a crash whatever was not synced, as real disks do.
+//! **Invariants**
+//! - [`key`] and [`frame`] are on-disk formats, and golden tests fix their bytes. Decoding malformed input gives an
+//!   error, never a panic.
+//! - Code that uses only the [`seam`] interfaces runs unchanged in a simulator. The same seed gives the same run, and
+//!   [`seam::sim::SimDisk`] can lose unsynced data in a crash, like a real disk.
 //!
-//! **What is deliberately missing**: anything that only one layer needs, any thread, any global state, and any error type
-//! that wraps other crates' errors. A row's encoding belongs to `sql/types`, a log segment's to `wal`.
+//! Anything that only one layer needs belongs to that layer: the row encoding to `sql/types`, and log segments to
+//! `wal`. This crate has no threads, no global state in normal builds, and no error type that wraps other crates'
+//! errors.
 
 pub mod fate;
 pub mod fault;

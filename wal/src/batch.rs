@@ -6,8 +6,8 @@
 //! | base::frame  | u64      | u64      | u32     | { length u32, group u16, kind u8, payload }|
 //! +--------------+----------+----------+---------+--------------------------------------------+
 //! ```
-//! `first` is the first record's index, the others follow it. `durable` is the highest index that had been synced when
-//! this batch was handed to the device: it is how recovery knows that damage before it is no torn tail.
+//! `first` is the index of the first record, and the others are consecutive. `durable` is the highest synced index when
+//! the batch was submitted, which lets recovery distinguish earlier corruption from a torn tail.
 
 use cairn_base::LogIndex;
 
@@ -47,7 +47,7 @@ pub(crate) fn encode_record(record: &Record<'_>, out: &mut Buffer) {
     out.extend_from_slice(record.payload);
 }
 
-/// A batch whose lengths add up.
+/// A batch with consistent lengths.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Batch<'a> {
     pub(crate) header: BatchHeader,

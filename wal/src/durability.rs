@@ -14,7 +14,7 @@ pub enum Durability {
     /// A record is durable when `fdatasync` has returned after its write.
     #[default]
     Sync,
-    /// A record is durable when the operating system has taken its bytes. It writes them when it likes.
+    /// A record is durable once the OS has accepted the write, before it is synced.
     Os,
     /// Nothing is written: a record is durable as soon as it is submitted, in name only. Existing segments are replayed
     /// and left alone.
@@ -34,7 +34,7 @@ impl std::str::FromStr for Durability {
     }
 }
 
-/// A name that is none of the three.
+/// An invalid name of a durability mode.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("unknown durability \"{0}\": it is sync, os or none")]
 pub struct UnknownDurability(String);

@@ -1,4 +1,4 @@
-//! What can go wrong, and whether it happened.
+//! WAL errors and their commit outcomes.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,16 +6,15 @@ use std::sync::Arc;
 
 use cairn_base::{Fate, LogIndex};
 
-/// A log that is open refuses something.
+/// An operation on an open log failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum WalError {
-    /// A write or a sync failed earlier (or just now). The log takes nothing any more and never tries again: after a
-    /// failed fsync the system may have dropped the bytes and call the next one a success (Rebello et al., "Can
-    /// Applications Recover from fsync Failures?", USENIX ATC 2020). The way on is to stop and recover from what is on disk.
+    /// A write or a sync has failed. The log accepts nothing more and never retries: after a failed fsync, the OS may
+    /// drop the data and report the next sync as successful (Rebello et al., "Can Applications Recover from fsync
+    /// Failures?", USENIX ATC 2020). The process must stop and recover from the disk.
     #[error("the log is poisoned: {0}")]
     Poisoned(Arc<Failure>),
-    /// The record needs another segment, and there is no space for one. The log goes on: it takes the record when there is
-    /// space again.
+    /// The record needs a new segment and the disk is full. The log remains usable once there is space.
     #[error("{0}")]
     Full(Arc<Failure>),
     /// The record's payload is longer than a record may be.
@@ -37,8 +36,8 @@ pub enum WalError {
 }
 
 impl WalError {
-    /// What is known about a record that was being appended or awaited when this error came: a refused one never
-    /// happened, one under way in a poisoned log may be found by recovery.
+    /// Returns the outcome of a record that was being appended or awaited. A rejected record had no effect. One that
+    /// was in flight in a poisoned log may be found by recovery.
     pub fn fate(&self) -> Fate {
         match self {
             Self::Poisoned(_) => Fate::Unknown,
@@ -53,7 +52,7 @@ impl WalError {
 pub struct Failure {
     /// What was being done: verb and object.
     pub context: String,
-    /// The system's answer.
+    /// The OS error.
     #[source]
     pub source: io::Error,
 }
@@ -82,7 +81,7 @@ pub enum OpenError {
         /// The newest version known here.
         known: u32,
     },
-    /// A segment of another log lies in the directory.
+    /// The directory contains a segment of another log.
     #[error("{} belongs to another log", file.display())]
     Foreign {
         /// The segment.
@@ -106,29 +105,29 @@ pub enum OpenError {
     /// A setting is out of bounds. The text is for the user.
     #[error("{0}")]
     Options(String),
-    /// Whoever took the replayed records refused one.
+    /// The replay callback rejected a record.
     #[error("{} at offset {offset}: {source}", file.display())]
     Replay {
         /// The segment that holds it.
         file: PathBuf,
         /// Where the record's batch begins.
         offset: u64,
-        /// The taker's reason.
+        /// The callback's error.
         #[source]
         source: ReplayError,
     },
-    /// The operating system refused.
+    /// An I/O error.
     #[error("{context}: {source}")]
     Io {
         /// What was being done: verb and object.
         context: String,
-        /// The system's answer.
+        /// The OS error.
         #[source]
         source: io::Error,
     },
 }
 
-/// Why a replayed record was refused: whatever error its taker has.
+/// The error of a replay callback.
 pub type ReplayError = Box<dyn std::error::Error + Send + Sync>;
 
 impl OpenError {

@@ -1,7 +1,7 @@
-//! # cairn-wal: one log per core
+//! # cairn-wal: the write-ahead log of one core
 //!
-//! A log keeps opaque records in order. What it calls durable survives a crash; what it gives back after one is a prefix
-//! of what was appended, complete at least up to the last durable record, and never altered.
+//! A log stores opaque records in order. After a crash it returns an unaltered prefix of the appended records that
+//! includes every record reported as durable.
 //!
 //! ```text
 //!  core thread     append append   submit        append append append    poll      submit
@@ -14,27 +14,26 @@
 //!                full                 full                 active               prepared
 //! ```
 //!
-//! **Group commit without a timer.** One write is under way at a time. Whatever is appended meanwhile is the next group:
-//! one batch, one frame, one write, one sync. A lone writer waits for one sync; sixty-four writers share them.
+//! **Group commit.** One write is in flight at a time, and the records appended meanwhile form the next group: one
+//! batch, one frame, one write and one sync. A single client waits for one sync, and concurrent clients share it.
 //!
-//! **Nothing waits but what says so.** [`Wal::append`] and [`Wal::submit`] do no blocking I/O: a [`device`] writes
-//! (io_uring, or a thread where the kernel has none), and the next segment is prepared ahead by a helper thread. The core
-//! learns of the end by [`Wal::wake_fd`] and [`Wal::poll_completion`], or by [`Wal::wait`].
+//! **No blocking.** [`Wal::append`] and [`Wal::submit`] do no blocking I/O. A [`device`] writes through io_uring or a
+//! thread, and a helper thread prepares the next segment. The core receives completions through [`Wal::wake_fd`] and
+//! [`Wal::poll_completion`], or blocks in [`Wal::wait`].
 //!
-//! **Failure is final.** After a failed write or sync every call answers [`WalError::Poisoned`]. Nobody retries fsync:
-//! the system may have dropped the bytes and call the next sync a success (Rebello et al., "Can Applications Recover from
-//! fsync Failures?", USENIX ATC 2020). Recovery for its part writes once more what it is about to rely on.
+//! **Failures are permanent.** After a failed write or sync, every call returns [`WalError::Poisoned`]. A failed fsync
+//! is never retried, because the OS may have dropped the data and report the next sync as successful (Rebello et al.,
+//! "Can Applications Recover from fsync Failures?", USENIX ATC 2020). For the same reason, recovery rewrites the
+//! records that are not known to be synced.
 //!
-//! **Damage is not a torn tail.** Every batch carries the highest index that was synced when it was written. A bad spot
-//! is cut silently only if nothing behind it says that it had been durable; otherwise [`Wal::open`] refuses with file and
-//! offset ([`OpenError::Corrupt`]). The format, with byte grids, is in `docs/formats/log.md`.
+//! **Corruption is distinguished from a torn tail.** Every batch stores the highest index that was synced when it was
+//! written. Recovery truncates at damage only if no later batch shows that the damaged part was durable. Otherwise
+//! [`Wal::open`] fails with the file and offset ([`OpenError::Corrupt`]). The format is in `docs/formats/log.md`.
 //!
-//! **What is deliberately missing**: meaning (kinds, groups and payloads are the caller's), reading records back while the
-//! log is open, several writes in flight (the next group would only be smaller), compression and encryption, and a lock on
-//! the directory (the server holds one for the whole data directory).
+//! **Limits.** Records cannot be read while the log is open. There is no compression or encryption. There are no
+//! concurrent writes, which would only make groups smaller. The caller interprets the records and locks the directory.
 //!
-//! Reading order: `record`, `durability`, `batch` and `log/groups` (what is written), `segment` (where), `device` (by whom),
-//! `log` (when), `recovery` (and what is left of it).
+//! Reading order: `record`, `durability`, `batch`, `log/groups`, `segment`, `device`, `log`, `recovery`.
 
 mod batch;
 pub mod device;

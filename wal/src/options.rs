@@ -12,13 +12,13 @@ pub struct Options {
     /// Bytes that a segment is prepared with, at least [`SEGMENT_BYTES_MIN`]. Default 64 MiB. A batch that is larger gets
     /// a segment of its own size.
     pub segment_bytes: u64,
-    /// Truncated segments kept to be written over, instead of being removed and prepared anew. Default 2. Hostile: 0.
+    /// The number of truncated segments that are recycled instead of deleted. Default 2; stress tests use 0.
     pub spare_segments_max: usize,
-    /// A group that has reached this many bytes is closed and the next one begun. Default 64 MiB. Hostile: 1.
+    /// The size at which a group is closed and the next one begins. Default 64 MiB; stress tests use 1.
     pub group_bytes_max: usize,
     /// What "durable" means.
     pub durability: Durability,
-    /// Who writes.
+    /// The write device.
     pub device: DeviceKind,
 }
 
@@ -49,7 +49,7 @@ impl Default for Options {
 const _: () = assert!(SEGMENT_BYTES_MIN > SEGMENT_HEADER_BYTES as u64);
 
 impl Options {
-    /// Is every setting within its bounds? The text is for the user.
+    /// Checks that every setting is within its bounds. The error text is for the user.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.segment_bytes < SEGMENT_BYTES_MIN {
             return Err(format!("a log segment has at least {SEGMENT_BYTES_MIN} bytes, not {}", self.segment_bytes));

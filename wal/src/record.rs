@@ -6,12 +6,12 @@ use cairn_base::limits::LOG_RECORD_BYTES_MAX;
 /// Longest payload of one record.
 pub const RECORD_BYTES_MAX: usize = LOG_RECORD_BYTES_MAX;
 
-/// One record. The log looks at the index only; the rest is its writer's business and comes back as it was given.
+/// One log record. The log interprets only the index and returns the rest unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Record<'a> {
     /// What the payload is.
     pub kind: u8,
-    /// Whose record it is: later, which Raft group's.
+    /// The Raft group that the record belongs to.
     pub group: u16,
     /// Position in this log. Every record's is one above the last one's, whatever its group.
     pub index: LogIndex,

@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a log on a simulated disk, and payloads that tell their index.
+//! Shared test support: a log on a simulated disk, and payloads that encode their index.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -123,7 +123,7 @@ impl Open {
         }
     }
 
-    /// Holds what was replayed against what was once appended: indexes without gaps from `first` on, payloads intact.
+    /// Checks that the replayed records are exactly `first..=last`, with intact payloads.
     pub(crate) fn assert_replayed(&self, first: u64, last: u64) {
         let indexes: Vec<u64> = self.replayed.iter().map(|(index, _)| *index).collect();
         assert_eq!(indexes, (first..=last).collect::<Vec<_>>());

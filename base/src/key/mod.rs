@@ -17,11 +17,11 @@
 //!  numeric           class, then decimal exponent and base-100 digits: see `numeric.rs`
 //! ```
 //!
-//! *Descending* columns are the ascending bytes inverted; the NULL tag is never inverted, because `NULLS FIRST` and
-//! `NULLS LAST` say where NULL goes whichever way the values run.
+//! A *descending* column is the ascending encoding with all bits inverted. The NULL tag is never inverted, because
+//! `NULLS FIRST` and `NULLS LAST` are independent of the direction.
 //!
-//! Text is ordered by its UTF-8 bytes (collation "C"). Keys are made for comparing, not for keeping values: `-0.0` reads
-//! back as `0.0`, every NaN as one NaN, `1.00` as `1`. Who needs the value itself reads it from the row.
+//! Text is ordered by its UTF-8 bytes (collation "C"). Keys do not preserve values exactly: `-0.0` decodes as `0.0`,
+//! all NaNs as one NaN, and `1.00` as `1`. Read the exact value from the row.
 
 mod numeric;
 mod order;

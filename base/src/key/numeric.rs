@@ -9,10 +9,10 @@
 //!  05  +infinity             nothing
 //!  06  NaN                   nothing
 //! ```
-//! The value is 0.d1d2d3... x 10^exponent with d1 > 0. Digits go two to a byte (00..99, stored + 1), trailing zeros are
-//! dropped, an odd last digit is filled with a zero; the closing 00 is below every pair. So 1, 1.0 and 1.00 are the same
-//! bytes, and 105 (10 50) sorts after 10 (10) and before 11 (11 after a longer common exponent). An exponent from 32767 on is
-//! FFFF and then the exponent in 4 bytes.
+//! The value is 0.d1d2d3... x 10^exponent with d1 > 0. Each byte holds two digits (00..99, stored + 1). Trailing zeros
+//! are dropped, an odd last digit is padded with a zero, and the terminator 00 sorts below every pair. So 1, 1.0 and
+//! 1.00 have the same bytes, and with equal exponents the digits 105 (10 50) sort between 10 and 11. An exponent of
+//! 32767 or more is stored as FFFF followed by 4 bytes.
 
 use super::KeyError;
 
@@ -83,7 +83,7 @@ impl NumericKey {
 /// A number of more digits than a [`NumericKey`] holds: 0.digits x 10^exponent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LongDecimal {
-    /// Is it below zero?
+    /// Whether it is negative.
     pub negative: bool,
     /// Digits before the point.
     pub exponent: i32,
@@ -91,7 +91,7 @@ pub struct LongDecimal {
     pub digits: Vec<u8>,
 }
 
-/// Stands for an exponent that needs more than two bytes.
+/// Marks an exponent that needs more than two bytes.
 const EXPONENT_LONG: u16 = u16::MAX;
 
 /// Appends the ascending encoding of a long number.
@@ -225,8 +225,8 @@ fn decode_magnitude(negative: bool, mut next: impl FnMut() -> Result<u8, KeyErro
     Ok(NumericKey::from_parts(coefficient.ok_or(KeyError::Numeric)?, scale))
 }
 
-/// The digits as one number without trailing zeros, and how many they are. A pair is added when the next byte tells
-/// whether it was the last one, whose second digit may be the filler.
+/// Returns the digits as one number without trailing zeros, and their count. Each pair is added after the next byte is
+/// read, because the second digit of the last pair may be padding.
 fn decode_digits(mut next: impl FnMut() -> Result<u8, KeyError>) -> Result<(u128, i32), KeyError> {
     let (mut magnitude, mut digit_count) = (0u128, 0);
     let mut pair = take_pair(&mut next)?.filter(|&first| first >= 10).ok_or(KeyError::Numeric)?;

@@ -3,9 +3,9 @@
 /// How one key column is sorted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct KeyOrder {
-    /// Values run from great to small.
+    /// Whether values sort from largest to smallest.
     pub descending: bool,
-    /// NULL comes before every value (otherwise after), whichever way the values run.
+    /// Whether NULL sorts before every value, regardless of the direction.
     pub nulls_first: bool,
 }
 

@@ -1,8 +1,8 @@
-//! Decoding of key columns. Total: foreign bytes give an error, never a panic.
+//! Decoding of key columns. Malformed input gives an error, never a panic.
 
 use super::{ESCAPE, ESCAPED_END, ESCAPED_ZERO, KeyOrder, LongDecimal, NumericKey, TAG_PRESENT, numeric, scalar};
 
-/// Bytes that no [`KeyWriter`](super::KeyWriter) wrote, or not with these columns.
+/// The bytes are not a key with the expected columns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeyError {
     /// The key ends inside a column.
@@ -13,7 +13,7 @@ pub enum KeyError {
     Unexpected {
         /// The byte found.
         byte: u8,
-        /// What should have stood there.
+        /// What was expected instead.
         expected: &'static str,
     },
     /// A numeric whose digits or exponent are out of range or not in normal form.
@@ -33,7 +33,7 @@ impl<'a> KeyReader<'a> {
         Self { rest: key }
     }
 
-    /// Has every column been taken?
+    /// Returns whether all columns have been read.
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }

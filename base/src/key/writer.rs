@@ -2,8 +2,8 @@
 
 use super::{ESCAPE, ESCAPED_END, ESCAPED_ZERO, KeyOrder, LongDecimal, NumericKey, TAG_PRESENT, numeric, scalar};
 
-/// Appends key columns to a buffer that the caller keeps and reuses. Never fails; the caller holds the finished key
-/// against [`KEY_BYTES_MAX`](super::KEY_BYTES_MAX).
+/// Appends key columns to a reusable buffer. Never fails; the caller checks the finished key against
+/// [`KEY_BYTES_MAX`](super::KEY_BYTES_MAX).
 #[derive(Debug)]
 pub struct KeyWriter<'a> {
     out: &'a mut Vec<u8>,

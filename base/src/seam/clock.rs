@@ -3,17 +3,18 @@
 use std::fmt;
 use std::time::Duration;
 
-/// Tells the time. Any thread may ask.
+/// A source of time that any thread can read.
 pub trait Clock: Send + Sync + fmt::Debug {
     /// Wall time: microseconds since 1970. May jump, also backwards.
     fn wall_micros(&self) -> u64;
 
-    /// Nanoseconds since some moment before this clock was made. Never goes back; says nothing about the date. It
-    /// includes time that the machine was suspended, so that a leader's lease expires during a suspend.
+    /// Nanoseconds since an arbitrary point in the past. Never decreases. Includes time during which the machine was
+    /// suspended, so that a leader's lease expires during a suspend.
     fn monotonic_nanos(&self) -> u64;
 }
 
-/// The operating system's clocks. Every statement asks them several times: `std::time` takes four times as long, most of it to subtract.
+/// The operating system's clocks, read directly. Every statement reads them several times, and `std::time` is four
+/// times slower, mostly in its subtraction.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock(());
 
@@ -23,14 +24,14 @@ impl SystemClock {
         Self::default()
     }
 
-    /// For how long processors have worked for the calling thread. Unlike the others, this asks the kernel.
+    /// Returns the CPU time of the calling thread. Unlike the other clocks, this needs a system call.
     pub fn thread_time(self) -> Duration {
         let (seconds, nanos) = read(libc::CLOCK_THREAD_CPUTIME_ID);
         Duration::new(seconds as u64, nanos as u32)
     }
 }
 
-/// Seconds and nanoseconds of one of them.
+/// Reads a clock as seconds and nanoseconds.
 fn read(clock: libc::clockid_t) -> (i64, i64) {
     let mut now = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `now` is a `timespec` of our own, which the call only fills. (It cannot fail for clocks that every system has.)

@@ -1,13 +1,13 @@
-//! Storage: files and directories, with exactly the promises that a file system gives.
+//! The file system interface, with exactly the durability guarantees of a real file system.
 //!
 //! ```text
 //!   write_at ----> live bytes ----sync_data----> durable bytes          what a file holds
 //!   open, rename, remove ----> live names ----sync_dir----> durable names    which files there are
 //! ```
-//! A crash of the machine forgets what is not durable, in any combination: of two unsynced writes the later one may
-//! survive and the earlier one not, and a write may survive in part. A crash of the process alone forgets nothing.
-//! After a failed [`DiskFile::sync_data`] nobody knows what is durable; a later success says nothing about the bytes
-//! before the failure (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020).
+//! A machine crash can lose any subset of what is not durable: a later unsynced write may survive without an earlier
+//! one, and a write may survive in part. A process crash loses nothing. After a failed [`DiskFile::sync_data`] it is
+//! unknown what is durable, and a later successful sync does not cover the earlier writes (Rebello et al., "Can
+//! Applications Recover from fsync Failures?", USENIX ATC 2020).
 
 use std::fmt;
 use std::io;
@@ -22,7 +22,7 @@ pub enum OpenMode {
     Read,
     /// An existing file, for reading and writing.
     Write,
-    /// For reading and writing; an absent file comes into being empty.
+    /// For reading and writing; creates the file if it is absent.
     Create,
     /// For reading and writing; the file must be absent.
     CreateNew,
@@ -33,7 +33,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Opens a file. A created one may vanish in a crash until [`Self::sync_dir`] of its directory.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Gives a file another name, atomically taking the place of a file that has it. Both within one file system.
+    /// Renames a file within one file system, atomically replacing any file with the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file's name. Open handles stay usable.
@@ -48,8 +48,8 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Makes the names in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Takes an exclusive lock on the file `path`, which is created if absent. Answers
-    /// [`io::ErrorKind::WouldBlock`] at once when somebody else holds it. Released when dropped and when the process ends.
+    /// Takes an exclusive lock on the file `path`, creating it if necessary. Fails immediately with
+    /// [`io::ErrorKind::WouldBlock`] if the lock is held. The lock is released when it is dropped or the process exits.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
 
     /// A whole file's bytes.
@@ -63,7 +63,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
 
 /// An open file. Every call names its position, so a handle may be shared between threads.
 pub trait DiskFile: Send + Sync + fmt::Debug {
-    /// Reads at most `buffer.len()` bytes from `offset` on; fewer only at the end of the file (0 behind it).
+    /// Reads up to `buffer.len()` bytes at `offset`. Returns fewer only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
     /// Writes all of `bytes` at `offset`, beyond the end too. After an error any part of them may have been written.
@@ -82,7 +82,7 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// The file's length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Is the file's length 0?
+    /// Returns whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }

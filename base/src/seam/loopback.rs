@@ -14,12 +14,12 @@ pub struct Loopback {
 }
 
 impl Loopback {
-    /// A network with nobody on it.
+    /// Creates an empty network.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Joins the network. A second joining under one address takes over an empty mailbox: the first one restarted.
+    /// Joins the network. Joining again with the same address models a restart and empties the mailbox.
     pub fn join(&self, address: Address) -> LoopbackNet {
         self.locked().insert(address, VecDeque::new());
         LoopbackNet { address, network: self.clone() }
@@ -42,7 +42,7 @@ impl Net for LoopbackNet {
         self.address
     }
 
-    /// A message to an address where nobody has joined is lost.
+    /// A message to an unknown address is lost.
     fn send(&mut self, to: Address, message: Vec<u8>) {
         if let Some(mailbox) = self.network.locked().get_mut(&to) {
             mailbox.push_back(Envelope { from: self.address, message });

@@ -1,7 +1,6 @@
-//! The four ways out of the process: time, chance, storage and messages.
+//! The interfaces to the operating system: time, randomness, storage and messages.
 //!
-//! Production code takes these as values and never reaches for the operating system itself, so that a simulator can put
-//! another world underneath without one changed line:
+//! Production code receives these as values instead of calling the OS, so that a simulator can substitute its own:
 //!
 //! | seam      | real world       | simulated world        |
 //! |-----------|------------------|------------------------|

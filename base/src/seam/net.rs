@@ -1,7 +1,7 @@
 //! Messages between processes.
 //!
-//! The promise is weak on purpose: a message may be lost, arrive twice or overtake another one, and a sender never learns
-//! which. Every protocol above must live with that; then any transport will do.
+//! Messages may be lost, duplicated or reordered without the sender's knowledge. Protocols that tolerate this work over
+//! any transport.
 
 use std::fmt;
 
@@ -18,12 +18,12 @@ pub struct Envelope {
     pub message: Vec<u8>,
 }
 
-/// One instance's way to the others. Neither call waits.
+/// One instance's network endpoint. No method blocks.
 pub trait Net: Send + fmt::Debug {
     /// This instance's own address.
     fn address(&self) -> Address;
 
-    /// Hands a message over for delivery, perhaps. Sending to oneself is allowed.
+    /// Sends a message without a delivery guarantee. An instance may send to itself.
     fn send(&mut self, to: Address, message: Vec<u8>);
 
     /// The next message that has arrived, if any.

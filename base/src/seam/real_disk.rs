@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use super::{Disk, DiskFile, DiskLock, OpenMode};
 
-/// A descriptor that cannot be synced.
+/// Returned for a descriptor that cannot be synced.
 const EBADF: i32 = 9;
-/// A kind of file that cannot.
+/// Returned for a kind of file that cannot be synced.
 const EINVAL: i32 = 22;
 
 /// Zeros written by one call of [`DiskFile::allocate`].
@@ -66,7 +66,7 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         match File::open(dir)?.sync_all() {
-            // Some file systems, on a network or in user space, sync files only. PostgreSQL takes these answers alike.
+            // Some network and FUSE file systems cannot sync directories. PostgreSQL ignores these errors too.
             Err(error) if matches!(error.raw_os_error(), Some(EBADF | EINVAL)) => Ok(()),
             synced => synced,
         }
@@ -111,8 +111,8 @@ impl DiskFile for RealFile {
         self.0.set_len(bytes)
     }
 
-    /// Writes zeros instead of asking for unwritten extents: on common file systems the first write into an unwritten
-    /// extent changes metadata, which makes every later sync of fresh space dearer.
+    /// Writes zeros instead of allocating unwritten extents. On common file systems the first write to an unwritten
+    /// extent changes metadata, which makes its sync slower.
     fn allocate(&self, bytes: u64) -> io::Result<()> {
         let mut at = self.len()?;
         while at < bytes {

@@ -1,4 +1,4 @@
-//! What can go wrong inside an engine.
+//! Engine errors.
 
 use cairn_base::SpaceId;
 
@@ -14,18 +14,18 @@ pub enum EngineError {
     /// A setting in `WITH (...)` is unknown or out of range. The text is for the user.
     #[error("{0}")]
     BadOption(String),
-    /// Files do not hold what was written: the text names file and offset.
+    /// A file is corrupt. The text names the file and the offset.
     #[error("corrupt data: {0}")]
     Corrupt(String),
     /// The files were written by another version of the format.
     #[error("{0}")]
     Format(String),
-    /// The operating system refused.
+    /// An I/O error.
     #[error("{context}: {source}")]
     Io {
         /// What was being done: verb and object.
         context: String,
-        /// The system's answer.
+        /// The OS error.
         #[source]
         source: std::io::Error,
     },
@@ -34,15 +34,15 @@ pub enum EngineError {
     NoSpace {
         /// What was being done: verb and object.
         context: String,
-        /// The system's or the library's words.
+        /// The error message of the OS or the library.
         message: String,
     },
-    /// The engine's library refused.
+    /// The engine's library returned an error.
     #[error("{context}: {message}")]
     Library {
         /// What was being done: verb and object.
         context: String,
-        /// The library's words.
+        /// The library's error message.
         message: String,
     },
 }

@@ -1,9 +1,9 @@
-//! # cairn-engine-api: what a storage engine promises
+//! # cairn-engine-api: the storage engine contract
 //!
-//! An engine keeps **committed, durable versions** and nothing else. Transactions, locks, validation, the log and
-//! replication live above it, once, for all engines. An engine therefore never sees an aborted or an unstable write and
-//! never rolls back. That makes a new engine one small crate: implement [`Engine`], run `cairn-engine-testkit`, add one
-//! line of registration in the server.
+//! An engine stores **committed, durable versions** and nothing else. Transactions, locks, validation, the log and
+//! replication are implemented once, above all engines, so an engine never receives an aborted or non-durable write and
+//! never rolls back. A new engine is one small crate: implement [`Engine`], run `cairn-engine-testkit`, and register it
+//! in the server.
 //!
 //! ```text
 //!              one writer: batches in log order              any number of readers, on any thread
@@ -14,20 +14,21 @@
 //! ```
 //!
 //! **The contract**
-//! 1. *One writer.* `apply` and `collect` are called by one thread at a time, batches in rising `index` and `at`.
-//! 2. *Snapshot reads.* A read at `at` sees exactly the batches with timestamp <= `at`, provided they were applied before
-//!    the read began. The caller never reads at a timestamp above the last applied batch and expects it to be complete;
-//!    it may read there, and then sees, key by key, what has been applied so far.
-//! 3. *Nobody waits.* Readers never block the writer, the writer never blocks readers.
-//! 4. *Idempotent by index.* A batch whose `index` is not above the last applied one is skipped whole: recovery replays.
-//! 5. *Durability is the log's.* After a crash the engine comes back with everything up to [`Engine::persisted`], possibly
-//!    more only if it can tell by index; the log is replayed from there.
-//! 6. *Versions stay* until [`Engine::collect`] (or a later `apply`) is given a watermark above them: for every key the
-//!    newest version at or below the watermark and all versions above it remain readable.
-//! 7. *Sizes.* Keys come with up to [`KEY_BYTES_MAX`](cairn_base::limits::KEY_BYTES_MAX) bytes, rows with up to
-//!    [`ROW_BYTES_MAX`](cairn_base::limits::ROW_BYTES_MAX): the layers above refuse longer ones before they reach the log.
+//! 1. *One writer.* One thread at a time calls `apply` and `collect`. Batches have increasing `index` and `at`.
+//! 2. *Snapshot reads.* A read at `at` sees exactly the batches with a timestamp <= `at`, provided that they were
+//!    applied before the read began. A read above the last applied batch sees, key by key, what has been applied so
+//!    far, and the caller must not expect it to be complete.
+//! 3. *No blocking.* Readers never block the writer, and the writer never blocks readers.
+//! 4. *Idempotence.* A batch whose `index` is not above the last applied one is skipped, because recovery replays
+//!    batches.
+//! 5. *The log provides durability.* After a crash the engine has everything up to [`Engine::persisted`], and more only
+//!    if it knows the index. The log is replayed from there.
+//! 6. *Version retention.* For every key, the newest version at or below the watermark and all newer ones remain
+//!    readable. [`Engine::collect`] and `apply` receive the watermark.
+//! 7. *Sizes.* Keys have at most [`KEY_BYTES_MAX`](cairn_base::limits::KEY_BYTES_MAX) bytes and rows at most
+//!    [`ROW_BYTES_MAX`](cairn_base::limits::ROW_BYTES_MAX). Higher layers reject longer ones before logging them.
 //!
-//! What is missing: cross-engine transactions need nothing here; bulk loading and ingestion will be further capabilities.
+//! Transactions across engines need no support from an engine. Optional features are listed in [`Capabilities`].
 
 use std::fmt;
 
@@ -43,14 +44,14 @@ pub use range::{Direction, KeyRange};
 
 /// A storage engine. See the crate documentation for the contract and its picture.
 pub trait Engine: Send + Sync + fmt::Debug {
-    /// Are these the settings of a space that [`Op::CreateSpace`] will accept? Called when the statement runs, so that a
-    /// wrong `WITH (...)` is refused before it reaches the log.
+    /// Checks the settings for a later [`Op::CreateSpace`]. Called when the statement runs, so that an invalid `WITH
+    /// (...)` is rejected before it reaches the log.
     fn validate(&self, options: &SpaceOptions) -> Result<(), EngineError>;
 
-    /// Makes one committed batch visible at `stamp.at`, atomically with remembering `stamp.index`. Operations come in
-    /// order; a key occurs at most once per batch. Creating a space that exists and dropping one that does not are no
-    /// errors. An error here is fatal for the core: the batch is committed and cannot be refused any more. Only
-    /// [`EngineError::NoSpace`] is not, for an engine with `slow_apply`: the batch comes again until it fits.
+    /// Makes one committed batch visible at `stamp.at` and records `stamp.index`, atomically. Operations are applied in
+    /// order, and a key occurs at most once per batch. Creating an existing space or dropping a missing one is not an
+    /// error. Any error stops the core, because a committed batch cannot be rejected. The exception is
+    /// [`EngineError::NoSpace`] from an engine with `slow_apply`, where the batch is retried until it fits.
     fn apply(&self, ops: &[Op<'_>], stamp: Stamp) -> Result<(), EngineError>;
 
     /// Reads the version of `key` visible at `at`. On `Ok(true)` the row's bytes have been appended to `out`; on
@@ -66,29 +67,29 @@ pub trait Engine: Send + Sync + fmt::Debug {
         direction: Direction,
     ) -> Result<Box<dyn Cursor + 'a>, EngineError>;
 
-    /// What survives a crash without the log: everything up to this index, which carried this timestamp.
+    /// Returns the log position up to which the engine's data survives a crash without the log.
     fn persisted(&self) -> Persisted;
 
-    /// Makes everything applied so far survive without the log. `upto` is the last index delivered to this core (other
-    /// engines' batches included), so that an idle engine does not hold the log back: on success
-    /// `persisted().index >= upto`. (An engine opened without a disk keeps nothing: it answers zero, like `persisted`.) Runs on a background thread while `apply` goes on. `progress` is called with rows done
-    /// so far.
+    /// Makes everything applied so far durable without the log. `upto` is the last position delivered to this core,
+    /// including other engines' batches, so that an idle engine does not prevent log truncation: on success,
+    /// `persisted().index >= upto`. An engine without a disk returns zero, like `persisted`. Runs on a background
+    /// thread concurrently with `apply`. `progress` receives the number of rows written so far.
     fn checkpoint(&self, upto: Persisted, progress: &dyn Fn(u64)) -> Result<Persisted, EngineError>;
 
-    /// Forgets versions that no snapshot at or above `watermark` can see. May do a bounded part of the work per call;
-    /// returns whether there is more to do.
+    /// Removes versions that no snapshot at or above `watermark` can see. May do a bounded amount of work per call, and
+    /// returns whether more remains.
     fn collect(&self, watermark: Timestamp) -> Result<bool, EngineError>;
 
-    /// Rows, versions and bytes, of one space or of the whole engine. May read a little from the disk, so it is not for a core.
+    /// Returns the counters of one space or of the whole engine. May read from the disk, so it must not run on a core.
     fn stats(&self, space: Option<SpaceId>) -> EngineStats;
 
-    /// The spaces that exist, with their settings. Needed to copy everything to another instance; `None`: this engine cannot tell, and its
-    /// tables cannot be replicated.
+    /// Lists the spaces with their settings, for copying the engine to another instance. `None` means that the engine
+    /// cannot list them, so its tables cannot be replicated.
     fn spaces(&self) -> Option<Vec<(SpaceId, SpaceOptions)>> {
         None
     }
 
-    /// The special powers of this engine.
+    /// Returns the optional features of this engine.
     fn capabilities(&self) -> Capabilities<'_>;
 }
 
@@ -116,7 +117,8 @@ pub struct Persisted {
     pub at: Timestamp,
 }
 
-/// Counters of an engine or a space. Estimates are allowed for `rows` and `versions`; the engine says which in its docs.
+/// The counters of an engine or a space. `rows` and `versions` may be estimates if the engine's documentation states
+/// it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EngineStats {
     /// Keys with a visible newest version.
@@ -129,20 +131,20 @@ pub struct EngineStats {
     pub disk_bytes: u64,
 }
 
-/// Optional powers. `None` means that the engine does not have that power and its callers do without.
+/// The optional features of an engine.
 #[derive(Clone, Copy, Default)]
 pub struct Capabilities<'a> {
-    /// Reads can miss memory: the core must use this instead of `get` and `scan`, and go to the reader pool on a miss.
-    /// `None`: every read is served from memory.
+    /// Set if reads can need the disk. The core must then use this instead of `get` and `scan`, and use the reader pool
+    /// after a miss. `None` means that all data is in memory.
     pub resident: Option<&'a dyn ResidentRead>,
-    /// The engine limits what it takes in. `None`: it takes everything.
+    /// Set if the engine limits writes.
     pub admission: Option<&'a dyn Admission>,
-    /// `apply` can take long (disk, compaction): the server runs it on the engine's own applier thread. `false`: it is
-    /// called on the core.
+    /// Whether `apply` can block on the disk or on compaction, and so runs on the engine's applier thread instead of
+    /// the core.
     pub slow_apply: bool,
-    /// Every new batch must come above this timestamp: below it the engine may have forgotten versions, and remembers after a
-    /// restart that it has, whatever the log has lost and wherever the wall clock has gone. [`Timestamp::ZERO`]: no such bound.
-    /// Asked for once, before the first batch.
+    /// Every new batch must have a timestamp above this. The engine may have durably discarded versions below it, even
+    /// if the log has lost its tail or the wall clock has gone back. [`Timestamp::ZERO`] means no bound. Read once,
+    /// before the first batch.
     pub floor: Timestamp,
 }
 
@@ -157,9 +159,9 @@ impl fmt::Debug for Capabilities<'_> {
     }
 }
 
-/// Reads that touch memory only. The same contract as [`Engine::get`] and [`Engine::scan`], but where bytes are not in
-/// memory the answer is [`EngineError::NotResident`] at once. The caller then lets a reader pool do the same read with
-/// the blocking methods, which brings the blocks into memory, and asks again.
+/// Reads from memory only. They behave like [`Engine::get`] and [`Engine::scan`], but fail immediately with
+/// [`EngineError::NotResident`] if the data is not in memory. The caller then runs the blocking read on a reader pool,
+/// which loads the blocks, and retries.
 pub trait ResidentRead: Send + Sync {
     /// [`Engine::get`] from memory only.
     fn get_resident(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError>;
@@ -174,16 +176,16 @@ pub trait ResidentRead: Send + Sync {
     ) -> Result<Box<dyn Cursor + 'a>, EngineError>;
 }
 
-/// Asked before a transaction may write `bytes` more to this engine; what was admitted and committed must be taken.
+/// Admission control for writes. The engine must apply everything that it admitted and that was then committed.
 pub trait Admission: Send + Sync {
-    /// May a transaction write this many bytes now? Says nothing about later.
+    /// Returns whether a transaction may write this many bytes now. Reserves nothing.
     fn admit(&self, bytes: u64) -> Admit;
 }
 
-/// Answer of [`Admission::admit`].
+/// The result of [`Admission::admit`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admit {
-    /// Go on.
+    /// The write is admitted.
     Yes,
     /// The engine is behind: ask again after it has applied more.
     Later,

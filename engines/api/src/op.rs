@@ -5,21 +5,21 @@ use cairn_base::{LogIndex, SpaceId, Timestamp};
 /// One change of a committed batch. Borrowed from the log record it was read from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op<'a> {
-    /// A space comes into being (empty). Creating an existing one is no error and changes nothing.
+    /// Creates an empty space. Has no effect if the space exists.
     CreateSpace {
         /// The new space.
         space: SpaceId,
         /// Its settings, already validated.
         options: SpaceOptions,
     },
-    /// A space and everything in it goes. Readers that hold a cursor on it finish unharmed.
+    /// Drops a space with all its rows. Open cursors on it continue to work.
     DropSpace {
-        /// The space to forget.
+        /// The space to drop.
         space: SpaceId,
     },
     /// A key gets a new version.
     Put {
-        /// Where.
+        /// The space of the key.
         space: SpaceId,
         /// Memcomparable key bytes.
         key: &'a [u8],
@@ -28,7 +28,7 @@ pub enum Op<'a> {
     },
     /// A key gets a tombstone. Deleting a key that does not exist is no error.
     Delete {
-        /// Where.
+        /// The space of the key.
         space: SpaceId,
         /// Memcomparable key bytes.
         key: &'a [u8],
@@ -52,7 +52,7 @@ pub struct SpaceOptions {
     pub settings: Vec<(String, String)>,
 }
 
-/// When a batch becomes visible, where it stands in the log, and what may be forgotten on the way.
+/// The timestamp and log index of a batch, and the current garbage collection watermark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stamp {
     /// Commit timestamp of every version in the batch.

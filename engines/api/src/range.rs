@@ -20,7 +20,7 @@ impl<'a> KeyRange<'a> {
         Self { start: Bound::Included(start), end: Bound::Unbounded }
     }
 
-    /// Is `key` inside?
+    /// Returns whether `key` is in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         let above = match self.start {
             Bound::Included(start) => key >= start,
@@ -41,6 +41,6 @@ impl<'a> KeyRange<'a> {
 pub enum Direction {
     /// In key order.
     Forward,
-    /// Against key order.
+    /// In reverse key order.
     Backward,
 }

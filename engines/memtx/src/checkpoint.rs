@@ -1,4 +1,4 @@
-//! Checkpoints: a snapshot goes to disk on a background thread while batches go on.
+//! Checkpoints. A background thread writes a snapshot to disk while batches continue to be applied.
 
 use cairn_engine_api::{EngineError, Persisted};
 
@@ -7,12 +7,12 @@ use crate::image::ImageStore;
 use crate::sync::{Mutex, lock};
 use crate::writer::{Snapshot, Writer};
 
-/// The engine's images, and what the newest one covers.
+/// The engine's checkpoint files and the log position that the newest one covers.
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
     /// Held for the whole of a checkpoint.
     images: Mutex<ImageStore>,
-    /// Never held for longer than a copy, so that nobody waits for a checkpoint to learn what the last one did.
+    /// Locked only to copy the value, so that reading it never waits for a running checkpoint.
     done: Mutex<Done>,
 }
 
@@ -29,17 +29,17 @@ impl Checkpoints {
         Self { images: Mutex::new(images), done }
     }
 
-    /// What the newest image covers.
+    /// Returns the log position that the newest checkpoint covers.
     pub(crate) fn persisted(&self) -> Persisted {
         lock(&self.done).persisted
     }
 
-    /// Bytes of the newest image.
+    /// Returns the size of the newest checkpoint file.
     pub(crate) fn disk_bytes(&self) -> u64 {
         lock(&self.done).disk_bytes
     }
 
-    /// Writes an image of all that is applied, unless the newest one covers `upto` and all that already.
+    /// Checkpoints everything applied, unless the newest checkpoint already covers that and `upto`.
     pub(crate) fn run(
         &self,
         upto: Persisted,
@@ -49,7 +49,7 @@ impl Checkpoints {
     ) -> Result<Persisted, EngineError> {
         let mut images = lock(&self.images);
         let pinned = PinnedSnapshot::take(writer, directory);
-        // What lies between the last batch applied and `upto` was not for this engine.
+        // The records between the last applied batch and `upto` belong to other engines.
         let applied = pinned.snapshot.applied;
         let covered = if upto.index > applied.index { upto } else { applied };
         if covered.index <= images.newest().index {

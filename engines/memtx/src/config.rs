@@ -3,8 +3,8 @@
 /// Settings of [`crate::Memtx`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct MemtxConfig {
-    /// Bytes of RAM that rows and indexes may take; `None` (the default) sets no limit. Above it new writes are refused
-    /// by [`cairn_engine_api::Admission`]; reads, deletes and batches already committed go on. Minimum:
+    /// Maximum bytes of RAM for rows and indexes. The default, `None`, is no limit. Above it,
+    /// [`cairn_engine_api::Admission`] rejects new writes; reads, deletes and committed batches still work. Minimum:
     /// [`MemtxConfig::MEMORY_BYTES_MIN`].
     pub memory_bytes_max: Option<u64>,
 }

@@ -1,8 +1,8 @@
-//! Cursors: ranges of visible rows, in either direction, for as long as the client likes.
+//! Cursors over the visible rows of a range, in either direction.
 //!
-//! A cursor may stay open for hours (a portal that a client forgot), so it must not hold the epoch. It works in rounds: pin,
-//! seek behind the last key, copy some rows into its own buffer, unpin. The rounds grow, so that `LIMIT 1` copies
-//! little and a long scan seldom seeks. Between rounds the cursor holds nothing but a count on its space.
+//! A cursor can stay open for hours, so it must not pin the epoch. It works in rounds: pin, seek past the last key,
+//! copy some rows to its buffer, unpin. The rounds grow, so that `LIMIT 1` copies little and a long scan rarely seeks.
+//! Between rounds it holds only a reference to its space.
 
 //! ```text
 //!   buffer:  [key length u32][row length u32][key][row]  [..][..][key][row]  ...      one round
@@ -31,9 +31,8 @@ const ROUND_BYTES_MAX: usize = 64 << 10;
 const ROUND_KEYS_MAX: usize = 4096;
 /// Room for the first round's bytes, so that small rows need one allocation.
 const BUFFER_BYTES_MIN: usize = 256;
-/// Keys that a walk finds before their versions are read: it has them fetched into the processor's cache meanwhile. A scan
-/// that reads each version at once waits for memory at each row. The first of a group is the one that is waited for, so
-/// groups are large.
+/// The number of leaves that a walk finds and prefetches before reading them. Reading each one immediately would stall
+/// on memory for every row. Only the first of a group stalls, so groups are large.
 pub(crate) const GROUP_KEYS_MAX: usize = 64;
 /// Bytes of the two lengths before a row in the buffer.
 const LENGTHS_BYTES: usize = size_of::<u64>();
@@ -47,7 +46,7 @@ pub(crate) struct SpaceCursor {
     space: Arc<Space>,
     at: Timestamp,
     direction: Direction,
-    /// Where the next round starts; moves behind the last key passed.
+    /// Where the next round starts: after the last key visited.
     from: Bound<Vec<u8>>,
     /// Where the scan ends.
     to: Bound<Vec<u8>>,
@@ -56,7 +55,7 @@ pub(crate) struct SpaceCursor {
     /// Where the next row to give out begins in the buffer.
     position: usize,
     round_rows: usize,
-    /// The range is exhausted behind the rows in the buffer.
+    /// Whether the range has no rows after those in the buffer.
     at_end: bool,
 }
 
@@ -123,7 +122,7 @@ impl SpaceCursor {
         last
     }
 
-    /// Appends a row: its key and value, one behind the other.
+    /// Appends a row's key and value to the buffer.
     #[inline]
     fn copy(&mut self, bytes: &[u8], key_len: usize) {
         self.buffer.reserve(LENGTHS_BYTES + bytes.len());
@@ -160,7 +159,7 @@ impl Cursor for SpaceCursor {
     }
 }
 
-/// The row that [`SpaceCursor::copy`] put at `position`, and the position behind it.
+/// Returns the buffered row at `position` and the position of the next one.
 #[inline]
 fn row_at(buffer: &[u8], position: usize) -> (Entry<'_>, usize) {
     let (lengths, rest) = buffer[position..].split_first_chunk::<LENGTHS_BYTES>().expect("`copy` began with lengths");
@@ -170,7 +169,7 @@ fn row_at(buffer: &[u8], position: usize) -> (Entry<'_>, usize) {
     (Entry { key, value }, buffer.len() - rest.len())
 }
 
-/// Does `key` lie behind the end `to`?
+/// Returns whether `key` is beyond the end bound `to`.
 #[inline]
 fn is_past(key: &[u8], to: &Bound<Vec<u8>>, direction: Direction) -> bool {
     match (to, direction) {
@@ -182,7 +181,7 @@ fn is_past(key: &[u8], to: &Bound<Vec<u8>>, direction: Direction) -> bool {
     }
 }
 
-/// Is the range empty whatever the space holds, its ends being crossed?
+/// Returns whether the bounds are inverted, so that the range is always empty.
 fn is_empty(range: KeyRange<'_>) -> bool {
     match (range.start, range.end) {
         (Bound::Included(start), Bound::Included(end)) => start > end,

@@ -1,4 +1,4 @@
-//! From space ids to spaces, wait-free: two loads.
+//! The space directory: a wait-free map from space ids to spaces, with two loads per lookup.
 //!
 //! ```text
 //!  number:  23        12 11         0
@@ -6,8 +6,8 @@
 //!          |    page    |    slot    |      pages[page] --> slots[slot] --> Space
 //!          +------------+------------+
 //! ```
-//! Pages come into being with their first space and stay. The writer alone stores; a removed space stays allocated while
-//! a reader is pinned that may have loaded it, and as long as somebody holds a counted reference.
+//! A page is allocated for its first space and never freed. Only the writer stores. A removed space stays allocated
+//! while a pinned reader may have loaded it or a counted reference exists.
 
 use cairn_engine_api::SpaceId;
 
@@ -50,15 +50,15 @@ impl Directory {
     /// A counted reference to the space, to be kept without a guard.
     pub(crate) fn share(&self, id: SpaceId, guard: &Guard) -> Option<Arc<Space>> {
         let raw: *const Space = self.find(id, guard)?;
-        // SAFETY: `raw` came out of `Arc::into_raw` by way of the slot, and the slot's own count is still held while the
-        // guard is, so the counter is alive and above zero.
+        // SAFETY: `raw` came from `Arc::into_raw` through the slot, and the slot's reference is not released while the
+        // guard is pinned, so the count is above zero.
         unsafe {
             Arc::increment_strong_count(raw);
             Some(Arc::from_raw(raw))
         }
     }
 
-    /// Writer only: makes a space findable. Its number must be free. Returns whether a page was allocated for it.
+    /// Writer only: adds a space whose number is free. Returns whether a page was allocated for it.
     pub(crate) fn insert(&self, space: Arc<Space>) -> bool {
         let cell = &self.pages[page_number(space.id)];
         let is_new_page = cell.get().is_none();
@@ -69,7 +69,7 @@ impl Directory {
         is_new_page
     }
 
-    /// Writer only: makes a space unfindable. It is freed later; see the head of this file.
+    /// Writer only: removes a space. It is freed later; see the module documentation.
     pub(crate) fn remove(&self, id: SpaceId, guard: &Guard) {
         let Some(slot) = self.slot(id) else { return };
         let raw = slot.load(Ordering::Relaxed).cast_const();
@@ -78,8 +78,8 @@ impl Directory {
             return;
         }
         let count = SlotCount(raw);
-        // SAFETY: the closure owns the slot's counted reference and may drop it on any thread (Space is Send and Sync).
-        // Whoever still uses the space without a count of its own was pinned before this call.
+        // SAFETY: the closure owns the slot's reference and may drop it on any thread (Space is Send and Sync). Any
+        // reader that still uses the space without its own reference was pinned before this call.
         unsafe { guard.defer_unchecked(move || count.release()) };
     }
 

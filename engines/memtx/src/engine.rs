@@ -1,4 +1,4 @@
-//! The [`Engine`] contract over spaces, sweep and images.
+//! The [`Engine`] implementation.
 
 use std::path::PathBuf;
 
@@ -70,7 +70,7 @@ impl Engine for Memtx {
         self.checkpoints.as_ref().map(Checkpoints::persisted).unwrap_or_default()
     }
 
-    /// Memory only: nothing survives a crash, nothing is done, and the answer stays zero.
+    /// Without a disk this does nothing and returns zero.
     fn checkpoint(&self, upto: Persisted, progress: &dyn Fn(u64)) -> Result<Persisted, EngineError> {
         match &self.checkpoints {
             Some(checkpoints) => checkpoints.run(upto, &self.writer, &self.directory, progress),
@@ -117,9 +117,9 @@ impl Admission for Memtx {
 }
 
 impl Memtx {
-    /// Opens the engine. With a disk and a directory of its own it loads the newest image there and writes images;
-    /// without one it lives in memory alone and [`Engine::persisted`] stays zero. `progress` is called on this thread
-    /// with rows loaded and rows to load.
+    /// Opens the engine. With a disk and a directory, it loads the newest checkpoint and can write new ones. Without
+    /// them it is memory-only, and [`Engine::persisted`] stays zero. `progress` is called on this thread with the
+    /// loaded and total row counts.
     pub fn open(
         config: MemtxConfig,
         home: Option<(std::sync::Arc<dyn Disk>, PathBuf)>,

@@ -1,8 +1,8 @@
-//! Dropped spaces, on their way back to the allocator.
+//! Incremental freeing of dropped spaces.
 //!
-//! A space's tree may hold millions of rows. Freeing it in one go would stall the core, so it is demolished a bounded
-//! number of steps at a time, once nobody else holds the space: neither a pinned reader (the directory's own count is
-//! released through the epoch) nor a cursor or a checkpoint (they count).
+//! Freeing millions of rows at once would stall the core, so a tree is freed in bounded steps. That starts when no
+//! other reference to the space remains: cursors and checkpoints hold their own, and the directory's is released
+//! through the epoch after pinned readers have finished.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use crate::art::Demolition;
 use crate::space::Space;
 use crate::sync::Arc;
 
-/// Spaces without a name, oldest first.
+/// The dropped spaces, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Graves {
     dropped: VecDeque<Arc<Space>>,
@@ -18,12 +18,12 @@ pub(crate) struct Graves {
 }
 
 impl Graves {
-    /// Takes a space that can no longer be found.
+    /// Queues a space that was removed from the directory.
     pub(crate) fn bury(&mut self, space: Arc<Space>) {
         self.dropped.push_back(space);
     }
 
-    /// Frees up to about `steps` allocations. Returns whether it could go on at once.
+    /// Frees up to about `steps` allocations. Returns whether more can be freed now.
     pub(crate) fn dig(&mut self, steps: usize) -> bool {
         if self.demolition.is_none() {
             self.demolition = self.next_free();

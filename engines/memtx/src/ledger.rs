@@ -1,12 +1,11 @@
-//! Who counts which bytes.
+//! Memory accounting.
 //!
-//! A space counts what its tree can reach; its writer alone changes that. The engine counts everything that is allocated,
-//! also what is taken out of a tree and waits for its last reader. Both count the sizes asked of the allocator, so they
-//! are exact, but the allocator's own overhead (rounding, free lists) comes on top.
+//! A space counts the memory that is reachable from its tree. The engine counts all allocated memory, including retired
+//! memory that waits for readers. Both count the exact requested sizes, without the allocator's overhead.
 
 use crate::sync::{AtomicU64, Ordering};
 
-/// Counters of one space. Changed by the writer only, read by anybody.
+/// The counters of one space. Only the writer changes them, and any thread can read them.
 #[derive(Debug, Default)]
 pub(crate) struct SpaceCounts {
     /// Keys whose newest version is a row.
@@ -31,7 +30,7 @@ impl SpaceCounts {
 pub(crate) struct Count(AtomicU64);
 
 impl Count {
-    /// The value, possibly a moment old.
+    /// Returns the value, which may be slightly stale.
     pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -59,7 +58,7 @@ pub(crate) struct Ledger {
 impl Ledger {
     /// Bytes allocated now, those that wait for readers included.
     pub(crate) fn used(&self) -> u64 {
-        // `given_back` first: what is given back was taken before, so the difference cannot be negative.
+        // Load `given_back` first: memory is freed after it is allocated, so the difference cannot be negative.
         let given_back = self.given_back.load(Ordering::Acquire);
         self.taken.load(Ordering::Relaxed).saturating_sub(given_back)
     }

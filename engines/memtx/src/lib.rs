@@ -1,7 +1,7 @@
-//! # cairn-memtx: rows in RAM
+//! # cairn-memtx: the in-memory engine
 //!
-//! memtx keeps every space as one adaptive radix tree in memory and survives a restart by images: one file per checkpoint
-//! that holds all rows of one snapshot. What came after the image is in the shared log and is applied again.
+//! memtx stores each space as an adaptive radix tree of MVCC version chains. A checkpoint writes all rows of one
+//! snapshot to a file. After a restart, the engine loads that file and the shared WAL supplies the later batches.
 //!
 //! ```text
 //!                          writer (one at a time)                   readers (any number, any thread)
@@ -11,25 +11,26 @@
 //!                                           |        edges carry     [ts|key|row]      [..]     [..]
 //!                                        counters    the node kind
 //! ```
-//! **What it promises**, beyond the engine contract:
-//! * `get` and each step of a cursor are *wait-free*: no lock, no retry, no waiting for anybody (but for every 128th pin of
-//!   a thread, which helps the epoch on and is lock-free). Opening a cursor counts a reference on its space with one
-//!   atomic addition. `apply`, `collect` and the start of a checkpoint share a mutex, so
-//!   that two callers by mistake do no harm; the contract's single writer never waits for it longer than for a bounded
-//!   step of `collect` or the listing of the spaces at a checkpoint's start.
-//! * Memory is freed by epochs (crossbeam-epoch, Fraser 2004). No call stays pinned longer than a bounded piece of work, and
-//!   an open cursor is not pinned at all between calls: it copies rows in rounds and seeks again. Only the writer frees.
-//! * Each batch sweeps as much garbage as it may make; `collect` does the rest, in bounded steps.
-//! * `stats` are exact for rows, versions and bytes asked of the allocator (its own overhead comes on top). The engine's
-//!   total also counts what waits for readers; a space's figure counts what its tree can reach.
-//! * After a start rows stay where the image's file has them, mapped and locked, until they change: a start takes no new memory
-//!   for rows ([`docs/decisions/memtx-images-are-mapped.md`](../../../docs/decisions/memtx-images-are-mapped.md)).
-//! * At the memory limit `Admission` refuses new writes; what was admitted and committed is always taken.
+//! **Invariants**, in addition to the engine contract:
+//! * `get` and each cursor step are *wait-free*, except that every 128th pin of a thread advances the epoch and is only
+//!   lock-free. Opening a cursor increments its space's reference count.
+//! * `apply`, `collect` and the start of a checkpoint share a mutex, so concurrent calls by mistake are harmless. The
+//!   writer waits for it at most for one bounded step of `collect` or for the listing of spaces.
+//! * Memory is reclaimed by epochs (crossbeam-epoch; Fraser 2004), and only the writer frees it. Every pin covers a
+//!   bounded amount of work, and an open cursor is not pinned between calls.
+//! * Each batch removes as much garbage as it can create. `collect` removes the rest in bounded steps.
+//! * `stats` are exact, except that they omit the allocator's overhead. The engine's total includes memory that waits
+//!   for readers; a space's figure does not.
+//! * After startup, rows stay in the mapped and locked checkpoint file until they change, so loading allocates no
+//!   memory for them (`docs/decisions.md`).
+//! * At the memory limit, `Admission` rejects new writes. Committed batches are always applied.
+//! * A read above the last applied batch sees the part of it that has been applied, key by key.
 //!
-//! **What a read above the last applied batch sees** is whatever has been applied of it so far, key by key.
+//! **Limits.** Only the tail of a version chain is trimmed, so an old snapshot retains all newer versions. There is no
+//! defragmentation and no in-memory compression.
 //!
-//! **What is missing**: versions in the middle of a chain that no snapshot sees (only the tail is trimmed; a long old
-//! snapshot keeps all versions above it); defragmentation; compression in memory.
+//! Reading order: `art` (the tree), `space` and `directory`, `cursor`, `writer` and `sweep`, `checkpoint` and
+//! `checkpoint_file`, `engine`. `sync` and `model` support the concurrency checkers.
 
 mod art;
 mod checkpoint;

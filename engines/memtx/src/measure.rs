@@ -16,7 +16,7 @@ use crate::ledger::Ledger;
 use crate::space::Space;
 use crate::sync::{Arc, Guard, Mutex, lock, pin};
 
-/// Things freed after each change: more than a change retires.
+/// Allocations freed after each change, which is more than a change retires.
 const FREE_STEPS: usize = 4;
 
 /// One tree with its garbage.
@@ -47,7 +47,7 @@ impl TreeAlone {
         free(&mut bin, &guard);
     }
 
-    /// Takes a key out at once: nobody looks at old versions. Says whether it was there.
+    /// Removes a key immediately, without retaining old versions. Returns whether it existed.
     pub fn remove(&mut self, key: &[u8]) -> bool {
         self.at = Timestamp(self.at.0 + 1);
         let before = self.space.counts.rows.get();
@@ -60,19 +60,19 @@ impl TreeAlone {
         self.space.counts.rows.get() < before
     }
 
-    /// Bytes that a row takes beside the nodes of the tree: with its key, its timestamp, and the link to its older versions.
+    /// Returns the size of a row's version, including its key and header but no tree nodes.
     pub fn row_bytes(key: &[u8], row: &[u8]) -> usize {
         version_bytes(key.len(), row.len())
     }
 
-    /// Shows the newest row of a key to `see`.
+    /// Passes the newest row of a key to `see`.
     #[inline]
     pub fn get<T>(&self, key: &[u8], see: impl FnOnce(&[u8]) -> T) -> Option<T> {
         let guard = pin();
         self.space.tree.find(key, &guard).and_then(VersionRef::row).map(see)
     }
 
-    /// Shows up to `most` rows from `from` on to `see`; returns how many there were.
+    /// Passes up to `most` rows, starting at `from`, to `see`. Returns their number.
     pub fn scan(&self, from: &[u8], most: usize, direction: Direction, mut see: impl FnMut(&[u8], &[u8])) -> usize {
         let guard = pin();
         let mut walk = self.space.tree.walk(Bound::Included(from), direction, &guard);

@@ -1,13 +1,13 @@
-//! Is somebody reading the past?
+//! Detection of long-lived snapshots.
 
 use std::collections::VecDeque;
 
 use cairn_engine_api::Timestamp;
 
-/// A watermark that is so many batches behind belongs to a snapshot that stays: a report, a backup, a checkpoint.
+/// A watermark that lags by this many batches indicates a long-lived snapshot, such as a backup or a checkpoint.
 const BATCHES: usize = 64;
 
-/// When the last batches were committed.
+/// The commit timestamps of the last batches.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     last: VecDeque<Timestamp>,
@@ -22,7 +22,7 @@ impl Pace {
         self.last.push_back(at);
     }
 
-    /// Is the watermark held back by a snapshot that is older than the last [`BATCHES`] batches?
+    /// Returns whether a snapshot older than the last [`BATCHES`] batches holds the watermark back.
     #[inline]
     pub(crate) fn has_old_snapshot(&self, watermark: Timestamp) -> bool {
         self.last.len() == BATCHES && self.last.front().is_some_and(|oldest| watermark < *oldest)

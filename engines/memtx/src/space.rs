@@ -23,16 +23,16 @@ impl Space {
         Self { id, options, tree: Tree::new(), counts: SpaceCounts::default(), ledger }
     }
 
-    /// The means to free the tree in bounded steps.
+    /// Converts the space into a value that frees its tree in bounded steps.
     pub(crate) fn into_demolition(mut self) -> Demolition {
         self.take_tree()
     }
 
     fn take_tree(&mut self) -> Demolition {
         let tree = std::mem::replace(&mut self.tree, Tree::new());
-        // SAFETY: `&mut self` is the proof that no other thread uses the space, and a tree is only reached through its
-        // space: readers without a counted reference are pinned and lean on the directory's, which is released after
-        // them. The old root is gone with `tree`, so nobody takes it a second time.
+        // SAFETY: `&mut self` proves that no other thread uses the space, and a tree is reachable only through its
+        // space. Readers without their own reference are pinned and rely on the directory's, which is released after
+        // they unpin. The old root is dropped with `tree`, so it cannot be taken twice.
         unsafe { Demolition::new(tree.root(unprotected()), Arc::clone(&self.ledger)) }
     }
 }

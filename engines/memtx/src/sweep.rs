@@ -1,7 +1,8 @@
-//! Which keys hold garbage, in the order in which it becomes collectible, so that a sweep never walks a tree.
+//! The garbage queue: keys with obsolete versions, in the order in which they become collectible. A sweep therefore
+//! never scans a tree.
 //!
-//! While an old snapshot is open there may be as many of these as live rows, so they lie apart from those: one behind the
-//! other in blocks that hold nothing else.
+//! While an old snapshot is open the queue can be as long as the table, so it is stored in its own blocks, apart from
+//! live rows.
 //!
 //! ```text
 //!   block  +----------+-------+---------+-----+----------+-------+- ... -+
@@ -30,9 +31,8 @@ pub(crate) struct Dirty<'q> {
     pub(crate) key: &'q [u8],
 }
 
-/// Dirty keys, first come first swept, so that the first one is always ready first. A key that a sweep could not clean yet
-/// goes to the end and waits as long as the key before it, which is at most until the watermark passes all that is
-/// applied now.
+/// A FIFO queue of keys with garbage, in which the first key is always ready first. A key that a sweep cannot clean
+/// completely moves to the end. It then waits at most until the watermark passes all batches applied so far.
 #[derive(Debug)]
 pub(crate) struct DirtyQueue {
     /// No block is empty, unless it is the only one.
@@ -84,7 +84,7 @@ impl DirtyQueue {
         (ready_at <= watermark).then(|| Dirty { ready_at, space, key: &rest[..key_len] })
     }
 
-    /// Takes out the first key: it is clean.
+    /// Removes the first key, which is now clean.
     pub(crate) fn pass(&mut self) {
         let Some(first) = self.first_ready(Timestamp::MAX) else { return };
         let bytes = HEADER_BYTES + first.key.len();
@@ -95,7 +95,7 @@ impl DirtyQueue {
         self.ledger.give_back(bytes);
     }
 
-    /// Sends the first key to the end: it is collectible, or more of it, once the watermark has come to `ready_at`.
+    /// Moves the first key to the end, to be swept again when the watermark reaches `ready_at`.
     pub(crate) fn put_off(&mut self, ready_at: Timestamp) {
         let Some(Dirty { space, key, .. }) = self.first_ready(Timestamp::MAX) else { return };
         let key = key.to_vec();
@@ -103,7 +103,7 @@ impl DirtyQueue {
         self.push(ready_at, space, &key);
     }
 
-    /// All of the first block was taken out. The only one is used again, unless it was made for a very long key.
+    /// Releases the drained first block. A sole block is reused unless it was enlarged for a long key.
     fn drop_first_block(&mut self) {
         self.taken = 0;
         if self.blocks.len() == 1 && self.blocks[0].len() <= BLOCK_BYTES {

@@ -1,4 +1,4 @@
-//! The write side: batches come in, garbage goes out.
+//! The writer: applies batches and collects garbage.
 
 use cairn_base::fault;
 use cairn_engine_api::{EngineError, Op, Persisted, SpaceId, Stamp, Timestamp};
@@ -17,14 +17,14 @@ use crate::sync::{Arc, Guard, pin};
 const OPS_PER_PIN: usize = 256;
 /// Keys that one call of [`Writer::collect`] sweeps at most.
 const SWEEP_KEYS_MAX: usize = 2048;
-/// Keys swept for each operation applied: more than one operation can make dirty, so that garbage is bounded by the work
-/// done, however seldom `collect` is called. These keys were touched a moment ago and lie in the cache.
+/// Keys swept per applied operation. It exceeds the garbage that one operation creates, so garbage stays bounded
+/// however rarely `collect` is called. These keys were written recently and are still in the CPU cache.
 const SWEEP_KEYS_PER_OP: usize = 2;
 /// Allocations of dropped spaces that one call of [`Writer::collect`] frees at most.
 const DIG_STEPS_MAX: usize = 8192;
-/// Allocations that no reader sees any more that one call of [`Writer::collect`] frees at most.
+/// Maximum number of retired allocations that one call of [`Writer::collect`] frees.
 const FREE_STEPS_MAX: usize = 8192;
-/// The same for one batch, beside two for each of its operations: so freeing keeps up without a collection.
+/// The number that each batch frees, plus two per operation, so that freeing keeps up without `collect`.
 const FREE_STEPS_PER_BATCH: usize = 64;
 
 /// All that the one writer owns. It sits behind a mutex that only `apply`, `collect` and checkpoints take.
@@ -39,7 +39,7 @@ pub(crate) struct Writer {
     bin: Bin,
     history: History,
     pace: Pace,
-    /// The windows of the image that was loaded.
+    /// The mapped windows of the loaded checkpoint.
     windows: Option<Windows>,
     ledger: Arc<Ledger>,
 }
@@ -68,7 +68,7 @@ impl Writer {
         }
     }
 
-    /// Takes over what an image held. Called once, before anything else.
+    /// Installs the contents of a loaded checkpoint. Called once, before any other method.
     pub(crate) fn start_from(&mut self, loaded: Loaded, directory: &Directory) {
         for space in loaded.spaces {
             self.publish(space, directory);
@@ -77,14 +77,14 @@ impl Writer {
         self.windows = loaded.windows;
     }
 
-    /// Starts a checkpoint: all that is applied now, and whose versions stay until [`Self::end_checkpoint`].
+    /// Starts a checkpoint of everything applied, and protects its versions until [`Self::end_checkpoint`].
     pub(crate) fn begin_checkpoint(&mut self, directory: &Directory) -> Snapshot {
         debug_assert!(self.checkpoint_at.is_none(), "checkpoints run one after the other");
         self.checkpoint_at = Some(self.applied.at);
         Snapshot { applied: self.applied, spaces: directory.share_all(&pin()) }
     }
 
-    /// The checkpoint's snapshot is read no more.
+    /// Releases the checkpoint's snapshot.
     pub(crate) fn end_checkpoint(&mut self) {
         self.checkpoint_at = None;
     }
@@ -150,7 +150,7 @@ impl Writer {
         true
     }
 
-    /// No version that the caller or a running checkpoint can see may go.
+    /// Returns the watermark that protects both the caller's snapshots and a running checkpoint.
     fn watermark(&self, callers: Timestamp) -> Timestamp {
         if fault!(CollectTooMuch) {
             return self.applied.at;
@@ -208,9 +208,9 @@ impl Writer {
     }
 }
 
-/// Can every operation of the batch be performed?
+/// Checks that every operation of the batch can be applied.
 fn check(ops: &[Op<'_>], directory: &Directory, guard: &Guard) -> Result<(), EngineError> {
-    // Spaces that this very batch creates (true) or drops (false), last one last.
+    // The spaces that this batch creates (true) or drops (false), in order.
     let mut changed: Vec<(SpaceId, bool)> = Vec::new();
     for op in ops {
         let (id, bytes) = match *op {
@@ -237,8 +237,7 @@ fn check(ops: &[Op<'_>], directory: &Directory, guard: &Guard) -> Result<(), Eng
     Ok(())
 }
 
-/// Lets the epoch go on as far as readers allow, so that what was retired is known to be free now rather than at some
-/// later pin.
+/// Advances the epoch as far as readers allow, so that retired memory can be freed now.
 fn let_epoch_pass() {
     // What is deferred runs two epochs later; one flush moves the epoch by one at most.
     for _ in 0..3 {

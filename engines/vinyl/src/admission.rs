@@ -1,4 +1,4 @@
-//! Does RocksDB keep up with its writers? Asked before each write, so the answer is remembered for a moment.
+//! Write backpressure from RocksDB. It is checked before each write, so the result is cached briefly.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
@@ -7,16 +7,16 @@ use rocksdb::properties::{ACTUAL_DELAYED_WRITE_RATE, IS_WRITE_STOPPED, NUM_IMMUT
 
 use crate::store::Store;
 
-/// Microseconds for which an answer holds.
+/// How long a result is cached, in microseconds.
 const FRESH_MICROS: u64 = 1000;
 
-/// The last answer and its age.
+/// The cached result and its age.
 #[derive(Debug)]
 pub(crate) struct Pressure {
     behind: AtomicBool,
     asked_micros: AtomicU64,
     start: Instant,
-    /// With so many memtables waiting for their flush, the next one would stop the writers.
+    /// The number of memtables awaiting a flush at which the next one would stall writes.
     waiting_max: u64,
 }
 
@@ -30,7 +30,7 @@ impl Pressure {
         }
     }
 
-    /// Is the engine behind?
+    /// Returns whether RocksDB is delaying or about to stall writes.
     pub(crate) fn is_behind(&self, store: &Store) -> bool {
         let now = self.start.elapsed().as_micros() as u64;
         let asked = self.asked_micros.load(Ordering::Relaxed);

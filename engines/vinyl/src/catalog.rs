@@ -1,4 +1,4 @@
-//! Which spaces exist, under which internal number, and which dropped ones still have rows lying around.
+//! The catalog of spaces: their internal numbers, and the dropped spaces whose rows are not erased yet.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ impl Catalog {
         self.dropped.iter().map(|(number, at)| (*number, *at))
     }
 
-    /// Creates a space; says whether it was missing. Fails when four billion spaces have come and gone.
+    /// Creates a space and returns whether it was missing. Fails once all 32-bit numbers have been used.
     pub(crate) fn create(&mut self, space: SpaceId) -> Result<bool, EngineError> {
         if self.live.contains_key(&space) {
             return Ok(false);
@@ -56,7 +56,7 @@ impl Catalog {
         Ok(true)
     }
 
-    /// Drops a space; says whether it was there.
+    /// Drops a space and returns whether it existed.
     pub(crate) fn drop_space(&mut self, space: SpaceId, at: Timestamp) -> bool {
         let number = self.live.remove(&space);
         number.is_some_and(|number| self.dropped.insert(number, at).is_none())

@@ -1,8 +1,8 @@
-//! The thread that tells RocksDB which versions may go, and rewrites all files when enough garbage has gathered
-//! ([`Policy`] tells when).
+//! The garbage collection thread. It advances RocksDB's watermark, and runs a full compaction (a *rewrite*) when
+//! [`Policy`] finds enough garbage.
 //!
-//! Between rewrites the watermark follows the callers of `collect` once in a while, so that the flushes and compactions that
-//! happen anyway drop the old versions of hot rows on their way.
+//! Between rewrites the watermark follows `collect` periodically, so that ordinary flushes and compactions drop the old
+//! versions of hot rows.
 //!
 //! One rewrite, in this order, so that a crash at any point loses nothing:
 //! 1. flush: drops of spaces are durable before their rows go;
@@ -23,7 +23,7 @@ use crate::keys::Number;
 use crate::policy::Policy;
 use crate::store::Store;
 
-/// How long one call of `collect` waits for a rewrite before it says "there is more to do".
+/// How long `collect` waits for a rewrite before it reports that work remains.
 const WAIT: Duration = Duration::from_millis(10);
 
 /// How long RocksDB's watermark may lag behind: raising it writes to the manifest.
@@ -81,14 +81,14 @@ impl Collector {
         Ok(Self { shared, thread: Some(thread) })
     }
 
-    /// A batch was applied that superseded so many versions.
+    /// Records that a batch superseded `versions` versions.
     pub(crate) fn superseded(&self, at: Timestamp, versions: u64) {
         if versions > 0 {
             self.shared.lock().policy.superseded(at, versions);
         }
     }
 
-    /// Starts a rewrite if one is worthwhile, and waits a moment for it. Returns whether one is under way.
+    /// Starts a rewrite if one is worthwhile and waits briefly for it. Returns whether one is still running.
     pub(crate) fn collect(&self, watermark: Timestamp) -> Result<bool, EngineError> {
         let mut state = self.shared.lock();
         state.watermark = state.watermark.max(watermark);
@@ -110,7 +110,7 @@ impl Drop for Collector {
     fn drop(&mut self) {
         self.shared.lock().stop = true;
         self.shared.changed.notify_all();
-        // A rewrite under way is broken off: it leaves old files or new ones, never half of them.
+        // Cancels a running rewrite, which leaves either the old files or the new ones.
         self.shared.store.db.cancel_all_background_work(false);
         if let Some(thread) = self.thread.take() {
             // A panic there was reported when it happened, and there is nothing left to save.
@@ -181,9 +181,8 @@ impl Shared {
     }
 
     fn compact(&self) {
-        // A compaction that began before the watermark was raised goes on writing files with garbage. RocksDB can leave out
-        // the files of the last level that are newer than this rewrite, which spares rewriting many of them twice, but these
-        // would be among them.
+        // `ForceOptimized` skips last-level files that are newer than this rewrite, which avoids rewriting many files
+        // twice. But a compaction that started before the watermark advanced is still writing such files with garbage.
         let last_level = match self.store.number(NUM_RUNNING_COMPACTIONS) {
             0 => BottommostLevelCompaction::ForceOptimized,
             _ => BottommostLevelCompaction::Force,
@@ -195,7 +194,7 @@ impl Shared {
         self.store.db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
     }
 
-    /// A space dropped below the watermark has no row left that could need erasing: all its versions were below, too.
+    /// Forgets the spaces dropped below the watermark. All their versions were below it too, so none remain.
     fn forget(&self, dropped: Vec<(Number, Timestamp)>, watermark: Timestamp) -> Result<(), EngineError> {
         let gone: Vec<_> = dropped.into_iter().filter(|(_, at)| *at < watermark).collect();
         if gone.is_empty() {

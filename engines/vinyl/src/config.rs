@@ -18,34 +18,34 @@ pub enum Compression {
 pub struct VinylConfig {
     /// Bytes of RAM for blocks. Default 1 GiB, minimum 1 MiB. What does not fit is read from disk by the reader pool.
     pub block_cache_bytes: usize,
-    /// Do the files' indexes and bloom filters live in the block cache, in evictable parts? Default no: they stay in RAM
-    /// beside it, about 1.6 percent of the data with rows of 100 bytes, so that a core can tell an absent key without the
-    /// disk, and 0.3 to 0.5 microseconds faster. Turn it on when they would not fit.
+    /// Whether indexes and bloom filters are stored in the block cache, in evictable partitions. By default they stay
+    /// in RAM outside the cache. That takes about 1.6% of the data size with 100-byte rows, lets a core rule out an
+    /// absent key without the disk, and is 0.3 to 0.5 microseconds faster. Enable it if they do not fit.
     pub index_in_cache: bool,
     /// Bytes of one memtable. Default 64 MiB, minimum 64 KiB. Larger: fewer, larger files on level 0, longer replay.
     pub write_buffer_bytes: usize,
     /// Memtables before writers wait for a flush. Default 4, minimum 2.
     pub write_buffers_max: u32,
-    /// Uncompressed bytes of a block, the unit of reading and caching. Default 8 KiB, minimum 1 KiB: with 4 KiB the index
-    /// is twice as large, with 16 KiB each point read decompresses twice as much.
+    /// Uncompressed bytes per block, the unit of reading and caching. Default 8 KiB, minimum 1 KiB. With 4 KiB the
+    /// index is twice as large, and with 16 KiB each point read decompresses twice as much.
     pub block_bytes: usize,
     /// Bits per key in the bloom filters. Default 10 (1 in 100 absent keys costs a block read), minimum 1.
     pub bloom_bits: f64,
     /// Bytes of one file on level 1 and below. Default 64 MiB, minimum 64 KiB.
     pub file_bytes: u64,
-    /// Files that stay open. Default `None`: all, so that a read from memory never misses for want of an open file. Where a process
-    /// may open few files, others are opened when they are read.
+    /// Maximum number of open files. The default, `None`, keeps all open, so that a read from memory never misses
+    /// because a file is closed. With a limit, other files are opened when they are read.
     pub open_files_max: Option<u32>,
     /// Compression of blocks. Default LZ4 above zstd.
     pub compression: Compression,
     /// Threads for flushes and compactions together. Default 2, minimum 2 (one of each kind).
     pub background_threads: u32,
-    /// Fewest superseded versions (overwritten and deleted rows, and tombstones) for which a rewrite of everything is considered.
-    /// Default 100,000, minimum 1. Their number is an estimate: one write in 16 is looked at, with a minimum below 16,384 more,
-    /// below 2,048 all.
+    /// Minimum number of superseded versions and tombstones before a full compaction is considered. Default 100,000,
+    /// minimum 1. The count is estimated from one write in 16. Below 16,384 more writes are sampled, and below 2,048
+    /// all.
     pub collect_versions_min: u64,
-    /// Does RocksDB count filter and cache hits ([`Vinyl::read_counters`](crate::Vinyl::read_counters))? Default no: it
-    /// costs a few percent.
+    /// Whether RocksDB counts filter and cache hits ([`Vinyl::read_counters`](crate::Vinyl::read_counters)). Off by
+    /// default, because it costs a few percent.
     pub statistics: bool,
 }
 

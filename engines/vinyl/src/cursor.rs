@@ -25,13 +25,13 @@ pub(crate) fn open<'s>(
     let number = store.catalog().find(space)?;
     let Some((start, end)) = number.bounds(range) else { return Ok(Box::new(Empty)) };
     let at = store.readable(at);
-    // Before the iterator, which does not see later batches.
+    // Read this before creating the iterator, which does not see later batches.
     let turn = store.fronts.turn();
     let iterator = between(store, start.clone(), end.clone(), depth.options(at));
     Ok(Box::new(Scan { store, start, end, at, turn, iterator, direction, depth, place: Place::Before }))
 }
 
-/// Rows of a space's newest state, up to `max`. Fewer, where more than `max` versions and deleted rows lie between two of them.
+/// Counts a space's current rows, up to `max`. Stops early if more than `max` obsolete entries lie between two rows.
 pub(crate) fn count(store: &Store, number: Number, max: u64) -> u64 {
     let mut options = Depth::Disk.options(Timestamp::MAX);
     options.set_max_skippable_internal_keys(max);
@@ -52,7 +52,7 @@ fn between(store: &Store, start: Vec<u8>, end: Vec<u8>, mut options: ReadOptions
     store.db.raw_iterator_opt(options)
 }
 
-/// Nothing can be in the range.
+/// The cursor of an empty range.
 struct Empty;
 
 impl Cursor for Empty {
@@ -61,7 +61,7 @@ impl Cursor for Empty {
     }
 }
 
-/// Where a scan stands.
+/// The position of a scan.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     Before,

@@ -1,4 +1,4 @@
-//! The engine: RocksDB behind the contract.
+//! The [`Engine`] implementation.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::keys::Number;
 use crate::reads::{self, Depth};
 use crate::store::{ReadCounters, Store, Writing};
 
-/// A space of so few rows is counted, not estimated.
+/// A space with fewer rows than this is counted instead of estimated.
 const COUNTED_ROWS: u64 = 1000;
 
 /// The LSM engine. See the crate documentation for the model.
@@ -31,7 +31,7 @@ pub struct Vinyl {
     pressure: Pressure,
     /// The last batch found the disk full.
     disk_is_full: AtomicBool,
-    /// Of so many operations one is looked at for the garbage it makes.
+    /// The sampling interval for the garbage estimate, in operations.
     look_one_in: u64,
     directory: PathBuf,
     statistics: bool,
@@ -40,8 +40,8 @@ pub struct Vinyl {
 impl Vinyl {
     /// Opens the engine in `directory`, which is created when it is missing. One process may have it open at a time.
     ///
-    /// Fails with [`EngineError::BadOption`] for a setting below its minimum, [`EngineError::Format`] for a directory of a
-    /// newer build or of somebody else, [`EngineError::Corrupt`] for damaged files.
+    /// Fails with [`EngineError::BadOption`] for a setting below its minimum, [`EngineError::Format`] for a directory
+    /// written by a newer build or another program, and [`EngineError::Corrupt`] for damaged files.
     pub fn open(config: VinylConfig, directory: &Path) -> Result<Self, EngineError> {
         let store = Arc::new(Store::open(&config, directory)?);
         let collector = Collector::start(store.clone(), config.collect_versions_min)?;
@@ -77,10 +77,10 @@ impl Vinyl {
     fn space_stats(&self, number: Number, all: EngineStats, spaces: usize) -> EngineStats {
         let (start, end) = (number.start(), number.end());
         let bytes = self.store.db.get_approximate_sizes(&[rocksdb::Range::new(&start, &end)])[0];
-        // With nothing on disk yet, all spaces are taken for equal.
+        // With nothing on disk yet, assume that all spaces are equally large.
         let (part, whole) = if all.disk_bytes == 0 { (1, spaces as u64) } else { (bytes, all.disk_bytes.max(bytes)) };
         let share = |count: u64| (u128::from(count) * u128::from(part)).div_ceil(u128::from(whole.max(1))) as u64;
-        // Files are measured in blocks, and know nothing of what is in memory only.
+        // The estimate has block granularity and omits memtables, so count small spaces exactly.
         let rows = match share(all.rows) {
             rows if rows < COUNTED_ROWS => cursor::count(&self.store, number, COUNTED_ROWS),
             rows => rows,
@@ -112,7 +112,7 @@ impl fmt::Debug for Vinyl {
     }
 }
 
-/// A batch on its way into a write.
+/// A batch that is being converted to a RocksDB write.
 struct Applying<'s> {
     store: &'s Store,
     writing: Writing<'s>,

@@ -1,7 +1,7 @@
 //! Erases the rows of dropped spaces while RocksDB rewrites its files.
 //!
-//! A number enters the set only after the drop itself was flushed: then no crash can bring the space back without its rows.
-//! Numbers are never used twice, so whatever carries one of them is garbage for good.
+//! A number enters the set only after the drop is flushed, so that a crash cannot restore the space without its rows.
+//! Numbers are never reused, so every key with such a number is garbage.
 
 use std::collections::BTreeSet;
 use std::ffi::CStr;

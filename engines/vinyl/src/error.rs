@@ -1,9 +1,9 @@
-//! RocksDB's errors in the engine contract's words.
+//! Conversion of RocksDB errors to engine errors.
 
 use cairn_engine_api::EngineError;
 use rocksdb::ErrorKind;
 
-/// What RocksDB said while `context` (verb and object) was being done.
+/// Converts an error. `context` names the failed operation and its object.
 pub(crate) fn library(context: &str, error: rocksdb::Error) -> EngineError {
     match error.kind() {
         // RocksDB names the file and, for a block, its offset.
@@ -16,13 +16,13 @@ pub(crate) fn library(context: &str, error: rocksdb::Error) -> EngineError {
     }
 }
 
-/// RocksDB has a code for this, which its C interface does not pass on. It goes on by itself only after a full disk (ENOSPC). After an
-/// exceeded quota nothing but a new start helps, as after any other error.
+/// Detects ENOSPC by its text, because RocksDB's C API omits the error code. RocksDB recovers automatically only from
+/// this error. An exceeded quota, like any other error, needs a restart.
 fn is_full(words: &str) -> bool {
     words.contains("No space left on device")
 }
 
-/// The same for a read that may only use memory.
+/// Like [`library`], for a read from memory only.
 pub(crate) fn resident(context: &str, error: rocksdb::Error) -> EngineError {
     match error.kind() {
         ErrorKind::Incomplete => EngineError::NotResident,

@@ -1,4 +1,4 @@
-//! The marker that says in which format a directory was written.
+//! The marker file that records a directory's format version.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -11,8 +11,7 @@ const VERSION: u32 = 1;
 const NAME: &str = "VINYL";
 const WORD: &str = "cairn-vinyl";
 
-/// Makes sure that `directory` exists and is vinyl's, in a format that this build knows. A new one is marked before RocksDB
-/// touches it.
+/// Ensures that `directory` exists and has a supported vinyl format. A new one is marked before RocksDB opens it.
 pub(crate) fn claim(directory: &Path) -> Result<(), EngineError> {
     let path = directory.join(NAME);
     fs::create_dir_all(directory).map_err(|error| EngineError::io(format!("create {}", directory.display()), error))?;

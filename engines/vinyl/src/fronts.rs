@@ -1,12 +1,13 @@
-//! Where the rows of a space begin. A queue is read at its front and deleted there, and RocksDB steps over each deleted row, again and
-//! again, until a compaction removes them. So a scan that took long to find its first row says what lay before it: nothing.
+//! Skipping of deleted key ranges. A queue table is read and deleted at its front, and RocksDB steps over every
+//! tombstone there on each scan until a compaction removes it. A scan that was slow to find its first row therefore
+//! records the empty range.
 //!
 //! ```text
 //!   start              first
-//!     | x x x x x x x x | row row row ...        no row in [start, first) for whoever reads at `at` or later
+//!     | x x x x x x x x | row row row ...        no row in [start, first) for snapshots at `at` or later
 //! ```
-//! A batch that writes into such a gap moves its end. It says so when it has been written, and nobody reads at its timestamp before
-//! that. A scan that ran beside a batch notes nothing that the batch could not correct: see [`Fronts::note`].
+//! A batch that writes into such a gap shortens it before any reader uses the batch's timestamp. A concurrent scan
+//! records no gap that the batch could not correct: see [`Fronts::note`].
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,23 +18,23 @@ use cairn_engine_api::Timestamp;
 
 use crate::keys::Number;
 
-/// A scan that found its first row in less time is not worth a note.
+/// A scan that finds its first row faster than this records no gap.
 pub(crate) const SLOW: Duration = Duration::from_micros(100);
 
 /// The gaps known, one for each space at most.
 #[derive(Debug, Default)]
 pub(crate) struct Fronts {
     known: Mutex<Known>,
-    /// Is there any?
+    /// Whether any gap was recorded.
     any: AtomicBool,
-    /// Counts batches that begin and batches that have ended.
+    /// Incremented at the start and the end of each batch.
     turns: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Known {
     gaps: HashMap<Number, Gap>,
-    /// Of the last batch.
+    /// The timestamp of the last batch.
     newest: Timestamp,
 }
 
@@ -46,17 +47,17 @@ struct Gap {
 }
 
 impl Fronts {
-    /// Nothing known of a database whose last batch has this timestamp.
+    /// Creates an empty set for a database whose last batch has the timestamp `newest`.
     pub(crate) fn new(newest: Timestamp) -> Self {
         Self { known: Mutex::new(Known { newest, ..Known::default() }), ..Self::default() }
     }
 
-    /// To be asked before a scan's iterator is made, for [`Self::note`].
+    /// Returns the counter for [`Self::note`]. Read it before creating the scan's iterator.
     pub(crate) fn turn(&self) -> u64 {
         self.turns.load(Ordering::SeqCst)
     }
 
-    /// A scan from `start` on, at `at`, finds nothing before this key.
+    /// Returns the key to which a scan from `start` at `at` can skip.
     pub(crate) fn skip(&self, start: &[u8], at: Timestamp) -> Option<Vec<u8>> {
         if !self.any.load(Ordering::Acquire) {
             return None;
@@ -66,8 +67,9 @@ impl Fronts {
         (gap.at <= at && *gap.start <= *start && *start < *gap.first).then(|| gap.first.clone())
     }
 
-    /// A scan from `start` on, at `at`, found nothing before `first`. `turn`: from before the scan. If a batch has ended since, it may have
-    /// written there and cannot say so any more; and a reader of an older snapshot does not see all. Then nothing is noted.
+    /// Records that a scan from `start` at `at` found no row before `first`. `turn` was read before the scan. Records
+    /// nothing if a batch has begun or ended since, because it may have written there, or if the snapshot is not the
+    /// newest.
     pub(crate) fn note(&self, turn: u64, start: &[u8], first: &[u8], at: Timestamp) {
         let Some(number) = Number::of(start) else { return };
         let mut known = self.known();
@@ -81,12 +83,13 @@ impl Fronts {
         self.any.store(true, Ordering::Release);
     }
 
-    /// A batch begins.
+    /// Marks the start of a batch.
     pub(crate) fn begin(&self) {
         self.turns.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// It has been written (or not). `written`: stored keys of its rows. They may be many, so scans go on while they are looked at.
+    /// Marks the end of a batch, whether or not it succeeded. `written` returns its stored keys, which are checked
+    /// without the lock because there may be many.
     pub(crate) fn end(&self, at: Timestamp, written: impl FnOnce() -> Vec<Vec<u8>>) {
         let before = self.known().gaps.clone();
         let mut after = before.clone();
@@ -101,7 +104,7 @@ impl Fronts {
         let mut known = self.known();
         self.turns.fetch_add(1, Ordering::SeqCst);
         known.newest = known.newest.max(at);
-        // What was noted meanwhile was not held against the batch.
+        // Gaps recorded in the meantime were not checked against the batch.
         known.gaps.retain(|number, gap| before.get(number) == Some(gap));
         for (number, gap) in &mut known.gaps {
             if let Some(corrected) = after.remove(number) {

@@ -1,20 +1,20 @@
-//! A full disk, and how RocksDB gets over it.
+//! Recovery from a full disk.
 //!
-//! After a flush that found no space RocksDB stops. A thread of its own looks for space at once and then every five seconds, and
-//! goes on when a flush of its own has succeeded. Before that it waits until no other flush is running or in line, and one
-//! that is asked for meanwhile stays in line for a second, only to be refused
-//! (`DBImpl::ResumeImpl`, `DBImpl::BackgroundCallFlush`). Whoever asks once a second keeps it from ever recovering. So after a
-//! failure nobody asks for a while.
+//! After a flush fails with ENOSPC, RocksDB stops. Its recovery thread checks for space immediately and then every five
+//! seconds, and resumes after a successful flush of its own. It first waits until no other flush is running or queued,
+//! and a newly requested flush stays queued for a second before it fails (`DBImpl::ResumeImpl`,
+//! `DBImpl::BackgroundCallFlush`). Requesting a flush every second would prevent recovery, so vinyl pauses flushes
+//! after a failure.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use cairn_engine_api::EngineError;
 
-/// Long enough for what is in line to be refused and for the recovery to begin.
+/// Long enough for queued flushes to fail and for recovery to begin.
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// Whether flushes may be asked for.
+/// Tracks the pause after a flush failed for lack of space.
 #[derive(Debug, Default)]
 pub(crate) struct Full {
     refused: Mutex<Option<Refusal>>,
@@ -28,7 +28,7 @@ struct Refusal {
 }
 
 impl Full {
-    /// Runs `flush`, unless one found no space a moment ago: then the answer is the same.
+    /// Runs `flush`, or repeats the last error if a recent flush failed for lack of space.
     pub(crate) fn guard(&self, flush: impl FnOnce() -> Result<(), EngineError>) -> Result<(), EngineError> {
         if let Some(Refusal { context, message, .. }) = self.refusal() {
             return Err(EngineError::NoSpace { context, message });

@@ -1,37 +1,33 @@
-//! How many versions does a batch supersede? An estimate, from looking at a few of its operations.
+//! Estimates by sampling how many versions a batch supersedes.
 //!
-//! A version becomes garbage when another one is written over it, and whether one lies beneath a key only a read can tell. A
-//! read for each write would cost about as much as the write. So one operation in N is looked at, and stands for N: what
-//! [`Policy`](crate::policy::Policy) weighs are a hundred thousand versions, and a thousand samples tell those within a few
-//! percent.
+//! Only a read can show whether a write supersedes a version, and reading for each write would double its cost. One
+//! operation in N is therefore sampled and counted N times. [`Policy`](crate::policy::Policy) acts on about 100,000
+//! versions, which a thousand samples estimate within a few percent.
 //!
 //! ```text
 //!  batch 7:   put a    put b    delete c    put d     put e    ...      N = 4
-//!                        ?                              ?               drawn: looked at in memory
+//!                        ?                              ?               sampled: read from memory
 //!                       found                          nothing
 //!  garbage:             + 4        + 1 (the tombstone)
 //! ```
 //!
-//! - Which operations are looked at is drawn by chance, not counted out: a transaction that always does the same (one UPDATE,
-//!   fifteen INSERTs) would be looked at in the same place each time. The draws follow from the batch's index, so a replay
-//!   estimates what the first run did.
-//! - A tombstone is garbage itself, from birth, and needs no looking.
-//! - Nobody waits for the disk here. A key that every filter denies has nothing beneath; where the answer is not in memory, the
-//!   filters have let the key pass, and it counts as found. That is wrong for one new key in a hundred; for more of them when
-//!   the filters themselves are in the cache (`index_in_cache`) and were evicted.
-//! - Ordinary compactions drop versions, too, and nobody counts them off: the garbage of a hot row is often gone already.
+//! - Samples are random, because a fixed interval would always hit the same position in a repetitive transaction. They
+//!   are seeded by the batch's index, so a replay gives the same estimate.
+//! - A tombstone is always garbage and needs no sampling.
+//! - Sampling never reads the disk. A key that passes the filters but is not in memory counts as found. That is wrong
+//!   for one new key in a hundred, or more if `index_in_cache` lets filters be evicted.
+//! - Versions that ordinary compactions drop are not subtracted, and the garbage of hot rows is often gone already.
 //!
-//! The last two make the estimate too high, and then rewrites find little. That is what the policy's patience is for.
+//! The last two points make the estimate too high, so the policy backs off when a rewrite finds little garbage.
 
 use cairn_engine_api::LogIndex;
 
-/// So many samples are enough before a rewrite is considered.
+/// The number of samples wanted before a rewrite is considered.
 const SAMPLES: u64 = 1024;
-/// Looking at fewer operations than one in so many saves nothing more.
+/// Sampling less often than one in this many saves no more time.
 const ONE_IN_MAX: u64 = 16;
 
-/// Of how many operations one is looked at, when rewrites are considered after `versions_min` superseded versions. With a small
-/// minimum every operation counts.
+/// Returns the sampling interval for a rewrite threshold of `versions_min`. A small threshold samples every operation.
 pub(crate) fn one_in(versions_min: u64) -> u64 {
     (versions_min / SAMPLES).clamp(1, ONE_IN_MAX)
 }
@@ -46,11 +42,11 @@ pub(crate) struct Garbage {
 
 impl Garbage {
     pub(crate) fn of(batch: LogIndex, one_in: u64) -> Self {
-        // Mixed: neighbouring indexes as they are would give overlapping draws.
+        // Mix the index, because consecutive seeds would give overlapping sequences.
         Self { one_in, chance: mixed(batch.0), versions: 0 }
     }
 
-    /// A row is written. `is_over` tells whether a version lies beneath.
+    /// Counts a write. `is_over` returns whether it supersedes a version.
     pub(crate) fn put(&mut self, is_over: impl FnOnce() -> bool) {
         if self.draw() && is_over() {
             self.versions += self.one_in;
@@ -63,7 +59,7 @@ impl Garbage {
         self.put(is_over);
     }
 
-    /// About how many versions need not be kept once nobody reads below this batch.
+    /// Returns the estimated number of versions that become garbage when the watermark passes this batch.
     pub(crate) fn versions(&self) -> u64 {
         self.versions
     }
@@ -87,7 +83,7 @@ fn mixed(word: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// What is estimated for so many batches of 16 puts, of which those `over` tells (by their place) supersede a version.
+    /// Returns the estimate for batches of 16 puts, where `over` selects the positions that supersede a version.
     fn estimate(batches: u64, over: impl Fn(u64) -> bool) -> u64 {
         let garbage = (1..=batches).map(|batch| {
             let mut garbage = Garbage::of(LogIndex(batch), one_in(u64::MAX));

@@ -5,8 +5,8 @@
 //!  applied:   | 00 |
 //!  catalog:   | 00 00 |
 //! ```
-//! Nothing needs escaping: the number has a fixed length and the timestamp is not part of these bytes. The engine's own two
-//! records are shorter than any row's key and sort before all of them.
+//! No escaping is needed, because the number has a fixed length and RocksDB stores the timestamp separately. The
+//! engine's two own records are shorter than any row key and sort before all of them.
 
 use std::ops::Bound;
 
@@ -24,8 +24,8 @@ pub(crate) const NEWEST: [u8; 8] = [0xff; 8];
 /// Length of the number before the user's key.
 pub(crate) const PREFIX: usize = size_of::<Number>();
 
-/// The internal number of a space. Counts up and is never used twice, so rows of a dropped space can lie around until a
-/// compaction removes them without ever showing up in another one.
+/// The internal number of a space. Numbers are never reused, so the rows of a dropped space cannot appear in another
+/// one while they wait for a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub(crate) struct Number(pub(crate) u32);
 
@@ -35,7 +35,7 @@ impl Number {
         self.0.to_be_bytes().to_vec()
     }
 
-    /// The first stored key behind this space. (The catalog gives out numbers below `u32::MAX` only.)
+    /// Returns the first stored key after this space. The catalog allocates only numbers below `u32::MAX`.
     pub(crate) fn end(self) -> Vec<u8> {
         Number(self.0 + 1).start()
     }

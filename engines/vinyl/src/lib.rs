@@ -1,43 +1,42 @@
 //! # cairn-vinyl: tables larger than memory, on RocksDB
 //!
-//! Vinyl keeps what [`cairn_engine_api::Engine`] asks for in one RocksDB database. RocksDB is the map from bytes to bytes
-//! on disk; versions, recovery and collection follow Cairn's contract.
+//! Vinyl implements [`cairn_engine_api::Engine`] with one RocksDB database.
 //!
 //! ```text
-//!   applier thread                     any thread                           the core
-//!        | apply(batch)                    | get, scan                          | get_resident, scan_resident
-//!        v                                 v                                    v
-//!   +-----------------------------------------------------+        +------------------------------+
-//!   |  memtables (no RocksDB log)  ->  block cache  ->  SST files  |   memtables -> block cache -> NotResident
-//!   +-----------------------------------------------------+        +------------------------------+
+//!   applier thread                  any thread                 the core
+//!        | apply(batch)                 | get, scan                | get_resident, scan_resident
+//!        v                              v                          v
+//!   memtables (no RocksDB WAL) -> block cache -> SST files      memtables -> block cache -> NotResident
 //!        ^  one WriteBatch: rows at the commit timestamp + "applied up to index n"
 //! ```
 //!
-//! **Stored keys.** A space gets an internal number when it is created, never used again (`catalog`); a row's stored key is
-//! that number (4 bytes, big-endian) and the user's key. The commit timestamp is RocksDB's *user-defined timestamp* with the
-//! built-in 64-bit comparator, so versions, reads at a timestamp, both scan directions and the dropping of old versions in
-//! compactions are RocksDB's own tested code. `docs/decisions/vinyl-versions.md` has the measurement behind that choice.
+//! **Stored keys.** Each space gets an internal number that is never reused. A row's key is that number (4 bytes,
+//! big-endian) followed by the user's key. The commit timestamp is RocksDB's *user-defined timestamp*, so RocksDB
+//! itself implements versions, snapshot reads, both scan directions and the removal of old versions.
+//! `docs/decisions.md` has the measurement behind that choice.
 //!
-//! **No log of its own.** The shared log has every batch already. What a crash leaves is a prefix of the batches: all of
-//! them go through the memtables of one column family, those reach disk in order, and each batch carries the record of its
-//! index. After a restart that record says from where to replay. [`Engine::checkpoint`] is a flush.
+//! **No separate WAL.** The shared log already has every batch. A crash leaves a prefix of the batches, because they
+//! all go through the memtables of one column family, which are flushed in order. Each batch stores its log index, from
+//! which recovery replays. [`Engine::checkpoint`] is a flush.
 //!
-//! **Bloom filters** are over stored keys without timestamps, so a point read at any timestamp is filtered.
+//! **Bloom filters** cover the keys without timestamps, so they work for point reads at any timestamp.
 //!
-//! **A core never waits for this engine's disk.** Reads on the core use [`ResidentRead`]: memtables and block cache only.
-//! `apply` may stall behind compactions, so it runs on the engine's applier thread, and [`Admission`] slows writers of this
-//! engine alone.
+//! **A core never waits for this engine's disk.** Reads on the core use [`ResidentRead`], which accesses only memtables
+//! and the block cache. `apply` can stall behind compactions, so it runs on the applier thread, and [`Admission`] slows
+//! only the writers of this engine.
 //!
-//! **Collection.** [`Engine::collect`] raises the timestamp below which RocksDB may drop superseded versions, and from time to
-//! time has a background thread rewrite all files (`collector` tells when). Every other compaction drops old versions too.
-//! A tombstone goes only when its compaction sees that nothing older lies below it: RocksDB's rule, not ours.
+//! **Garbage collection.** [`Engine::collect`] advances the timestamp below which compactions may drop superseded
+//! versions, and occasionally starts a full compaction. RocksDB drops a tombstone only when no older version remains.
 //!
-//! **Estimates.** `stats` counts entries, so `rows` and `versions` are equal, include versions that wait for collection, and
-//! one record per batch that was not flushed yet. A space's share is that of its files; below a thousand its rows are counted,
-//! since a planner that takes a small table for an empty one joins large tables in the wrong order.
+//! **Estimates.** `stats` counts entries, so `rows` equals `versions` and includes uncollected versions and one record
+//! per unflushed batch. A space's share is proportional to its files. Below a thousand rows they are counted exactly,
+//! because a planner that mistakes a small table for an empty one chooses a bad join order.
 //!
-//! What is missing: per-table settings (`WITH (...)` is refused, not ignored), bulk ingestion of sorted files, a row cache,
-//! separate storage of large values. Garbage below a fifth of the data stays until more has gathered.
+//! **Limits.** There are no per-table settings (`WITH (...)` is rejected), no ingestion of sorted files, no row cache
+//! and no separate storage for large values. Garbage below a fifth of the data is not compacted away.
+//!
+//! Reading order: `keys`, `catalog`, `store`, `reads`, `cursor`, `engine`, then `collector` with `policy` and
+//! `garbage`.
 //!
 //! [`Engine`]: cairn_engine_api::Engine
 //! [`Engine::checkpoint`]: cairn_engine_api::Engine::checkpoint

@@ -1,20 +1,19 @@
-//! When is it worth rewriting everything to get rid of garbage? Pure arithmetic, no IO.
+//! The policy that decides when a full compaction (a *rewrite*) is worthwhile. It does no I/O.
 //!
-//! RocksDB drops superseded versions in every compaction, but a file that nothing is written over is not compacted, and then
-//! its garbage stays. A full rewrite removes it and costs as much as all the data. The rule: rewrite when a fifth as many
-//! versions as there are rows have been superseded, below the watermark. A load that only inserts supersedes nothing and is
-//! never rewritten. The count is an estimate ([`garbage`](crate::garbage)), and compactions may have dropped what it counts; if
-//! a rewrite found little, wait twice as long before the next.
+//! Every compaction drops superseded versions, but files that receive no overlapping writes are never compacted. A
+//! rewrite removes their garbage, at a cost proportional to all data. It is due when the superseded versions below the
+//! watermark reach a fifth of the rows, so an insert-only load never triggers one. The count is an
+//! [estimate](crate::garbage) and may be too high; if a rewrite finds little garbage, the threshold doubles.
 
 use std::collections::VecDeque;
 
 use cairn_engine_api::Timestamp;
 
-/// Marks kept to tell how many of the superseded versions lie below a watermark.
+/// Maximum number of marks, which record how many versions were superseded up to a timestamp.
 const MARKS_MAX: usize = 256;
-/// A rewrite that drops less than one in this many versions was in vain.
+/// A rewrite that drops less than one in this many versions counts as wasted.
 const WORTHWHILE: u64 = 10;
-/// Versions superseded per row before a rewrite, in sixteenths: first and after success about a fifth, at most 4.
+/// The threshold in superseded versions per row, in sixteenths. It starts at about a fifth and grows to at most 4.
 const PATIENCE_MIN: u64 = 3;
 const PATIENCE_MAX: u64 = 64;
 const SIXTEENTHS: u64 = 16;
@@ -36,7 +35,7 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    /// `stored`: the versions that there are.
+    /// Creates a policy for a database with `stored` versions.
     pub(crate) fn new(versions_min: u64, stored: u64) -> Self {
         Self {
             marks: VecDeque::new(),
@@ -59,7 +58,7 @@ impl Policy {
         }
         self.marks.push_back((at, self.superseded));
         if count == MARKS_MAX {
-            // Every second mark goes, never the newest: what lies below a watermark is then told a little too low.
+            // Drop every second mark except the newest. This can only underestimate the garbage below a watermark.
             self.step *= 2;
             let mut keep = count.is_multiple_of(2);
             self.marks.retain(|_| {
@@ -69,13 +68,14 @@ impl Policy {
         }
     }
 
-    /// Is a rewrite at this watermark worth its cost? `stored`: the versions that there are, asked for when it matters.
+    /// Returns whether a rewrite at this watermark is due. `stored` returns the version count and is called only if
+    /// needed.
     pub(crate) fn is_due(&self, watermark: Timestamp, stored: impl FnOnce() -> u64) -> bool {
         let garbage = self.below(watermark).saturating_sub(self.handled);
         garbage >= self.versions_min && garbage >= self.enough(stored())
     }
 
-    /// So much garbage is worth a rewrite. What has been inserted since the last one makes it dearer.
+    /// Returns the garbage threshold, which grows with the rows inserted since the last rewrite.
     fn enough(&self, stored: u64) -> u64 {
         let rows = stored.saturating_sub(self.superseded - self.handled).max(self.kept);
         rows.saturating_mul(self.patience) / SIXTEENTHS

@@ -27,7 +27,7 @@ impl Depth {
         options
     }
 
-    /// RocksDB's error in the contract's words.
+    /// Converts a RocksDB error for a read of this depth.
     pub(crate) fn explain(self, context: &str, error: rocksdb::Error) -> EngineError {
         match self {
             Depth::Memory => resident(context, error),
@@ -36,7 +36,7 @@ impl Depth {
     }
 }
 
-/// What a thread keeps between reads by key, so that each of them allocates as little as possible.
+/// Per-thread buffers that let point reads avoid allocations.
 struct Kit {
     /// Room for a stored key.
     stored: Vec<u8>,
@@ -78,11 +78,11 @@ pub(crate) fn get(
     }
 }
 
-/// Does a version lie under this stored key at `at`, or perhaps, as far as memory tells?
+/// Returns whether this stored key may have a version at `at`, using only data in memory.
 pub(crate) fn may_hold(store: &Store, stored: &[u8], at: Timestamp) -> bool {
     KIT.with_borrow_mut(|Kit { memory, .. }| {
         memory.set_timestamp(store.readable(at).0.to_le_bytes());
-        // Damage says neither yes nor no here: those who want the row will be told.
+        // Errors count as a possible version. Real reads of the row will report any corruption.
         !matches!(store.db.get_pinned_opt(stored, memory), Ok(None))
     })
 }

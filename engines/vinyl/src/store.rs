@@ -30,7 +30,7 @@ pub(crate) struct Store {
     /// The numbers whose rows compactions erase.
     pub(crate) erased: Arc<Erased>,
     catalog: RwLock<Catalog>,
-    /// The last batch applied. Whoever writes to the database holds this lock.
+    /// The last batch applied. Every write to the database holds this lock.
     writer: Mutex<Persisted>,
     /// What a flush has covered.
     persisted: Mutex<Persisted>,
@@ -80,15 +80,15 @@ impl Store {
         Ok(Self { opened: (watermark, applied.at), ..store })
     }
 
-    /// The timestamp to read at for a read at `at`. RocksDB keeps its watermark on disk at once, the log its records when it
-    /// is synced: after a crash that lost the log's end, the newest commit can be older than the watermark. Nothing was
-    /// written in between, so reading at the watermark answers the same, and RocksDB allows it.
+    /// Returns the timestamp to pass to RocksDB for a read at `at`. RocksDB persists its watermark immediately, so
+    /// after a crash that lost the log's tail, the newest commit can be below the watermark, where RocksDB rejects
+    /// reads. Nothing was written in between, so reading at the watermark gives the same result.
     pub(crate) fn readable(&self, at: Timestamp) -> Timestamp {
         let (watermark, newest) = self.opened;
         if at < watermark && at >= newest { watermark } else { at }
     }
 
-    /// New batches come above this timestamp: [`Self::readable`] holds only while nothing is written below the watermark.
+    /// Returns the timestamp that new batches must exceed. [`Self::readable`] relies on no writes below the watermark.
     pub(crate) fn floor(&self) -> Timestamp {
         self.opened.0
     }
@@ -177,7 +177,7 @@ impl Writing<'_> {
         *self.applied
     }
 
-    /// Asks the catalog as this write leaves it.
+    /// Calls `ask` with the catalog, including this write's changes.
     pub(crate) fn with_catalog<T>(&self, ask: impl FnOnce(&Catalog) -> T) -> T {
         match &self.catalog {
             Some(changed) => ask(changed),

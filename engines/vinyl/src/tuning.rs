@@ -7,9 +7,10 @@ use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, 
 use crate::config::{Compression, VinylConfig};
 use crate::erase::{EraseFactory, Erased};
 
-/// What can only be set by name. The comparator orders by stored key, then newest first. Closing does not flush: an orderly
-/// stop checkpoints first, and then a stop and a crash leave the same, which keeps the crash path tested. Blocks of files that a compaction
-/// has replaced leave the cache with them, as long as that finds some; a table that is written again and again would fill it.
+/// Options that can be set only by name. The comparator orders by key, then newest first. Closing does not flush: a
+/// clean shutdown checkpoints first, so it exercises the same recovery path as a crash. Blocks of files that a
+/// compaction has replaced are evicted eagerly, because a frequently rewritten table would otherwise fill the cache
+/// with them.
 const BY_NAME: &str =
     "comparator=leveldb.BytewiseComparator.u64ts;avoid_flush_during_shutdown=true;uncache_aggressiveness=300";
 

@@ -1,4 +1,4 @@
-//! Memory that a disk can read by itself.
+//! Aligned buffers for direct I/O.
 
 use std::alloc::{Layout, handle_alloc_error};
 use std::ops::{Deref, DerefMut};
@@ -7,14 +7,13 @@ use memmap2::{Advice, MmapMut};
 
 use super::direct;
 
-/// What a direct write goes by, in the file and in memory: no disk has larger sectors.
+/// The alignment of direct writes in the file and in memory. No disk has larger sectors.
 pub(crate) const PAGE_BYTES: usize = 4096;
-/// Memory of this size and alignment can be one page, and then it is one piece for the disk. A write of 65 pages takes two to
-/// three times as long from 65 pieces.
+/// A huge page is one contiguous segment for DMA. A write of 65 separate small pages takes two to three times as long.
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 
-/// Bytes that grow like those of a [`Vec`] and begin where a page of memory begins, a huge one if there are enough for a [direct]
-/// write. They come straight from the system: an allocator that gives pages back and takes them again has small ones.
+/// A growable, page-aligned byte buffer. One that is large enough for a [direct] write uses huge pages. The memory
+/// comes directly from the OS, because an allocator that releases and reacquires pages ends up with small ones.
 #[derive(Debug, Default)]
 pub struct Buffer {
     /// `None`: nothing was written yet.
@@ -33,7 +32,7 @@ impl Buffer {
         self.capacity
     }
 
-    /// Makes the buffer `len` bytes long. What is new is zero or what was there before the buffer was made shorter.
+    /// Sets the length. New bytes are zero or left over from before the buffer was shortened.
     pub fn set_len(&mut self, len: usize) {
         if len > self.capacity {
             self.grow(len);
@@ -51,7 +50,7 @@ impl Buffer {
     /// Adds zeros at the end, up to a length of `len`.
     pub fn fill_up(&mut self, len: usize) {
         let (before, touched) = (self.len, self.touched.max(self.len));
-        // Also what lies behind the end: then the next time there is less to do.
+        // Also zero the stale bytes after the end, so that the next call has less to do.
         self.len = touched;
         self[before..].fill(0);
         self.set_len(len);

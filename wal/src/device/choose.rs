@@ -1,4 +1,4 @@
-//! Which device writes this log, and why.
+//! Selection of the log device.
 
 use std::io;
 
@@ -16,7 +16,7 @@ pub struct ChosenDevice {
     pub reason: String,
 }
 
-/// Chooses by wish and by what this machine can do. `real`: are the files those of the operating system?
+/// Selects a device by the configuration and the kernel's features. `real` is false for a simulated disk.
 pub(crate) fn choose(kind: DeviceKind, real: bool) -> io::Result<ChosenDevice> {
     match kind {
         DeviceKind::Uring => uring("asked for by configuration".to_owned()),

@@ -1,17 +1,17 @@
-//! Direct writes: the disk reads our memory, and the system keeps no copy (`O_DIRECT`).
+//! Direct writes (`O_DIRECT`), which bypass the page cache.
 //!
-//! They suit large writes: a copy of each page is spared, here a tenth of a write of 256 KiB with its sync. They take whole pages,
-//! in the file and in memory, which is why the log writes its last page again and [`Buffer`](super::Buffer) begins with one.
+//! They save a copy of each page, which was measured at a tenth of a synced 256 KiB write. They need whole pages in the
+//! file and in memory, so the log rewrites its last partial page and [`Buffer`](super::Buffer) is page-aligned.
 
 use cairn_base::seam::DiskFile;
 
 use super::uring::SUBMISSION_BYTES_MAX;
 use super::{LogWrite, PAGE_BYTES};
 
-/// Below this a copy costs less than what a direct write needs besides.
+/// Below this size, the overhead of a direct write exceeds the cost of the copy.
 pub(super) const BYTES_MIN: usize = 16 << 10;
 
-/// Should this write be a direct one? If so, its file is ready for it, until [`end`].
+/// Returns whether this write should be direct. If so, sets `O_DIRECT` on its file until [`end`].
 pub(super) fn begin(write: &LogWrite) -> bool {
     let bytes = write.bytes();
     let places = [bytes.len() as u64, write.offset, bytes.as_ptr().addr() as u64];
@@ -21,13 +21,13 @@ pub(super) fn begin(write: &LogWrite) -> bool {
     write.sync && whole_pages && fits && set(&*write.file, libc::O_DIRECT)
 }
 
-/// The next writes to this file go through the system's memory again.
+/// Switches the file back to buffered writes.
 pub(super) fn end(file: &dyn DiskFile) {
-    // It cannot fail: the flag was set a moment ago.
+    // This cannot fail, because setting the flag has just succeeded.
     set(file, 0);
 }
 
-/// Sets the flags of an open file that can be changed. Answers whether its file system has them.
+/// Sets the status flags of an open file. Returns whether its file system supports them.
 fn set(file: &dyn DiskFile, flags: libc::c_int) -> bool {
     // SAFETY: two integers for an open descriptor; no memory of ours is touched.
     file.raw_fd().is_some_and(|fd| unsafe { libc::fcntl(fd, libc::F_SETFL, flags) } == 0)

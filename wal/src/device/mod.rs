@@ -1,4 +1,4 @@
-//! Devices: who takes a batch to the medium.
+//! Log devices, which write batches to disk asynchronously.
 //!
 //! ```text
 //!   log (core thread)                     device
@@ -7,7 +7,7 @@
 //!     |          wake_fd becomes readable <-----+
 //!     | poll() -> written: result and buffer back
 //! ```
-//! One write is under way at a time, because the next group is whatever has gathered by the time this one is durable.
+//! Only one write is in flight at a time. The next group consists of the records appended until this one is durable.
 
 mod buffer;
 mod choose;
@@ -35,10 +35,10 @@ pub use portable::PortableDevice;
 pub use sim::{SimDevice, SimGate};
 pub use uring::UringDevice;
 
-/// Bytes on their way to a file.
+/// A write request.
 #[derive(Debug)]
 pub struct LogWrite {
-    /// Where to.
+    /// The target file.
     pub file: Arc<dyn DiskFile>,
     /// Position in the file of the first byte written.
     pub offset: u64,
@@ -46,7 +46,7 @@ pub struct LogWrite {
     pub buffer: Buffer,
     /// The bytes of the buffer before this position are not written.
     pub skip: usize,
-    /// Is the write to be followed by a data sync of the file?
+    /// Whether a data sync follows the write.
     pub sync: bool,
 }
 
@@ -57,7 +57,7 @@ impl LogWrite {
     }
 }
 
-/// The end of a [`LogWrite`].
+/// The completion of a [`LogWrite`].
 #[derive(Debug)]
 pub struct LogWritten {
     /// All bytes written, and synced if that was asked for; or the first failure. A sync that failed was not repeated.
@@ -66,19 +66,18 @@ pub struct LogWritten {
     pub buffer: Buffer,
 }
 
-/// Writes batches. One write is under way at a time: `submit` while another one is, is a bug of the caller and panics.
+/// Writes batches, one at a time. Calling `submit` while a write is in flight panics.
 pub trait LogDevice: Send + fmt::Debug {
-    /// Begins to write all the bytes, and to sync if asked. Never waits for the medium. An error is as final as a failed
-    /// write.
+    /// Starts the write and, if requested, the sync. Never blocks. An error is as fatal as a failed write.
     fn submit(&mut self, write: LogWrite) -> io::Result<()>;
 
-    /// The write under way, if it has ended. Never waits.
+    /// Returns the completion of the write in flight, if there is one. Never blocks.
     fn poll(&mut self) -> Option<LogWritten>;
 
-    /// Waits for the write under way to end. Panics if there is none.
+    /// Waits for the write in flight. Panics if there is none.
     fn wait(&mut self) -> LogWritten;
 
-    /// A descriptor that becomes readable when the write under way has ended, and stays so until `poll` or `wait` has
-    /// taken it; `None` when only polling tells. Valid while the device lives.
+    /// Returns a descriptor that is readable from the completion of a write until `poll` or `wait` consumes it, or
+    /// `None` if the device must be polled. It is valid for the device's lifetime.
     fn wake_fd(&self) -> Option<RawFd>;
 }

@@ -84,10 +84,10 @@ impl LogDevice for PortableDevice {
 }
 
 impl Drop for PortableDevice {
-    /// Lets the write under way end.
+    /// Waits for the write in flight.
     fn drop(&mut self) {
         self.writes = None;
-        // A panic of the thread has been printed already; there is nobody to tell it to here.
+        // A panic of the thread has already been printed, and `drop` cannot report it.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use super::{LogDevice, LogWrite, LogWritten};
 
-/// Writes through the disk seam on the calling thread. The write reaches the file at `submit`; while the gate is shut the
-/// sync has not happened and the write has not ended, so that a crash in between may tear it.
+/// Writes to a simulated disk on the calling thread. The data reaches the file in `submit`. While the gate is shut, the
+/// sync and the completion are delayed, so a crash can tear the write.
 #[derive(Debug, Default)]
 pub struct SimDevice {
     gate: SimGate,
@@ -22,7 +22,7 @@ pub struct SimGate {
 }
 
 impl SimGate {
-    /// From now on no write ends until the gate is opened (or somebody waits for it).
+    /// Delays all completions until the gate is opened or the log calls `wait`.
     pub fn shut(&self) {
         self.shut.store(true, Relaxed);
     }

@@ -1,4 +1,4 @@
-//! What every device promises, run on each.
+//! The device contract, tested on every device.
 
 use std::path::Path;
 

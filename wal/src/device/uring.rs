@@ -1,11 +1,11 @@
-//! io_uring: a write that is durable when it completes, without a thread of ours.
+//! The io_uring device, which completes durable writes without a thread of its own.
 //!
-//! The write carries `RWF_DSYNC`, which is the write followed by the data sync of what it wrote, in one operation. The
-//! obvious alternative, a write linked to an fsync, costs a second operation and measured no better latency and more CPU:
-//! see `docs/decisions/wal-device.md`. Short writes are continued; a sync that may have run and failed is final.
+//! A write carries `RWF_DSYNC`, so the write and its data sync are one operation. A write linked to an fsync measured
+//! the same latency and more CPU time (`docs/decisions.md`). Short writes are continued, but a sync that may have
+//! failed is never retried.
 //!
-//! A large group is a [direct] write with a linked sync. With `RWF_DSYNC` that sync would wait for the very processor that took the
-//! disk's interrupt, which may be busy with this core's work.
+//! A large group uses a [direct] write with a linked sync instead. With `RWF_DSYNC`, its sync would wait for the CPU
+//! that received the disk interrupt, which may be busy running the core.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -28,14 +28,14 @@ pub struct UringDevice {
     ring: IoUring,
     wake: EventFd,
     under_way: Option<UnderWay>,
-    /// Can the kernel answer a write and its linked sync with one completion? Since Linux 5.17.
+    /// Whether the kernel can report a write and its linked sync with one completion (Linux 5.17).
     joins_completions: bool,
-    /// Would the kernel wait for the disk in the call that hands over a write? Known with the first one.
+    /// Whether the submitting call would block on the disk. Determined at the first write.
     syncs_in_caller: Option<bool>,
 }
 
-/// Does the file system of this file take buffered writes that shall not wait, and then waits in their sync all the same? XFS and
-/// btrfs do (`FOP_BUFFER_WASYNC`), ext4 does not. There a thread of the kernel has to do the write.
+/// Returns whether the file system accepts non-blocking buffered writes and then blocks in their sync. XFS and btrfs do
+/// (`FOP_BUFFER_WASYNC`), and ext4 does not. On those, the write must be forced to a kernel thread.
 fn syncs_in_caller(fd: RawFd) -> bool {
     const XFS: libc::c_long = 0x5846_5342;
     const BTRFS: libc::c_long = 0x9123_683e;
@@ -46,17 +46,17 @@ fn syncs_in_caller(fd: RawFd) -> bool {
     known && [XFS, BTRFS].contains(&(found.f_type as libc::c_long))
 }
 
-/// A write that the kernel knows of. The buffer and the file must outlive it: see [`UringDevice::start`].
+/// A write in flight. The buffer and the file must outlive it: see [`UringDevice::start`].
 #[derive(Debug)]
 struct UnderWay {
     write: LogWrite,
     done_bytes: usize,
-    /// Past the system's memory, with a linked sync?
+    /// Whether it is a direct write with a linked sync.
     direct: bool,
     state: State,
 }
 
-/// Where the piece that was submitted last stands.
+/// The state of the last submission.
 #[derive(Clone, Copy, Debug)]
 enum State {
     /// The kernel has it, or may have it.
@@ -78,8 +78,8 @@ enum Outcome {
 }
 
 impl UringDevice {
-    /// Sets up a ring; an error means that the kernel (or a sandbox) does not allow it, or that its rings cannot do what is needed
-    /// here: there have been rings since Linux 5.1, and this write since 5.6.
+    /// Sets up a ring. Fails if the kernel or a sandbox forbids io_uring, or if it lacks the write operation (Linux
+    /// 5.6).
     pub fn new() -> io::Result<Self> {
         let ring = IoUring::new(QUEUE_ENTRIES)?;
         let mut probe = Probe::new();
@@ -93,7 +93,7 @@ impl UringDevice {
         Ok(Self { ring, wake, under_way: None, joins_completions, syncs_in_caller: None })
     }
 
-    /// Hands what is left of the write under way to the kernel.
+    /// Submits the remainder of the current write.
     fn start(&mut self) -> io::Result<()> {
         let Some(under_way) = &mut self.under_way else { return Ok(()) };
         under_way.state = State::Unsubmitted;
@@ -122,14 +122,15 @@ impl UringDevice {
         under_way.state = State::Submitted;
         let count = entries.len();
         if self.enter(0)? < count && count > 1 {
-            // A sync that comes apart from its write says nothing about it. The kernel may still read the buffer.
+            // A sync that is separated from its write does not cover it. Leak the buffer, which the kernel may still
+            // read.
             std::mem::forget(self.under_way.take());
             return Err(io::Error::other("the kernel took a write without its sync"));
         }
         Ok(())
     }
 
-    /// Lets the kernel take what is queued, and waits for `want` completions. Answers how many entries it took.
+    /// Submits the queued entries and waits for `want` completions. Returns the number of entries submitted.
     fn enter(&self, want: usize) -> io::Result<usize> {
         loop {
             match self.ring.submit_and_wait(want) {
@@ -148,12 +149,12 @@ impl UringDevice {
             let result = completion.result();
             under_way.state =
                 if completion.user_data() == SYNC { State::Synced(result) } else { State::Completed(result) };
-            // Nothing else is on its way, so no later signal can be lost here.
+            // No other operation is in flight, so this cannot lose a signal.
             self.wake.drain();
         }
     }
 
-    /// The write's end, if the piece submitted last has completed and nothing is left to be submitted.
+    /// Returns the write's completion, or submits its remainder after a partial write.
     fn advance(&mut self) -> Option<LogWritten> {
         self.reap();
         match self.under_way.as_mut()?.outcome()? {
@@ -177,7 +178,7 @@ impl UringDevice {
 }
 
 impl UnderWay {
-    /// What follows from the last piece's completion; `None` while there is none.
+    /// Interprets the last completion. Returns `None` while there is none.
     fn outcome(&mut self) -> Option<Outcome> {
         let ended = |error| Some(Outcome::Ended(Err(error)));
         match self.state {
@@ -185,7 +186,7 @@ impl UnderWay {
             State::Unsubmitted => return ended(io::Error::other("the write was never submitted")),
             State::Synced(0) => return Some(Outcome::Ended(Ok(()))),
             State::Synced(n) => return ended(io::Error::from_raw_os_error(-n)),
-            // Nothing was synced yet. What a file system will not write directly, or not whole, goes through its memory.
+            // Nothing was synced yet, so a rejected or short direct write can be repeated as a buffered one.
             State::Completed(n) if self.direct && (n >= 0 || [-libc::EINVAL, -libc::EAGAIN].contains(&n)) => {
                 self.direct = false;
                 return Some(Outcome::Continue);
@@ -194,7 +195,7 @@ impl UnderWay {
             State::Completed(n) if n > 0 => self.done_bytes += n as usize,
             // Nothing was written, and so nothing synced: trying again is no retry of a sync.
             State::Completed(n) if n == -libc::EAGAIN => {}
-            // The write, or the sync behind it.
+            // Retry EINTR only without a sync, because it may have been the sync that was interrupted.
             State::Completed(n) if n == -libc::EINTR && !self.write.sync => {}
             State::Completed(n) => return ended(io::Error::from_raw_os_error(-n)),
         }
@@ -236,7 +237,7 @@ impl LogDevice for UringDevice {
 }
 
 impl Drop for UringDevice {
-    /// Lets the write under way end: the kernel reads its buffer until then.
+    /// Waits for the write in flight, because the kernel reads its buffer until it completes.
     fn drop(&mut self) {
         if self.under_way.is_some() {
             self.wait();
@@ -263,7 +264,8 @@ mod tests {
         SimDisk::new().open(std::path::Path::new("/x"), OpenMode::Create).expect("create")
     }
 
-    /// Containers often forbid `io_uring`. `.config/nextest.toml` shows the output of the tests that call this function.
+    /// Containers often forbid `io_uring`. `.config/nextest.toml` shows the output of the tests that call this
+    /// function.
     fn device_or_skip() -> Option<UringDevice> {
         UringDevice::new().inspect_err(|error| eprintln!("SKIPPED: io_uring is not available: {error}")).ok()
     }
@@ -317,7 +319,7 @@ mod tests {
         assert!(matches!(direct(State::Synced(0)).outcome(), Some(Outcome::Ended(Ok(())))));
     }
 
-    /// Through the system's memory and past it, each way over what the other wrote.
+    /// Buffered and direct writes overwrite each other correctly.
     #[test]
     fn direct_writes_and_others_see_each_other() {
         let Some(mut device) = device_or_skip() else { return };
@@ -344,7 +346,7 @@ mod tests {
         }
     }
 
-    /// The sync behind a write that failed does not happen, and nothing of it is left for the next write.
+    /// The linked sync of a failed write is cancelled and leaves no completion for the next write.
     #[test]
     fn a_failed_direct_write_is_told_once() {
         let Some(mut device) = device_or_skip() else { return };

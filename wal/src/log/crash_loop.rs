@@ -1,7 +1,7 @@
-//! Crashes at random moments, with faults: acknowledged is durable, and nothing else than what was appended comes back.
+//! Randomized crashes and I/O faults. Acknowledged records must survive, and only appended records may be recovered.
 //!
-//! One run is a life of a log over many crashes, told by a seed. `CAIRN_WAL_SEED=n` runs that seed alone,
-//! `CAIRN_WAL_SEEDS=n` the first n.
+//! Each seed runs one log through many crashes. `CAIRN_WAL_SEED=n` runs only that seed, and `CAIRN_WAL_SEEDS=n` the
+//! first n.
 
 use cairn_base::seam::Rng;
 use cairn_base::seam::sim::{SimRng, SyncFault};
@@ -9,10 +9,10 @@ use cairn_base::seam::sim::{SimRng, SyncFault};
 use crate::testing::{Open, World, payload, resume};
 use crate::{Durability, Record, WalError};
 
-/// What the outside world has been told so far.
+/// What the log has reported to its caller so far.
 #[derive(Debug, Default)]
 struct Told {
-    /// Last index acknowledged as durable; or seen after a recovery, which promises as much.
+    /// The last index that was acknowledged as durable or returned by recovery.
     durable: u64,
     /// Last index appended; anything above must not come back.
     appended: u64,
@@ -48,7 +48,7 @@ impl Life {
         while self.reopen().is_none() {}
     }
 
-    /// Opens the log, perhaps into an injected fault; holds what comes back against what was told.
+    /// Opens the log, possibly with an injected fault, and checks the recovered records against the acknowledged ones.
     fn reopen(&mut self) -> Option<Open> {
         if self.rng.below(5) == 0 {
             self.inject();
@@ -155,7 +155,7 @@ fn acknowledged_is_durable_whatever_happens() {
     run(200);
 }
 
-/// Without syncing there is no promise but order: after a crash of the machine a prefix is left.
+/// Without syncs, only the order is guaranteed: a machine crash leaves a prefix.
 #[test]
 fn without_syncing_a_prefix_is_left() {
     for seed in seeds(100) {
@@ -169,7 +169,7 @@ fn without_syncing_a_prefix_is_left() {
                 life.append(&mut log).expect("append");
                 log.wal.flush().expect("flush");
             }
-            // Whoever truncates has kept the records elsewhere, and made sure of the log before.
+            // A caller syncs the log and checkpoints the records before it truncates.
             let synced = log.wal.sync().expect("sync").0;
             life.told.truncated = life.told.truncated.max(life.rng.below(synced + 1));
             log.wal.truncate_before(cairn_base::LogIndex(life.told.truncated + 1)).expect("truncate");

@@ -18,7 +18,7 @@ use crate::segment::{
     segment_name,
 };
 
-/// A segment that is full to one part in this many is read in no time.
+/// A segment with less than one part in this many in use is too quick to read to be worth rotating.
 const LITTLE: u64 = 64;
 
 /// A segment and the index of its first record.
@@ -37,8 +37,8 @@ pub(crate) struct ActiveSegment {
     pub(crate) end: u64,
     /// Bytes that were prepared.
     capacity: u64,
-    /// What the page in which the next batch begins holds before `end`. It is written again with that batch: whole pages can
-    /// go to the disk directly, and no system has to read one to change a part of it.
+    /// The bytes of the last partial page before `end`. They are rewritten with the next batch, so that writes cover
+    /// whole pages, can be direct, and need no read-modify-write.
     last_page: Vec<u8>,
 }
 
@@ -57,7 +57,7 @@ impl ActiveSegment {
         Self { number, file, end: SEGMENT_HEADER_BYTES as u64, capacity, last_page: header.encode().to_vec() }
     }
 
-    /// The write of what `buffer` holds from `skip` on: `last_page` and the bytes behind it.
+    /// Builds the write of `buffer` from `skip` on, which contains `last_page` followed by the new bytes.
     fn write(&mut self, mut buffer: Buffer, skip: usize, sync: bool) -> LogWrite {
         let offset = self.end - self.last_page.len() as u64;
         self.end = offset + (buffer.len() - skip) as u64;
@@ -78,8 +78,7 @@ pub(super) struct Files {
     pub(super) spans: VecDeque<SegmentSpan>,
     pub(super) active: ActiveSegment,
     pub(super) preparer: Preparer,
-    /// The next batch begins a new segment even if it would fit: its index does not follow the last one's, or a checkpoint has
-    /// begun.
+    /// Whether the next batch must start a new segment, because its index is not consecutive or a checkpoint has begun.
     pub(super) must_rotate: bool,
     /// Segments before the active one that were written and not synced (only without [`Durability::Sync`]).
     ///
@@ -97,8 +96,8 @@ pub(super) struct Placed {
 }
 
 impl Files {
-    /// Finds the place for a group, in a new segment if need be, and completes its bytes. `last` is the index of the last
-    /// record handed out before, `durable` the highest one synced.
+    /// Assigns a group its position, in a new segment if necessary, and finishes its frame. `last` is the last index
+    /// submitted before it, and `durable` the highest synced index.
     pub(super) fn place(&mut self, group: Group, last: LogIndex, durable: LogIndex, sync: bool) -> io::Result<Placed> {
         let rotated = self.must_rotate || self.active.end + group.frame_bytes() as u64 > self.active.capacity;
         let waited = rotated && !self.preparer.is_ready();
@@ -110,7 +109,7 @@ impl Files {
         Ok(Placed { write: self.active.write(buffer, skip, sync), bytes: bytes as u64, rotated, waited })
     }
 
-    /// Would a start read much of the active segment before it comes to its end, and is the next segment there?
+    /// Returns whether the next segment is ready and rotating would save recovery a significant read.
     pub(super) fn should_rotate(&mut self) -> bool {
         self.active.end > self.active.capacity / LITTLE && self.preparer.has_segment()
     }
@@ -122,8 +121,8 @@ impl Files {
         Ok(self.active.write(buffer, 0, sync))
     }
 
-    /// May frames of `bytes` bytes wait to be written? Not if they need another segment and the disk is known to be full:
-    /// whoever waits could not be refused any more. A segment that is still being prepared counts as there.
+    /// Checks that `bytes` of frames can be queued. Fails if they need a new segment and the disk is known to be full,
+    /// because a queued record can no longer be rejected. A segment that is still being prepared counts as available.
     pub(super) fn admit(&mut self, bytes: u64) -> Result<(), Arc<Failure>> {
         let fits = !self.must_rotate && self.active.end + bytes <= self.active.capacity;
         if fits { Ok(()) } else { self.preparer.check_space(self.active.number.next()) }
@@ -156,8 +155,8 @@ impl Files {
         Ok(())
     }
 
-    /// Gives up the segments that hold only records below `index`, as far as the first record of the segment behind them
-    /// is `synced`: a crash must always find a durable header. Answers how many.
+    /// Releases the segments that contain only records below `index`, and returns their number. The first record of the
+    /// following segment must be `synced`, so that recovery always finds a durable header.
     pub(super) fn truncate_before(&mut self, index: LogIndex, synced: LogIndex) -> usize {
         let mut numbers = Vec::new();
         while self.spans.get(1).is_some_and(|next| next.first <= index.min(synced)) {
@@ -177,7 +176,7 @@ impl Files {
         SyncJob::new(upto, self.unsynced.iter().cloned().chain([active]).collect())
     }
 
-    /// Segments that had been written to their end when the sync began need no other.
+    /// Forgets the segments that were complete when the sync began.
     pub(super) fn forget_synced(&mut self, synced: &Synced) {
         self.unsynced.retain(|(number, _)| synced.last_segment.is_none_or(|last| *number >= last));
     }

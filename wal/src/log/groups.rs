@@ -10,13 +10,13 @@ use crate::batch::{BATCH_HEADER_BYTES, BatchHeader, FRAME_KIND_BATCH, RECORD_HEA
 use crate::device::{Buffer, PAGE_BYTES};
 use crate::record::{RECORD_BYTES_MAX, Record};
 
-/// Buffers up to this capacity are kept to be used again; larger ones were for a rare giant.
+/// Buffers up to this capacity are reused. Larger ones are rare and are freed.
 const KEPT_BUFFER_BYTES_MAX: usize = 8 << 20;
 /// Bytes of a frame before the first record.
 const HEADERS_BYTES: usize = FRAME_HEADER_BYTES + BATCH_HEADER_BYTES;
 
-/// Records of one batch, laid out as they will be written. The frame lies as far behind the beginning of a page as it will in
-/// the file, so that whole pages can be written directly, and there is room for what is written again before it:
+/// The records of one batch, in their on-disk layout. The frame has the same offset within a page as it will have in
+/// the file, so that whole pages can be written directly. The space before it takes the rewritten partial page:
 ///
 /// ```text
 ///  |<-- page ------------------>|<-- page ------------------>|<-- page ...
@@ -64,8 +64,8 @@ impl Group {
         self.frame_bytes() - HEADERS_BYTES
     }
 
-    /// Completes the frame and puts `before` in front of it, which has at most a page. The buffer, and where in it the bytes to
-    /// write begin.
+    /// Finishes the frame and prepends `before`, which is at most one page. Returns the buffer and the offset of the
+    /// first byte to write.
     pub(super) fn seal(mut self, seed: FrameSeed, durable: LogIndex, before: &[u8]) -> (Buffer, usize) {
         let header = BatchHeader { first: self.first, durable, count: self.count };
         let frame_at = self.frame_at;
@@ -77,7 +77,7 @@ impl Group {
     }
 }
 
-// A group takes one more record only while it is below its limit, so its frame holds at most that and one record.
+// A group accepts a record only while it is below this limit, so its frame holds at most the limit plus one record.
 const GROUP_BYTES_LIMIT: usize = FRAME_PAYLOAD_BYTES_MAX - BATCH_HEADER_BYTES - RECORD_HEADER_BYTES - RECORD_BYTES_MAX;
 
 /// The open group, and closed ones before it when more has come than one group takes.
@@ -99,8 +99,8 @@ impl Groups {
         }
     }
 
-    /// Adds a record to the open group. Indexes follow each other: the caller has checked. `end` is where the log ends in its
-    /// file, without the groups that wait.
+    /// Adds a record to the open group. The caller has checked that indexes are consecutive. `end` is the end of the
+    /// log in its file, excluding queued groups.
     pub(super) fn push(&mut self, record: &Record<'_>, end: u64) {
         let full = |group: &Group| group.records_bytes() >= self.group_bytes_max || group.count == u32::MAX;
         if self.waiting.back().is_none_or(full) {
@@ -112,7 +112,7 @@ impl Groups {
         self.waiting_bytes += RECORD_HEADER_BYTES + record.payload.len();
     }
 
-    /// Bytes of the frames of all that waits and of `record`, which would come next; possibly one frame's overhead more.
+    /// Returns the frame bytes of all queued groups plus `record`, overestimated by at most one frame's overhead.
     pub(super) fn frame_bytes_with(&self, record: &Record<'_>) -> usize {
         (self.waiting.len() + 1) * HEADERS_BYTES + self.waiting_bytes + RECORD_HEADER_BYTES + record.payload.len()
     }

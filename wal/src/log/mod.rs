@@ -27,7 +27,7 @@ pub(crate) use open::Taker;
 pub use open::{Opened, Place, Progress, Recovery, Resume, TornTail};
 pub use sync::{SyncFailed, SyncJob, Synced};
 
-/// A core's log. One thread appends; nothing here waits for the medium but what says so.
+/// The WAL of one core. One thread appends, and methods block only where their documentation states it.
 ///
 /// ```text
 ///   append(7) append(8)  submit()            append(9) append(10)      poll_completion()   submit()
@@ -79,7 +79,7 @@ struct Writer {
     synced: LogIndex,
 }
 
-/// A group on its way.
+/// A group in flight.
 #[derive(Debug)]
 struct InFlight {
     last: LogIndex,
@@ -90,7 +90,7 @@ struct InFlight {
 }
 
 impl Wal {
-    /// A log that keeps nothing, for a server without a disk: numbering begins behind `last`.
+    /// Creates a log that stores nothing, for a server without a disk. Indexes start after `last`.
     pub fn nowhere(last: LogIndex) -> Self {
         Self::new(Durability::None, None, usize::MAX, last)
     }
@@ -110,8 +110,8 @@ impl Wal {
         self.durable
     }
 
-    /// The highest index that survives a crash of the system, whatever counts as durable; so do all below. With
-    /// [`Durability::None`] nothing does, and this is the same as [`Self::durable`].
+    /// Returns the highest index that survives an OS crash, in any durability mode. With [`Durability::None`] nothing
+    /// survives, and this equals [`Self::durable`].
     pub fn synced(&self) -> LogIndex {
         self.writer.as_ref().map_or(self.durable, |writer| writer.synced.min(self.durable))
     }
@@ -121,13 +121,14 @@ impl Wal {
         self.writer.as_ref().map_or(0, |writer| (self.next.0 - 1 - writer.submitted.0) as usize)
     }
 
-    /// Is a write under way?
+    /// Returns whether a write is in flight.
     pub fn is_in_flight(&self) -> bool {
         self.writer.as_ref().is_some_and(|writer| writer.in_flight.is_some())
     }
 
-    /// A descriptor that becomes readable when the write under way has ended; then call [`Self::poll_completion`]. `None`
-    /// for a simulated device and with [`Durability::None`], where polling after `submit` is enough.
+    /// Returns a descriptor that becomes readable when the write in flight completes; then call
+    /// [`Self::poll_completion`]. It is `None` for a simulated device and with [`Durability::None`], where polling
+    /// after `submit` is enough.
     pub fn wake_fd(&self) -> Option<RawFd> {
         self.writer.as_ref()?.chosen.device.wake_fd()
     }
@@ -167,8 +168,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Hands the open group to the device, unless a write is under way or there is nothing to write. Call it at the end
-    /// of every turn of the core's loop. Answers whether a write is under way now; if not, everything appended is durable.
+    /// Submits the open group, unless a write is in flight or the group is empty. Call it at the end of each iteration
+    /// of the core's loop. Returns whether a write is in flight; if not, all appended records are durable.
     ///
     /// Waits only when the next segment is needed before it was prepared ([`Stats::rotation_waits`]).
     pub fn submit(&mut self) -> Result<bool, WalError> {
@@ -188,8 +189,8 @@ impl Wal {
         }
     }
 
-    /// Has the write under way ended? Then its records are durable: the new [`Self::durable`]. Never waits. What has been
-    /// appended meanwhile is the next group: call [`Self::submit`].
+    /// Returns the new [`Self::durable`] if the write in flight has completed. Never blocks. Call [`Self::submit`] next
+    /// for the records appended meanwhile.
     pub fn poll_completion(&mut self) -> Result<Option<LogIndex>, WalError> {
         self.check_poison()?;
         let Some(writer) = self.writer.as_mut().filter(|writer| writer.in_flight.is_some()) else { return Ok(None) };
@@ -199,7 +200,7 @@ impl Wal {
         }
     }
 
-    /// Waits for the write under way, if there is one. Answers the highest durable index.
+    /// Waits for the write in flight, if any, and returns the highest durable index.
     pub fn wait(&mut self) -> Result<LogIndex, WalError> {
         self.check_poison()?;
         match self.writer.as_mut().filter(|writer| writer.in_flight.is_some()) {
@@ -219,17 +220,16 @@ impl Wal {
         Ok(self.durable)
     }
 
-    /// Begins to make what is durable here survive a crash of the system, too, whatever counts as durable: the files to
-    /// sync, on any thread. Hand the outcome to [`Self::end_sync`]. Records appended meanwhile are not part of it. Whoever
-    /// keeps data elsewhere and syncs it does this first, so that it never holds what the log could still lose.
+    /// Returns a job that syncs all records that currently count as durable, so that they survive an OS crash. Run it
+    /// on any thread and pass the result to [`Self::end_sync`]. It does not cover later records. Sync the log before
+    /// persisting its records anywhere else, so that no other store is ahead of it.
     pub fn begin_sync(&self) -> Result<SyncJob, WalError> {
         self.check_poison()?;
         let behind = self.writer.as_ref().filter(|writer| writer.synced < self.durable);
         Ok(behind.map_or_else(|| SyncJob::nothing(self.durable), |writer| writer.files.sync_job(self.durable)))
     }
 
-    /// Takes in the outcome of [`SyncJob::run`]. Answers the highest index that survives a crash of the system. A failure
-    /// is final, as every failed sync.
+    /// Processes the result of [`SyncJob::run`] and returns the highest synced index. A failure poisons the log.
     pub fn end_sync(&mut self, outcome: Result<Synced, SyncFailed>) -> Result<LogIndex, WalError> {
         self.check_poison()?;
         let synced = match outcome {
@@ -245,16 +245,16 @@ impl Wal {
         Ok(writer.synced)
     }
 
-    /// Waits until everything appended survives a crash of the system. For those who may wait; a core never may.
+    /// Waits until all appended records are synced. Must not run on a core.
     pub fn sync(&mut self) -> Result<LogIndex, WalError> {
         self.flush()?;
         let job = self.begin_sync()?;
         self.end_sync(job.run())
     }
 
-    /// Begins a new segment, so that a start that asks for records from the next one on has nothing to read before them: at
-    /// once, or with the next group where one is under way. For checkpoints. Nobody waits for it: where the next segment is still
-    /// being prepared, or the active one has little in it, nothing happens.
+    /// Starts a new segment for a checkpoint, so that recovery need not read earlier records. This happens immediately,
+    /// or with the next group if a write is pending. Never blocks: it does nothing if the next segment is not ready or
+    /// the active one is nearly empty.
     pub fn begin_segment(&mut self) -> Result<(), WalError> {
         self.check_poison()?;
         let Some(writer) = &mut self.writer else { return Ok(()) };
@@ -269,9 +269,9 @@ impl Wal {
         begun.map_err(|error| self.poison_with("begin a segment behind", error))
     }
 
-    /// Gives up segments that hold only records below `index`: whoever needs the log will ask for `index` and later ones.
-    /// Answers how many segments. The files go (or are written over) in the background. Nothing is given up beyond what is
-    /// synced: with [`Durability::Os`], call [`Self::sync`] before.
+    /// Releases the segments that contain only records below `index`, and returns their number. The files are deleted
+    /// or recycled in the background. Unsynced records are never released, so with [`Durability::Os`] call
+    /// [`Self::sync`] first.
     pub fn truncate_before(&mut self, index: LogIndex) -> Result<usize, WalError> {
         self.check_poison()?;
         Ok(self.writer.as_mut().map_or(0, |writer| writer.files.truncate_before(index, writer.synced)))
@@ -310,7 +310,7 @@ impl Wal {
         }
     }
 
-    /// From now on every call answers this failure.
+    /// Poisons the log, so that every later call returns this failure.
     fn poison_with(&mut self, verb: &str, source: io::Error) -> WalError {
         let path = self.writer.as_ref().map(|writer| writer.files.active_path()).unwrap_or_default();
         let failure = Arc::new(Failure { context: format!("{verb} {}", path.display()), source });
@@ -332,7 +332,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A write of no records.
+    /// Submits a write of only the new segment's header.
     fn begin_segment(&mut self, sync: bool, stats: &mut Stats) -> io::Result<()> {
         let last = self.submitted;
         let write = self.files.place_header(last, self.synced, sync)?;

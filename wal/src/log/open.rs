@@ -1,4 +1,4 @@
-//! Opening a log: recovery first, then a writer behind its end.
+//! Opening a log: recovery, followed by a writer at its end.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -20,22 +20,22 @@ use crate::{Durability, OpenError, Record, ReplayError};
 pub struct Place {
     /// The disk.
     pub disk: Arc<dyn Disk>,
-    /// The log's own directory, made if absent. The caller holds whatever lock keeps other processes out.
+    /// The log's directory, which is created if absent. The caller must lock out other processes.
     pub dir: PathBuf,
 }
 
-/// From where to replay, and where to go on.
+/// Where replay starts and where numbering continues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Resume {
-    /// First record wanted: one above what every user of the log has kept elsewhere. Zero: the oldest that is still there.
+    /// The first record to replay: one above what all engines have persisted. Zero means the oldest record in the log.
     pub from: LogIndex,
-    /// Highest index that any user has kept elsewhere. Numbering goes on above it even if the log ends earlier (after a
-    /// time without [`Durability::Sync`]), so that no index means two things.
+    /// The highest index that any engine has persisted. Numbering continues above it even if the log ends earlier, as
+    /// it can without [`Durability::Sync`], so that no index is used twice.
     pub floor: LogIndex,
 }
 
 impl Resume {
-    /// Everything the log has: nobody has kept anything elsewhere.
+    /// Replays the whole log.
     pub const EVERYTHING: Self = Self { from: LogIndex(1), floor: LogIndex::ZERO };
 }
 
@@ -70,9 +70,9 @@ pub struct Recovery {
 pub struct TornTail {
     /// The segment.
     pub file: PathBuf,
-    /// Where its sound batches end.
+    /// The end of its valid batches.
     pub offset: u64,
-    /// Why the log does not go on there.
+    /// What was found at that offset.
     pub reason: String,
 }
 
@@ -82,7 +82,7 @@ impl fmt::Display for TornTail {
     }
 }
 
-/// Takes replayed records, in order.
+/// The replay callback, which receives records in order.
 pub(crate) type Taker<'a> = dyn FnMut(Record<'_>) -> Result<(), ReplayError> + 'a;
 
 /// A log just opened.
@@ -95,8 +95,8 @@ pub struct Opened {
 }
 
 impl Wal {
-    /// Opens the log at `place`, or creates it. Every record from `resume.from` on is handed to `replay` in order, then the
-    /// end is repaired: what a crash left unfinished is cut, and what is kept is durable before this returns.
+    /// Opens or creates the log at `place`. Passes every record from `resume.from` on to `replay`, in order. Then
+    /// truncates an incomplete tail and makes the remaining records durable.
     ///
     /// Damage that no crash explains is refused ([`OpenError::Corrupt`]) and nothing on disk is changed. With
     /// [`Durability::None`] nothing on disk is ever changed.

@@ -1,4 +1,4 @@
-//! Making written records survive a crash of the system without holding up whoever appends.
+//! Syncing written records on another thread, without blocking appends.
 //!
 //! ```text
 //!   core thread   begin_sync() -> job     append, submit, poll ...           end_sync(outcome)
@@ -27,11 +27,12 @@ pub struct SyncJob {
 #[derive(Debug)]
 pub struct Synced {
     pub(super) upto: LogIndex,
-    /// The segment that was written to when the sync began; those before it were complete. `None`: nothing was to be done.
+    /// The segment that was active when the sync began. Earlier ones were complete. `None` if there was nothing to
+    /// sync.
     pub(super) last_segment: Option<SegmentNumber>,
 }
 
-/// A sync that failed. Nobody may try again: the system may have dropped the bytes.
+/// A failed sync. It must not be retried, because the OS may have dropped the data.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot sync the log: {0}")]
 pub struct SyncFailed(#[source] pub(super) io::Error);

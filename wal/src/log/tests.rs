@@ -103,7 +103,7 @@ fn replay_begins_where_it_is_asked_to() {
     }
 }
 
-/// A checkpoint keeps everything so far elsewhere.
+/// A checkpoint has persisted all earlier records.
 #[test]
 fn a_start_reads_nothing_before_the_segment_that_a_checkpoint_began() {
     let world = World::new();
@@ -115,7 +115,7 @@ fn a_start_reads_nothing_before_the_segment_that_a_checkpoint_began() {
     log.wal.begin_segment().expect("this one is as good as new");
     assert_eq!((log.wal.stats().rotations, log.durable()), (1, 2));
     drop(log);
-    // Damage in what nobody asks for is not even met.
+    // Recovery does not read the damaged segment, because it needs none of its records.
     world.disk.flip(&world.path(1), 64 + 100, 1).expect("flip");
     let mut log = world.try_open(resume(3, 2)).expect("open");
     log.assert_replayed(3, 2);
@@ -206,7 +206,7 @@ fn recycled_segments_do_not_bring_old_records_back() {
     }
 }
 
-/// In a file that was used before: behind the batch zeros to the end of its page, then what lay there.
+/// In a recycled file, a batch is followed by zeros to the end of its page and then by the old contents.
 #[test]
 fn a_write_fills_its_last_page_and_the_next_one_goes_on_inside() {
     const PAGE: usize = 4096;

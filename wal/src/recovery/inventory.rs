@@ -1,4 +1,4 @@
-//! Which segments there are, and what their headers say.
+//! Lists the segment files and reads their headers.
 
 use std::io;
 use std::path::PathBuf;
@@ -50,7 +50,7 @@ fn read_one(place: &Place, name: &str, number: SegmentNumber) -> Result<FoundSeg
         let file_bytes = file.len()?;
         let header = match read_header(file.as_ref())? {
             Ok(header) if header.number == number => Ok(header),
-            // A read may lie once, and a segment without a header of its own is thrown away.
+            // Read again in case of a transient read error, because a segment without a valid header is discarded.
             _ => read_header(file.as_ref())?,
         };
         Ok((file, file_bytes, header))

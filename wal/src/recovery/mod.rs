@@ -1,22 +1,21 @@
-//! Recovery: what a crash left, told apart from what no crash explains.
+//! Recovery, which distinguishes a torn tail from corruption.
 //!
-//! The walk goes from the segment that holds the first record wanted to the first place where no batch with the expected
-//! index stands: a *bad spot*. In the middle of a log there is one at the end of every segment, and the next segment's
-//! header says that it follows. Otherwise the question is whether the spot was ever durable:
+//! Recovery reads from the segment with the first needed record to the first position without the expected batch: a
+//! *bad spot*. Every segment ends with one, and the next segment's header then confirms that it follows. Otherwise
+//! recovery must determine whether the spot was ever durable:
 //!
 //! ```text
-//!   sound batch   bad spot    what stands behind          verdict
-//!  [ ... to 41 ] [ ??????? ]  nothing sound               torn tail: cut here
-//!  [ ... to 41 ] [ ??????? ]  sound, durable = 41         torn tail: cut here (same unsynced write, or no syncing at all)
-//!  [ ... to 41 ] [ ??????? ]  sound, durable >= 42        corrupt: refuse, 42 had been synced
+//!   valid batch   bad spot    later data              result
+//!  [ ... to 41 ] [ ??????? ]  nothing valid           torn tail: truncate
+//!  [ ... to 41 ] [ ??????? ]  valid, durable = 41     torn tail: truncate (same unsynced write, or no syncs)
+//!  [ ... to 41 ] [ ??????? ]  valid, durable >= 42    corruption: fail, because 42 was synced
 //! ```
-//! Every batch and every segment header carries the highest index that was synced when it was written: a *witness*. So
-//! nothing is guessed from distances or positions, and the rule holds for logs that are not synced at all: what nobody
-//! vouches for may be lost, and then everything behind it is lost with it.
+//! Every batch and segment header stores the highest index that was synced when it was written, and so is a *witness*
+//! for earlier records. The rule needs no guessing from positions and also holds for a log without syncs: a record
+//! without a witness may be lost, together with all later ones.
 //!
-//! What no witness vouches for (normally the last batch) may be in the system's memory only, or not on its way to the
-//! medium at all if its sync failed and the process came back. It is therefore written once more and synced before
-//! anybody acts on it.
+//! Records without a witness, normally the last batch, may exist only in the page cache. After a failed sync the OS may
+//! never write them. Recovery therefore rewrites and syncs them before they are used.
 
 mod inventory;
 mod repair;
@@ -43,7 +42,7 @@ pub(crate) struct Recovered {
     pub(crate) report: Recovery,
 }
 
-/// What the walk found, in the caller's terms. Refuses when records are missing that somebody needs.
+/// Summarizes the walk for the caller. Fails if needed records are missing.
 pub(crate) fn report(place: &Place, walked: &Walked, resume: Resume) -> Result<Recovery, OpenError> {
     let last = walked.last();
     let ends_early = last < resume.floor;
@@ -61,7 +60,7 @@ pub(crate) fn report(place: &Place, walked: &Walked, resume: Resume) -> Result<R
     Ok(Recovery { created: found.is_none(), replayed: walked.replayed, last, torn, skipped })
 }
 
-/// Does this spot look like something that was being written, rather than space never used?
+/// Returns whether the spot looks like an incomplete write rather than unused space.
 fn looks_torn(spot: BadSpot, recycled: bool, remains: Remains) -> bool {
     match spot {
         BadSpot::Torn | BadSpot::Malformed | BadSpot::Gap(_) => true,

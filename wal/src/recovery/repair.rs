@@ -1,4 +1,4 @@
-//! Making a log that was walked ready to be written to: what is kept becomes durable, what is cut disappears.
+//! Prepares a recovered log for writing: truncates its torn tail and makes the rest durable.
 
 use std::io;
 use std::sync::Arc;
@@ -82,8 +82,8 @@ fn span(segment: &FoundSegment) -> Option<SegmentSpan> {
     Some(SegmentSpan { number: segment.number, first: segment.header?.first })
 }
 
-/// Position of the oldest segment that connects to the start of the walk. Those before it were truncated, and a crash
-/// undid the removal of some.
+/// Returns the position of the oldest segment that is contiguous with the start of the walk. Earlier ones were
+/// truncated, and a crash undid their deletion.
 fn kept_segments(found: &Found) -> usize {
     let mut oldest = found.start;
     while let Some(before) = oldest.checked_sub(1)
@@ -95,7 +95,7 @@ fn kept_segments(found: &Found) -> usize {
     oldest
 }
 
-/// Removes what is no part of the log: leftovers before it, and behind it what was prepared or is cut off.
+/// Removes the segments that are not part of the log: leftovers before it, and prepared or truncated ones after it.
 fn remove_others(place: &Place, found: &Found, kept: usize) -> io::Result<()> {
     let others = found.segments[..kept].iter().chain(&found.segments[found.end + 1..]);
     others.map(|segment| &segment.path).try_for_each(|path| place.disk.remove(path))?;
@@ -103,8 +103,8 @@ fn remove_others(place: &Place, found: &Found, kept: usize) -> io::Result<()> {
     place.disk.sync_dir(&place.dir)
 }
 
-/// Zeroes the last segment behind its end where an unfinished write may lie. What an earlier segment left in a recycled
-/// file fails every checksum and may stay. Answers whether there was anything.
+/// Zeroes the last segment after the end of the log, where an incomplete write may be. Old data in a recycled file
+/// fails all checksums and can stay. Returns whether anything was zeroed.
 fn cut_tail(found: &Found, file: &Arc<dyn DiskFile>) -> io::Result<bool> {
     if found.remains == Remains::Nothing || (found.end_is_recycled() && !found.is_torn()) {
         return Ok(false);
@@ -113,8 +113,8 @@ fn cut_tail(found: &Found, file: &Arc<dyn DiskFile>) -> io::Result<bool> {
     SegmentReader::new(file.clone(), seed)?.zero_from(found.end_offset)
 }
 
-/// Writes what no batch vouches for once more, and syncs it: the system may have dropped it from its list of things to write
-/// when an earlier sync failed. Whatever counts as durable for those who append: engines are given what is recovered.
+/// Rewrites and syncs the records without a witness, because the OS may have marked their pages clean after a failed
+/// sync. This applies in every durability mode, because the engines receive the recovered records.
 fn make_durable(place: &Place, found: &Found) -> io::Result<()> {
     for stretch in &found.unvouched.stretches {
         let file = place.disk.open(&found.segments[stretch.segment].path, OpenMode::Write)?;
@@ -132,7 +132,7 @@ fn rewrite(file: &dyn DiskFile, stretch: &Stretch) -> io::Result<()> {
     while at < end {
         let mut bytes = vec![0; (end - at).min(REWRITE_BYTES) as usize];
         file.read_exact_at(&mut bytes, at)?;
-        // A read may lie, and here a lie would be written down.
+        // Read twice, because a transient read error would otherwise become permanent.
         let mut again = vec![0; bytes.len()];
         file.read_exact_at(&mut again, at)?;
         if bytes != again {

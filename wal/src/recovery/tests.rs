@@ -52,7 +52,7 @@ fn the_last_segment_cut_at_any_byte_loses_only_its_end() {
     assert_eq!(seen.into_iter().collect::<Vec<_>>(), [4, 5, 6, 7]);
 }
 
-/// A byte that is read wrong once is damage that is not there: the log may be refused for it, but nothing may be cut.
+/// A transient read error may make recovery fail, but must never make it truncate the log.
 #[test]
 fn one_wrong_read_loses_nothing() {
     let (world, segments, last) = small_log();
@@ -223,7 +223,7 @@ fn what_was_recovered_after_a_failed_sync_is_written_once_more() {
         log.append(100);
         world.disk.fail_sync(0, cairn_base::seam::sim::SyncFault::Lost);
         log.wal.flush().expect_err("poisoned");
-        // The process goes, the system stays: its cache still shows what never reached the medium.
+        // After a process crash, the page cache still has data that never reached the disk.
         world.disk.kill_process();
         let log = world.open();
         log.assert_replayed(1, 2);

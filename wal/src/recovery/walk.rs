@@ -8,7 +8,7 @@ use crate::OpenError;
 use crate::log::{Place, Progress, Resume, Taker};
 use crate::segment::{BadSpot, LogId, Remains, SEGMENT_HEADER_BYTES, SegmentHeader, SegmentReader, frame_seed};
 
-/// Progress is told about this often.
+/// The number of bytes between two progress reports.
 const PROGRESS_BYTES: u64 = 1 << 20;
 
 /// What the walk found.
@@ -28,15 +28,15 @@ pub(super) struct Found {
     pub(super) start: usize,
     /// Position in `segments` of the one where the log ends.
     pub(super) end: usize,
-    /// Where its sound batches end.
+    /// The end of its valid batches.
     pub(super) end_offset: u64,
-    /// What stands there.
+    /// What was found at that offset.
     pub(super) spot: BadSpot,
-    /// What stands there and behind.
+    /// What the rest of the segment contains.
     pub(super) remains: Remains,
     /// Index of the last record.
     pub(super) last: LogIndex,
-    /// What no later batch vouches for.
+    /// The data that no later batch proves to be synced.
     pub(super) unvouched: Unvouched,
 }
 
@@ -186,7 +186,7 @@ impl Walker<'_, '_> {
         }
     }
 
-    /// The header of the segment behind `segment`, if it says that it begins where this one ended.
+    /// Returns the next segment's header if it starts where this segment ended.
     fn following(&self, segment: usize, last: LogIndex) -> Option<SegmentHeader> {
         let next = self.segments.get(segment + 1)?;
         let header = next.header?;
@@ -194,7 +194,7 @@ impl Walker<'_, '_> {
         is_next.then_some(header)
     }
 
-    /// Reads batches to the first spot without one: its offset, the last index before it, and what stands there.
+    /// Reads batches up to the first bad spot. Returns its offset, the last index before it, and its kind.
     fn read_segment(&mut self, segment: usize, header: SegmentHeader) -> Result<(u64, LogIndex, BadSpot), OpenError> {
         let mut reader = self.reader(segment)?;
         let mut offset = SEGMENT_HEADER_BYTES as u64;
@@ -226,8 +226,8 @@ impl Walker<'_, '_> {
         }
     }
 
-    /// Refuses the bad spot behind `last` when anything sound behind it says that more had been durable. Otherwise
-    /// answers what stands there.
+    /// Fails if a later valid batch or header shows that records after `last` were durable. Otherwise returns what
+    /// follows the bad spot.
     fn refuse_if_vouched_for(
         &self,
         end: usize,
@@ -266,7 +266,7 @@ impl Walker<'_, '_> {
         OpenError::Corrupt { file, offset, what }
     }
 
-    /// Where the damage is: here, or, when this segment just ends, at the beginning of the next one.
+    /// Locates the damage: at this spot or, if this segment ends normally, at the start of the next one.
     fn damage(&self, end: usize, offset: u64, spot: BadSpot) -> (std::path::PathBuf, u64, String) {
         let here = &self.segments[end];
         let just_ends = matches!(spot, BadSpot::Empty | BadSpot::EndOfFile);

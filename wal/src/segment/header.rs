@@ -21,7 +21,7 @@ const MAGIC: &[u8; 8] = b"CAIRNLOG";
 const FLAG_RECYCLED: u32 = 1;
 const CRC_AT: usize = SEGMENT_HEADER_BYTES - 4;
 
-/// What a segment says about itself.
+/// The header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SegmentHeader {
     pub(crate) log: LogId,
@@ -32,7 +32,7 @@ pub(crate) struct SegmentHeader {
     pub(crate) follows: LogIndex,
     /// Highest index that was durable when the segment was begun.
     pub(crate) durable: LogIndex,
-    /// The file was a segment before, and its old bytes lie behind the new ones.
+    /// Whether the file was recycled, so that old data follows the new batches.
     pub(crate) recycled: bool,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct SegmentHeader {
 pub(crate) enum HeaderError {
     /// Never written, or torn, or damaged.
     Unreadable,
-    /// Sound, and written by a newer version.
+    /// The header is valid but has a newer format.
     Newer(u32),
 }
 
@@ -80,14 +80,13 @@ impl SegmentHeader {
             durable: LogIndex(u64_at(48)),
             recycled: u32_at(12) & FLAG_RECYCLED != 0,
         };
-        // Nobody has written a header whose first record does not come after the one before it.
+        // A valid header always has `follows < first`.
         if header.follows < header.first { Ok(header) } else { Err(HeaderError::Unreadable) }
     }
 }
 
-/// The seed of all frames in one segment. Frames of another log, and those left in a recycled file by an earlier segment,
-/// fail their checksums under it; and nobody who does not know the log's random identity can write a payload that looks
-/// like a frame of it.
+/// Returns the checksum seed of a segment's frames. Frames of another log or of a recycled file's earlier use fail
+/// their checksums under it. A payload cannot imitate a frame without knowing the log's random id.
 pub(crate) fn frame_seed(log: LogId, number: SegmentNumber) -> FrameSeed {
     let mut identity = [0; 16];
     identity[..8].copy_from_slice(&log.0.to_le_bytes());

@@ -1,4 +1,4 @@
-//! Getting segments ready before they are needed, and rid of when they are not, off the log's path.
+//! Preallocation and deletion of segments, off the commit path.
 
 use std::collections::VecDeque;
 use std::io;
@@ -24,22 +24,21 @@ pub(crate) struct PreparedSegment {
     pub(crate) recycled: bool,
 }
 
-/// What the workshop is asked to do.
+/// A request to the segment worker.
 #[derive(Debug)]
 enum Job {
     Prepare(SegmentNumber),
     Retire(Vec<SegmentNumber>),
 }
 
-/// What it answers.
+/// A response from the segment worker.
 #[derive(Debug)]
 enum Done {
     Prepared(io::Result<PreparedSegment>),
     RetireFailed,
 }
 
-/// Prepares the next segment ahead of need and retires old ones, on a thread of its own (or at once on the caller's, for
-/// a simulation).
+/// Prepares the next segment in advance and retires old ones. Uses its own thread, except in simulations.
 #[derive(Debug)]
 pub(crate) struct Preparer {
     place: Place,
@@ -89,12 +88,12 @@ impl Preparer {
         self.send(Job::Prepare(number));
     }
 
-    /// Segments whose records nobody needs any more.
+    /// Deletes or recycles segments whose records are no longer needed.
     pub(crate) fn retire(&mut self, numbers: Vec<SegmentNumber>) {
         self.send(Job::Retire(numbers));
     }
 
-    /// Is the requested segment ready (or known to be impossible)?
+    /// Returns whether the requested segment is ready or has failed.
     pub(crate) fn is_ready(&mut self) -> bool {
         while let (None, Place::Thread { done, .. }) = (&self.ready, &self.place) {
             match done.try_recv() {
@@ -105,12 +104,12 @@ impl Preparer {
         self.ready.is_some()
     }
 
-    /// Is the requested segment there?
+    /// Returns whether the requested segment is ready.
     pub(crate) fn has_segment(&mut self) -> bool {
         self.is_ready() && matches!(self.ready, Some(Ok(_)))
     }
 
-    /// Is the disk known to be too full for the requested segment, `number`? Each call tries again, on the helper's thread.
+    /// Fails if the disk was too full for segment `number`. Each such call starts another attempt in the background.
     pub(crate) fn check_space(&mut self, number: SegmentNumber) -> Result<(), Arc<Failure>> {
         if self.is_ready() && self.full.is_some() {
             self.ready = None;
@@ -166,13 +165,13 @@ impl Drop for Preparer {
     fn drop(&mut self) {
         if let Place::Thread { jobs, handle, .. } = &mut self.place {
             *jobs = None;
-            // A panic of the thread has been printed already; there is nobody to tell it to here.
+            // A panic of the thread has already been printed, and `drop` cannot report it.
             let _ = handle.take().map(JoinHandle::join);
         }
     }
 }
 
-/// Does the work, wherever it is done.
+/// Performs the file operations, on the helper thread or inline.
 #[derive(Debug)]
 struct Workshop {
     disk: Arc<dyn Disk>,
@@ -232,7 +231,7 @@ impl Workshop {
         Ok(path)
     }
 
-    /// Keeps some to be written over and removes the others, oldest first.
+    /// Retains some segments for recycling and deletes the others, oldest first.
     fn retire(&mut self, numbers: Vec<SegmentNumber>) -> io::Result<()> {
         for number in numbers {
             let fits = self.length(number)? == self.segment_bytes;
@@ -269,8 +268,8 @@ pub(crate) fn remove_if_present(disk: &dyn Disk, path: &Path) -> io::Result<()> 
     }
 }
 
-/// The error's kind, where a shortage of descriptors or memory counts as a full disk: it may pass, too, and then the same segment is
-/// asked for again.
+/// Returns the error's kind. A shortage of descriptors or memory counts as a full disk, because it is also transient
+/// and the segment should be retried.
 fn kind(error: &io::Error) -> io::ErrorKind {
     match error.raw_os_error() {
         Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM) => io::ErrorKind::StorageFull,
@@ -278,7 +277,7 @@ fn kind(error: &io::Error) -> io::ErrorKind {
     }
 }
 
-/// Is the disk (or the quota) full?
+/// Returns whether the disk or the quota is full.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -1,4 +1,4 @@
-//! Reading a segment: batch by batch, and looking for batches behind damage.
+//! Reading a segment's batches, and searching for valid batches after damage.
 
 use std::io;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use crate::batch::{Batch, FRAME_KIND_BATCH};
 
 /// Bytes read from the file at a time: they fit into a processor's own cache.
 const READ_AHEAD_BYTES: usize = 256 << 10;
-/// Bytes searched for a frame header at a time. Small, because space never used is skipped by whole pieces of this size.
+/// Bytes searched for a frame header at a time. It is small because unused space is skipped in units of this size.
 const SCAN_BYTES: usize = 4 << 10;
 /// Where a frame's kind and its three zeros lie.
 const KIND_AT: usize = 12;
 const KIND_PATTERN: [u8; 4] = [FRAME_KIND_BATCH, 0, 0, 0];
 
-/// Why there is no batch at an offset. Which of these is damage and which is simply the end, the caller decides.
+/// Why there is no batch at an offset. The caller decides whether that is corruption or the end of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum BadSpot {
     /// Zeros: nothing was ever written here.
@@ -26,11 +26,11 @@ pub(crate) enum BadSpot {
     EndOfFile,
     /// Bytes that are no frame of this segment.
     NoFrame,
-    /// A sound frame header, and a payload that is cut off or damaged.
+    /// A valid frame header with a truncated or damaged payload.
     Torn,
-    /// A sound frame that does not hold a batch.
+    /// A valid frame that does not contain a batch.
     Malformed,
-    /// A sound batch with another first index than expected.
+    /// A valid batch with an unexpected first index.
     Gap(LogIndex),
 }
 
@@ -47,14 +47,14 @@ impl std::fmt::Display for BadSpot {
     }
 }
 
-/// What stands behind the last batch of a log.
+/// What follows the last batch of a log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Remains {
     /// Zeros.
     Nothing,
-    /// Something, but nothing that this log wrote whole.
+    /// Nonzero bytes without a valid frame header of this log.
     Bytes,
-    /// At least one sound frame header: something written by this log, which must not be met again.
+    /// At least one valid frame header of this log, which must be erased so that a later recovery does not find it.
     Frames,
 }
 
@@ -82,8 +82,8 @@ impl SegmentReader {
         })
     }
 
-    /// [`Self::batch`] from the medium, whatever was read before. A read may lie once, and where a log is taken to end it is
-    /// cut: so the end of a log is always looked at twice.
+    /// Like [`Self::batch`], but reads the file again. The log is truncated at its end, so the end is always read twice
+    /// to rule out a transient read error.
     pub(crate) fn batch_anew(
         &mut self,
         offset: u64,
@@ -95,8 +95,8 @@ impl SegmentReader {
         self.batch(offset, expected)
     }
 
-    /// Looks behind `offset` (itself included) for a batch which says that `lost` was durable when it was written.
-    /// Answers its offset. `remains` becomes what was met, if that is more.
+    /// Searches from `offset` for a batch that shows that `lost` was durable, and returns its offset. Raises `remains`
+    /// to what it finds on the way.
     pub(crate) fn find_witness(
         &mut self,
         offset: u64,
@@ -115,7 +115,7 @@ impl SegmentReader {
         Ok(None)
     }
 
-    /// Zeroes everything from `offset` on that is not zero, a window at a time. Answers whether there was anything.
+    /// Zeroes all nonzero data from `offset` on. Returns whether there was any.
     pub(crate) fn zero_from(&mut self, offset: u64) -> io::Result<bool> {
         let mut at = offset;
         let mut changed = false;
@@ -154,7 +154,7 @@ impl SegmentReader {
         })
     }
 
-    /// The next offset at or behind `offset` where a frame header could stand, judged by its kind and zeros.
+    /// Returns the next offset, from `offset` on, whose kind and reserved bytes match a frame header.
     fn next_candidate(&mut self, offset: u64, remains: &mut Remains) -> io::Result<Option<u64>> {
         let mut at = offset;
         loop {
@@ -189,7 +189,7 @@ impl SegmentReader {
 
     fn fill(&mut self, offset: u64, n: usize) -> io::Result<()> {
         let n = n.min(self.file_bytes.saturating_sub(offset) as usize);
-        // Not cleared before: what is there is written over. After an error nothing is there.
+        // The read overwrites the old contents. After an error the window is empty.
         let mut window = std::mem::take(&mut self.window);
         window.resize(n, 0);
         self.file.read_exact_at(&mut window, offset)?;
@@ -198,7 +198,7 @@ impl SegmentReader {
     }
 }
 
-/// Without a way out of the loop, so that it compiles to vector instructions.
+/// Has no early exit, so that it compiles to vector instructions.
 fn is_zero(bytes: &[u8]) -> bool {
     bytes.iter().fold(0, |all, byte| all | byte) == 0
 }

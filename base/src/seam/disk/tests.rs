@@ -1,4 +1,4 @@
-//! What every disk promises, run on the real and the simulated one; then what only a crash shows.
+//! The file system contract, tested on the real and the simulated disk, followed by crash tests.
 
 use std::path::{Path, PathBuf};
 

@@ -1,11 +1,11 @@
-//! Time that moves when told.
+//! A simulated clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::seam::Clock;
 
-/// A clock that stands still until it is moved. Clones show the same time.
+/// A clock that advances only explicitly. Clones share the same time.
 #[derive(Clone, Debug)]
 pub struct SimClock {
     wall_micros: Arc<AtomicU64>,

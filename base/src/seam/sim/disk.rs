@@ -1,4 +1,4 @@
-//! A disk in memory that can crash, fail, fill up and lie: deterministic, given its random numbers.
+//! A deterministic in-memory disk that can crash, fail, fill up and return corrupt data.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,9 +14,9 @@ type FileId = u64;
 /// How a sync goes wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SyncFault {
-    /// It fails, and what it should have written never becomes durable, whatever later syncs say.
+    /// It fails, and the data never becomes durable, even if later syncs succeed.
     Lost,
-    /// It fails, but everything became durable: it happened and was reported lost.
+    /// It reports a failure, although the data became durable.
     HappenedButReported,
 }
 
@@ -86,7 +86,7 @@ impl SimDisk {
         self.locked().crash(rng);
     }
 
-    /// The process dies, the machine lives on: handles and locks are gone, all bytes and names stay.
+    /// Simulates a process crash: handles and locks are lost, and all data and names remain.
     pub fn kill_process(&self) {
         let mut state = self.locked();
         state.crashes += 1;
@@ -105,7 +105,7 @@ impl SimDisk {
         faults.syncs.insert(faults.sync_calls + skip, fault);
     }
 
-    /// The next read that covers this byte of a file returns it with these bits flipped. The medium keeps the right ones.
+    /// Makes the next read of this byte return it with the bits of `mask` flipped. The stored byte is unchanged.
     pub fn misread(&self, path: &Path, offset: u64, mask: u8) -> io::Result<()> {
         let mut state = self.locked();
         let file = state.id_of(path)?;
@@ -113,12 +113,12 @@ impl SimDisk {
         Ok(())
     }
 
-    /// Misreads that have not struck yet.
+    /// Returns the number of injected read errors that have not occurred yet.
     pub fn pending_misreads(&self) -> usize {
         self.locked().faults.misreads.len()
     }
 
-    /// Forgets injected faults that have not struck yet.
+    /// Cancels the injected faults that have not occurred yet.
     pub fn clear_faults(&self) {
         let faults = &mut self.locked().faults;
         faults.writes.clear();

@@ -21,7 +21,7 @@ pub(super) struct FileImage {
 }
 
 impl FileImage {
-    /// A file with nothing on its way.
+    /// Creates a file whose contents are all durable.
     pub(super) fn holding(bytes: Vec<u8>) -> Self {
         Self { live: bytes.clone(), durable: bytes, unsynced: Vec::new() }
     }

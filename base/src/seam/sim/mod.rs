@@ -1,4 +1,4 @@
-//! The simulated world: a clock that moves when told, chance from a seed, and a disk that crashes.
+//! Simulated implementations: a manual clock, a seeded random number generator and a disk that can crash.
 
 mod clock;
 mod disk;

@@ -1,9 +1,9 @@
-//! Chance from a seed.
+//! A seeded random number generator.
 
 use crate::seam::Rng;
 
-/// SplitMix64 (Steele, Lea, Flood, "Fast Splittable Pseudorandom Number Generators", 2014): the same seed gives the same
-/// numbers on every machine and in every version. Not for secrets.
+/// SplitMix64 (Steele, Lea, Flood, "Fast Splittable Pseudorandom Number Generators", 2014). The same seed gives the
+/// same numbers on every machine and in every version. It is not cryptographically secure.
 #[derive(Clone, Debug)]
 pub struct SimRng {
     state: u64,

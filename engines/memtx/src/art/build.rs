@@ -1,4 +1,4 @@
-//! Building a tree from keys that come in order: each node is made once, in its final size.
+//! Bulk construction of a tree from sorted keys. Each node is allocated once, in its final size.
 
 use super::Tree;
 use super::edge::Edge;
@@ -15,9 +15,9 @@ use super::version::VersionRef;
 pub(crate) struct Builder {
     /// Nodes on the way to `pending`, outermost first, with rising depth.
     stack: Vec<Open>,
-    /// The last key pushed: where it hangs depends on the next one.
+    /// The last key added. Its parent depends on the next key.
     pending: Option<VersionRef<'static>>,
-    /// Child lists to use again.
+    /// Child lists for reuse.
     spare: Vec<Vec<(u8, Edge<'static>)>>,
     built: Built,
 }
@@ -37,20 +37,19 @@ pub(crate) struct Built {
 
 /// A node whose children are not all known yet.
 struct Open {
-    /// Length of the path and prefix: a child's byte stands here in its keys.
+    /// The length of the path including the prefix, which is the position of a child's byte in its keys.
     depth: usize,
     terminal: Edge<'static>,
     children: Vec<(u8, Edge<'static>)>,
 }
 
 impl Builder {
-    /// An empty tree to be.
+    /// Creates an empty builder.
     pub(crate) fn new() -> Self {
         Self { stack: Vec::new(), pending: None, spare: Vec::new(), built: Built::default() }
     }
 
-    /// Adds the next keys. `Err`: they are out of order, or not above all keys before them; then none is added, and they are
-    /// freed.
+    /// Appends keys. If they are out of order or not above all earlier keys, frees them all and returns `Err`.
     pub(crate) fn append(&mut self, leaves: Leaves) -> Result<(), ()> {
         let before = match (self.pending, leaves.first_key()) {
             (Some(last), Some(first)) => Some((last, Fork::between(last.key(), first).ok_or(())?)),
@@ -82,12 +81,12 @@ impl Builder {
         self.built
     }
 
-    /// The next key parts from `last` at `fork`: all deeper nodes are complete, and what they make hangs in the node at exactly
-    /// that depth.
+    /// Attaches `last`, from which the next key diverges at `fork`. All deeper nodes are complete, and their subtree
+    /// becomes a child of the node at exactly that depth.
     #[inline]
     fn settle(&mut self, last: VersionRef<'static>, fork: Fork) {
         let common = fork.common as usize;
-        // Most keys part where the one before them did.
+        // Most keys diverge at the same depth as the previous one.
         if let Some(top) = self.stack.last_mut().filter(|top| top.depth == common) {
             return top.attach(fork.byte, Edge::leaf(last));
         }
@@ -103,8 +102,8 @@ impl Builder {
         }
     }
 
-    /// Makes all open nodes deeper than `floor` (all of them without a floor), from the inside out; returns the edge to
-    /// the outermost one, or to `last` itself.
+    /// Builds all open nodes deeper than `floor`, or all of them if it is `None`, from the inside out. Returns the edge
+    /// to the outermost one, or to `last` itself.
     fn close(&mut self, last: VersionRef<'static>, floor: Option<usize>) -> Edge<'static> {
         let mut edge = Edge::leaf(last);
         while let Some(mut top) = self.stack.pop_if(|top| floor.is_none_or(|floor| top.depth > floor)) {
@@ -128,7 +127,7 @@ impl Builder {
 }
 
 impl Open {
-    /// Hangs in what the keys with this byte, or those that end here, have in common.
+    /// Adds the child for `byte`, or the terminal if it is `None`.
     fn attach(&mut self, byte: Option<u8>, edge: Edge<'static>) {
         match byte {
             None => self.terminal = edge,

@@ -45,7 +45,7 @@ fn portable_find_in_16(keys: [u64; 2], used: u16, byte: u8) -> Option<usize> {
     (slot < u32::from(used)).then_some(slot as usize & 15)
 }
 
-/// A set of bytes that gives them up in order, from either end.
+/// A set of bytes that can be drained in order from either end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ByteSet([u64; 4]);
 

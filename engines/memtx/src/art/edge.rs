@@ -1,7 +1,7 @@
-//! Tagged pointers: what stands in a slot of the tree.
+//! Tagged pointers, which are the values of the tree's slots.
 //!
-//! The kind of the target sits in the three low bits, which alignment leaves free, so that a descent knows how to read a
-//! node before it touches it.
+//! The target's kind is stored in the three low bits, which alignment leaves free, so that a lookup knows a node's
+//! layout before it reads the node.
 //!
 //! ```text
 //!  63                                   3 2   0
@@ -39,7 +39,7 @@ pub(crate) enum View<'g> {
 }
 
 impl<'g> Edge<'g> {
-    /// Leads nowhere.
+    /// The null edge.
     pub(crate) const EMPTY: Self = Self { raw: ptr::null_mut(), life: PhantomData };
 
     /// An edge to a key's newest version.
@@ -52,7 +52,7 @@ impl<'g> Edge<'g> {
         Self { raw: node.into_raw().map_addr(|address| address | node.kind() as usize), life: PhantomData }
     }
 
-    /// Does it lead nowhere?
+    /// Returns whether this is the null edge.
     #[inline]
     pub(crate) fn is_empty(self) -> bool {
         self.raw.is_null()
@@ -82,12 +82,12 @@ impl<'g> Edge<'g> {
         View::Node(unsafe { NodeRef::from_raw(raw, kind) })
     }
 
-    /// The bare word, for a list of things to free later.
+    /// Returns the raw pointer, for a list of allocations to free later.
     pub(crate) fn into_raw(self) -> *mut u8 {
         self.raw
     }
 
-    /// The edge behind a word that [`Self::into_raw`] gave.
+    /// Restores an edge from the result of [`Self::into_raw`].
     ///
     /// # Safety
     /// The target is not freed during `'g`.
@@ -98,9 +98,8 @@ impl<'g> Edge<'g> {
 
 /// A slot of the tree: one writer stores, any number of readers load.
 ///
-/// Invariant that all readers lean on: a slot only ever holds edges whose targets are alive, and a target that is taken
-/// out of its last slot is freed only after every guard that was pinned at that moment is gone (see
-/// [`super::pen::Pen`]).
+/// Readers rely on this invariant: a slot holds only edges to live targets, and an unlinked target is freed only after
+/// every guard that was pinned at that time has been dropped (see [`super::pen::Pen`]).
 pub(crate) struct AtomicEdge(AtomicPtr<u8>);
 
 impl AtomicEdge {

@@ -1,9 +1,9 @@
-//! Versions that only an old snapshot still needs, apart from those that are live.
+//! The history area: separate storage for versions that only an old snapshot needs.
 //!
-//! While an old snapshot is open, every update leaves a version behind, and all of them go at once when it ends. If they lay
-//! among live rows they would leave holes everywhere, which no allocator can give back: memory would stay at its
-//! peak for ever. So such a version moves here when it is superseded, one behind the other in large chunks that nothing
-//! live is in. A chunk goes back whole, to the system, when the last version in it is freed.
+//! While an old snapshot is open, every update leaves a version behind, and all of them become garbage when it ends.
+//! Among live rows they would fragment the heap, and memory use would stay at its peak. A superseded version is
+//! therefore moved to large chunks that contain no live rows. A chunk is returned to the OS when its last version is
+//! freed.
 //!
 //! ```text
 //!   chunk   +---------+-------+---------+-------+---------+---- ... ----+
@@ -17,14 +17,14 @@ use std::ptr::NonNull;
 use crate::ledger::Ledger;
 use crate::sync::{Arc, AtomicU64, Layout, Ordering, map, unmap};
 
-/// Bytes of a chunk: the system lets a process have some ten thousands of mappings.
+/// The size of a chunk. It is large because a process can have only tens of thousands of mappings.
 const CHUNK_BYTES: usize = 256 << 10;
-/// A larger version stays where it is: it leaves a hole that is worth something by itself.
+/// Larger versions are not moved, because the hole that they leave is large enough to be reused.
 const VERSION_BYTES_MAX: usize = CHUNK_BYTES / 32;
 /// Every version and every address of a chunk begins at a multiple of this.
 const ALIGN: usize = 8;
 
-/// The front of a chunk.
+/// The header of a chunk.
 #[repr(C)]
 struct Head {
     /// Versions alive in it, and one more while it is being filled.
@@ -40,17 +40,17 @@ pub(crate) struct History {
     ledger: Arc<Ledger>,
 }
 
-// SAFETY: a chunk belongs to nobody's thread; its count is atomic.
+// SAFETY: a chunk is not tied to a thread, and its count is atomic.
 unsafe impl Send for History {}
 
 impl History {
-    /// Without a chunk, reporting to `ledger` what chunks take.
+    /// Creates an empty history area that reports its chunks to `ledger`.
     pub(crate) fn new(ledger: Arc<Ledger>) -> Self {
         Self { filling: None, used: 0, ledger }
     }
 
-    /// Room for a version of so many bytes, aligned for it; `None` when it is too large, or the system has no chunk.
-    /// The room is to be given back by [`release`].
+    /// Allocates aligned space for a version, to be freed with [`release`]. Returns `None` if the version is too large
+    /// or no chunk can be mapped.
     pub(super) fn place(&mut self, bytes: usize) -> Option<NonNull<u8>> {
         if bytes > VERSION_BYTES_MAX {
             return None;
@@ -60,7 +60,7 @@ impl History {
             Some(chunk) if self.used + need <= CHUNK_BYTES => chunk,
             _ => self.next_chunk()?,
         };
-        // SAFETY: `need` bytes behind `used` are inside the chunk and given to nobody; `used` stays a multiple of ALIGN.
+        // SAFETY: the `need` bytes after `used` are inside the chunk and unallocated; `used` stays a multiple of ALIGN.
         let raw = unsafe {
             chunk.as_ref().holders.fetch_add(1, Ordering::Relaxed);
             let address = chunk.cast::<u8>().add(self.used).cast::<NonNull<Head>>();
@@ -82,10 +82,10 @@ impl History {
         Some(chunk)
     }
 
-    /// Fills the chunk no further.
+    /// Stops filling the current chunk.
     fn let_go(&mut self) {
         if let Some(chunk) = self.filling.take() {
-            // SAFETY: the hold of the one who fills it is given up, once.
+            // SAFETY: this releases the writer's reference to the chunk exactly once.
             self.ledger.give_back(unsafe { drop_hold(chunk) });
         }
     }
@@ -97,19 +97,19 @@ impl Drop for History {
     }
 }
 
-/// Gives back the room of a version. Returns the bytes that went back to the system: a whole chunk, or none.
+/// Frees the space of a version. Returns the bytes returned to the OS: a whole chunk or zero.
 ///
 /// # Safety
-/// `raw` came from [`History::place`], and nobody can reach the version there any more.
+/// `raw` came from [`History::place`], and the version is unreachable.
 pub(super) unsafe fn release(raw: NonNull<u8>) -> usize {
-    // SAFETY: the chunk's address is right in front, and the chunk is there because this version holds it.
+    // SAFETY: the chunk's address precedes the version, and the version's reference keeps the chunk alive.
     unsafe { drop_hold(raw.cast::<NonNull<Head>>().sub(1).read()) }
 }
 
 /// # Safety
-/// The caller has a hold of the chunk and does not use it again.
+/// The caller owns a reference to the chunk and does not use it again.
 unsafe fn drop_hold(chunk: NonNull<Head>) -> usize {
-    // SAFETY: the hold keeps the chunk there until here; the last one to let go frees it, after all others.
+    // SAFETY: the caller's reference keeps the chunk alive until here; the last owner frees it after all others.
     unsafe {
         if chunk.as_ref().holders.fetch_sub(1, Ordering::AcqRel) > 1 {
             return 0;

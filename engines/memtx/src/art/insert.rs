@@ -9,20 +9,20 @@ use super::pen::Pen;
 use super::version::VersionRef;
 use super::{Tree, common_prefix_len};
 
-/// Versions that an update looks at when it trims in passing; a longer chain is left to the sweep.
+/// Maximum number of versions that an update examines when it trims a chain. Longer chains are left to the sweep.
 const TRIM_HOPS_MAX: usize = 4;
 
-/// Did a change leave something for the sweep that was not waiting for it already?
+/// Whether a change created garbage for a key that was not queued for the sweep yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Garbage {
-    /// The key has just become dirty: older versions or a tombstone. Remember it.
+    /// The key now has older versions or a tombstone, and must be queued.
     New,
-    /// Nothing to remember.
+    /// The key needs no queuing.
     None,
 }
 
 impl Tree {
-    /// Puts a new version of `key` in front of the others and trims those that no snapshot at or above `watermark` sees.
+    /// Adds a new version of `key`, and trims those that no snapshot at or above `watermark` can see.
     pub(crate) fn put<'g>(
         &self,
         key: &[u8],
@@ -55,7 +55,7 @@ impl Tree {
         after_update(fresh, old, watermark, pen)
     }
 
-    /// Puts a copy in the place of the newest version of `key`, if that is the one at `place`, which has nothing older.
+    /// Replaces the newest version of `key` with a copy, if it is the one at `place`, which has no older versions.
     pub(crate) fn relocate(&self, key: &[u8], place: *const u8, pen: &mut Pen<'_>) {
         match self.locate(key, pen) {
             Some((slot, version)) if version.into_raw().cast_const() == place => {
@@ -147,7 +147,7 @@ fn fork<'g>(a: VersionRef<'g>, b: VersionRef<'g>, depth: usize, pen: &mut Pen<'g
     node
 }
 
-/// Hangs a leaf into a node whose prefix ends at `depth` of the leaf's key.
+/// Adds a leaf to a node whose prefix ends at `depth` of the leaf's key.
 fn attach(node: NodeRef<'_>, leaf: VersionRef<'_>, depth: usize) {
     match leaf.key().get(depth) {
         None => node.terminal().store(Edge::leaf(leaf)),
@@ -158,7 +158,7 @@ fn attach(node: NodeRef<'_>, leaf: VersionRef<'_>, depth: usize) {
     }
 }
 
-/// The new key leaves the node's prefix after `common` bytes: a node is put in front of it.
+/// Inserts a node above `node`, because the new key diverges from its prefix after `common` bytes.
 fn split<'g>(
     slot: &AtomicEdge,
     node: NodeRef<'g>,
@@ -183,7 +183,7 @@ fn add_child<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: u8, fresh: VersionR
     if node.push(byte, Edge::leaf(fresh)) {
         return;
     }
-    // A Node48 may be out of fresh room although children were taken out: then a copy of the same kind does.
+    // A Node48 can run out of unused slots after removals. A copy of the same kind is then enough.
     let kind = if node.count() < node.kind().capacity() { node.kind() } else { node.kind().larger() };
     let copy = pen.copy(node, kind, &[node.prefix()]);
     let had_room = copy.push(byte, Edge::leaf(fresh));
@@ -202,7 +202,7 @@ fn after_update<'g>(fresh: VersionRef<'g>, old: VersionRef<'g>, watermark: Times
     if !waits_already && is_dirty(fresh) { Garbage::New } else { Garbage::None }
 }
 
-/// Is there something behind this newest version that the sweep can take away some day?
+/// Returns whether the key has a tombstone or older versions that a sweep can eventually remove.
 pub(super) fn is_dirty(newest: VersionRef<'_>) -> bool {
     newest.is_tombstone() || newest.older().is_some()
 }

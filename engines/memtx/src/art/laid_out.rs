@@ -1,4 +1,4 @@
-//! Versions as they stand in a file, byte for byte what they are in memory, so that a file can be mapped instead of read.
+//! The file layout of versions. It equals their memory layout, so that a file can be mapped instead of read.
 //!
 //! ```text
 //!  0        8        16       20       24           24+key_len      24+key_len+row_len      multiple of 8
@@ -7,7 +7,7 @@
 //! +--------+--------+--------+--------+------------+---------------+-----------------------+
 //!   older             | 1<<31
 //! ```
-//! Integers are little-endian, as those of every machine that this is built for.
+//! Integers are little-endian, like all supported platforms.
 
 use std::mem::offset_of;
 
@@ -50,11 +50,11 @@ pub(crate) fn lay_out(key: &[u8], row: &[u8], at: Timestamp, out: &mut Vec<u8>) 
 pub(crate) struct LaidOut<'b> {
     pub(crate) key: &'b [u8],
     pub(crate) row: &'b [u8],
-    /// All of it, with header and zeros behind.
+    /// The whole version, including the header and the padding.
     pub(crate) whole: &'b [u8],
 }
 
-/// Versions, all committed at `at`, that stand one behind the other; ends where something else stands.
+/// An iterator over consecutive versions committed at `at`. It ends at the first bytes that are not such a version.
 pub(crate) struct Versions<'b> {
     rest: &'b [u8],
     at: Timestamp,
@@ -65,7 +65,7 @@ impl<'b> Versions<'b> {
         Self { rest: bytes, at }
     }
 
-    /// Is there nothing but zeros behind the last one taken?
+    /// Returns whether only zeros remain.
     pub(crate) fn are_all(&self) -> bool {
         self.rest.iter().all(|byte| *byte == 0)
     }
@@ -126,7 +126,7 @@ mod tests {
         for cut in 0..bytes.len() {
             assert_eq!(read(&bytes[..cut], AT_5), None, "cut to {cut}");
         }
-        // An older version, another time, no flag, lengths that end elsewhere, something behind the row.
+        // Corrupts the older pointer, the timestamp, the flag, the lengths and the padding in turn.
         for place in [0, 7, 8, 15, 16, 19, 20, 23, 28, 31] {
             let mut bad = bytes.clone();
             bad[place] ^= 0x80;

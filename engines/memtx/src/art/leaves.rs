@@ -1,7 +1,7 @@
-//! Versions that belong to no tree yet: made on loader threads, handed to a [`super::Builder`].
+//! Versions that are not in a tree yet. Loader threads create them and pass them to a [`super::Builder`].
 //!
-//! Where each key parts from the next one is worked out here: the thread that has made a version has its key at hand, while the
-//! builder, on another processor, would wait for it.
+//! The loader also computes where each key diverges from the next, because it has the keys in its CPU cache and the
+//! builder does not.
 
 use cairn_engine_api::Timestamp;
 
@@ -9,12 +9,12 @@ use super::common_prefix_len;
 use super::slab::WINDOW_BYTES;
 use super::version::VersionRef;
 
-/// Where a key parts from the next one.
+/// The point at which a key diverges from the next one.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Fork {
-    /// Bytes that both begin with.
+    /// The length of their common prefix.
     pub(super) common: u32,
-    /// What the lower key has behind them; `None` where it ends.
+    /// The lower key's next byte, or `None` if it ends there.
     pub(super) byte: Option<u8>,
 }
 
@@ -28,10 +28,10 @@ impl Fork {
     }
 }
 
-/// A version, and the fork between the one before it and itself; of the first one it says nothing.
+/// A version and its divergence from the previous one, which is meaningless for the first.
 pub(super) type Leaf = (VersionRef<'static>, Fork);
 
-/// Versions that this value alone knows.
+/// A list of exclusively owned versions.
 #[derive(Default)]
 pub(crate) struct Leaves {
     leaves: Vec<Leaf>,
@@ -43,24 +43,24 @@ pub(crate) struct Leaves {
     memory_bytes: usize,
 }
 
-// SAFETY: nobody else knows the versions, so they go where this value goes.
+// SAFETY: this value owns the versions exclusively, so they can move between threads with it.
 unsafe impl Send for Leaves {}
 
 impl Leaves {
-    /// None yet, with room for `count`.
+    /// Creates an empty list with capacity for `count` versions.
     pub(crate) fn with_capacity(count: usize) -> Self {
         let leaves = Vec::with_capacity(count.min(1 << 20));
         Self { leaves, out_of_order: false, bytes: 0, memory_bytes: 0 }
     }
 
-    /// None yet, with room for `count` that lie in one window.
+    /// Creates an empty list for `count` versions that are in one mapped window.
     pub(super) fn in_window(count: usize) -> Self {
         let mut leaves = Self::with_capacity(count);
         leaves.memory_bytes = WINDOW_BYTES;
         leaves
     }
 
-    /// Makes one more.
+    /// Allocates and appends a version.
     pub(crate) fn push(&mut self, key: &[u8], row: &[u8], at: Timestamp) {
         let leaf = VersionRef::allocate(key, Some(row), at);
         let fork = match self.leaves.last() {
@@ -71,7 +71,7 @@ impl Leaves {
         self.add(leaf, fork, leaf.bytes());
     }
 
-    /// Takes over one more, of so many bytes; `fork` as in [`Leaf`], `None` if the last one's key is not below its own.
+    /// Appends a version of `bytes` bytes. `fork` is `None` if its key is not above the previous one.
     #[inline]
     pub(super) fn add(&mut self, leaf: VersionRef<'static>, fork: Option<Fork>, bytes: usize) {
         self.out_of_order |= fork.is_none();
@@ -94,7 +94,7 @@ impl Leaves {
         self.leaves.first().map(|(leaf, _)| leaf.key())
     }
 
-    /// Hands them over. `Err`: their keys are out of order, and they are freed.
+    /// Returns the versions, or frees them and returns `Err` if their keys are out of order.
     pub(super) fn in_order(mut self) -> Result<Vec<Leaf>, ()> {
         if self.out_of_order { Err(()) } else { Ok(std::mem::take(&mut self.leaves)) }
     }

@@ -9,16 +9,14 @@
 //!                 |         'x' --> user1x@6
 //!                 '2' --> user2@8
 //! ```
-//! **Progress, honestly.** [`Tree::find`] and [`Walk::next_group`] are wait-free: they take no lock and never retry; their
-//! number of steps depends on the key's length (and on the number of versions newer than the snapshot), not on what the
-//! writer does. The pin around them is crossbeam-epoch's: a store and a fence, wait-free; but a thread's first pin enters
-//! it into a list, and every 128th helps the epoch on, both by compare-and-swap against other helpers, which is lock-free
-//! only. The writer waits for nobody; it is one at a time. Freed memory waits for readers: a reader that stays pinned
-//! delays the freeing of everything retired since, so nothing here stays pinned across calls.
+//! **Progress guarantees.** [`Tree::find`] and [`Walk::next_group`] are wait-free: they take no lock and never retry.
+//! Their cost depends on the key length and on the number of versions newer than the snapshot, not on the writer.
+//! Pinning the epoch is wait-free too, except that a thread's first pin and every 128th use compare-and-swap and are
+//! only lock-free. The single writer never waits. A pinned reader delays the freeing of everything retired since, so no
+//! pin lasts across calls.
 //!
-//! **Why stale structure is harmless.** A reader may stand in a node that the writer has just replaced. It then misses
-//! keys inserted since and sees old newest versions, all of which carry timestamps above its snapshot or are still
-//! reachable through the chain; keys leave the tree only when no snapshot can see them.
+//! **Stale nodes are harmless.** A reader may be in a node that the writer has just replaced. It then misses only keys
+//! and versions that are newer than its snapshot. A key is removed from the tree only when no snapshot can see it.
 
 mod build;
 mod bytes;
@@ -71,7 +69,7 @@ impl Tree {
         loop {
             match edge.view() {
                 View::Empty => return None,
-                // Prefixes were skipped unread on the way down: this comparison stands for all of them.
+                // The descent skipped the prefixes, so this comparison checks all of them.
                 View::Leaf(version) => return version.has_key(key).then_some(version),
                 View::Node(node) => {
                     depth = node.behind_prefix(depth);

@@ -9,14 +9,14 @@
 //! Node256  |                   |               | 256 edges 2048           |              |
 //!          +-------------------+------------------------------------------+--------------+
 //! ```
-//! `terminal` holds the key that ends exactly behind the prefix, so keys may be prefixes of other keys. The prefix is
-//! stored whole (no "optimistic" cut-off), so seeks and splits never have to look into a leaf.
+//! `terminal` holds the key that ends exactly after the prefix, so keys may be prefixes of other keys. The whole prefix
+//! is stored, so seeks and splits never need to read a leaf.
 //!
-//! **What may change in place.** Edges; and new children may appear in room never used before: Node4 and Node16 append
-//! (their keys are not sorted) and publish by `used`, Node48 publishes by its index, Node256 by the edge. A child goes in
-//! place only in Node48 and Node256. Room is never reused and prefix and kind are constant: all else is done by
-//! replacing the node with a copy. So a reader that stays in a node sees every key of its snapshot once, whatever
-//! happens meanwhile.
+//! **In-place changes.** Edges may change, and children may be added in slots that were never used. Node4 and Node16
+//! append unsorted keys and publish them through `used`, Node48 publishes through its index, and Node256 through the
+//! edge. Children are removed in place only in Node48 and Node256. Slots are never reused, the prefix and the kind are
+//! constant, and every other change replaces the node with a copy. A reader in a node therefore sees every key of its
+//! snapshot exactly once.
 
 use std::marker::PhantomData;
 use std::ptr::NonNull;
@@ -193,7 +193,7 @@ impl<'g> NodeRef<'g> {
         // SAFETY: the layout is never empty, it holds at least a Node4.
         let raw = NonNull::new(unsafe { alloc(layout) }).unwrap_or_else(|| handle_alloc_error(layout));
         let header = Header::empty(prefix_len as u32);
-        // SAFETY: fresh memory of `layout`, aligned for every kind, with room for the kind's struct and the prefix behind it.
+        // SAFETY: fresh memory of `layout`, aligned for every kind, with room for the kind's struct and the prefix.
         unsafe {
             match kind {
                 Kind::Node4 => raw.cast().write(Node4::empty(header)),
@@ -210,7 +210,7 @@ impl<'g> NodeRef<'g> {
         Self { raw, kind, life: PhantomData }
     }
 
-    /// The node behind an address that [`Self::into_raw`] gave.
+    /// Restores a node from the result of [`Self::into_raw`].
     ///
     /// # Safety
     /// It was allocated with this kind and is not freed during `'g`.
@@ -243,8 +243,8 @@ impl<'g> NodeRef<'g> {
     #[inline]
     fn body(self) -> Body<'g> {
         self.header();
-        // SAFETY: `kind` is the kind that the node was allocated with (type invariant); the node lives for `'g` and only
-        // its atomic fields change.
+        // SAFETY: `kind` is the kind that the node was allocated with (type invariant); the node lives for `'g` and
+        // only its atomic fields change.
         unsafe {
             match self.kind {
                 Kind::Node4 => Body::Four(self.raw.cast().as_ref()),
@@ -261,10 +261,10 @@ impl<'g> NodeRef<'g> {
         self.header().prefix_len as usize
     }
 
-    /// Where behind `depth`, at which the prefix begins, a key has the byte that leads to a child.
+    /// Returns the position in a key of the byte that selects a child. The prefix starts at `depth`.
     ///
-    /// Few nodes have a prefix. So this is a branch, which the processor guesses: it is at the child before the header has
-    /// come from memory, for which an addition would wait.
+    /// Few nodes have a prefix, so this uses a branch instead of an addition. The CPU predicts it and loads the child
+    /// without waiting for the header.
     #[inline]
     pub(crate) fn behind_prefix(self, depth: usize) -> usize {
         match self.prefix_len() {
@@ -276,14 +276,14 @@ impl<'g> NodeRef<'g> {
         }
     }
 
-    /// The bytes that all keys below share behind those on the way here.
+    /// Returns the bytes that all keys below this node share after the path to it.
     #[inline]
     pub(crate) fn prefix(self) -> &'g [u8] {
         // SAFETY: `allocate` put `prefix_len` initialized bytes behind the kind's struct; they never change.
         unsafe { std::slice::from_raw_parts(self.raw.add(self.kind.size()).as_ptr(), self.prefix_len()) }
     }
 
-    /// The slot of the key that ends behind the prefix.
+    /// Returns the slot of the key that ends after the prefix.
     #[inline]
     pub(crate) fn terminal(self) -> &'g AtomicEdge {
         &self.header().terminal
@@ -316,7 +316,7 @@ impl<'g> NodeRef<'g> {
         }
     }
 
-    /// The bytes that may have a child now; a Node256 answers all of them. Children that appear later are left out.
+    /// Returns the bytes that may have a child now, which for a Node256 is all of them.
     pub(crate) fn bytes_present(self) -> ByteSet {
         match self.body() {
             Body::Four(node) => {
@@ -391,7 +391,7 @@ impl<'g> NodeRef<'g> {
         }
     }
 
-    /// Writer only: takes a child out in place. `false`: this kind must be copied instead (Node4, Node16).
+    /// Writer only: removes a child in place. Returns `false` for Node4 and Node16, which must be copied instead.
     #[must_use]
     pub(crate) fn take_out(self, byte: u8) -> bool {
         match self.body() {
@@ -417,14 +417,14 @@ impl<'g> NodeRef<'g> {
         self.kind.size() + self.prefix_len()
     }
 
-    /// Gives the memory back and says how many bytes it was. The children are not touched.
+    /// Frees the node without its children, and returns its size.
     ///
     /// # Safety
-    /// Nobody can reach this node any more, by this reference or another one.
+    /// The node is unreachable, and no reference to it is used again.
     pub(crate) unsafe fn free(self) -> usize {
         let layout = self.kind.layout(self.prefix_len());
         self.header().witness.end();
-        // SAFETY: allocated by `allocate` with this layout; the caller vouches for exclusiveness.
+        // SAFETY: `allocate` allocated it with this layout, and the caller guarantees exclusive access.
         unsafe { dealloc(self.raw.as_ptr(), layout) };
         layout.size()
     }

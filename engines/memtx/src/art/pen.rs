@@ -1,4 +1,4 @@
-//! What a writer needs in its hand: allocation with accounting, and a bin for what readers may still look at.
+//! The write handle of a tree: allocation with accounting, and deferred freeing of memory that readers may still use.
 
 use std::collections::VecDeque;
 
@@ -12,12 +12,12 @@ use super::version::VersionRef;
 use crate::ledger::{Ledger, SpaceCounts};
 use crate::sync::{Arc, AtomicBool, Guard, Ordering, pin, unprotected};
 
-/// Retired targets to gather before they are handed to the epoch collector in one go.
+/// The number of retired allocations that are passed to the epoch collector together.
 const BIN_ITEMS_MAX: usize = 128;
-/// The same in bytes, so that few large rows do not linger.
+/// The same limit in bytes, so that a few large rows are not retained for long.
 const BIN_BYTES_MAX: usize = 1 << 20;
 
-/// The right to change one tree: there is one pen per tree at a time, its holder is *the* writer.
+/// Exclusive write access to one tree. A tree has at most one handle at a time.
 pub(crate) struct Pen<'g> {
     /// Pinned for as long as references from the tree are in use.
     pub(crate) guard: &'g Guard,
@@ -25,18 +25,18 @@ pub(crate) struct Pen<'g> {
     pub(crate) counts: &'g SpaceCounts,
     /// Where retired memory goes.
     pub(crate) bin: &'g mut Bin,
-    /// Where superseded versions go while an old snapshot is open; else they stay where they are, for a short time.
+    /// Set while an old snapshot is open. Superseded versions are then moved there.
     pub(crate) history: Option<&'g mut History>,
 }
 
 impl<'g> Pen<'g> {
-    /// A new row, known to nobody yet.
+    /// Allocates an unpublished version.
     pub(crate) fn version(&mut self, key: &[u8], row: &[u8], at: Timestamp) -> VersionRef<'g> {
         self.counted(VersionRef::allocate(key, Some(row), at), true)
     }
 
-    /// A new tombstone, known to nobody yet: in the history while an old snapshot is open, for it has to wait until that
-    /// ends, and nobody needs it then.
+    /// Allocates an unpublished tombstone. While an old snapshot is open it goes to the history area, because it
+    /// becomes garbage when that snapshot ends.
     pub(crate) fn tombstone(&mut self, key: &[u8], at: Timestamp) -> VersionRef<'g> {
         match self.history.as_mut().and_then(|history| VersionRef::bury(key, at, history)) {
             // The history counts its chunks whole.
@@ -54,7 +54,7 @@ impl<'g> Pen<'g> {
         version
     }
 
-    /// A new empty node, known to nobody yet.
+    /// Allocates an empty, unpublished node.
     pub(crate) fn node(&mut self, kind: Kind, prefix_parts: &[&[u8]]) -> NodeRef<'g> {
         let node = NodeRef::allocate(kind, prefix_parts);
         self.bin.ledger.take(node.bytes());
@@ -81,7 +81,7 @@ impl<'g> Pen<'g> {
         self.bin.push(Edge::leaf(old).into_raw(), old.bytes());
     }
 
-    /// A copy of a version that has nothing older, to take its place; the original is freed once no reader can be at it.
+    /// Copies a version that has no older ones, and retires the original.
     pub(crate) fn copy_version(&mut self, original: VersionRef<'g>) -> VersionRef<'g> {
         debug_assert!(original.older().is_none(), "older versions would be lost");
         let copy = VersionRef::allocate(original.key(), original.row(), original.at());
@@ -114,15 +114,13 @@ impl<'g> Pen<'g> {
     }
 }
 
-/// Memory taken out of trees that readers may still be looking at.
+/// Allocations that were unlinked from a tree and that readers may still use.
 ///
 /// ```text
 ///   retire --> retired --empty--> waiting: [batch][batch][batch] --free_some--> allocator
-///                 |                          the epoch raises a batch's flag when no reader of its time is left
-///              one Vec
 /// ```
-/// The epoch collector runs what it was given on whichever thread comes along, readers included. It is given flags to
-/// raise, nothing more: the freeing itself is done by the writer, in steps of its choice.
+/// The epoch collector runs deferred functions on any thread, including readers. It therefore only sets a batch's flag
+/// once no earlier reader remains, and the writer frees the memory in bounded steps.
 #[derive(Debug)]
 pub(crate) struct Bin {
     retired: Vec<Retired>,
@@ -131,11 +129,11 @@ pub(crate) struct Bin {
     ledger: Arc<Ledger>,
 }
 
-/// Things that were retired before one moment.
+/// Allocations that were retired together.
 #[derive(Debug)]
 struct Batch {
     retired: Vec<Retired>,
-    /// Raised when every reader that was pinned at that moment is gone.
+    /// Set once every reader that was pinned at that time has unpinned.
     unreachable: Arc<AtomicBool>,
 }
 
@@ -143,7 +141,7 @@ struct Batch {
 #[derive(Debug)]
 struct Retired(*mut u8);
 
-// SAFETY: the bin owns the target alone, as far as freeing goes; whoever holds the value may free it on any thread.
+// SAFETY: this value has the exclusive right to free its target, which can be done on any thread.
 unsafe impl Send for Retired {}
 
 impl Bin {
@@ -157,14 +155,14 @@ impl Bin {
         self.bytes += bytes;
     }
 
-    /// Lets the content wait for its readers when enough has come together.
+    /// Starts the grace period of the retired allocations if enough have accumulated.
     pub(crate) fn empty_when_full(&mut self, guard: &Guard) {
         if self.retired.len() >= BIN_ITEMS_MAX || self.bytes >= BIN_BYTES_MAX {
             self.empty(guard);
         }
     }
 
-    /// Lets the content wait for its readers.
+    /// Starts the grace period of the retired allocations.
     pub(crate) fn empty(&mut self, guard: &Guard) {
         if self.retired.is_empty() {
             return;
@@ -177,7 +175,7 @@ impl Bin {
         self.bytes = 0;
     }
 
-    /// Frees up to about `steps` things that no reader can see any more. Returns whether it could go on at once.
+    /// Frees up to `steps` allocations whose grace period has ended. Returns whether more can be freed now.
     pub(crate) fn free_some(&mut self, steps: usize) -> bool {
         let mut steps = steps;
         let mut bytes = 0;
@@ -185,7 +183,7 @@ impl Bin {
             let keep = batch.retired.len().saturating_sub(steps);
             steps -= batch.retired.len() - keep;
             // SAFETY: everything here was unlinked before it was retired (contract of `retire_node` and
-            // `retire_chain`), and the flag says that all readers pinned then are gone: nobody can reach it.
+            // `retire_chain`), and the flag shows that all readers pinned then have unpinned.
             bytes += batch.retired.drain(keep..).map(|Retired(raw)| unsafe { free(raw) }).sum::<usize>();
             if keep > 0 {
                 break;
@@ -202,8 +200,8 @@ impl Drop for Bin {
         let waiting = self.waiting.drain(..).flat_map(|batch| batch.retired);
         let retired: Vec<Retired> = waiting.chain(std::mem::take(&mut self.retired)).collect();
         let ledger = Arc::clone(&self.ledger);
-        // SAFETY: the closure owns all that it touches, so it may run on any thread at any later time; and by then every
-        // reader that was pinned when these things were unlinked is gone.
+        // SAFETY: the closure owns everything that it uses, so it may run later on any thread. By then every reader
+        // that was pinned when these allocations were unlinked has unpinned.
         unsafe {
             pin().defer_unchecked(move || {
                 ledger.give_back(retired.into_iter().map(|Retired(raw)| free(raw)).sum());
@@ -212,12 +210,12 @@ impl Drop for Bin {
     }
 }
 
-/// Frees the target of an edge, not what that leads to, and says how many bytes it was.
+/// Frees the target of an edge without its children, and returns its size.
 ///
 /// # Safety
-/// Nobody else can reach the target any more.
+/// The target is unreachable for all other threads.
 unsafe fn free(raw: *mut u8) -> usize {
-    // SAFETY: the caller is the last one to know the target, so it lives until the free below.
+    // SAFETY: the caller has the last reference to the target, so it is alive until it is freed below.
     unsafe {
         match Edge::from_raw(raw).view() {
             View::Empty => 0,
@@ -228,7 +226,7 @@ unsafe fn free(raw: *mut u8) -> usize {
     }
 }
 
-/// Takes a whole tree down, a bounded number of allocations at a time.
+/// Frees a whole tree, a bounded number of allocations at a time.
 #[derive(Debug)]
 pub(crate) struct Demolition {
     stack: Vec<Retired>,
@@ -239,7 +237,7 @@ impl Demolition {
     /// Prepares to free everything that `root` leads to.
     ///
     /// # Safety
-    /// Nobody reads or writes the tree any more, nor ever will.
+    /// The tree is never read or written again.
     pub(crate) unsafe fn new(root: Edge<'_>, ledger: Arc<Ledger>) -> Self {
         Self { stack: vec![Retired(root.into_raw())], ledger }
     }
@@ -249,8 +247,9 @@ impl Demolition {
         let mut bytes = 0;
         for _ in 0..steps {
             let Some(Retired(raw)) = self.stack.pop() else { break };
-            // SAFETY: by the contract of `new` this demolition alone knows the tree, and each target is on the stack
-            // once: a tree's slots and links lead to distinct targets. The same makes the unprotected guard right.
+            // SAFETY: by the contract of `new`, this value owns the tree exclusively, which also justifies the
+            // unprotected guard. Each target is on the stack once, because a tree's slots and links lead to distinct
+            // targets.
             bytes += unsafe {
                 match Edge::from_raw(raw).view() {
                     View::Empty => {}

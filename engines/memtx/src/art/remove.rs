@@ -1,4 +1,4 @@
-//! Writer: garbage leaves the tree, and nodes shrink.
+//! Writer: removing garbage from the tree and shrinking nodes.
 
 use cairn_engine_api::Timestamp;
 
@@ -8,14 +8,15 @@ use super::node::{Kind, NodeRef};
 use super::pen::Pen;
 use super::{Tree, common_prefix_len};
 
-/// A Node48 with this many children becomes a Node16: some less than 16, so that a key coming and going does not copy.
+/// A Node48 with this many children becomes a Node16. It is below 16 so that alternating inserts and removals do not
+/// copy the node each time.
 const NODE48_CHILDREN_MIN: usize = 12;
 /// A Node256 with this many children becomes a Node48.
 const NODE256_CHILDREN_MIN: usize = 40;
 
 impl Tree {
-    /// Trims one key's versions by `watermark`, and takes the key out of the tree when all that is left is a tombstone.
-    /// Returns the newest version's timestamp when more can be taken away later.
+    /// Trims one key's versions up to `watermark`, and removes the key if only a tombstone remains. Returns the newest
+    /// version's timestamp if more can be removed later.
     pub(crate) fn sweep(&self, key: &[u8], watermark: Timestamp, pen: &mut Pen<'_>) -> Option<Timestamp> {
         let (_, newest) = self.locate(key, pen)?;
         trim(newest, watermark, usize::MAX, pen);
@@ -114,7 +115,7 @@ fn only_child<'g>(node: NodeRef<'g>, absent: Option<u8>, pen: &Pen<'g>) -> (u8, 
     only.expect("the caller counted one child")
 }
 
-/// Path compression: a node with one child and no terminal gives way to that child.
+/// Path compression: replaces a node that has one child and no terminal with that child.
 fn merge_down<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: u8, child: Edge<'g>, pen: &mut Pen<'g>) {
     match child.view() {
         View::Node(inner) => {

@@ -1,19 +1,20 @@
-//! Rows that stay where the image's file has them: mapped, not read.
+//! Memory-mapped rows. After startup, rows stay in the checkpoint file's pages until they change.
 //!
-//! After a start nearly all rows are those of the image. To copy them would take new memory for each, and time with it; the
-//! system's cache of the file has them already. So a window of the file is mapped, for reading only, and *locked*: its pages
-//! are in memory before its first row is used, and neither go to the disk nor come back from it. Where the system does
-//! not let a process lock memory there are no windows, and rows are copied.
+//! Copying the rows would take time and duplicate the OS page cache. Instead, each 256 KiB *window* of the file is
+//! mapped read-only and locked, so its pages are resident before the first use and never cause I/O. If the process may
+//! not lock memory, the rows are copied. Windows are mapped at fixed addresses in an aligned *slab*, so that a
+//! version's address identifies its window and each window can be unmapped separately. That needs `libc::mmap` rather
+//! than memmap2.
 //!
 //! ```text
 //!   slab   +------------------+----------+----------+----------+---- ... ----+
-//!          | head             | window 1 | window 2 |    -     |  window 4   |     1 GiB of addresses, at a multiple of it
+//!          | head             | window 1 | window 2 |    -     |  window 4   |     1 GiB, aligned to its size
 //!          +------------------+----------+----------+----------+---- ... ----+
-//!            holders of each     ^ a piece of the file, 256 KiB
+//!            reference counts
 //! ```
-//! A version in a window is never changed: it has nothing older (an image has one version of a key), and only `older` ever
-//! changes. When it is freed, its window has one holder less; the last one gives the window back to the system, and
-//! the last window its slab. A row that never changes keeps its neighbours' room, as in the [`History`](super::History).
+//! A version in a window is never modified: only `older` ever changes, and a checkpoint has one version per key.
+//! Freeing a version decrements its window's count. The last version unmaps the window, and the last window unmaps the
+//! slab. One unchanged row retains its whole window, as in the [`History`](super::History).
 
 use std::ops::Range;
 use std::os::fd::RawFd;
@@ -33,64 +34,63 @@ const SLAB_BYTES: usize = 1 << 30;
 /// Windows of a slab; the head takes the place of one.
 const WINDOWS: usize = SLAB_BYTES / WINDOW_BYTES - 1;
 
-/// The front of a slab.
+/// The header of a slab.
 #[repr(C)]
 struct Head {
-    /// Windows that are there, and one more while [`Slabs`] hands them out.
+    /// The number of mapped windows, plus one while [`Slabs`] exists.
     windows: AtomicU64,
-    /// Of each window: its versions that are alive, and one more while a [`Window`] is there. The first is the head's own
-    /// place and stays 0.
+    /// For each window, the number of live versions and [`Window`] values. The first entry is the header's and stays 0.
     holders: [AtomicU64; WINDOWS + 1],
 }
 
 const HEAD_BYTES: usize = size_of::<Head>().next_multiple_of(4096);
 const _: () = assert!(HEAD_BYTES <= WINDOW_BYTES && align_of::<Head>() <= SLAB_BYTES);
 
-/// Slabs for the windows of one file. What is in use stays when this is dropped.
+/// The slabs for the windows of one file. Windows in use outlive this value.
 #[derive(Debug)]
 pub(crate) struct Slabs {
     heads: Vec<NonNull<Head>>,
 }
 
-// SAFETY: a slab belongs to nobody's thread; its counts are atomic.
+// SAFETY: a slab is not tied to a thread, and its counts are atomic.
 unsafe impl Send for Slabs {}
 // SAFETY: as above.
 unsafe impl Sync for Slabs {}
 
 impl Slabs {
-    /// Addresses for so many windows, or for fewer where the system has no more.
+    /// Reserves addresses for `windows` windows, or for fewer if the address space runs out.
     pub(crate) fn reserve(windows: usize) -> Self {
         Self { heads: (0..windows.div_ceil(WINDOWS)).map_while(|_| new_slab()).collect() }
     }
 
-    /// Do these two stand one behind the other? Then one call can map both.
+    /// Returns whether two windows are adjacent in memory, so that one call can map both.
     pub(crate) fn adjoin(first: usize, second: usize) -> bool {
         second == first + 1 && !second.is_multiple_of(WINDOWS)
     }
 
-    /// Maps windows that adjoin one another from a file; each number once. `None`: no address is left for them, a number is
-    /// taken, or the system does not map or lock them; then none of them is mapped.
+    /// Maps adjacent windows from a file. Each number can be used once. Maps none and returns `None` if there is no
+    /// address for them, a number is in use, or mapping or locking fails.
     ///
     /// # Safety
-    /// The file has the windows from `offset` on, one behind the other, and nobody changes it there as long as a version in one of
-    /// them lives.
+    /// The file contains the windows consecutively from `offset`, and those bytes do not change while any of their
+    /// versions is alive.
     pub(crate) unsafe fn map(&self, numbers: Range<usize>, file: RawFd, offset: u64) -> Option<Vec<Window>> {
         let slab = *self.heads.get(numbers.start / WINDOWS)?;
         let bytes = numbers.len() * WINDOW_BYTES;
         debug_assert!((numbers.start + 1..numbers.end).all(|second| Self::adjoin(second - 1, second)));
-        // SAFETY: the hold of `self` keeps the slab there, and behind its head there are so many places.
+        // SAFETY: `self` keeps the slab alive, and the slab has this many windows after its header.
         let claim = |number| unsafe { claim(slab, 1 + number % WINDOWS) };
-        // From here on they are given back by being dropped.
+        // From here on, dropping the windows releases them.
         let windows = numbers.map(claim).collect::<Option<Vec<_>>>()?;
-        // SAFETY: nothing is behind the addresses of windows just claimed, which adjoin one another.
+        // SAFETY: the windows were just claimed, are adjacent, and have nothing mapped yet.
         unsafe { map_file(windows.first()?.start, bytes, file, offset) }.then_some(windows)
     }
 
-    /// Window number `number` and how many versions in it are alive; `None` when it is gone or was never mapped.
+    /// Returns a window and its number of live versions, or `None` if it is not mapped.
     pub(crate) fn look(&self, number: usize) -> Option<(Window, u64)> {
         let slab = *self.heads.get(number / WINDOWS)?;
         let place = 1 + number % WINDOWS;
-        // SAFETY: the hold of `self` keeps the slab there. A window that has a holder is mapped, and stays so with one more.
+        // SAFETY: `self` keeps the slab alive. A window with a nonzero count is mapped, and the increment keeps it so.
         unsafe {
             let one_more = |holders: u64| (holders > 0).then_some(holders + 1);
             let alive =
@@ -103,19 +103,19 @@ impl Slabs {
 impl Drop for Slabs {
     fn drop(&mut self) {
         for slab in self.heads.drain(..) {
-            // SAFETY: the hold of `self`, once.
+            // SAFETY: this releases the reference of `self` exactly once.
             unsafe { let_slab_go(slab) };
         }
     }
 }
 
-/// The window at a place of a slab, with nothing behind its addresses yet. `None`: it is taken.
+/// Claims an unmapped window of a slab. Returns `None` if it is in use.
 ///
 /// # Safety
-/// The caller has a hold of the slab, and the slab has that place.
+/// The caller owns a reference to the slab, and `place` is in range.
 unsafe fn claim(slab: NonNull<Head>, place: usize) -> Option<Window> {
-    // SAFETY: the hold keeps the slab there. Whoever is first to count itself a holder owns the window's addresses;
-    // nobody gives a window up before it has a holder.
+    // SAFETY: the caller's reference keeps the slab alive. The thread that raises the count from zero owns the window's
+    // addresses, and no window is released before it has a nonzero count.
     unsafe {
         let head = slab.as_ref();
         head.holders[place].compare_exchange(0, 1, Ordering::Relaxed, Ordering::Relaxed).ok()?;
@@ -126,8 +126,8 @@ unsafe fn claim(slab: NonNull<Head>, place: usize) -> Option<Window> {
 
 fn new_slab() -> Option<NonNull<Head>> {
     let raw = reserve(layout())?;
-    // SAFETY: the addresses were just reserved, a head fits before the first window and zeros are one; on failure nobody
-    // else knows them.
+    // SAFETY: the addresses were just reserved, the header fits before the first window, and all zeros are a valid
+    // header. On failure no other reference to the addresses exists.
     unsafe {
         if !map_over(raw, HEAD_BYTES) {
             unmap(raw, layout());
@@ -139,19 +139,19 @@ fn new_slab() -> Option<NonNull<Head>> {
     }
 }
 
-/// A piece of a file in memory, kept there by this value and by the versions taken from it.
+/// A mapped part of a file. This value and the versions in it keep it mapped.
 pub(crate) struct Window {
     start: NonNull<u8>,
 }
 
-// SAFETY: it belongs to nobody's thread, and nobody changes what is in it.
+// SAFETY: a window is not tied to a thread, and its contents never change.
 unsafe impl Send for Window {}
 
 impl Window {
-    /// What is in it.
+    /// Returns the window's contents.
     pub(crate) fn bytes(&self) -> &[u8] {
-        // SAFETY: a window is mapped whole for as long as it has a holder, and this is one; the file does not change
-        // (contract of `Slabs::map`).
+        // SAFETY: a window is fully mapped while its count is nonzero, and this value is counted. The file does not
+        // change (contract of `Slabs::map`).
         unsafe { std::slice::from_raw_parts(self.start.as_ptr(), WINDOW_BYTES) }
     }
 
@@ -160,13 +160,13 @@ impl Window {
         Versions::of(&self.bytes()[from.next_multiple_of(laid_out::ALIGN)..], at)
     }
 
-    /// The `count` versions, committed at `at`, that stand from byte `from` on, with nothing but zeros behind. `None`: other
-    /// bytes stand there.
+    /// Returns the `count` versions committed at `at` that start at byte `from`. Returns `None` unless the window
+    /// contains exactly those, followed by zeros.
     pub(crate) fn leaves(&self, from: usize, count: u32, at: Timestamp) -> Option<Leaves> {
         let mut versions = self.laid_out(from, at);
         let mut place = from.next_multiple_of(laid_out::ALIGN);
         let mut leaves = Leaves::in_window((count as usize).min(WINDOW_BYTES / laid_out::ALIGN));
-        // SAFETY: this value's hold keeps the slab there.
+        // SAFETY: this value keeps the slab alive.
         let holders = unsafe {
             let (slab, number) = slab_of(self.start);
             &slab.as_ref().holders[number]
@@ -174,8 +174,8 @@ impl Window {
         holders.fetch_add(count.into(), Ordering::Relaxed);
         let mut last = None;
         for LaidOut { key, row, whole } in versions.by_ref().take(count as usize) {
-            // SAFETY: a version stands there (laid out as in memory, at a multiple of its alignment), which one of those holds
-            // keeps there until it is freed; each is taken once, for `place` only grows.
+            // SAFETY: a valid, aligned version is at this address, and one of the counts added above keeps it mapped
+            // until it is freed. Each version is taken once, because `place` only grows.
             let leaf = unsafe { VersionRef::from_raw(self.start.as_ptr().add(place)) };
             let fork = last.map_or(Some(Fork::default()), |last| Fork::between(last, key));
             leaves.add(leaf, fork, version_bytes(key.len(), row.len()));
@@ -190,18 +190,19 @@ impl Window {
 
 impl Drop for Window {
     fn drop(&mut self) {
-        // SAFETY: this value is a holder, once.
+        // SAFETY: this value owns one count, which is released once.
         unsafe { release(self.start) };
     }
 }
 
-/// Gives up one hold of the window around an address. Returns the bytes that went back to the system: the whole window, or
-/// none.
+/// Releases one count of the window that contains an address. Returns the bytes returned to the OS: the whole window or
+/// zero.
 ///
 /// # Safety
-/// `raw` is where a window or a version in it begins, whose hold the caller has and does not use again.
+/// `raw` is the start of a window or of a version in it, whose count the caller owns and does not use again.
 pub(super) unsafe fn release(raw: NonNull<u8>) -> usize {
-    // SAFETY: the hold keeps window and slab there until here; the last to let go takes the window away, after all others.
+    // SAFETY: the count keeps the window and the slab alive until here; the last owner unmaps the window after all
+    // others.
     unsafe {
         let (slab, number) = slab_of(raw);
         if slab.as_ref().holders[number].fetch_sub(1, Ordering::AcqRel) > 1 {
@@ -219,14 +220,14 @@ pub(super) unsafe fn release(raw: NonNull<u8>) -> usize {
 /// The address is in a window of a slab.
 unsafe fn slab_of(raw: NonNull<u8>) -> (NonNull<Head>, usize) {
     let inside = raw.as_ptr().addr() % SLAB_BYTES;
-    // SAFETY: a slab begins at a multiple of its size, so it does so many bytes before.
+    // SAFETY: a slab is aligned to its size, so it starts `inside` bytes earlier.
     (unsafe { raw.sub(inside) }.cast(), inside / WINDOW_BYTES)
 }
 
 /// # Safety
-/// The caller has a hold of the slab and does not use it again.
+/// The caller owns a reference to the slab and does not use it again.
 unsafe fn let_slab_go(slab: NonNull<Head>) {
-    // SAFETY: the hold keeps the slab there until here; the last to let go takes it away, after all others.
+    // SAFETY: the reference keeps the slab alive until here; the last owner unmaps it after all others.
     unsafe {
         if slab.as_ref().windows.fetch_sub(1, Ordering::AcqRel) == 1 {
             unmap(slab.cast(), layout());
@@ -263,11 +264,11 @@ mod tests {
     }
 
     fn map(slabs: &Slabs, file: &File, number: usize, offset: usize) -> Option<Window> {
-        // SAFETY: nobody writes to the file any more.
+        // SAFETY: the file is not written any more.
         unsafe { slabs.map(number..number + 1, file.as_raw_fd(), offset as u64) }?.pop()
     }
 
-    /// Windows in the first slab, with the one that `slabs` counts as.
+    /// Returns the window count of the first slab, which includes one for `slabs`.
     fn windows(slabs: &Slabs) -> u64 {
         // SAFETY: the hold of `slabs` keeps the slab there.
         unsafe { slabs.heads[0].as_ref() }.windows.load(Ordering::Relaxed)
@@ -296,7 +297,7 @@ mod tests {
     fn windows_that_adjoin_one_another_are_mapped_at_once() {
         let file = file(3);
         let slabs = Slabs::reserve(WINDOWS + 1);
-        // SAFETY: nobody writes to the file any more.
+        // SAFETY: the file is not written any more.
         let map_run = |numbers| unsafe { slabs.map(numbers, file.as_raw_fd(), 0) };
         let run = map_run(4..7).expect("this process may lock memory");
         let first_keys: Vec<_> =

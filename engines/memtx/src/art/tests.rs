@@ -82,7 +82,7 @@ impl Bed {
 impl Drop for Bed {
     fn drop(&mut self) {
         let guard = pin();
-        // SAFETY: the test is over, nobody uses the tree any more.
+        // SAFETY: the test has ended, so the tree is no longer used.
         drop(unsafe { Demolition::new(self.tree.root(&guard), Arc::clone(&self.ledger)) });
     }
 }
@@ -288,7 +288,7 @@ fn dense_keys_come_and_go_through_every_node_size() {
 
 #[test]
 fn a_node48_renews_its_room() {
-    // Thirty children stay while others come and go: room is never used twice, so the node must be copied now and then.
+    // Thirty children stay while others are added and removed. Slots are never reused, so the node must be copied.
     let mut bed = Bed::new();
     let key = |n: u32| [b'p', (n % 250) as u8, 1];
     for n in 0..30 {

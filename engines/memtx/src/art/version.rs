@@ -1,4 +1,4 @@
-//! One version of one row, and the leaf of the tree at the same time.
+//! Row versions, which are also the leaves of the tree.
 //!
 //! ```text
 //!  0        8        16       20       24           24+key_len      24+key_len+row_len
@@ -6,13 +6,13 @@
 //! | older  |   at   |key_len | row_len| key bytes  |  row bytes    |     one allocation, align 8
 //! +--------+--------+--------+--------+------------+---------------+
 //! ```
-//! A tree slot points at the newest version of its key; `older` leads back in time. The key is repeated in each version,
-//! so that a get of the newest version costs one cache miss instead of two; older versions live only as long as a
-//! snapshot needs them. Everything but `older` is constant after publication, and `older` only ever changes to null or to a
-//! copy of the same version in the [`History`].
+//! A tree slot points to the newest version of its key, and `older` links to earlier ones. Each version repeats the
+//! key, so that reading the newest costs one cache miss instead of two. Older versions exist only while a snapshot
+//! needs them. After publication only `older` changes, either to null or to a copy of the same version in the
+//! [`History`].
 //!
-//! Where a version lies, two bits tell that its lengths don't need: in an allocation of its own, in a chunk of the
-//! [`History`], or in a window of the image that it was loaded from ([`slab`]).
+//! The top bits of the two lengths record where a version is stored: in its own allocation, in a chunk of the
+//! [`History`], or in a mapped window of the checkpoint file ([`slab`]).
 
 use std::marker::PhantomData;
 use std::ptr::{self, NonNull};
@@ -74,7 +74,7 @@ pub(crate) struct VersionRef<'g> {
 }
 
 impl<'g> VersionRef<'g> {
-    /// Allocates a version that nobody else knows yet. A row of `None` makes a tombstone.
+    /// Allocates an unpublished version. A `row` of `None` makes a tombstone.
     ///
     /// The result lives until [`Self::free`]: the caller picks `'g` and hands the version to a tree or frees it.
     pub(crate) fn allocate(key: &[u8], row: Option<&[u8]>, at: Timestamp) -> Self {
@@ -86,15 +86,15 @@ impl<'g> VersionRef<'g> {
         unsafe { Self::write(raw, key, row, at, 0) }
     }
 
-    /// A tombstone in the history, known to nobody yet, unless its key is too long for that.
+    /// Allocates an unpublished tombstone in the history area, unless its key is too long.
     pub(super) fn bury(key: &[u8], at: Timestamp, history: &mut History) -> Option<Self> {
         let raw = history.place(size_of::<Version>() + key.len())?;
         // SAFETY: the place is ours, and large enough for the key without a row.
         Some(unsafe { Self::write(raw, key, None, at, IN_HISTORY) })
     }
 
-    /// A copy of this version in the history, unless it is too large for that, there already, or in a window, which goes
-    /// back whole as well. The older ones stay where they are.
+    /// Copies this version, without its older ones, to the history area. Returns `None` if it is too large, is already
+    /// there, or is in a window, which is also freed as a whole.
     pub(super) fn copy_to(self, history: &mut History) -> Option<Self> {
         if self.is_in_history() || self.is_in_window() {
             return None;
@@ -109,14 +109,14 @@ impl<'g> VersionRef<'g> {
     /// Writes a version into memory that is its own from now on.
     ///
     /// # Safety
-    /// There is room at `raw` for header, key and row; it is aligned for Version, and nobody else uses it.
+    /// `raw` is aligned for Version, has room for the header, key and row, and is owned exclusively.
     unsafe fn write(raw: NonNull<u8>, key: &[u8], row: Option<&[u8]>, at: Timestamp, flag: u32) -> Self {
         let raw = raw.cast::<Version>();
         let row_bytes = row.unwrap_or_default();
         let row_len = flag | if row.is_some() { row_bytes.len() as u32 } else { TOMBSTONE };
         let older = AtomicPtr::new(ptr::null_mut());
         let header = Version { older, at, key_len: key.len() as u32, row_len, witness: Witness::new() };
-        // SAFETY: as the caller promised; memory that nobody else uses overlaps neither key nor row.
+        // SAFETY: the caller guarantees the room, and exclusively owned memory overlaps neither the key nor the row.
         unsafe {
             raw.write(header);
             let tail = raw.add(1).cast::<u8>();
@@ -126,7 +126,7 @@ impl<'g> VersionRef<'g> {
         Self { raw, life: PhantomData }
     }
 
-    /// The version behind an address that [`Self::into_raw`] gave.
+    /// Restores a version from the result of [`Self::into_raw`].
     ///
     /// # Safety
     /// The version is not freed during `'g`.
@@ -150,8 +150,7 @@ impl<'g> VersionRef<'g> {
         header
     }
 
-    /// Asks the processor to fetch the version's first bytes soon, also where they lie in two of its cache's lines; a hint
-    /// without any other effect.
+    /// Prefetches the first bytes of the version, which may span two cache lines.
     #[inline]
     pub(crate) fn prefetch(self) {
         #[cfg(target_arch = "x86_64")]
@@ -180,7 +179,7 @@ impl<'g> VersionRef<'g> {
         unsafe { self.raw.add(1).cast() }
     }
 
-    /// Is it a version of `key`?
+    /// Returns whether this is a version of `key`.
     #[inline]
     pub(crate) fn has_key(self, key: &[u8]) -> bool {
         let own = self.key();
@@ -213,19 +212,19 @@ impl<'g> VersionRef<'g> {
         Some((unsafe { std::slice::from_raw_parts(start, key_len + row_len) }, key_len))
     }
 
-    /// Is this the deletion of its key?
+    /// Returns whether this version is a deletion.
     #[inline]
     pub(crate) fn is_tombstone(self) -> bool {
         self.header().row_len().is_none()
     }
 
-    /// Does it lie in a chunk of the history?
+    /// Returns whether it is stored in the history area.
     #[inline]
     fn is_in_history(self) -> bool {
         self.header().row_len & IN_HISTORY != 0
     }
 
-    /// Does it lie in a window of a slab?
+    /// Returns whether it is stored in a mapped window.
     #[inline]
     fn is_in_window(self) -> bool {
         self.header().key_len & IN_WINDOW != 0
@@ -260,7 +259,7 @@ impl<'g> VersionRef<'g> {
         self.header().older.store(older.raw.as_ptr(), Ordering::Release);
     }
 
-    /// Writer only: cuts everything older than this version off and hands it over, newest first.
+    /// Writer only: unlinks and returns the chain of older versions.
     pub(crate) fn cut(self) -> Option<Self> {
         let older = self.older();
         if older.is_some() {
@@ -276,25 +275,25 @@ impl<'g> VersionRef<'g> {
         version_bytes(header.key_len(), header.row_len().unwrap_or(0))
     }
 
-    /// Gives the memory back and says how many bytes went to the allocator (for one in the history or in a window the
-    /// whole chunk's or window's, if it was the last there). The older versions are not touched.
+    /// Frees this version without its older ones, and returns the bytes released. For a version in the history area or
+    /// in a window, that is zero unless it was the last one there.
     ///
     /// # Safety
-    /// Nobody can reach this version any more, by this reference or another one.
+    /// The version is unreachable, and no reference to it is used again.
     pub(crate) unsafe fn free(self) -> usize {
         let bytes = self.bytes();
         let layout = layout(bytes - size_of::<Version>(), 0);
         let (in_history, in_window) = (self.is_in_history(), self.is_in_window());
         self.header().witness.end();
         if in_window {
-            // SAFETY: only versions in windows have the flag; the caller vouches for exclusiveness.
+            // SAFETY: only versions in windows have this flag, and the caller guarantees exclusive access.
             return unsafe { slab::release(self.raw.cast()) };
         }
         if in_history {
-            // SAFETY: `bury` and `copy_to` alone set the flag, for a place in the history; the caller vouches for exclusiveness.
+            // SAFETY: only versions in the history area have this flag, and the caller guarantees exclusive access.
             return unsafe { history::release(self.raw.cast()) };
         }
-        // SAFETY: allocated by `allocate` with a layout of exactly this size; the caller vouches for exclusiveness.
+        // SAFETY: `allocate` allocated it with exactly this size, and the caller guarantees exclusive access.
         unsafe { dealloc(self.raw.as_ptr().cast(), layout) };
         bytes
     }

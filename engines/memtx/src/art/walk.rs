@@ -1,4 +1,4 @@
-//! Walking the tree in key order, or against it, from a bound.
+//! Ordered traversal of the tree from a bound, in either direction.
 
 use std::ops::Bound;
 
@@ -15,8 +15,8 @@ use crate::sync::Guard;
 /// Nodes on the way down that are kept without an allocation.
 const DEPTH_INLINE: usize = 8;
 
-/// A position in the tree that yields every key's newest version once. Each step is wait-free. It lives no longer than
-/// the guard: keep walks short, and start a new one behind the last key seen.
+/// A position in the tree that yields each key's newest version once. Each step is wait-free. It borrows the guard, so
+/// keep walks short and start a new one after the last key.
 pub(crate) struct Walk<'g> {
     guard: &'g Guard,
     direction: Direction,
@@ -28,7 +28,7 @@ pub(crate) struct Walk<'g> {
 /// What is left to visit of one node.
 struct Frame<'g> {
     node: NodeRef<'g>,
-    /// Children still to visit. Listed when the walk first comes back here: most frames of a short scan are only passed.
+    /// The children still to visit. They are listed lazily, because a short scan never returns to most frames.
     children: Option<ByteSet>,
     /// Only children beyond this byte, in the walk's direction, are to be visited.
     beyond: Option<u8>,
@@ -36,7 +36,7 @@ struct Frame<'g> {
 }
 
 impl<'g> Frame<'g> {
-    /// All of it.
+    /// Creates a frame that visits the whole node.
     fn whole(node: NodeRef<'g>) -> Self {
         Self { node, children: None, beyond: None, terminal: true }
     }
@@ -82,7 +82,7 @@ impl<'g> Frame<'g> {
     }
 }
 
-/// Appends a leaf and has the processor fetch it, while the walk looks for the next ones: leaves lie scattered in memory.
+/// Appends a leaf and prefetches it while the walk continues, because leaves are scattered in memory.
 #[inline]
 fn add<'g, A: Array<Item = VersionRef<'g>>>(version: VersionRef<'g>, group: &mut SmallVec<A>) {
     version.prefetch();

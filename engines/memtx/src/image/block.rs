@@ -1,4 +1,4 @@
-//! Blocks: some rows of one space. What fills at least half of a window becomes one ([`window`]); the rest is compressed.
+//! Blocks of rows of one space. Rows that fill at least half a [`window`] are stored as one; others are compressed.
 //!
 //! ```text
 //!  0        4        8            12
@@ -16,10 +16,9 @@ use super::window;
 use super::{Input, kind, put_bytes};
 use crate::art::{Leaves, Versions, laid_out_bytes, lay_out};
 
-/// A compressed block is closed when it has this many bytes before compression. It is also what makes a window worth its
-/// room: half of it.
+/// The uncompressed size at which a compressed block is closed. It is also the minimum fill of a window: half its size.
 pub(super) const BLOCK_BYTES_MIN: usize = 128 << 10;
-/// A row that takes more does not go into a window, which could be left with a hole of that size.
+/// Larger rows do not go into windows, where they could leave a hole of that size.
 const WINDOW_ROW_BYTES_MAX: usize = 8 << 10;
 /// zstd's level: the fastest that compresses. Checkpoints share two cores with the database.
 const ZSTD_LEVEL: i32 = 1;
@@ -27,7 +26,7 @@ const ZSTD_LEVEL: i32 = 1;
 /// Bytes before the compressed part.
 const HEAD_BYTES: usize = 12;
 
-/// Rows on their way into a block of one space.
+/// The rows of a block that is being built.
 pub(super) struct RawBlock {
     space: SpaceId,
     /// The rows' timestamp.
@@ -45,7 +44,7 @@ impl RawBlock {
         Self { space, at, versions, rows: 0, first_key: Vec::new(), has_large_row: false }
     }
 
-    /// Does this row go into this block? The first one always does.
+    /// Returns whether the row fits into this block. The first row always does.
     pub(super) fn has_room(&self, key: &[u8], row: &[u8]) -> bool {
         let bytes = laid_out_bytes(key.len(), row.len());
         if self.has_large_row || bytes > WINDOW_ROW_BYTES_MAX {
@@ -68,7 +67,7 @@ impl RawBlock {
         self.rows == 0
     }
 
-    /// Is it to be a window?
+    /// Returns whether the block is stored as a window.
     fn fills_window(&self) -> bool {
         !self.has_large_row && self.versions.len() >= BLOCK_BYTES_MIN
     }
@@ -142,7 +141,7 @@ impl BlockReader {
         Ok(Self { raw: Vec::new(), decompressor: zstd::bulk::Decompressor::new()? })
     }
 
-    /// Decodes the payload of the block that the footer calls `entry` of `space`; its rows get the timestamp `at`.
+    /// Decodes a block and checks it against its footer `entry`. Its rows get the timestamp `at`.
     pub(super) fn read(
         &mut self,
         payload: &[u8],

@@ -1,13 +1,12 @@
-//! Cover notes: an image is still right although the log went on.
+//! Cover files, which extend the log position that an unchanged checkpoint covers.
 //!
-//! The log is shared. When only other engines were written to since the newest image, a checkpoint has nothing to save and
-//! yet must let the log be cut. Then it notes, in a file of its own, that the image covers more of the log than it
-//! says.
+//! The log is shared. If only other engines were written since the last checkpoint, memtx has nothing to save but must
+//! still allow log truncation. It then records the later position in a small separate file.
 //!
 //! ```text
 //!  0         8         12        16        24        32        40    44     48
 //! +---------+---------+---------+---------+---------+---------+-----+------+
-//! | CAIRNCOV| version | crc0-12 |  image  | covered | covered | crc | zero |     NNN.cover, NNN = image's index
+//! | CAIRNCOV| version | crc0-12 |  file   | covered | covered | crc | zero |   NNN.cover, for NNN.image
 //! |         |         |         |  index  |  index  |   at    | 0-40|      |
 //! +---------+---------+---------+---------+---------+---------+-----+------+
 //! ```
@@ -18,12 +17,12 @@ use super::preamble::{FORMAT_VERSION, PREAMBLE_BYTES, PreambleError, decode_numb
 
 const MAGIC: &[u8; 8] = b"CAIRNCOV";
 
-/// What a cover note says.
+/// The contents of a cover file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CoverNote {
-    /// The image that it is about.
+    /// The index in the name of the checkpoint file.
     pub(super) image: LogIndex,
-    /// What that image covers by now.
+    /// The position that this checkpoint now covers.
     pub(super) covered: Persisted,
 }
 

@@ -1,18 +1,18 @@
-//! Windows that have become half empty are given up.
+//! Evacuation of mapped windows that are at least half empty.
 //!
-//! A row that is updated leaves its window, and its room there is lost until the last row of the window has left. So the
-//! writer looks at some windows now and then, and moves the rows of one that is at most half full to memory of their
-//! own. What the windows of an image hold back is then never more than what lives in them.
+//! An updated row leaves a hole in its window until the window's last row is gone. The writer therefore checks some
+//! windows periodically, and moves the rows of a half-empty one to the heap. The wasted space is then never more than
+//! the live rows in the windows.
 
 use cairn_engine_api::{SpaceId, Timestamp};
 
 use super::window;
 use crate::art::{Slabs, Window};
 
-/// Windows looked at in one go.
+/// Maximum number of windows checked per call.
 const LOOKS_MAX: usize = 256;
 
-/// The windows of the image that an engine started with.
+/// The windows of the checkpoint that the engine loaded at startup.
 #[derive(Debug)]
 pub(crate) struct Windows {
     slabs: Slabs,
@@ -20,7 +20,7 @@ pub(crate) struct Windows {
     at: Timestamp,
     /// Those that may still hold rows.
     left: Vec<Filled>,
-    /// Which one is looked at next.
+    /// The next window to check.
     next: usize,
 }
 
@@ -44,7 +44,7 @@ impl Windows {
         Self { slabs, at, left, next: 0 }
     }
 
-    /// Looks at some windows. One that is half empty is given to the caller and not looked at again.
+    /// Checks some windows, and returns one that is half empty. It is not checked again.
     pub(crate) fn next_sparse(&mut self) -> Option<Sparse> {
         for _ in 0..LOOKS_MAX.min(self.left.len()) {
             if self.next >= self.left.len() {
@@ -57,7 +57,7 @@ impl Windows {
                     self.left.swap_remove(self.next);
                     return Some(Sparse { space, window, at: self.at });
                 }
-                // All its rows have left by themselves.
+                // All its rows have already been replaced.
                 None => {
                     self.left.swap_remove(self.next);
                 }
@@ -68,7 +68,7 @@ impl Windows {
 }
 
 impl Sparse {
-    /// The keys that it was loaded with, and where their versions stand, or stood.
+    /// Iterates over the keys that it was loaded with and the addresses of their original versions.
     pub(crate) fn keys(&self) -> impl Iterator<Item = (&[u8], *const u8)> {
         window::rows(&self.window, self.at).map(|version| (version.key, version.whole.as_ptr()))
     }

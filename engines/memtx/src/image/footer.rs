@@ -20,7 +20,7 @@ pub(super) struct Footer {
     pub(super) spaces: Vec<SpaceEntry>,
 }
 
-/// One space of an image.
+/// One space of a checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct SpaceEntry {
     pub(super) id: SpaceId,
@@ -74,7 +74,8 @@ impl Footer {
         input.is_empty().then_some(Self { spaces })
     }
 
-    /// Do the blocks lie one behind the other from `start` to `end`, windows at the next page, and do the counts agree?
+    /// Returns whether the blocks are contiguous from `start` to `end`, with windows page-aligned, and the row counts
+    /// agree.
     pub(super) fn is_consistent(&self, start: u64, end: u64) -> bool {
         let mut offset = start;
         for space in &self.spaces {
@@ -89,13 +90,13 @@ impl Footer {
                 return false;
             }
         }
-        // By number, which is what the engine finds spaces by: an image holds spaces of one engine.
+        // A checkpoint holds the spaces of one engine, sorted by number.
         let by_number =
             |a: &SpaceEntry, b: &SpaceEntry| a.id.engine() == b.id.engine() && a.id.number() < b.id.number();
         offset == end && self.spaces.is_sorted_by(by_number)
     }
 
-    /// The pieces of the file before windows that belong to nothing, where blocks begin at `start`.
+    /// Iterates over the padding before windows. The first block starts at `start`.
     pub(super) fn gaps(&self, start: u64) -> impl Iterator<Item = std::ops::Range<u64>> {
         let blocks = self.spaces.iter().flat_map(|space| &space.blocks);
         let gaps = blocks.scan(start, |end, block| {
@@ -136,9 +137,9 @@ impl BlockEntry {
 }
 
 impl BlockEntry {
-    /// Where it begins behind what ends at `offset`.
+    /// Returns where this block starts if the previous one ends at `offset`.
     pub(super) fn begin_behind(&self, offset: u64) -> u64 {
-        // A sum that is too large for 64 bits is no offset of a file; it is told by not being equal to one.
+        // On overflow, return 0, which matches no valid block offset.
         if self.kind == kind::WINDOW { offset.checked_next_multiple_of(PAGE_BYTES).unwrap_or(0) } else { offset }
     }
 

@@ -1,10 +1,10 @@
-//! Threads that seal blocks (compress them, compute checksums), while the calling thread walks over the rows and writes what is ready.
+//! Worker threads that compress and checksum blocks while the calling thread reads rows and writes finished frames.
 //!
 //! ```text
 //!   rows --> block n --> lane n mod 2: seal --> frame n --> file
 //! ```
-//! Frames come back in the order of their blocks, so that a file's bytes do not depend on which thread was faster. The
-//! threads never touch the disk, and have the calling thread's priority.
+//! Frames are returned in block order, so the file's contents are deterministic. The workers do no I/O and have the
+//! calling thread's priority.
 
 use std::io;
 use std::sync::mpsc;
@@ -16,10 +16,10 @@ use super::block::{BlockWriter, RawBlock, Sealed};
 
 /// Threads that seal. Compressing takes about twice the time of walking and writing.
 const LANES: usize = 2;
-/// Blocks that are with one thread at most.
+/// Maximum number of blocks in flight per worker.
 const AHEAD: usize = 8;
 
-/// The threads, and the blocks under way.
+/// The workers and the blocks in flight.
 pub(super) struct Lanes {
     lanes: Vec<Lane>,
     given: usize,
@@ -32,25 +32,25 @@ struct Lane {
 }
 
 impl Lanes {
-    /// Starts the threads, which end when this is dropped. Errors: the system gives no thread, or no memory.
+    /// Starts the workers, which exit when this is dropped.
     pub(super) fn start<'scope>(scope: &'scope Scope<'scope, '_>, seed: FrameSeed) -> io::Result<Self> {
         let lanes = (0..LANES).map(|_| Lane::start(scope, BlockWriter::new(seed)?)).collect::<io::Result<_>>()?;
         Ok(Self { lanes, given: 0, taken: 0 })
     }
 
-    /// Must a frame be taken before the next block is given?
+    /// Returns whether a frame must be taken before the next block is submitted.
     pub(super) fn is_full(&self) -> bool {
         self.given - self.taken == LANES * AHEAD
     }
 
-    /// Hands over a block. Does not wait where it is not full.
+    /// Submits a block. Does not block unless [`Self::is_full`].
     pub(super) fn give(&mut self, block: RawBlock) {
-        // A thread that has died says so when its frame is taken.
+        // A dead worker is reported when its frame is taken.
         let _ = self.lanes[self.given % LANES].blocks.send(block);
         self.given += 1;
     }
 
-    /// The next frame in the order of the blocks; waits for it. `None`: no block is under way.
+    /// Waits for the next frame in block order. Returns `None` if no block is in flight.
     pub(super) fn take(&mut self) -> Option<io::Result<Sealed>> {
         if self.taken == self.given {
             return None;
@@ -67,7 +67,7 @@ impl Lane {
         let (ready, frames) = mpsc::sync_channel(AHEAD);
         let work = move || {
             for block in given {
-                // Nobody listens any more: the image has failed.
+                // The receiver is gone because the checkpoint has failed.
                 if ready.send(writer.seal(block)).is_err() {
                     return;
                 }
@@ -87,7 +87,7 @@ mod tests {
 
     fn block(number: u64) -> RawBlock {
         let mut block = RawBlock::new(SpaceId::new(MEMTX_CODE, 1), Timestamp(1));
-        // Blocks of unlike sizes: a later one is ready before an earlier one.
+        // Vary the sizes, so that later blocks finish before earlier ones.
         for row in 0..1 + (number * 37 % 50) * 100 {
             block.push(&(number << 32 | row).to_be_bytes(), &[7; 40]);
         }

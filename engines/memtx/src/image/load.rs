@@ -1,4 +1,4 @@
-//! Loading an image into trees: threads map or decode blocks, the calling thread links them in order.
+//! Loading a checkpoint: worker threads map or decode blocks, and the calling thread links them into trees in order.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -17,7 +17,7 @@ use crate::sync::{Arc, AtomicU64, Ordering};
 
 /// Threads that read and decode.
 const THREADS: usize = 2;
-/// Windows that are mapped by one call at most: the threads wait for one another there.
+/// Maximum number of windows per mapping call, because concurrent calls serialize in the kernel.
 const RUN_MAX: usize = 16;
 /// Decoded blocks that may wait for the calling thread.
 const WAITING_MAX: usize = 16;
@@ -25,7 +25,7 @@ const WAITING_MAX: usize = 16;
 /// A block by its place in the file, decoded.
 type Decoded = (usize, Result<Leaves, EngineError>);
 
-/// All spaces of an image, and the windows that their rows stay in. `progress` is called with rows linked and rows in all.
+/// Loads all spaces and returns them with their mapped windows. `progress` receives the loaded and total row counts.
 pub(super) fn load_spaces(
     image: &ImageReader,
     ledger: &Arc<Ledger>,
@@ -60,7 +60,7 @@ pub(super) fn load_spaces(
     Ok((spaces, Windows::new(slabs, image.preamble.snapshot, windows)))
 }
 
-/// Decodes runs of blocks, whichever is next, until none is left or nobody listens any more.
+/// Decodes runs of blocks until none remain or the receiver is gone.
 fn decode_blocks(
     image: &ImageReader,
     runs: &[&[Job<'_>]],
@@ -105,7 +105,7 @@ fn link_spaces(
             rows += u64::from(block.rows);
             progress(rows, rows_in_all);
         }
-        // Also after an error: what is built so far is freed with the space.
+        // Finish the tree after an error too, so that it is freed with the space.
         let built = builder.finish(&space.tree);
         space.counts.rows.add(built.leaves);
         space.counts.versions.add(built.leaves);

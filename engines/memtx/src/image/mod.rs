@@ -1,15 +1,14 @@
-//! Images: all rows of one snapshot in one file. `docs/formats/image.md` has the byte grids.
+//! Checkpoint files (`*.image`), each with all rows of one snapshot. The format is in `docs/formats/image.md`.
 //!
 //! ```text
-//!   checkpoint:  snapshot --> cursor --> blocks --> frames on two threads --> NNN.image.tmp --sync--> rename to NNN.image --sync dir-->
-//!   open:        NNN.image --> footer --> blocks on two threads, mapped or decoded --> leaves --> builder --> trees
+//!   write:  cursor --> blocks --> frames (two threads) --> NNN.image.tmp --> sync, rename, sync directory
+//!   load:   NNN.image --> footer --> blocks, mapped or decoded (two threads) --> leaves --> builder --> trees
 //! ```
-//! Most rows go to *windows*, which are mapped into memory as they are; what would fill less than half of one, and rows of
-//! many kilobytes, to compressed blocks.
+//! Most rows are stored in *windows*, which are mapped into memory unchanged. Large rows, and remainders that would
+//! fill less than half a window, are stored in compressed blocks.
 //!
-//! An image takes its name only after every byte is durable, so a file called `*.image` is whole, or the medium has
-//! damaged it since. Damage is never repaired by taking an older image: the log before the newest one may be gone, and an
-//! older image without that log is a database with a hole in it.
+//! A file gets its final name only after it is durable, so a `*.image` file is complete unless the disk has damaged it.
+//! Recovery never falls back to an older checkpoint, because the log between the two may have been truncated.
 
 mod block;
 mod cover;
@@ -35,7 +34,7 @@ use cairn_engine_api::EngineError;
 
 use preamble::{FORMAT_VERSION, PreambleError};
 
-/// Kinds of frames in an image.
+/// The kinds of frames in a checkpoint file.
 mod kind {
     /// Rows of one space, compressed.
     pub(super) const BLOCK: u8 = 1;
@@ -45,7 +44,7 @@ mod kind {
     pub(super) const WINDOW: u8 = 3;
 }
 
-/// An error that names file and place, and says why nothing was tried instead.
+/// Builds a corruption error that names the file and offset, and explains why there is no fallback.
 fn corrupt(path: &Path, offset: u64, what: impl Display) -> EngineError {
     EngineError::Corrupt(format!(
         "{} at offset {offset}: {what}. This image is the only copy of rows whose log records may be gone, so no older \
@@ -54,7 +53,7 @@ fn corrupt(path: &Path, offset: u64, what: impl Display) -> EngineError {
     ))
 }
 
-/// The same for a file whose first bytes are wrong.
+/// Builds the error for an invalid preamble.
 fn refuse(path: &Path, error: PreambleError) -> EngineError {
     match error {
         PreambleError::Corrupt(offset, what) => corrupt(path, offset, what),
@@ -94,7 +93,7 @@ impl<'a> Input<'a> {
         Some(u64::from_le_bytes(*bytes))
     }
 
-    /// Bytes behind their length.
+    /// Reads length-prefixed bytes.
     fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = self.u32()?;
         self.take(length as usize)
@@ -105,7 +104,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Appends bytes behind their length.
+/// Appends length-prefixed bytes.
 fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     let length = u32::try_from(bytes.len()).expect("keys, rows and names are at most 1 GiB");
     out.extend_from_slice(&length.to_le_bytes());

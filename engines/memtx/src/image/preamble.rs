@@ -1,4 +1,4 @@
-//! The first and the last bytes of an image.
+//! The preamble and the trailer of a checkpoint file.
 //!
 //! ```text
 //!  0         8         12        16        24        32        40    44     48
@@ -12,8 +12,8 @@
 //! | footer offset |  crc | CIMG |     trailer, at the very end
 //! +---------------+------+------+
 //! ```
-//! The version has a checksum of its own in a place that no version of the format will move, so that a newer image is told
-//! from a damaged one. All other checksums begin at a seed taken from the preamble: no piece of another image fits.
+//! The version has its own checksum at a fixed position, so that a newer format can be distinguished from damage. All
+//! other checksums are seeded from the preamble, so that parts of another file fail them.
 
 use cairn_base::frame::FrameSeed;
 use cairn_engine_api::{LogIndex, Persisted, Timestamp};
@@ -22,18 +22,18 @@ use cairn_engine_api::{LogIndex, Persisted, Timestamp};
 pub(super) const FORMAT_VERSION: u32 = 2;
 /// Bytes before the first block.
 pub(super) const PREAMBLE_BYTES: usize = 48;
-/// Bytes behind the footer.
+/// Bytes after the footer.
 pub(super) const TRAILER_BYTES: usize = 16;
 
-/// Where the preamble's checksum stands; it covers all before it.
+/// The offset of the preamble's checksum, which covers all earlier bytes.
 const CRC_AT: usize = 40;
 const MAGIC: &[u8; 8] = b"CAIRNIMG";
 const END_MAGIC: &[u8; 4] = b"CIMG";
 
-/// What an image is of.
+/// The header of a checkpoint file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Preamble {
-    /// The format of this image.
+    /// The format version.
     pub(super) version: u32,
     /// The log is not needed up to here.
     pub(super) covered: Persisted,
@@ -61,8 +61,8 @@ impl Preamble {
         Ok(Self { version, covered, snapshot: Timestamp(snapshot) })
     }
 
-    /// What the checksums of this image begin with. The preamble's own checksum is left out of it: a CRC over bytes and
-    /// their CRC is the same for all bytes.
+    /// Returns the seed of the file's checksums. It excludes the preamble's own checksum, because the CRC of any data
+    /// followed by its CRC is a constant.
     pub(super) fn seed(&self) -> FrameSeed {
         FrameSeed::of(&self.encode()[..CRC_AT])
     }
@@ -82,7 +82,7 @@ pub(super) fn encode_numbers(magic: &[u8; 8], version: u32, numbers: [u64; 3]) -
     out.try_into().expect("8 + 4 + 4 + 3 * 8 + 4 + 4 bytes")
 }
 
-/// The version and the numbers that [`encode_numbers`] wrote behind this magic.
+/// Decodes the version and the numbers that [`encode_numbers`] wrote.
 pub(super) fn decode_numbers(magic: &[u8; 8], bytes: &[u8; PREAMBLE_BYTES]) -> Result<(u32, [u64; 3]), PreambleError> {
     if &bytes[..8] != magic {
         return Err(PreambleError::Corrupt(0, "the first bytes are not those of such a file"));
@@ -102,7 +102,7 @@ pub(super) fn decode_numbers(magic: &[u8; 8], bytes: &[u8; PREAMBLE_BYTES]) -> R
     Ok((version, [16, 24, 32].map(|at| u64_at(bytes, at))))
 }
 
-/// The last bytes of an image whose footer begins at `footer_offset`.
+/// Encodes the trailer for a footer at `footer_offset`.
 pub(super) fn encode_trailer(seed: FrameSeed, footer_offset: u64) -> [u8; TRAILER_BYTES] {
     let mut out = [0; TRAILER_BYTES];
     out[..8].copy_from_slice(&footer_offset.to_le_bytes());

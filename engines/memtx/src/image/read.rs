@@ -1,4 +1,4 @@
-//! Reading one image file: preamble, footer, single blocks.
+//! Reading one checkpoint file: the preamble, the footer and individual blocks.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,16 +16,16 @@ use crate::art::{Leaves, Slabs, WINDOW_BYTES, Window};
 /// One block to read.
 #[derive(Clone, Copy)]
 pub(super) struct Job<'f> {
-    /// How many blocks come before it in the image.
+    /// The number of earlier blocks in the file.
     pub(super) number: usize,
     pub(super) space: &'f SpaceEntry,
     pub(super) block: &'f BlockEntry,
-    /// How many windows come before it in the image.
+    /// The number of earlier windows in the file.
     pub(super) window: usize,
 }
 
 impl Job<'_> {
-    /// Are these two windows that one call can map, because they adjoin one another in the file and in memory?
+    /// Returns whether both are windows that are adjacent in the file and in memory, so that one call can map them.
     pub(super) fn adjoin(first: &Self, second: &Self) -> bool {
         first.block.kind == kind::WINDOW
             && second.block.kind == kind::WINDOW
@@ -34,7 +34,7 @@ impl Job<'_> {
     }
 }
 
-/// An image whose preamble and footer are sound.
+/// A checkpoint file with a valid preamble and footer.
 pub(super) struct ImageReader {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
@@ -46,7 +46,7 @@ pub(super) struct ImageReader {
 }
 
 impl ImageReader {
-    /// Opens an image and checks everything but the blocks.
+    /// Opens a checkpoint file and checks everything except the blocks.
     pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Self, EngineError> {
         let read_error = |error| EngineError::io(format!("read image {}", path.display()), error);
         let file = disk.open(path, OpenMode::Read).map_err(read_error)?;
@@ -71,7 +71,7 @@ impl ImageReader {
         Ok(image)
     }
 
-    /// Between blocks, in front of windows, there are zeros.
+    /// Checks that the padding before windows is zero.
     fn check_gaps(&self) -> Result<(), EngineError> {
         for gap in self.footer.gaps(PREAMBLE_BYTES as u64) {
             let bytes = self.read_bytes(gap.start, gap.end - gap.start)?;
@@ -90,19 +90,20 @@ impl ImageReader {
             .ok_or_else(|| corrupt(&self.path, offset, "the footer contradicts itself"))
     }
 
-    /// Maps windows that adjoin one another, where the system lets them be mapped and locked; otherwise there are none.
+    /// Maps adjacent windows. Returns none if they cannot be mapped and locked.
     pub(super) fn map(&self, slabs: &Slabs, run: &[Job<'_>]) -> Vec<Window> {
         let (Some(first), Some(file)) = (run.first(), self.file.raw_fd()) else { return Vec::new() };
         if first.block.kind != kind::WINDOW {
             return Vec::new();
         }
         let numbers = first.window..first.window + run.len();
-        // SAFETY: the footer says, and was held against the file's length, that the windows are there. Nobody changes an image
-        // that has its name: it is only ever removed, and a removed file stays as long as it is mapped.
+        // SAFETY: the footer lists these windows and was checked against the file's length. A checkpoint file is never
+        // modified after it gets its name, only deleted, and a deleted file persists while it is mapped.
         unsafe { slabs.map(numbers, file, first.block.offset) }.unwrap_or_default()
     }
 
-    /// Reads, checks and decodes one block. The rows of a window stay in the file if it is `mapped`, else they are copied.
+    /// Reads, checks and decodes one block. A window's rows stay in the file if it is `mapped`, and are copied
+    /// otherwise.
     pub(super) fn read_block(
         &self,
         reader: &mut BlockReader,
@@ -155,7 +156,7 @@ impl ImageReader {
     }
 
     fn read_bytes(&self, offset: u64, length: u64) -> Result<Vec<u8>, EngineError> {
-        // The length is below the file's: the trailer and the footer were held against that.
+        // The trailer and the footer were checked against the file's length, which bounds this allocation.
         let mut bytes = vec![0; usize::try_from(length).map_err(|_| self.corrupt(offset, "the length is absurd"))?];
         self.file.read_exact_at(&mut bytes, offset).map_err(|error| self.io(error))?;
         Ok(bytes)

@@ -1,4 +1,4 @@
-//! The engine's directory: which image counts, and how the next one takes its place.
+//! The checkpoint directory: finding the newest checkpoint and replacing it atomically.
 
 use std::path::{Path, PathBuf};
 
@@ -21,16 +21,16 @@ const SUFFIX: &str = ".image";
 const COVER_SUFFIX: &str = ".cover";
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
-/// The images of one engine.
+/// The checkpoint files of one engine.
 #[derive(Debug)]
 pub(crate) struct ImageStore {
     disk: std::sync::Arc<dyn Disk>,
     dir: PathBuf,
-    /// The index in the newest image's name: what it covered when it was written.
+    /// The index in the newest file's name, which is what it covered when it was written.
     image: LogIndex,
-    /// What it covers by now.
+    /// The position that it covers now, including its cover file.
     newest: Persisted,
-    /// Bytes of the newest image.
+    /// The size of the newest file.
     bytes: u64,
 }
 
@@ -38,12 +38,12 @@ pub(crate) struct ImageStore {
 pub(crate) struct Loaded {
     pub(crate) spaces: Vec<Arc<Space>>,
     pub(crate) covered: Persisted,
-    /// Where rows stay in the image; `None` without an image.
+    /// The mapped windows, or `None` without a checkpoint.
     pub(crate) windows: Option<Windows>,
 }
 
 impl ImageStore {
-    /// Opens the directory, which comes into being if absent, and loads the newest image.
+    /// Opens or creates the directory and loads the newest checkpoint.
     pub(crate) fn open(
         disk: std::sync::Arc<dyn Disk>,
         dir: PathBuf,
@@ -54,13 +54,13 @@ impl ImageStore {
         disk.create_dir_all(&dir).map_err(|error| EngineError::io(context("create"), error))?;
         let names = disk.list(&dir).map_err(|error| EngineError::io(context("list"), error))?;
         for name in names.iter().filter(|name| name.ends_with(TEMPORARY_SUFFIX)) {
-            // A checkpoint that a crash cut off. It never counted.
+            // An incomplete checkpoint left by a crash.
             disk.remove(&dir.join(name)).map_err(|error| EngineError::io(context("clean"), error))?;
         }
         let newest = names.iter().filter_map(|name| index_of(name, SUFFIX)).max();
         if newest.is_some() {
-            // A process that ended between a rename and the sync of the directory, or whose sync failed, left a name that only the
-            // system's memory has. It counts from here on: the log is truncated by it.
+            // The previous process may have exited, or its sync may have failed, after the rename. The name must be
+            // durable now, because the log will be truncated on the strength of it.
             disk.sync_dir(&dir).map_err(|error| EngineError::io(context("sync"), error))?;
         }
         let mut store = Self { disk, dir, image: LogIndex::ZERO, newest: Persisted::default(), bytes: 0 };
@@ -74,12 +74,12 @@ impl ImageStore {
         Ok((store, loaded))
     }
 
-    /// What survives without the log.
+    /// Returns the log position that is durable without the log.
     pub(crate) fn newest(&self) -> Persisted {
         self.newest
     }
 
-    /// Bytes of the newest image.
+    /// Returns the size of the newest checkpoint file.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -114,8 +114,7 @@ impl ImageStore {
         Ok(note.covered)
     }
 
-    /// Writes an image of `spaces` at `snapshot` and lets it take the place of the one before. On an error the one before
-    /// still counts.
+    /// Writes a checkpoint of `spaces` at `snapshot` and replaces the previous one, which remains valid after an error.
     pub(crate) fn write(
         &mut self,
         covered: Persisted,
@@ -132,7 +131,7 @@ impl ImageStore {
         self.remove_older_images()
     }
 
-    /// Notes that the newest image holds everything up to `covered`. `false`: there is no image yet.
+    /// Records that the newest checkpoint covers `covered`. Returns `false` if there is no checkpoint yet.
     pub(crate) fn extend_cover(&mut self, covered: Persisted) -> Result<bool, EngineError> {
         if self.image == LogIndex::ZERO {
             return Ok(false);
@@ -169,12 +168,12 @@ impl ImageStore {
             Ok(written)
         };
         attempt().inspect_err(|_| {
-            // The error that matters is the first one; what is left here is removed at the next opening.
+            // Report the first error. The next startup removes any remaining file.
             let _ = self.disk.remove(temporary);
         })
     }
 
-    /// Only now, with the newest image durable under its name, the ones before are of no use.
+    /// Deletes older checkpoints. The newest one must be durable under its final name.
     fn remove_older_images(&self) -> Result<(), EngineError> {
         let error = |error| EngineError::io(format!("remove old images in {}", self.dir.display()), error);
         for name in self.disk.list(&self.dir).map_err(error)? {

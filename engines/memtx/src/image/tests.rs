@@ -1,4 +1,4 @@
-//! Images on a simulated disk: round trips, every kind of damage, crashes and failures on the way.
+//! Checkpoint files on a simulated disk: round trips, corruption, crashes and I/O errors.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ fn image_path(index: u64) -> PathBuf {
     Path::new(DIR).join(format!("{index:020}.image"))
 }
 
-/// A disk with one small image, and the rows in its space 1.
+/// Returns a disk with one small checkpoint, and the rows of its space 1.
 fn disk_with_image() -> (SimDisk, Rows) {
     let disk = SimDisk::new();
     let engine = open(&disk).expect("an empty directory opens");
@@ -101,7 +101,7 @@ fn an_image_brings_everything_back() {
     }
     assert!(matches!(again.get(space(3), b"", Timestamp::MAX, &mut Vec::new()), Err(EngineError::NoSuchSpace(_))));
     assert_eq!(again.stats(None).disk_bytes, disk.used_bytes());
-    // What the image covers is not applied a second time, what comes after is.
+    // Batches that the checkpoint covers are skipped, and later ones are applied.
     apply(&again, 9, &[Op::Delete { space: space(2), key: b"" }]);
     assert!(again.get(space(2), b"", Timestamp::MAX, &mut Vec::new()).expect("it exists"));
     apply(&again, 10, &[Op::Delete { space: space(2), key: b"" }]);
@@ -234,7 +234,7 @@ fn an_idle_engine_notes_that_its_image_still_counts() {
     let again = open(&disk).expect("image and note are sound");
     assert_eq!(again.persisted(), Persisted { index: LogIndex(8), at: Timestamp(80) });
     assert!(rows(&again, 1) == rows_before);
-    // Batches up to there were for others.
+    // The batches up to the covered index belonged to other engines.
     fill(&again, 8, 1, 5000);
     assert!(rows(&again, 1) == rows_before);
 
@@ -268,7 +268,7 @@ fn a_failed_checkpoint_leaves_the_image_before() {
         assert!(matches!(error, EngineError::Io { .. }), "fault {number}: {error}");
         assert_eq!(engine.persisted().index, LogIndex(3), "fault {number}");
         disk.set_capacity(None);
-        // The machine dies right after. (Where only the directory's sync failed the new name may live on; it is whole.)
+        // Crash immediately. If only the directory sync failed, the new, complete file may survive.
         disk.crash(&mut SimRng::new(number as u64));
         let after = open(&disk).expect("the older or the newer image counts");
         if after.persisted().index == LogIndex(3) {
@@ -294,7 +294,7 @@ fn a_crash_at_any_moment_keeps_what_was_promised() {
             let engine = open(&disk).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
             let found = engine.persisted();
             assert!(found.index >= promised.index, "seed {seed}: {promised:?} was promised, {found:?} is there");
-            // The log may be truncated by what an engine says that it has.
+            // The log may be truncated up to the position that the engine reports.
             promised = found;
             if found.index > LogIndex::ZERO {
                 let expected = found.index.0 * 7;

@@ -1,4 +1,4 @@
-//! Windows: blocks whose rows stand as they do in memory, so that they are mapped instead of decoded.
+//! Windows: blocks whose rows have their in-memory layout, so that they are mapped instead of decoded.
 //!
 //! ```text
 //!  0              16       20       24                                                    256 KiB
@@ -6,7 +6,7 @@
 //! | frame header | space  |  rows  |  version  |  version  |             |  zeros        |
 //! +--------------+--------+--------+-----------+-----------+---- ... ----+---------------+
 //! ```
-//! A window begins at a multiple of [`PAGE_BYTES`] in the file, behind zeros if need be.
+//! A window starts at a multiple of [`PAGE_BYTES`] in the file, after zero padding if necessary.
 
 use cairn_base::frame::{self, FRAME_HEADER_BYTES, FrameSeed};
 use cairn_engine_api::{SpaceId, Timestamp};
@@ -36,7 +36,7 @@ pub(super) fn seal(seed: FrameSeed, space: SpaceId, rows: u32, versions: &[u8]) 
     frame
 }
 
-/// The rows of the window that the footer calls `entry` of `space`, where they are. Its frame was checked.
+/// Checks a mapped window against its footer `entry` and returns its rows in place. The frame must be valid.
 pub(super) fn map(window: &Window, space: SpaceId, entry: &BlockEntry, at: Timestamp) -> Result<Leaves, &'static str> {
     check_head(&window.bytes()[FRAME_HEADER_BYTES..], space, entry)?;
     let leaves = window.leaves(VERSIONS_AT, entry.rows, at).ok_or("the window holds other rows than it says")?;
@@ -48,7 +48,7 @@ pub(super) fn rows(window: &Window, at: Timestamp) -> impl Iterator<Item = LaidO
     window.laid_out(VERSIONS_AT, at)
 }
 
-/// What [`map`] does, with copies from the frame's payload.
+/// Like [`map`], but copies the rows from the frame's payload.
 pub(super) fn copy(payload: &[u8], space: SpaceId, entry: &BlockEntry, at: Timestamp) -> Result<Leaves, &'static str> {
     check_head(payload, space, entry)?;
     let mut versions = Versions::of(&payload[HEAD_BYTES..], at);

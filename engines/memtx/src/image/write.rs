@@ -1,4 +1,4 @@
-//! Writing one image file.
+//! Writing one checkpoint file.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -19,18 +19,18 @@ use crate::sync::Arc;
 
 /// Bytes gathered before they go to the disk.
 const WRITE_BYTES_MIN: usize = 1 << 20;
-/// Bytes written between two syncs: the last sync then has little left to do, and the log's syncs do not queue behind
-/// gigabytes of ours.
+/// Bytes written between two syncs. Regular syncs keep the final one short and prevent the WAL's syncs from queuing
+/// behind gigabytes of checkpoint data.
 const SYNC_BYTES: u64 = 8 << 20;
 
-/// An image file being written.
+/// A checkpoint file that is being written.
 struct ImageFile<'a> {
     file: &'a dyn DiskFile,
     path: &'a Path,
     seed: FrameSeed,
     lanes: Lanes,
     footer: Footer,
-    /// The space, by its place in the footer, of each block under way.
+    /// For each block in flight, the index of its space in the footer.
     places: VecDeque<usize>,
     buffer: Vec<u8>,
     /// Bytes handed to the disk.
@@ -38,8 +38,8 @@ struct ImageFile<'a> {
     synced: u64,
 }
 
-/// Writes the rows of `spaces` visible at the preamble's snapshot, makes them durable, and says how long the file is.
-/// The caller sees to it that the snapshot stays readable.
+/// Durably writes the rows of `spaces` that are visible at the preamble's snapshot, and returns the file's length. The
+/// caller must protect that snapshot from garbage collection.
 pub(super) fn write_image(
     file: &dyn DiskFile,
     path: &Path,
@@ -69,7 +69,7 @@ pub(super) fn write_image(
 }
 
 impl ImageFile<'_> {
-    /// Says how many rows there were.
+    /// Writes one space and returns its row count.
     fn write_space(
         &mut self,
         space: &Arc<Space>,
@@ -98,7 +98,7 @@ impl ImageFile<'_> {
         Ok(rows)
     }
 
-    /// Lets a block be sealed; writes an earlier one where too many are under way.
+    /// Submits a block for compression, after writing an earlier one if too many are in flight.
     fn give(&mut self, place: usize, block: RawBlock) -> Result<(), EngineError> {
         if self.lanes.is_full() {
             self.write_next()?;

@@ -49,7 +49,7 @@ fn a_version_is_freed_once_its_last_reader_is_gone() {
         stage.put(b"k", 2, 0);
         let space = Arc::clone(&stage.space);
         loom::explore();
-        // This reader walks to the end of the chain, as a sweep or a scan of an image does.
+        // This reader walks to the end of the chain, as a sweep or a checkpoint does.
         let reader = loom::thread::spawn(move || {
             let guard = pin();
             let mut version = space.tree.find(b"k", &guard);
@@ -66,7 +66,7 @@ fn a_version_is_freed_once_its_last_reader_is_gone() {
     });
 }
 
-/// The version that the reader stands at moves to the history under it; what it leads to is trimmed and freed.
+/// The version that a reader is using moves to the history area, and its older versions are trimmed and freed.
 #[test]
 fn a_version_moves_under_its_reader() {
     explore("move to the history", || {
@@ -88,7 +88,7 @@ fn a_version_moves_under_its_reader() {
     });
 }
 
-/// A tombstone that lies in the history goes, with its key and its chunk, under a reader.
+/// A tombstone in the history area is freed with its key and its chunk while a reader is active.
 #[test]
 fn a_tombstone_of_the_history_goes_under_its_reader() {
     explore("sweep a tombstone of the history", || {

@@ -1,4 +1,4 @@
-//! How a scene is explored.
+//! Running a scenario under loom.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -6,16 +6,17 @@ use std::time::{Duration, Instant};
 
 use crate::sync::release_kept;
 
-/// Times that a running thread is stopped for another one, in one execution. Bugs that need more are rare (Musuvathi and
-/// Qadeer, PLDI 2007: most need two).
+/// Maximum number of preemptions per execution. Bugs that need more than two are rare (Musuvathi and Qadeer, PLDI
+/// 2007).
 const PREEMPTIONS: usize = 2;
-/// Steps of one execution: far above what any scene takes.
+/// Maximum number of steps per execution, far above what any scenario needs.
 const BRANCHES_MAX: usize = 100_000;
 
-/// Runs `scene` in every way. A scene says when its threads begin and stop racing: [`loom::explore`],
+/// Runs `scene` in every interleaving. It marks its concurrent part with [`loom::explore`] and
 /// [`loom::stop_exploring`].
 ///
-/// `CAIRN_PREEMPTIONS=n` explores deeper, `CAIRN_MODEL_SECONDS=n` ends each scene after that time, and says so.
+/// `CAIRN_PREEMPTIONS=n` changes the preemption bound. `CAIRN_MODEL_SECONDS=n` limits the time per scenario, and the
+/// output reports a cutoff.
 pub(super) fn explore(name: &str, scene: impl Fn() + Send + Sync + 'static) {
     let mut builder = loom::model::Builder::new();
     builder.max_branches = BRANCHES_MAX;

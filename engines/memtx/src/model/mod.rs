@@ -1,11 +1,11 @@
-//! The publish and reclaim protocol under loom: every interleaving of a writer and a reader, up to a number of preemptions,
-//! and for every load every value that the memory model allows.
+//! Model checking of the publish and reclaim protocol with loom. It explores every interleaving of a writer and a
+//! reader up to a preemption bound, and every value that the memory model allows for each load.
 //!
-//! The code is the crate's own, with crossbeam-epoch's own loom support below it. What a reader may read without an atomic
-//! (prefixes, keys, rows, timestamps) is watched by a `Witness` in each header: a read that races its writing or its
-//! freeing panics, and so does a wrong answer.
+//! The tests run the production code, with crossbeam-epoch's loom support. An `AccessCheck` in each header tracks the
+//! non-atomic data (prefixes, keys, rows and timestamps), and panics if a read races with its initialization or
+//! freeing.
 //!
-//! `make model` runs the scenes, and then again with planted bugs (`planted.rs`), each of which must be noticed.
+//! `make model` runs the scenarios, and then runs them with deliberate bugs (`planted.rs`), which must all be detected.
 
 mod chains;
 mod cursors;

@@ -1,6 +1,5 @@
-//! Deliberate bugs: loom must notice each. A model that fails ends its whole process (what it holds cannot be dropped any
-//! more), so each bug has a run of its own: `scripts/check-memory model` switches it on by `CAIRN_FAULT`, and requires the
-//! run to fail with the right words.
+//! Deliberate bugs that loom must detect. A failing model aborts its process, so each bug needs its own run:
+//! `scripts/check-memory model` selects it with `CAIRN_FAULT` and requires the expected failure message.
 
 use cairn_base::fault::switch_from_environment;
 
@@ -16,7 +15,7 @@ fn scene(guard: fn() -> Option<Guard>) {
         loom::explore();
         let reader = loom::thread::spawn(move || {
             let guard = guard();
-            // SAFETY: none where there is no guard, that is the bug; but under loom freed memory is kept.
+            // SAFETY: this is deliberately unsound without a guard, but under loom freed memory is retained.
             let guard = guard.as_ref().unwrap_or(unsafe { unprotected() });
             assert_eq!(get(&space, b"ab", 1, guard), Some(row(b"ab", 1)), "a row of the snapshot");
         });
@@ -49,7 +48,7 @@ fn small_scene() {
     });
 }
 
-/// Green without `CAIRN_FAULT`.
+/// Passes unless `CAIRN_FAULT` is set.
 #[test]
 fn a_bug_of_the_environment() {
     switch_from_environment("CAIRN_FAULT").expect("CAIRN_FAULT names a deliberate bug");

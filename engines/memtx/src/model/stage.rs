@@ -9,7 +9,7 @@ use crate::ledger::Ledger;
 use crate::space::Space;
 use crate::sync::{Arc, Guard, pin};
 
-/// Collections after which everything that nobody sees is free.
+/// The number of collections after which all unreachable memory is free.
 const RECLAIMS: usize = 4;
 
 /// The writer's side.
@@ -18,7 +18,7 @@ pub(super) struct Stage {
     ledger: Arc<Ledger>,
     bin: Bin,
     history: History,
-    /// Is an old snapshot open? Then superseded versions move to the history.
+    /// Whether an old snapshot is open, so that superseded versions move to the history area.
     pub(super) has_old_snapshot: bool,
 }
 
@@ -75,14 +75,14 @@ impl Stage {
         self.bin.free_some(usize::MAX);
     }
 
-    /// The scene is over, its readers are gone: everything that is not in the tree must come back.
+    /// Ends the scenario after its readers have finished, and checks that all memory outside the tree is freed.
     pub(super) fn end(mut self) {
         for _ in 0..RECLAIMS {
             // A joined thread may still have to leave the epoch collector.
             loom::thread::yield_now();
             self.reclaim();
         }
-        // Its last chunk.
+        // Frees the last chunk of the history area.
         self.history = History::new(Arc::clone(&self.ledger));
         assert_eq!(self.ledger.used(), self.space.counts.bytes(), "memory is lost, or counted wrong");
     }

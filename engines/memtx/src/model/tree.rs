@@ -1,4 +1,4 @@
-//! A reader descends while the writer replaces the node that it stands in.
+//! A reader descends while the writer replaces the node that it is in.
 
 use super::explore::explore;
 use super::stage::{Stage, get, row};

@@ -1,8 +1,7 @@
-//! A counted reference whose every order a checker sees.
+//! A minimal `Arc` whose memory ordering is visible to the checkers.
 //!
-//! `std::sync::Arc` orders the last drop by a fence in code that ThreadSanitizer does not understand (fences) or does not
-//! see (std is not instrumented), and loom sees neither. This one does the same with acquire-release counting on the
-//! crate's own atomics. It has what the crate uses of std's, and no more.
+//! `std::sync::Arc` orders the last drop with a fence inside std, which neither ThreadSanitizer nor loom can see. This
+//! one uses acquire-release operations on the crate's own atomics.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -17,7 +16,7 @@ use loom::sync::atomic::AtomicUsize;
 #[cfg(not(cairn_loom))]
 use std::sync::atomic::AtomicUsize;
 
-/// See the head of this file.
+/// See the module documentation.
 pub(crate) struct Arc<T> {
     raw: NonNull<Counted<T>>,
     owns: PhantomData<Counted<T>>,

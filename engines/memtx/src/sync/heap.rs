@@ -13,8 +13,7 @@ pub(crate) use kept::{alloc, dealloc, map, map_file, map_over, reserve, unmap, w
 #[cfg(all(test, cairn_loom))]
 pub(crate) use kept::release_kept;
 
-/// Memory that an allocator must not keep. What is unmapped is back with the system at once, and as no allocator has asked
-/// for huge pages there, the system puts none in its place.
+/// Memory that bypasses the allocator. Unmapping returns it to the OS immediately, and it is not backed by huge pages.
 #[cfg(not(cairn_loom))]
 mod pages {
     use std::alloc::Layout;
@@ -32,7 +31,7 @@ mod pages {
         if raw == libc::MAP_FAILED { None } else { NonNull::new(raw.cast()) }
     }
 
-    /// Addresses with nothing behind them, of this size and alignment; `None` when the system has none.
+    /// Reserves address space of this size and alignment without memory. Returns `None` on failure.
     pub(crate) fn reserve(layout: Layout) -> Option<NonNull<u8>> {
         let bytes = layout.size() + layout.align();
         // SAFETY: as in `map`.
@@ -50,18 +49,18 @@ mod pages {
         }
     }
 
-    /// Puts fresh pages behind reserved addresses. `false`: the system has none.
+    /// Maps zeroed pages at reserved addresses. Returns `false` on failure.
     ///
     /// # Safety
-    /// The addresses are the caller's, from [`reserve`], and nothing is behind them.
+    /// The caller owns the addresses, which came from [`reserve`] and have nothing mapped.
     pub(crate) unsafe fn map_over(raw: NonNull<u8>, bytes: usize) -> bool {
         let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, ANONYMOUS | libc::MAP_FIXED);
-        // SAFETY: as the caller promised: what is replaced is the reservation.
+        // SAFETY: the caller guarantees that this replaces only the reservation.
         unsafe { libc::mmap(raw.as_ptr().cast(), bytes, access, kind, -1, 0) != libc::MAP_FAILED }
     }
 
-    /// Puts a piece of a file behind reserved addresses, for reading, and locks it there: it is in memory from now on, and
-    /// stays. `false`: the system does not allow it, or cannot read the file; then nothing is behind the addresses.
+    /// Maps part of a file read-only at reserved addresses and locks it in memory. Returns `false`, with nothing
+    /// mapped, if that is not permitted or the file cannot be read.
     ///
     /// # Safety
     /// As for [`map_over`], and the file's piece does not change as long as it is mapped.
@@ -81,25 +80,25 @@ mod pages {
         true
     }
 
-    /// Takes away what is behind reserved addresses; they stay reserved.
+    /// Unmaps the memory at reserved addresses, which remain reserved.
     ///
     /// # Safety
-    /// The addresses are the caller's, from [`reserve`], and nobody uses what is behind them any more.
+    /// The caller owns the addresses, which came from [`reserve`], and their memory is no longer used.
     pub(crate) unsafe fn withdraw(raw: NonNull<u8>, bytes: usize) {
         let kind = ANONYMOUS | libc::MAP_NORESERVE | libc::MAP_FIXED;
-        // SAFETY: as the caller promised. The system may refuse to split a mapping when a process has too many; then the
-        // pages go with the whole reservation.
+        // SAFETY: guaranteed by the caller. The OS may refuse to split a mapping if the process has too many; the pages
+        // are then released with the whole reservation.
         unsafe { libc::mmap(raw.as_ptr().cast(), bytes, NO_ACCESS, kind, -1, 0) };
     }
 
     /// Gives pages back.
     ///
     /// # Safety
-    /// They came from [`map`] with this layout, and nobody uses them any more.
+    /// They came from [`map`] with this layout and are no longer used.
     pub(crate) unsafe fn unmap(raw: NonNull<u8>, layout: Layout) {
         let raw = raw.as_ptr().cast();
-        // SAFETY: as the caller promised. The system may refuse to split a mapping when a process has too many; then the
-        // address stays taken, and the memory goes back all the same.
+        // SAFETY: guaranteed by the caller. The OS may refuse to split a mapping if the process has too many; the
+        // addresses then stay in use, but the memory is still released.
         unsafe {
             if libc::munmap(raw, layout.size()) != 0 {
                 libc::madvise(raw, layout.size(), libc::MADV_DONTNEED);
@@ -108,8 +107,8 @@ mod pages {
     }
 }
 
-/// Under loom freed memory stays as it is until the execution is over, so that a reader who comes too late finds a
-/// [`super::Witness`] that says so, instead of whatever the allocator put there.
+/// Under loom, freed memory is retained until the execution ends, so that a late reader reliably finds an ended
+/// [`super::Witness`].
 #[cfg(cairn_loom)]
 mod kept {
     use std::alloc::Layout;
@@ -132,7 +131,7 @@ mod kept {
         KEPT.with_borrow_mut(|kept| kept.push((raw, layout)));
     }
 
-    /// Stands in for pages of the system.
+    /// Replaces OS pages with a heap allocation.
     pub(crate) fn map(layout: Layout) -> Option<NonNull<u8>> {
         // SAFETY: only layouts of whole pages are asked for.
         NonNull::new(unsafe { alloc(layout) })
@@ -143,11 +142,11 @@ mod kept {
     /// # Safety
     /// It came from [`map`] with this layout.
     pub(crate) unsafe fn unmap(raw: NonNull<u8>, layout: Layout) {
-        // SAFETY: as the caller promised.
+        // SAFETY: guaranteed by the caller.
         unsafe { dealloc(raw.as_ptr(), layout) };
     }
 
-    /// No addresses: under loom no image is ever loaded.
+    /// Always fails, because no checkpoint is loaded under loom.
     pub(crate) fn reserve(_layout: Layout) -> Option<NonNull<u8>> {
         None
     }

@@ -1,16 +1,16 @@
-//! The only door to atomics, locks, epochs and raw memory, so that a checker stands in for them by changing these files
-//! alone. The rest of the crate is the same, to the byte, in every build.
+//! The crate's only access to atomics, locks, epochs and raw memory. Checkers substitute these primitives here, and the
+//! rest of the crate is identical in every build.
 //!
 //! ```text
-//!                    normal build      cfg(cairn_tsan)                 cfg(cairn_loom)
-//!   atomics          std               std                             loom's: every order and every stale value allowed
-//!   Arc, Once, lock  std               with orders that a checker      as under cairn_tsan; locks are std's, the models
-//!                                      sees (std is not instrumented)  take none
-//!   epochs           crossbeam-epoch   the same (it knows the checker) the same, built on loom
-//!   raw memory       allocator, system the same                        kept until the execution is over
-//!   Witness          nothing           nothing                         panics on a read that races a write or a free
+//!                    normal build      cfg(cairn_tsan)            cfg(cairn_loom)
+//!   atomics          std               std                        loom's
+//!   Arc, OnceLock    std               instrumented versions      instrumented versions
+//!   lock             std               spins on try_lock          std; the models take no locks
+//!   epochs           crossbeam-epoch   crossbeam-epoch            crossbeam-epoch built on loom
+//!   raw memory       allocator, OS     allocator, OS              retained until the execution ends
+//!   AccessCheck      no-op             no-op                      panics if a read races a write or a free
 //! ```
-//! What the checkers found and what they cannot see: `docs/concurrency.md`.
+//! `docs/testing.md` describes the checkers and their limits.
 
 #[cfg(any(cairn_loom, cairn_tsan))]
 mod arc;
@@ -42,14 +42,13 @@ pub(crate) use heap::release_kept;
 pub(crate) use heap::{Layout, alloc, dealloc, handle_alloc_error, map, map_file, map_over, reserve, unmap, withdraw};
 pub(crate) use witness::Witness;
 
-/// Locks, going on after another thread's panic: the writer's state is only changed by steps that keep it whole.
+/// Locks a mutex, ignoring poisoning: every step leaves the writer's state consistent.
 #[cfg(not(cairn_tsan))]
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// The same for ThreadSanitizer, which sees the locking of a free mutex (inlined here) but not the waiting for a busy one
-/// (inside std).
+/// The variant for ThreadSanitizer, which sees an uncontended lock (inlined) but not a contended one (inside std).
 #[cfg(cairn_tsan)]
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     use std::sync::TryLockError;
@@ -62,7 +61,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     }
 }
 
-/// Waits for threads of a scope. The scope would wait, too, but ThreadSanitizer does not see that (it happens inside std).
+/// Joins scoped threads explicitly, because ThreadSanitizer does not see the scope's implicit join inside std.
 pub(crate) fn join(threads: Vec<std::thread::ScopedJoinHandle<'_, ()>>) {
     for thread in threads {
         if let Err(panic) = thread.join() {

@@ -1,14 +1,14 @@
-//! A cell that is filled once, by one thread, whose every order a checker sees: `std::sync::OnceLock` publishes its content
-//! inside std, which is not instrumented. It has what the crate uses of std's, and no more.
+//! A minimal single-writer `OnceLock` whose memory ordering is visible to the checkers. The standard one publishes its
+//! value inside std, which is not instrumented.
 
 use std::ptr;
 
 use super::{AtomicPtr, Ordering};
 
-/// See the head of this file.
+/// See the module documentation.
 pub(crate) struct OnceLock<T>(AtomicPtr<T>);
 
-// SAFETY: as for std's: it gives shared references to T on every thread, and a T may be made on one and dropped on another.
+// SAFETY: as for std's: it shares T between threads, and T may be created on one thread and dropped on another.
 unsafe impl<T: Send + Sync> Sync for OnceLock<T> {}
 // SAFETY: it owns its T.
 unsafe impl<T: Send> Send for OnceLock<T> {}
@@ -38,7 +38,7 @@ impl<T> Drop for OnceLock<T> {
     fn drop(&mut self) {
         let raw = self.0.load(Ordering::Acquire);
         if !raw.is_null() {
-            // SAFETY: it came from the Box of `get_or_init`, and nobody else has the cell any more.
+            // SAFETY: it came from the Box of `get_or_init`, and `&mut self` proves exclusive access.
             drop(unsafe { Box::from_raw(raw) });
         }
     }

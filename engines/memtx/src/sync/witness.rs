@@ -1,9 +1,8 @@
-//! Stands in for the bytes of a node or a version that are constant after publication.
+//! Race detection for the bytes of a node or a version that are constant after publication.
 //!
-//! Those bytes are plain memory, which loom does not watch. Each header carries a witness: making it is the write of those
-//! bytes, [`Witness::look`] a read of them, [`Witness::end`] their end. Under loom a look that does not happen after the
-//! making (published too early, or with too weak an order) or that does not happen before the end (freed too early)
-//! panics. In every other build a witness has no size and its methods no instructions.
+//! loom does not track plain memory, so each header contains a [`Witness`] that represents those bytes. Creating it
+//! models their write, [`Witness::look`] a read, and [`Witness::end`] their freeing. Under loom, a read panics unless
+//! it happens after the write and before the freeing. In other builds the type is empty and its methods do nothing.
 
 #[cfg(not(cairn_loom))]
 pub(crate) use nothing::Witness;
@@ -13,21 +12,21 @@ pub(crate) use watched::Witness;
 
 #[cfg(not(cairn_loom))]
 mod nothing {
-    /// See the head of this file.
+    /// See the module documentation.
     pub(crate) struct Witness;
 
     impl Witness {
-        /// The bytes are written now.
+        /// Records that the bytes are written.
         #[inline(always)]
         pub(crate) fn new() -> Self {
             Self
         }
 
-        /// They are read now.
+        /// Records that the bytes are read.
         #[inline(always)]
         pub(crate) fn look(&self) {}
 
-        /// They are gone now.
+        /// Records that the bytes are freed.
         #[inline(always)]
         pub(crate) fn end(&self) {}
     }
@@ -37,22 +36,22 @@ mod nothing {
 mod watched {
     use loom::cell::UnsafeCell;
 
-    /// See the head of this file. Holds whether the bytes are still there.
+    /// See the module documentation. Stores whether the bytes are still allocated.
     pub(crate) struct Witness(UnsafeCell<bool>);
 
     impl Witness {
-        /// The bytes are written now.
+        /// Records that the bytes are written.
         pub(crate) fn new() -> Self {
             Self(UnsafeCell::new(true))
         }
 
-        /// They are read now.
+        /// Records that the bytes are read.
         pub(crate) fn look(&self) {
             // SAFETY: loom has checked that no write races this read; freed memory is kept (`heap.rs`).
             self.0.with(|there| assert!(unsafe { *there }, "a reader is at memory that was freed"));
         }
 
-        /// They are gone now.
+        /// Records that the bytes are freed.
         pub(crate) fn end(&self) {
             // SAFETY: loom has checked that nothing races this write.
             self.0.with_mut(|there| assert!(unsafe { there.replace(false) }, "memory is freed twice"));
