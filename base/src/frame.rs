@@ -66,7 +66,7 @@ pub struct FrameHeader {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// The input ends inside the frame. Either the frame is torn or more must be read.
-    #[error("the frame is cut off: {have} of {need} bytes")]
+    #[error("the frame is truncated: {have} of {need} bytes")]
     Incomplete {
         /// Bytes of the whole frame, or of the header while the length is not known.
         need: usize,

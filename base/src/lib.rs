@@ -22,13 +22,15 @@
 //! `wal`. This crate has no threads, no global state in normal builds, and no error type that wraps other crates'
 //! errors.
 
-pub mod fate;
+mod compat;
 pub mod fault;
 pub mod frame;
 pub mod ids;
 pub mod key;
 pub mod limits;
+pub mod outcome;
 pub mod seam;
 
-pub use fate::Fate;
+pub use compat::*;
 pub use ids::{EngineCode, LogIndex, LogPlace, SpaceId, Timestamp};
+pub use outcome::CommitOutcome;

@@ -19,7 +19,7 @@ use crate::log::Log;
 
 /// A checkpoint that has begun and can be written on any thread.
 #[derive(Debug)]
-#[must_use = "nothing is written until somebody calls write"]
+#[must_use = "the checkpoint is not written until `write` is called"]
 pub struct Checkpoint {
     jobs: Vec<(Registered, Persisted)>,
     bytes: u64,
@@ -28,7 +28,7 @@ pub struct Checkpoint {
 
 /// The result of writing a checkpoint, which must be passed back to the core.
 #[derive(Debug)]
-#[must_use = "the log goes on growing until it learns of the outcome"]
+#[must_use = "the log is not truncated until the outcome is reported"]
 pub struct Written {
     covered: Result<LogIndex, CheckpointError>,
     bytes: u64,
@@ -50,7 +50,7 @@ pub enum CheckpointError {
     #[error(transparent)]
     Log(#[from] WalError),
     /// An engine could not write.
-    #[error("engine {engine} cannot write a checkpoint: {source}")]
+    #[error("engine {engine} could not write a checkpoint: {source}")]
     Engine {
         /// Its name.
         engine: &'static str,

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_for_two_writes_at_most_and_for_nobody_twice() {
+    fn waits_for_at_most_two_writes_and_once_per_client() {
         let (mut delay, begun) = delay(100 * US, 100 * US);
         let mut holds = |writers, micros| {
             delay.gathered(1, begun + micros * US);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_very_slow_disk_holds_nobody_for_long() {
+    fn the_delay_is_bounded_on_a_very_slow_disk() {
         let (mut delay, now) = delay(HELD_NANOS_MAX, US);
         delay.gathered(1, now);
         assert!(delay.holds(1, now));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_before_a_write_was_timed_or_where_nobody_shall() {
+    fn no_delay_before_the_first_timed_write_or_when_disabled() {
         for mut delay in [CommitDelay::new(true), CommitDelay { patient: false, ..delay(100 * US, 100 * US).0 }] {
             delay.gathered(1, 1 << 40);
             assert!(!delay.holds(5, 1 << 40));
@@ -209,11 +209,11 @@ mod tests {
         assert!(quick.ends_soon(now) && quick.ends_soon(now + 199 * US));
         assert!(!quick.ends_soon(now + 200 * US), "something is wrong with the disk");
         let slow = delay(QUICK_NANOS, 100 * US);
-        let nobody_shall = (CommitDelay { patient: false, ..delay(100 * US, 100 * US).0 }, now);
-        for (mut other, now) in [slow, nobody_shall] {
+        let disabled = (CommitDelay { patient: false, ..delay(100 * US, 100 * US).0 }, now);
+        for (mut other, now) in [slow, disabled] {
             other.gathered(1, now);
             assert!(!other.holds(0, now));
-            assert!(!other.ends_soon(now), "a slow disk, or nobody shall look");
+            assert!(!other.ends_soon(now), "the disk is slow or polling is disabled");
         }
     }
 }

@@ -75,8 +75,8 @@ pub enum DataDirError {
     },
     /// The log's files were removed.
     #[error(
-        "the log is gone: {} holds no file *.log, though the log had records up to {index}. Put the files back; or, to go on with \
-         what the last checkpoint kept and without everything since, remove {}",
+        "the log is missing: {} contains no *.log files, but the log had records up to {index}. Restore the files. To \
+         start from the last checkpoint instead and lose all later commits, remove {}",
         log.display(), note.display()
     )]
     LogGone {

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cairn_base::LogIndex;
 use cairn_base::seam::OpenMode;
 use cairn_txn::record::Reference;
-use cairn_txn::{Encoded, LaidBy};
+use cairn_txn::{Encoded, LargeRecordFile};
 use cairn_wal::Place;
 
 /// Bytes written per sync, so that other commits get their share of the disk.
@@ -53,7 +53,7 @@ impl LargeRecords {
 
     /// Writes an uncommitted record to a file if it has at least `bytes_min` bytes. Blocks, so it must not run on the
     /// core. After an error the record is unchanged and can be submitted to the log directly.
-    pub fn lay_by(&self, encoded: &mut Encoded, bytes_min: usize) -> io::Result<()> {
+    pub fn write_file(&self, encoded: &mut Encoded, bytes_min: usize) -> io::Result<()> {
         if encoded.record().len() < bytes_min.max(1) {
             return Ok(());
         }
@@ -75,7 +75,8 @@ impl LargeRecords {
         let inner = self.0.clone();
         // Deleting a large file is slow too, so the callback only queues it.
         let needless = move || inner.files.lock().unwrap_or_else(PoisonError::into_inner).needless.push(file);
-        let laid_by = LaidBy { file, checksum: crc32c::crc32c(encoded.record()), needless: Some(Box::new(needless)) };
+        let record_file =
+            LargeRecordFile { file, checksum: crc32c::crc32c(encoded.record()), needless: Some(Box::new(needless)) };
         let Place { disk, dir } = &self.0.place;
         let target = disk.open(&self.path(file), OpenMode::CreateNew)?;
         for (number, piece) in encoded.record().chunks(PIECE).enumerate() {
@@ -83,7 +84,7 @@ impl LargeRecords {
             target.sync_data()?;
         }
         disk.sync_dir(dir)?;
-        encoded.lay_by(laid_by);
+        encoded.set_file(record_file);
         Ok(())
     }
 

@@ -26,6 +26,7 @@
 
 mod checkpoint;
 mod commit_delay;
+mod compat;
 mod data_dir;
 mod engine;
 mod large;

@@ -143,7 +143,7 @@ impl CommitLog for LogAdapter {
             WalError::Full(failure) => CommitLogError::Full(failure.to_string()),
             WalError::RecordTooLarge { .. } => CommitLogError::Refused(error.to_string()),
             WalError::Poisoned(_) | WalError::IndexGap { .. } => {
-                CommitLogError::Failed { reason: error.to_string(), fate: error.fate() }
+                CommitLogError::Failed { reason: error.to_string(), fate: error.outcome() }
             }
         })?;
         let mut bytes = record.len() as u64;

@@ -29,7 +29,7 @@ pub enum RestoreError {
     #[error("prepared transaction has format {0}, this build reads format {VERSION}")]
     Version(u8),
     /// Its locks or reads are malformed.
-    #[error("prepared transaction is damaged at byte {0}")]
+    #[error("prepared transaction is corrupt at byte {0}")]
     Damaged(usize),
     /// Another transaction holds one of its locks.
     #[error("two prepared transactions hold the same lock")]

@@ -39,7 +39,7 @@ struct RowBuf {
 enum Source<'a> {
     Layer(&'a [u8], &'a [u8]),
     Engine,
-    Nobody,
+    Exhausted,
 }
 
 impl<'a> Merge<'a> {
@@ -69,7 +69,7 @@ impl<'a> Merge<'a> {
         }
         match self.choose()? {
             Source::Layer(key, value) => Ok(Some(Entry { key, value })),
-            Source::Nobody => Ok(None),
+            Source::Exhausted => Ok(None),
             Source::Engine => {
                 self.spare = self.ahead.take().expect("the engine's row was chosen");
                 Ok(Some(Entry { key: &self.spare.key, value: &self.spare.value }))
@@ -89,7 +89,7 @@ impl<'a> Merge<'a> {
                 (own, overlay) => own.or(overlay),
             };
             let Some(key) = layer else {
-                return Ok(if engine.is_some() { Source::Engine } else { Source::Nobody });
+                return Ok(if engine.is_some() { Source::Engine } else { Source::Exhausted });
             };
             match engine.map(|engine| self.compare(key, engine)) {
                 Some(Ordering::Greater) => return Ok(Source::Engine),

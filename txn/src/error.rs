@@ -1,6 +1,6 @@
 //! Transaction errors and their commit outcomes.
 
-use cairn_base::{EngineCode, Fate, SpaceId};
+use cairn_base::{CommitOutcome, EngineCode, SpaceId};
 use cairn_engine_api::EngineError;
 
 use crate::fetch::ReadTask;
@@ -55,12 +55,12 @@ pub enum TxnError {
         what: &'static str,
     },
     /// Not an error for the user: the engine is behind with applying. Undo the statement with
-    /// [`Shard::restart_statement`](crate::Shard::restart_statement), wait for [`Event::Applied`](crate::Event::Applied),
-    /// run it again.
+    /// [`Shard::restart_statement`](crate::Shard::restart_statement), wait for
+    /// [`Event::Applied`](crate::Event::Applied), run it again.
     #[error("engine is behind")]
     EngineBusy(EngineCode),
     /// 54000: the transaction's batch would not fit into one log record.
-    #[error("transaction writes too much: more than {limit} bytes")]
+    #[error("transaction writes exceed the limit of {limit} bytes")]
     TooLarge {
         /// Longest batch in bytes ([`cairn_base::limits::BATCH_BYTES_MAX`]).
         limit: u64,
@@ -74,8 +74,8 @@ pub enum TxnError {
     Engine(EngineError),
     /// Internal: this commit conflicts with a prepared transaction and must wait for its decision. Call
     /// [`Shard::take_unfinished`](crate::Shard::take_unfinished), wait for the ticket, then call
-    /// [`Shard::go_on`](crate::Shard::go_on).
-    #[error("a prepared transaction is not decided yet")]
+    /// [`Shard::resume_commit`](crate::Shard::resume_commit).
+    #[error("a conflicting prepared transaction has not been committed or rolled back")]
     Undecided(Ticket),
     /// 42704: nothing is prepared under this name.
     #[error("prepared transaction does not exist")]
@@ -98,7 +98,7 @@ pub enum TxnError {
         /// The cause, for the server log and the client.
         reason: String,
         /// The outcome of this transaction's commit.
-        fate: Fate,
+        fate: CommitOutcome,
     },
 }
 
@@ -122,16 +122,16 @@ impl TxnError {
             Self::Engine(EngineError::NoSuchSpace(_)) => "42P01",
             Self::LogRefused { .. } => "58000",
             Self::NotResident(_) | Self::Engine(_) => "XX000",
-            Self::Poisoned { fate: Fate::Unknown, .. } => "40003",
+            Self::Poisoned { fate: CommitOutcome::Unknown, .. } => "40003",
             Self::Poisoned { .. } => "57P01",
         }
     }
 
     /// Returns the outcome of the commit. It is unknown only after a log failure.
-    pub fn fate(&self) -> Fate {
+    pub fn outcome(&self) -> CommitOutcome {
         match self {
             Self::Poisoned { fate, .. } => *fate,
-            _ => Fate::DidNotHappen,
+            _ => CommitOutcome::DidNotHappen,
         }
     }
 

@@ -29,9 +29,9 @@
 //!
 //! One thread owns a shard, so nothing runs between a commit's validation and its publication. A serializable
 //! transaction records every key and range that it reads, all at one snapshot. At commit, the [`Validator`] checks that
-//! no later commit wrote to any of them, or at least to the columns that were read ([`Sight`]). If so, running the
-//! whole transaction at its commit would have given the same results, and its writes become visible at that same point.
-//! All transactions are therefore equivalent to a serial execution in commit order.
+//! no later commit wrote to any of them, or at least to the columns that were read ([`ColumnReadSet`]). If so, running
+//! the whole transaction at its commit would have given the same results, and its writes become visible at that same
+//! point. All transactions are therefore equivalent to a serial execution in commit order.
 //!
 //! A transaction without writes is equivalent to one that ran at its snapshot, which is a prefix of that order. It
 //! needs no validation, and the read-only anomaly cannot occur. Both the commit and the snapshot lie between a
@@ -77,30 +77,31 @@
 
 mod blocks;
 pub mod bounds;
+mod change_feed;
 mod claims;
+mod column_read_set;
+mod compat;
 mod cursor;
 mod engines;
 mod error;
 mod event;
-mod feed;
 mod fetch;
 mod locks;
 mod mode;
 mod overlay;
 mod ports;
+mod read_watermark;
 mod readset;
 pub mod record;
 mod run;
 mod shard;
-mod sieve;
-mod sight;
 mod snapshots;
-mod tide;
-mod trail;
+mod subscription;
 mod txn;
 mod validate;
 mod view;
 mod window;
+mod write_filter;
 mod writeset;
 
 // Re-exported so that callers need not depend on the engine API themselves.
@@ -108,24 +109,26 @@ pub use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp};
 pub use cairn_engine_api::{Direction, Engine, EngineError, EngineStats, Entry, KeyRange, Persisted, SpaceOptions};
 
 pub use blocks::Blocks;
+pub use change_feed::{ChangeFeed, Written};
 pub use claims::RestoreError;
+pub use column_read_set::ColumnReadSet;
+pub use compat::*;
 pub use cursor::TxnCursor;
 pub use engines::Engines;
 pub use error::{Conflict, TxnError, WaitEdge};
 pub use event::Event;
-pub use feed::{Feed, Written};
 pub use fetch::ReadTask;
 pub use locks::{Lock, LockMode, Ticket, TxnId, Wait};
 pub use mode::{Access, Isolation};
 pub use ports::{Applier, CommitLog, CommitLogError, NoApplier};
+pub use read_watermark::{ReadWatermark, SnapshotGuard};
 pub use readset::Read;
 pub use shard::{
-    AheadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, Foreign, Going, LaidBy, PrepareDraft, PreparedAt,
-    Proposal, ReplayError, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats, Unfinished,
+    BulkLoadBatch, BulkLoadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, LargeRecordFile, PrepareDraft,
+    PreparedAt, Proposal, ReplayError, ReplicatedRecord, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats,
+    Unfinished,
 };
-pub use sight::Sight;
-pub use tide::{Look, Tide};
-pub use trail::Trail;
+pub use subscription::ChangeSubscription;
 pub use txn::{SavepointId, Txn};
 pub use validate::{BackwardValidator, BlindValidator, RowsOnlyValidator, Validator};
 pub use view::{Frozen, ReadLog, SnapshotView, ViewCursor};

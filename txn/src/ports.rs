@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cairn_base::{EngineCode, Fate, LogIndex};
+use cairn_base::{CommitOutcome, EngineCode, LogIndex};
 use cairn_engine_api::Stamp;
 
 /// The commit log of one core: the WAL or a Raft group.
@@ -29,13 +29,13 @@ pub enum CommitLogError {
         /// The log's error message.
         reason: String,
         /// Whether the record may still take effect.
-        fate: Fate,
+        fate: CommitOutcome,
     },
 }
 
 /// Applies durable records to engines whose `apply` may take long
-/// ([`Capabilities::slow_apply`](cairn_engine_api::Capabilities::slow_apply)), one thread per engine, in the order given.
-/// The thread calls [`record::apply`](crate::record::apply); when it is done the core calls
+/// ([`Capabilities::slow_apply`](cairn_engine_api::Capabilities::slow_apply)), one thread per engine, in the order
+/// given. The thread calls [`record::apply`](crate::record::apply); when it is done the core calls
 /// [`Shard::applied`](crate::Shard::applied).
 pub trait Applier {
     /// Queues the part of `record` that belongs to `engine`. Never blocks.
@@ -48,6 +48,6 @@ pub struct NoApplier;
 
 impl Applier for NoApplier {
     fn submit(&mut self, _: Arc<[u8]>, engine: EngineCode, _: Stamp) {
-        panic!("engine {} applies slowly, but the shard was built without an applier", engine.0);
+        panic!("engine {} requires a background applier, but the shard has none", engine.0);
     }
 }

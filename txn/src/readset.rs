@@ -7,7 +7,7 @@ use cairn_base::SpaceId;
 use cairn_engine_api::{Direction, KeyRange};
 use rustc_hash::FxHashMap;
 
-use crate::sight::Sight;
+use crate::column_read_set::ColumnReadSet;
 
 /// One recorded read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,7 +19,7 @@ pub enum Read<'a> {
 }
 
 /// The number of recent column sets that are searched before a duplicate is stored.
-const SIGHTS_RECENT: usize = 8;
+const RECENT_COLUMN_SETS: usize = 8;
 
 /// A recorded read with its space and columns.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct Remembered<'a> {
     pub(crate) space: SpaceId,
     pub(crate) read: Read<'a>,
     /// The columns of a point read. `None` means the whole row.
-    pub(crate) sight: Option<&'a Arc<dyn Sight>>,
+    pub(crate) columns: Option<&'a Arc<dyn ColumnReadSet>>,
 }
 
 /// The reads of one transaction, in the order they were made. Keys lie in one arena.
@@ -36,7 +36,7 @@ pub(crate) struct ReadSet {
     arena: Vec<u8>,
     reads: Vec<Stored>,
     /// The column sets of point reads. They are only ever cleared together.
-    sights: Vec<Arc<dyn Sight>>,
+    column_sets: Vec<Arc<dyn ColumnReadSet>>,
     /// Incremented by each collapse, which invalidates earlier marks.
     epoch: u32,
     /// The end of the reads that a collapse produced. They are never truncated.
@@ -83,7 +83,7 @@ impl ReadSet {
         Self {
             arena: Vec::new(),
             reads: Vec::new(),
-            sights: Vec::new(),
+            column_sets: Vec::new(),
             epoch: 0,
             collapsed: ReadMark::default(),
             bytes_max,
@@ -108,14 +108,14 @@ impl ReadSet {
         self.reads[..upto].iter().map(|stored| self.resolve(stored))
     }
 
-    /// Records a read of one key, limited to the columns in `sight`.
-    pub(crate) fn point(&mut self, space: SpaceId, key: &[u8], sight: Option<&Arc<dyn Sight>>) {
-        if self.repeats(space, key, sight) {
+    /// Records a read of one key, limited to the columns in `columns`.
+    pub(crate) fn point(&mut self, space: SpaceId, key: &[u8], columns: Option<&Arc<dyn ColumnReadSet>>) {
+        if self.repeats(space, key, columns) {
             return;
         }
         let key = self.store(key);
-        let sight = sight.map(|sight| self.keep_sight(sight));
-        self.push(space, StoredRead::Point(key, sight));
+        let columns = columns.map(|columns| self.intern_column_set(columns));
+        self.push(space, StoredRead::Point(key, columns));
     }
 
     pub(crate) fn range(&mut self, space: SpaceId, range: KeyRange<'_>) {
@@ -137,9 +137,9 @@ impl ReadSet {
 
     /// Adds all reads of `other`.
     pub(crate) fn absorb(&mut self, other: &ReadSet) {
-        for Remembered { space, read, sight } in other.iter() {
+        for Remembered { space, read, columns } in other.iter() {
             match read {
-                Read::Point(key) => self.point(space, key, sight),
+                Read::Point(key) => self.point(space, key, columns),
                 Read::Range(range) => self.range(space, range),
             }
         }
@@ -161,11 +161,11 @@ impl ReadSet {
             return;
         }
         self.reads.clear();
-        self.sights.clear();
+        self.column_sets.clear();
         self.arena.clear();
         self.arena.shrink_to(4096);
         self.reads.shrink_to(256);
-        self.sights.shrink_to(256);
+        self.column_sets.shrink_to(256);
         self.collapsed = ReadMark::default();
         self.epoch = 0;
         self.collapse_at = self.bytes_max;
@@ -176,19 +176,20 @@ impl ReadSet {
     }
 
     /// Returns whether the last recorded read already covers this one.
-    fn repeats(&self, space: SpaceId, key: &[u8], sight: Option<&Arc<dyn Sight>>) -> bool {
+    fn repeats(&self, space: SpaceId, key: &[u8], columns: Option<&Arc<dyn ColumnReadSet>>) -> bool {
         let Some(Stored { space: last, what: StoredRead::Point(at, seen) }) = self.reads.last() else { return false };
-        let covers = |seen: &u32| sight.is_some_and(|sight| Arc::ptr_eq(&self.sights[*seen as usize], sight));
+        let covers =
+            |seen: &u32| columns.is_some_and(|columns| Arc::ptr_eq(&self.column_sets[*seen as usize], columns));
         *last == space && self.slice(*at) == key && seen.as_ref().is_none_or(covers)
     }
 
     /// Stores a column set if necessary and returns its index.
-    fn keep_sight(&mut self, sight: &Arc<dyn Sight>) -> u32 {
-        let recent = self.sights.iter().enumerate().rev().take(SIGHTS_RECENT);
-        let known = recent.filter(|(_, known)| Arc::ptr_eq(known, sight)).map(|(number, _)| number).next();
+    fn intern_column_set(&mut self, columns: &Arc<dyn ColumnReadSet>) -> u32 {
+        let recent = self.column_sets.iter().enumerate().rev().take(RECENT_COLUMN_SETS);
+        let known = recent.filter(|(_, known)| Arc::ptr_eq(known, columns)).map(|(number, _)| number).next();
         let number = known.unwrap_or_else(|| {
-            self.sights.push(Arc::clone(sight));
-            self.sights.len() - 1
+            self.column_sets.push(Arc::clone(columns));
+            self.column_sets.len() - 1
         });
         number as u32
     }
@@ -196,7 +197,7 @@ impl ReadSet {
     fn push(&mut self, space: SpaceId, what: StoredRead) {
         self.used = true;
         self.reads.push(Stored { space, what });
-        let bytes = self.arena.len() + size_of_val(&*self.reads) + size_of_val(&*self.sights);
+        let bytes = self.arena.len() + size_of_val(&*self.reads) + size_of_val(&*self.column_sets);
         if bytes > self.collapse_at {
             self.collapse();
         }
@@ -217,14 +218,14 @@ impl ReadSet {
     }
 
     fn resolve(&self, stored: &Stored) -> Remembered<'_> {
-        let (read, sight) = match stored.what {
-            StoredRead::Point(key, sight) => (Read::Point(self.slice(key)), sight),
+        let (read, columns) = match stored.what {
+            StoredRead::Point(key, columns) => (Read::Point(self.slice(key)), columns),
             StoredRead::Range(start, end) => {
                 let bound = |bound: Bound<Slice>| bound.map(|slice| self.slice(slice));
                 (Read::Range(KeyRange { start: bound(start), end: bound(end) }), None)
             }
         };
-        Remembered { space: stored.space, read, sight: sight.map(|number| &self.sights[number as usize]) }
+        Remembered { space: stored.space, read, columns: columns.map(|number| &self.column_sets[number as usize]) }
     }
 
     /// Replaces all reads by one covering range per space.
@@ -246,7 +247,7 @@ impl ReadSet {
             }
         }
         self.reads.clear();
-        self.sights.clear();
+        self.column_sets.clear();
         self.arena.clear();
         for (space, (start, end)) in &covers {
             let start = self.store_bound(start.as_ref().map(Vec::as_slice));

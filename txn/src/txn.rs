@@ -111,7 +111,7 @@ pub(crate) struct Statement {
     pub(crate) stale: bool,
     /// It queued for a lock.
     pub(crate) waited: bool,
-    /// Whether some of its writes were [bulk-loaded](crate::shard::ahead), so that it cannot restart.
+    /// Whether some of its writes were [bulk-loaded](crate::shard::bulk_load), so that it cannot restart.
     pub(crate) is_final: bool,
 }
 
@@ -249,8 +249,8 @@ impl State {
     }
 
     /// Returns the timestamp at which the transaction reads `space`.
-    pub(crate) fn moment(&self, space: SpaceId) -> Timestamp {
-        self.writes.moment(space, self.snapshot.at)
+    pub(crate) fn read_timestamp(&self, space: SpaceId) -> Timestamp {
+        self.writes.read_timestamp(space, self.snapshot.at)
     }
 
     /// Records that a result depended on the commit at `index`.
@@ -319,13 +319,13 @@ impl Txn {
 
     /// Returns whether rows of `space` were [bulk-loaded](crate::Shard::draft_ahead), so that [`Self::written`] does
     /// not return all of them.
-    pub fn is_ahead(&self, space: SpaceId) -> bool {
-        self.state().writes.is_ahead(space)
+    pub fn is_bulk_loaded(&self, space: SpaceId) -> bool {
+        self.state().writes.is_bulk_loaded(space)
     }
 
     /// Returns the key of the bulk-load marker row.
-    pub fn ahead_note(&self) -> Option<&[u8]> {
-        self.state().writes.ahead().map(|ahead| ahead.note.1.as_slice())
+    pub fn bulk_load_marker(&self) -> Option<&[u8]> {
+        self.state().writes.bulk_load().map(|bulk_load| bulk_load.note.1.as_slice())
     }
 
     /// Returns whether it has an open savepoint.
@@ -334,13 +334,13 @@ impl Txn {
     }
 
     /// Returns the log index of the last bulk-load record, or zero.
-    pub fn ahead_index(&self) -> LogIndex {
-        self.state().writes.ahead().map_or(LogIndex::ZERO, |ahead| ahead.index)
+    pub fn bulk_load_index(&self) -> LogIndex {
+        self.state().writes.bulk_load().map_or(LogIndex::ZERO, |bulk_load| bulk_load.index)
     }
 
     /// Returns the spaces that were bulk-loaded.
-    pub fn ahead(&self) -> &[SpaceId] {
-        self.state().writes.ahead().map_or(&[], |ahead| &ahead.spaces)
+    pub fn bulk_loaded_spaces(&self) -> &[SpaceId] {
+        self.state().writes.bulk_load().map_or(&[], |bulk_load| &bulk_load.spaces)
     }
 
     /// Iterates over the buffered writes in a range, in key order. `None` is a deletion.
@@ -372,7 +372,7 @@ impl Txn {
     /// How long [`Wait::Wait`](crate::Wait::Wait) waits at most; `None` (the default) for ever.
     pub fn set_lock_timeout(&mut self, timeout: Option<Duration>) {
         let state = self.state_mut();
-        state.locks.is_impatient = timeout.is_some_and(|timeout| timeout < DEADLOCK_TIMEOUT);
+        state.locks.has_short_timeout = timeout.is_some_and(|timeout| timeout < DEADLOCK_TIMEOUT);
         state.lock_timeout_nanos = timeout.map(|timeout| timeout.as_nanos().min(u128::from(u64::MAX)) as u64);
     }
 

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 use cairn_base::{LogIndex, SpaceId, Timestamp};
 use cairn_engine_api::{Direction, EngineError, Entry, KeyRange};
 
+use crate::change_feed::ChangeFeed;
 use crate::cursor::{Merge, Pulled};
 use crate::engines::Engines;
-use crate::feed::Feed;
 use crate::readset::ReadSet;
 use crate::writeset::WriteSet;
 
@@ -33,7 +33,7 @@ pub struct SnapshotView {
     pub(crate) at: Timestamp,
     pub(crate) own: Arc<WriteSet>,
     pub(crate) reads: Arc<ReadLog>,
-    pub(crate) feed: Option<Arc<Feed>>,
+    pub(crate) feed: Option<Arc<ChangeFeed>>,
     pub(crate) feed_wanted: Arc<AtomicBool>,
 }
 
@@ -51,7 +51,7 @@ impl SnapshotView {
     }
 
     /// Returns the change feed, or `None` if none was requested before this view was created.
-    pub fn feed(&self) -> Option<&Arc<Feed>> {
+    pub fn feed(&self) -> Option<&Arc<ChangeFeed>> {
         self.feed.as_ref()
     }
 
@@ -98,7 +98,7 @@ impl SnapshotView {
             return Ok(false);
         }
         self.reads.with(|reads| reads.point(space, key, None));
-        self.engines.of(space)?.engine.get(space, key, self.own.moment(space, self.at), out)
+        self.engines.of(space)?.engine.get(space, key, self.own.read_timestamp(space, self.at), out)
     }
 
     /// Opens a cursor over a range, in key order or against it.
@@ -112,7 +112,7 @@ impl SnapshotView {
         let engine = match self.own.has_whole(space) {
             true => None,
             false => {
-                let at = self.own.moment(space, self.at);
+                let at = self.own.read_timestamp(space, self.at);
                 Some(self.engines.of(space)?.engine.scan(space, range, at, direction)?)
             }
         };

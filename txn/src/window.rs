@@ -20,7 +20,7 @@ use rustc_hash::FxHashMap;
 use crate::bounds::{KeyBuf, raw};
 use crate::readset::Read;
 use crate::run::Run;
-use crate::sieve::Sieve;
+use crate::write_filter::RecentWriteFilter;
 
 /// Keys in the first generation.
 const GENERATION_KEYS: usize = 256;
@@ -32,7 +32,7 @@ const GENERATIONS_PER_DOUBLING: u32 = 4;
 #[derive(Debug)]
 pub struct Window {
     generations: VecDeque<Generation>,
-    sieve: Sieve,
+    write_filter: RecentWriteFilter,
     /// Commits at or below this may be missing.
     floor: Timestamp,
     /// Newest commit seen.
@@ -72,7 +72,14 @@ pub enum Change {
 
 impl Window {
     pub(crate) fn new(start: Timestamp, keys_max: usize) -> Self {
-        Self { generations: VecDeque::new(), sieve: Sieve::new(), floor: start, newest: start, keys: 0, keys_max }
+        Self {
+            generations: VecDeque::new(),
+            write_filter: RecentWriteFilter::new(),
+            floor: start,
+            newest: start,
+            keys: 0,
+            keys_max,
+        }
     }
 
     /// Returns whether a commit after `since` wrote to what `read` covers.
@@ -84,7 +91,7 @@ impl Window {
             return Change::Unknown;
         }
         if let Read::Point(key) = read
-            && !self.sieve.maybe_since(space, key, since)
+            && !self.write_filter.maybe_since(space, key, since)
         {
             return Change::None;
         }
@@ -104,7 +111,7 @@ impl Window {
 
     /// Returns `false` if the key was certainly not written after `since`.
     pub(crate) fn maybe_since(&self, space: SpaceId, key: &[u8], since: Timestamp) -> bool {
-        self.sieve.maybe_since(space, key, since)
+        self.write_filter.maybe_since(space, key, since)
     }
 
     /// Starts the commit at `at`, whose operations follow through [`Self::add`]. `observed` is whether a tracked
@@ -128,15 +135,15 @@ impl Window {
     /// Skips a commit whose writes no other transaction can read or have read.
     pub(crate) fn pass(&mut self, at: Timestamp) {
         self.newest = at;
-        self.sieve.note_any(at);
+        self.write_filter.note_any(at);
     }
 
     pub(crate) fn add(&mut self, op: &Op<'_>) {
         let at = self.newest;
         if let Op::Put { space, key, .. } | Op::Delete { space, key } = op {
-            self.sieve.note(*space, key, at);
+            self.write_filter.note(*space, key, at);
         } else {
-            self.sieve.note_any(at);
+            self.write_filter.note_any(at);
         }
         // There is no generation if no tracked snapshot is open.
         let Some(generation) = self.generations.back_mut() else { return };
@@ -159,7 +166,7 @@ impl Window {
     /// Adds a large record. Replaces [`Self::open`] and [`Self::add`].
     pub(crate) fn add_run(&mut self, run: Rc<Run>, observed: bool) {
         self.open(run.record.at, observed);
-        self.sieve.note_any(run.record.at);
+        self.write_filter.note_any(run.record.at);
         let Some(generation) = self.generations.back_mut() else { return };
         generation.keys += run.len();
         self.keys += run.len();

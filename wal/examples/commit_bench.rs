@@ -1,9 +1,9 @@
-//! What a commit costs: each device against a bare loop of `pwrite` and `fdatasync` on the same disk, in turns.
+//! Compares the commit cost of each log device with a bare loop of `pwrite` and `fdatasync` on the same disk.
 //!
 //! `cargo run --release -p cairn-wal --example commit_bench -- [directory] [milliseconds per run] [payload bytes]`
 //!
-//! Writers are closed loops: each appends its next record as soon as its last one is durable. Every figure is the median
-//! of the rounds; CPU is the whole process's, the kernel's work for it included, per commit.
+//! Each writer appends its next record as soon as its previous one is durable. Every figure is the median of the
+//! rounds. CPU is the user and kernel time of the whole process per commit.
 
 use std::collections::VecDeque;
 use std::io::Write;

@@ -36,7 +36,7 @@ impl std::str::FromStr for Durability {
 
 /// An invalid name of a durability mode.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("unknown durability \"{0}\": it is sync, os or none")]
+#[error("unknown durability \"{0}\": valid values are sync, os and none")]
 pub struct UnknownDurability(String);
 
 #[cfg(test)]
@@ -49,6 +49,6 @@ mod tests {
         assert_eq!("os".parse(), Ok(Durability::Os));
         assert_eq!("none".parse(), Ok(Durability::None));
         let error = "Sync".parse::<Durability>().expect_err("names are lower case");
-        assert_eq!(error.to_string(), "unknown durability \"Sync\": it is sync, os or none");
+        assert_eq!(error.to_string(), "unknown durability \"Sync\": valid values are sync, os and none");
     }
 }

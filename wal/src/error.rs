@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cairn_base::{Fate, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex};
 
 /// An operation on an open log failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -38,10 +38,10 @@ pub enum WalError {
 impl WalError {
     /// Returns the outcome of a record that was being appended or awaited. A rejected record had no effect. One that
     /// was in flight in a poisoned log may be found by recovery.
-    pub fn fate(&self) -> Fate {
+    pub fn outcome(&self) -> CommitOutcome {
         match self {
-            Self::Poisoned(_) => Fate::Unknown,
-            Self::Full(_) | Self::RecordTooLarge { .. } | Self::IndexGap { .. } => Fate::DidNotHappen,
+            Self::Poisoned(_) => CommitOutcome::Unknown,
+            Self::Full(_) | Self::RecordTooLarge { .. } | Self::IndexGap { .. } => CommitOutcome::DidNotHappen,
         }
     }
 }
@@ -89,9 +89,9 @@ pub enum OpenError {
     },
     /// Records are needed that the log does not have.
     #[error(
-        "the log in {} lacks records {} to {}: some of what is kept beside it has them, some needs them. A system crash while the \
-         log was not synced (durability none), or a file that was removed, leads to this; restore the whole data directory from \
-         a copy, or rebuild this instance from another copy of its data",
+        "the log in {} lacks records {} to {}: some engines have persisted them and others need them replayed. The \
+         cause is a removed file or a system crash with durability none. Restore the whole data directory from a \
+         backup, or rebuild this instance from a replica",
         dir.display(), from.0, upto.0
     )]
     Missing {

@@ -36,6 +36,7 @@
 //! Reading order: `record`, `durability`, `batch`, `log/groups`, `segment`, `device`, `log`, `recovery`.
 
 mod batch;
+mod compat;
 pub mod device;
 mod durability;
 mod error;

@@ -9,8 +9,8 @@ pub const SEGMENT_BYTES_MIN: u64 = 4 * 1024;
 /// Settings of one log. May change from one run to the next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// Bytes that a segment is prepared with, at least [`SEGMENT_BYTES_MIN`]. Default 64 MiB. A batch that is larger gets
-    /// a segment of its own size.
+    /// Bytes that a segment is prepared with, at least [`SEGMENT_BYTES_MIN`]. Default 64 MiB. A batch that is larger
+    /// gets a segment of its own size.
     pub segment_bytes: u64,
     /// The number of truncated segments that are recycled instead of deleted. Default 2; stress tests use 0.
     pub spare_segments_max: usize,

@@ -34,7 +34,8 @@ impl SystemClock {
 /// Reads a clock as seconds and nanoseconds.
 fn read(clock: libc::clockid_t) -> (i64, i64) {
     let mut now = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `now` is a `timespec` of our own, which the call only fills. (It cannot fail for clocks that every system has.)
+    // SAFETY: `now` is a `timespec` of our own, which the call only fills. (It cannot fail for clocks that every system
+    // has.)
     unsafe { libc::clock_gettime(clock, &raw mut now) };
     (now.tv_sec, now.tv_nsec)
 }

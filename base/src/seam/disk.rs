@@ -39,7 +39,8 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Removes a file's name. Open handles stay usable.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Names of the files (not the directories) in `dir`, sorted. Names that are not UTF-8 are left out: Cairn writes none.
+    /// Names of the files (not the directories) in `dir`, sorted. Names that are not UTF-8 are left out: Cairn writes
+    /// none.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
     /// Makes a directory and those above it, durably; existing ones are no error.
@@ -75,8 +76,8 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Cuts the file, or extends it with zeros.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 
-    /// Reserves space up to `bytes`, so that writing there does not run out of it, and makes the file at least that long.
-    /// New bytes read as zeros.
+    /// Reserves space up to `bytes`, so that writing there does not run out of it, and makes the file at least that
+    /// long. New bytes read as zeros.
     fn allocate(&self, bytes: u64) -> io::Result<()>;
 
     /// The file's length in bytes.

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_to_nobody_is_lost_and_a_restart_forgets() {
+    fn messages_to_unknown_or_restarted_nodes_are_lost() {
         let network = Loopback::new();
         let mut one = network.join(Address(1));
         one.send(Address(2), b"lost".to_vec());

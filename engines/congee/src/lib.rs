@@ -25,7 +25,7 @@
 //! | keys shorter than 8 bytes | padding with zeros | one extra tree node per key |
 //! | longer keys, as in most secondary indexes | a copy-on-write treap per 8-byte prefix | O(log n) copies per write |
 //! | reverse scans | forward scans of windows found by bisection | up to a few hundred scans to cross a large gap |
-//! | range scans that are exact during writes | retry when a key was added or removed | slow scans during bulk inserts |
+//! | exact range scans during writes | retry when a key was added or removed | slow scans during bulk inserts |
 //!
 //! **Limits**
 //! * Reads are not wait-free: a reader retries while the writer changes the tree. This is weaker than rule 3 of the

@@ -1,7 +1,7 @@
-//! How fast a checkpoint writes and how fast it loads.
+//! Measures the speed of writing and loading a checkpoint.
 //!
-//! `cargo run --release -p cairn-memtx --example image_speed [rows]`: rows of 100 bytes (half of them repeating text, half
-//! random) under 8-byte keys in two spaces, on the real disk. Wall time: both use several threads.
+//! `cargo run --release -p cairn-memtx --example image_speed [rows]`: rows of 100 bytes (half of them repeating text,
+//! half random) under 8-byte keys in two spaces, on the real disk. Wall time: both use several threads.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,8 +1,8 @@
-//! Time and memory per key of the engine, beside `std::collections::BTreeMap`, in one run.
+//! Measures time and memory per key for memtx and `std::collections::BTreeMap` in one run.
 //!
 //! `cargo run --release -p cairn-memtx --example index_speed [keys]` prints, for four kinds of keys, nanoseconds per
-//! operation (least of three rounds) and bytes per key. Rows are 8 bytes, reads are in random order. Times are CPU time
-//! of the thread where the system tells it (Linux), so that a busy machine disturbs less.
+//! operation (minimum of three rounds) and bytes per key. Rows are 8 bytes, and reads are in random order. On Linux,
+//! times are the thread's CPU time, which reduces noise on a busy machine.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -60,7 +60,7 @@ fn time(operations: usize, round: impl FnOnce()) -> f64 {
     (nanos(epoch) - start) / operations as f64
 }
 
-/// Least nanoseconds per operation.
+/// Minimum nanoseconds per operation.
 fn measure(operations: usize, mut round: impl FnMut()) -> f64 {
     (0..ROUNDS).map(|_| time(operations, &mut round)).fold(f64::INFINITY, f64::min)
 }
@@ -95,7 +95,7 @@ fn scan(engine: &Memtx, starts: &[Vec<u8>], direction: Direction, rows: usize) {
     }
 }
 
-/// Every key once more, collecting as a server does.
+/// Overwrites every key, with garbage collection as in the server.
 fn update(engine: &Memtx, keys: &[Vec<u8>]) {
     for (n, batch) in (keys.len() as u64 + 2..).zip(keys.chunks(BATCH)) {
         let ops: Vec<_> = batch.iter().map(|key| Op::Put { space: SPACE, key, value: &key[..8] }).collect();

@@ -2,8 +2,8 @@
 
 use cairn_engine_api::{EngineError, Persisted};
 
+use crate::checkpoint_file::CheckpointStore;
 use crate::directory::Directory;
-use crate::image::ImageStore;
 use crate::sync::{Mutex, lock};
 use crate::writer::{Snapshot, Writer};
 
@@ -11,7 +11,7 @@ use crate::writer::{Snapshot, Writer};
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
     /// Held for the whole of a checkpoint.
-    images: Mutex<ImageStore>,
+    store: Mutex<CheckpointStore>,
     /// Locked only to copy the value, so that reading it never waits for a running checkpoint.
     done: Mutex<Done>,
 }
@@ -24,9 +24,9 @@ struct Done {
 
 impl Checkpoints {
     /// Starts with what the directory holds.
-    pub(crate) fn new(images: ImageStore) -> Self {
-        let done = Mutex::new(Done::of(&images));
-        Self { images: Mutex::new(images), done }
+    pub(crate) fn new(store: CheckpointStore) -> Self {
+        let done = Mutex::new(Done::of(&store));
+        Self { store: Mutex::new(store), done }
     }
 
     /// Returns the log position that the newest checkpoint covers.
@@ -47,28 +47,28 @@ impl Checkpoints {
         directory: &Directory,
         progress: &dyn Fn(u64),
     ) -> Result<Persisted, EngineError> {
-        let mut images = lock(&self.images);
+        let mut store = lock(&self.store);
         let pinned = PinnedSnapshot::take(writer, directory);
         // The records between the last applied batch and `upto` belong to other engines.
         let applied = pinned.snapshot.applied;
         let covered = if upto.index > applied.index { upto } else { applied };
-        if covered.index <= images.newest().index {
-            return Ok(images.newest());
+        if covered.index <= store.newest().index {
+            return Ok(store.newest());
         }
-        let is_unchanged = applied.index <= images.newest().index;
-        let written = match is_unchanged.then(|| images.extend_cover(covered)) {
+        let is_unchanged = applied.index <= store.newest().index;
+        let written = match is_unchanged.then(|| store.extend_cover(covered)) {
             Some(Ok(true)) => Ok(()),
             Some(Err(error)) => Err(error),
-            Some(Ok(false)) | None => images.write(covered, applied.at, &pinned.snapshot.spaces, progress),
+            Some(Ok(false)) | None => store.write(covered, applied.at, &pinned.snapshot.spaces, progress),
         };
-        *lock(&self.done) = Done::of(&images);
+        *lock(&self.done) = Done::of(&store);
         written.map(|()| covered)
     }
 }
 
 impl Done {
-    fn of(images: &ImageStore) -> Self {
-        Self { persisted: images.newest(), disk_bytes: images.bytes() }
+    fn of(store: &CheckpointStore) -> Self {
+        Self { persisted: store.newest(), disk_bytes: store.bytes() }
     }
 }
 

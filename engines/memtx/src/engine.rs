@@ -10,10 +10,10 @@ use cairn_engine_api::{
 
 use crate::art::VersionRef;
 use crate::checkpoint::Checkpoints;
+use crate::checkpoint_file::CheckpointStore;
 use crate::config::MemtxConfig;
 use crate::cursor::SpaceCursor;
 use crate::directory::Directory;
-use crate::image::ImageStore;
 use crate::ledger::Ledger;
 use crate::space::Space;
 use crate::sync::{Arc, Mutex, lock, pin};
@@ -140,9 +140,9 @@ impl Memtx {
             checkpoints: None,
         };
         if let Some((disk, dir)) = home {
-            let (images, loaded) = ImageStore::open(disk, dir, &engine.ledger, progress)?;
+            let (store, loaded) = CheckpointStore::open(disk, dir, &engine.ledger, progress)?;
             lock(&engine.writer).start_from(loaded, &engine.directory);
-            engine.checkpoints = Some(Checkpoints::new(images));
+            engine.checkpoints = Some(Checkpoints::new(store));
         }
         Ok(engine)
     }

@@ -34,18 +34,18 @@
 
 mod art;
 mod checkpoint;
+mod checkpoint_file;
 mod config;
 mod cursor;
 mod directory;
+mod dropped_spaces;
 mod engine;
-mod graves;
-mod image;
 mod ledger;
 #[cfg(any(test, feature = "measure"))]
 pub mod measure;
 #[cfg(all(test, cairn_loom))]
 mod model;
-mod pace;
+mod recent_batches;
 mod space;
 mod sweep;
 mod sync;

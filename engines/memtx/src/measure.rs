@@ -10,7 +10,7 @@ use cairn_engine_api::{Direction, SpaceId, SpaceOptions, Timestamp};
 use smallvec::SmallVec;
 
 use crate::MEMTX_CODE;
-use crate::art::{Bin, Pen, VersionRef, version_bytes};
+use crate::art::{RetireList, VersionRef, WriteHandle, version_bytes};
 use crate::cursor::GROUP_KEYS_MAX;
 use crate::ledger::Ledger;
 use crate::space::Space;
@@ -23,7 +23,7 @@ const FREE_STEPS: usize = 4;
 pub struct TreeAlone {
     space: Space,
     /// Behind a lock as in the engine, whose readers share what the writer owns.
-    bin: Mutex<Bin>,
+    retire_list: Mutex<RetireList>,
     at: Timestamp,
 }
 
@@ -32,7 +32,7 @@ impl Default for TreeAlone {
         let ledger = Arc::new(Ledger::default());
         let id = SpaceId::new(MEMTX_CODE, 1);
         let space = Space::new(id, SpaceOptions::default(), Arc::clone(&ledger));
-        Self { space, bin: Mutex::new(Bin::new(ledger)), at: Timestamp::ZERO }
+        Self { space, retire_list: Mutex::new(RetireList::new(ledger)), at: Timestamp::ZERO }
     }
 }
 
@@ -41,10 +41,11 @@ impl TreeAlone {
     pub fn insert(&mut self, key: &[u8], row: &[u8]) {
         self.at = Timestamp(self.at.0 + 1);
         let guard = pin();
-        let mut bin = lock(&self.bin);
-        let mut pen = Pen { guard: &guard, counts: &self.space.counts, bin: &mut bin, history: None };
-        self.space.tree.put(key, row, self.at, self.at, &mut pen);
-        free(&mut bin, &guard);
+        let mut retire_list = lock(&self.retire_list);
+        let mut handle =
+            WriteHandle { guard: &guard, counts: &self.space.counts, retire_list: &mut retire_list, history: None };
+        self.space.tree.put(key, row, self.at, self.at, &mut handle);
+        free(&mut retire_list, &guard);
     }
 
     /// Removes a key immediately, without retaining old versions. Returns whether it existed.
@@ -52,11 +53,12 @@ impl TreeAlone {
         self.at = Timestamp(self.at.0 + 1);
         let before = self.space.counts.rows.get();
         let guard = pin();
-        let mut bin = lock(&self.bin);
-        let mut pen = Pen { guard: &guard, counts: &self.space.counts, bin: &mut bin, history: None };
-        self.space.tree.delete(key, self.at, self.at, &mut pen);
-        self.space.tree.sweep(key, self.at, &mut pen);
-        free(&mut bin, &guard);
+        let mut retire_list = lock(&self.retire_list);
+        let mut handle =
+            WriteHandle { guard: &guard, counts: &self.space.counts, retire_list: &mut retire_list, history: None };
+        self.space.tree.delete(key, self.at, self.at, &mut handle);
+        self.space.tree.sweep(key, self.at, &mut handle);
+        free(&mut retire_list, &guard);
         self.space.counts.rows.get() < before
     }
 
@@ -93,9 +95,9 @@ impl TreeAlone {
     }
 }
 
-fn free(bin: &mut Bin, guard: &Guard) {
-    bin.empty_when_full(guard);
-    bin.free_some(FREE_STEPS);
+fn free(retire_list: &mut RetireList, guard: &Guard) {
+    retire_list.empty_when_full(guard);
+    retire_list.free_some(FREE_STEPS);
 }
 
 impl fmt::Debug for TreeAlone {

@@ -4,11 +4,11 @@ use std::fmt;
 
 use cairn_engine_api::{SpaceId, SpaceOptions};
 
-use crate::art::{Demolition, Tree};
+use crate::art::{Tree, TreeReclaimer};
 use crate::ledger::{Ledger, SpaceCounts};
 use crate::sync::{Arc, unprotected};
 
-/// An ordered map from keys to rows. Dropping it frees its tree in one go; [`Self::into_demolition`] does it in steps.
+/// An ordered map from keys to rows. Dropping it frees its tree in one go; [`Self::into_reclaimer`] does it in steps.
 pub(crate) struct Space {
     pub(crate) id: SpaceId,
     pub(crate) options: SpaceOptions,
@@ -24,16 +24,16 @@ impl Space {
     }
 
     /// Converts the space into a value that frees its tree in bounded steps.
-    pub(crate) fn into_demolition(mut self) -> Demolition {
+    pub(crate) fn into_reclaimer(mut self) -> TreeReclaimer {
         self.take_tree()
     }
 
-    fn take_tree(&mut self) -> Demolition {
+    fn take_tree(&mut self) -> TreeReclaimer {
         let tree = std::mem::replace(&mut self.tree, Tree::new());
         // SAFETY: `&mut self` proves that no other thread uses the space, and a tree is reachable only through its
         // space. Readers without their own reference are pinned and rely on the directory's, which is released after
         // they unpin. The old root is dropped with `tree`, so it cannot be taken twice.
-        unsafe { Demolition::new(tree.root(unprotected()), Arc::clone(&self.ledger)) }
+        unsafe { TreeReclaimer::new(tree.root(unprotected()), Arc::clone(&self.ledger)) }
     }
 }
 

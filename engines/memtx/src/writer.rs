@@ -3,12 +3,12 @@
 use cairn_base::fault;
 use cairn_engine_api::{EngineError, Op, Persisted, SpaceId, Stamp, Timestamp};
 
-use crate::art::{Bin, Garbage, History, LENGTH_MAX, Pen};
+use crate::art::{Garbage, History, LENGTH_MAX, RetireList, WriteHandle};
+use crate::checkpoint_file::{Loaded, Windows};
 use crate::directory::Directory;
-use crate::graves::Graves;
-use crate::image::{Loaded, Windows};
+use crate::dropped_spaces::DroppedSpaces;
 use crate::ledger::Ledger;
-use crate::pace::Pace;
+use crate::recent_batches::RecentBatches;
 use crate::space::Space;
 use crate::sweep::DirtyQueue;
 use crate::sync::{Arc, Guard, pin};
@@ -35,10 +35,10 @@ pub(crate) struct Writer {
     /// The snapshot of a running checkpoint: its versions stay.
     checkpoint_at: Option<Timestamp>,
     dirty: DirtyQueue,
-    graves: Graves,
-    bin: Bin,
+    dropped_spaces: DroppedSpaces,
+    retire_list: RetireList,
     history: History,
-    pace: Pace,
+    recent_batches: RecentBatches,
     /// The mapped windows of the loaded checkpoint.
     windows: Option<Windows>,
     ledger: Arc<Ledger>,
@@ -59,10 +59,10 @@ impl Writer {
             applied: Persisted::default(),
             checkpoint_at: None,
             dirty: DirtyQueue::new(Arc::clone(&ledger)),
-            graves: Graves::default(),
-            bin: Bin::new(Arc::clone(&ledger)),
+            dropped_spaces: DroppedSpaces::default(),
+            retire_list: RetireList::new(Arc::clone(&ledger)),
             history: History::new(Arc::clone(&ledger)),
-            pace: Pace::default(),
+            recent_batches: RecentBatches::default(),
             windows: None,
             ledger,
         }
@@ -102,12 +102,12 @@ impl Writer {
                 self.perform(op, stamp.at, watermark, directory, &guard);
             }
             self.sweep(SWEEP_KEYS_PER_OP * ops.len(), watermark, directory, &guard);
-            self.bin.empty_when_full(&guard);
+            self.retire_list.empty_when_full(&guard);
             guard.repin();
         }
-        self.bin.free_some(FREE_STEPS_PER_BATCH + 2 * ops.len());
+        self.retire_list.free_some(FREE_STEPS_PER_BATCH + 2 * ops.len());
         self.applied = Persisted { index: stamp.index, at: stamp.at };
-        self.pace.applied(stamp.at);
+        self.recent_batches.applied(stamp.at);
         Ok(())
     }
 
@@ -117,11 +117,11 @@ impl Writer {
         let guard = pin();
         self.sweep(SWEEP_KEYS_MAX, watermark, directory, &guard);
         let evacuated = self.evacuate(directory, &guard);
-        self.bin.empty(&guard);
+        self.retire_list.empty(&guard);
         drop(guard);
         let_epoch_pass();
-        let freed = self.bin.free_some(FREE_STEPS_MAX);
-        let dug = self.graves.dig(DIG_STEPS_MAX);
+        let freed = self.retire_list.free_some(FREE_STEPS_MAX);
+        let dug = self.dropped_spaces.dig(DIG_STEPS_MAX);
         freed || dug || evacuated || self.dirty.first_ready(watermark).is_some()
     }
 
@@ -130,8 +130,9 @@ impl Writer {
         for _ in 0..keys_max {
             let Some(dirty) = self.dirty.first_ready(watermark) else { break };
             let left = directory.find(dirty.space, guard).and_then(|space| {
-                let mut pen = Pen { guard, counts: &space.counts, bin: &mut self.bin, history: None };
-                space.tree.sweep(dirty.key, watermark, &mut pen)
+                let mut handle =
+                    WriteHandle { guard, counts: &space.counts, retire_list: &mut self.retire_list, history: None };
+                space.tree.sweep(dirty.key, watermark, &mut handle)
             });
             match left {
                 Some(ready_at) => self.dirty.put_off(ready_at),
@@ -144,8 +145,9 @@ impl Writer {
     fn evacuate(&mut self, directory: &Directory, guard: &Guard) -> bool {
         let Some(sparse) = self.windows.as_mut().and_then(Windows::next_sparse) else { return false };
         if let Some(space) = directory.find(sparse.space, guard) {
-            let mut pen = Pen { guard, counts: &space.counts, bin: &mut self.bin, history: None };
-            sparse.keys().for_each(|(key, place)| space.tree.relocate(key, place, &mut pen));
+            let mut handle =
+                WriteHandle { guard, counts: &space.counts, retire_list: &mut self.retire_list, history: None };
+            sparse.keys().for_each(|(key, place)| space.tree.relocate(key, place, &mut handle));
         }
         true
     }
@@ -170,7 +172,7 @@ impl Writer {
             Op::DropSpace { space } => {
                 if let Some(shared) = directory.share(space, guard) {
                     directory.remove(space, guard);
-                    self.graves.bury(shared);
+                    self.dropped_spaces.bury(shared);
                 }
             }
             Op::Put { space, key, value } => self.write(space, key, Some(value), at, watermark, directory, guard),
@@ -196,11 +198,11 @@ impl Writer {
         guard: &Guard,
     ) {
         let space = directory.find(id, guard).expect("the batch was checked before its first operation");
-        let history = self.pace.has_old_snapshot(watermark).then_some(&mut self.history);
-        let mut pen = Pen { guard, counts: &space.counts, bin: &mut self.bin, history };
+        let history = self.recent_batches.has_old_snapshot(watermark).then_some(&mut self.history);
+        let mut handle = WriteHandle { guard, counts: &space.counts, retire_list: &mut self.retire_list, history };
         let garbage = match row {
-            Some(row) => space.tree.put(key, row, at, watermark, &mut pen),
-            None => space.tree.delete(key, at, watermark, &mut pen),
+            Some(row) => space.tree.put(key, row, at, watermark, &mut handle),
+            None => space.tree.delete(key, at, watermark, &mut handle),
         };
         if garbage == Garbage::New {
             self.dirty.push(at, id, key);

@@ -1,4 +1,4 @@
-//! Rows that stay in the image's file after a start: they read as before, and their memory comes back when they go.
+//! Rows mapped from the checkpoint file at startup read correctly, and their memory is released when they are replaced.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ fn put(engine: &Memtx, index: u64, watermark: u64, keys: impl Iterator<Item = u6
     apply(engine, index, watermark, &ops);
 }
 
-/// An engine that has just started with an image of `ROWS` rows, all written by batch 2.
+/// Opens an engine from a checkpoint of `ROWS` rows, all written by batch 2.
 fn started(directory: &Path) -> Memtx {
     let engine = open(directory);
     apply(&engine, 1, 0, &[Op::CreateSpace { space: SPACE, options: SpaceOptions::default() }]);
@@ -43,7 +43,7 @@ fn started(directory: &Path) -> Memtx {
     open(directory)
 }
 
-/// Collects until the engine takes less than so many bytes. Readers of other tests may hold the epoch back for a moment.
+/// Collects garbage until memory usage is below the limit. Readers in other tests may briefly delay the epoch.
 fn collect_below(engine: &Memtx, watermark: u64, bytes: u64) {
     let patience = Instant::now() + Duration::from_secs(20);
     while engine.collect(Timestamp(watermark)).expect("memory does not fail")
@@ -91,7 +91,7 @@ fn a_window_that_is_half_empty_gives_its_memory_back() {
     let loaded = engine.stats(None).memory_bytes;
     let row_bytes = loaded / ROWS;
     let snapshot = engine.scan(SPACE, KeyRange::ALL, Timestamp(2), Direction::Forward);
-    // Three of four rows leave every window, a few in each batch.
+    // Replace three of every four rows in each window, a few per batch.
     for (index, first) in (3..).zip((0..ROWS).step_by(400)) {
         put(&engine, index, index - 1, (first..first + 400).filter(|n| !n.is_multiple_of(4)));
     }
@@ -103,7 +103,7 @@ fn a_window_that_is_half_empty_gives_its_memory_back() {
         assert_eq!(read(&engine, n, last), Some(version), "row {n}");
     }
     drop(snapshot);
-    // And all of them survive another round trip.
+    // All rows survive another checkpoint and restart.
     engine.checkpoint(Persisted { index: LogIndex(last), at: Timestamp(last) }, &|_| {}).expect("the disk takes it");
     drop(engine);
     let again = open(directory.path());

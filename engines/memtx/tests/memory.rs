@@ -1,4 +1,4 @@
-//! Memory: counted, limited, and given back.
+//! Memory accounting, the memory limit, and reclamation.
 
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,7 @@ fn delete(engine: &Memtx, n: u64, number: u32, keys: std::ops::Range<u64>) {
     apply(engine, n, &ops);
 }
 
-/// Collects until at most `bytes` are in use. Other tests' readers may hold the epoch for a moment.
+/// Collects garbage until at most `bytes` are in use. Readers in other tests may briefly delay the epoch.
 fn collect_down_to(engine: &Memtx, watermark: u64, bytes: u64) {
     let patience = Instant::now() + Duration::from_secs(20);
     loop {
@@ -78,7 +78,7 @@ fn everything_comes_back() {
     assert_eq!(engine.stats(Some(space(1))), Default::default());
 }
 
-/// Bytes of replaced nodes that wait for readers: what is counted beyond what the trees can reach.
+/// Bytes of retired nodes that await reclamation: counted, but unreachable from the trees.
 fn engine_waiting(engine: &Memtx, reachable: u64) -> u64 {
     engine.stats(None).memory_bytes.checked_sub(reachable).expect("the engine counts at least what its trees hold")
 }
@@ -97,7 +97,7 @@ fn a_full_engine_refuses_writes_and_nothing_else() {
     assert!((7 * MIB..8 * MIB).contains(&used), "{used} bytes were taken under a limit of 8 MiB");
     assert_eq!(admission.admit(u64::MAX), Admit::Full { used, limit: 8 * MIB });
     assert_eq!(admission.admit(0), Admit::Yes, "deletes go on");
-    // What was admitted before is taken, margin or not.
+    // An admitted batch is applied even if it exceeds the margin.
     put(&engine, n, 1, n * 1000..(n + 1) * 1000, 1000);
     assert!(full(admission.admit(1)));
     let mut row = Vec::new();
@@ -124,7 +124,7 @@ fn updates_clean_up_behind_themselves() {
     }
     delete(&engine, 500, 1, 0..500);
     put(&engine, 501, 1, 900..1000, 100);
-    // Never collected, and yet: each batch leaves at most its own versions and those of the one before.
+    // Even without `collect`, each batch leaves at most its own versions and those of the previous batch.
     let stats = engine.stats(Some(space(1)));
     assert!(stats.versions <= 1000 + 2 * 600, "{stats:?}");
     for n in 502..520 {
@@ -132,7 +132,7 @@ fn updates_clean_up_behind_themselves() {
     }
     let stats = engine.stats(Some(space(1)));
     assert!(stats.versions <= 500 + 200, "{stats:?}");
-    // What readers could still see is freed by later batches. Other tests of this process count as readers.
+    // Later batches free the memory that readers could still reach, including readers in other tests.
     let deadline = Instant::now() + Duration::from_secs(30);
     for n in 520.. {
         put(&engine, n, 1, 900..1000, 100);
@@ -175,7 +175,7 @@ fn an_open_cursor_does_not_hold_memory_back() {
     let one_space = engine.stats(Some(space(1))).memory_bytes;
     apply(&engine, 4, &[Op::DropSpace { space: space(2) }]);
     collect_down_to(&engine, 3, empty + one_space);
-    // The cursor's own space outlives its name, and goes with the cursor.
+    // The cursor keeps the dropped space alive until the cursor is closed.
     apply(&engine, 5, &[Op::DropSpace { space: space(1) }]);
     let mut rows = 1;
     while cursor.next().expect("memory does not fail").is_some() {

@@ -1,4 +1,4 @@
-//! One batch becomes one transaction of redb.
+//! Applies each batch as one redb transaction.
 
 use cairn_engine_api::{EngineError, Op, SpaceId, Stamp, Timestamp};
 use redb::{ReadableTable, Table, WriteTransaction};
@@ -14,7 +14,7 @@ pub(crate) struct Batch<'t> {
     state: Table<'t, &'static str, (u64, u64)>,
 }
 
-/// What a change does to the counters of its space.
+/// The effect of a change on the counters of its space.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Change {
     pub(crate) rows: i64,
@@ -32,13 +32,13 @@ impl<'t> Batch<'t> {
         })
     }
 
-    /// What was applied before this transaction.
+    /// The applied position before this transaction.
     pub(crate) fn applied(&self) -> Result<cairn_engine_api::Persisted, EngineError> {
         let state = self.state.get(APPLIED).map_err(failed("read the applied index"))?;
         Ok(state.map(|state| persisted(state.value())).unwrap_or_default())
     }
 
-    /// Remembers what is applied when this transaction is committed.
+    /// Records the applied position in this transaction.
     pub(crate) fn set_applied(&mut self, applied: cairn_engine_api::Persisted) -> Result<(), EngineError> {
         let entry = (applied.index.0, applied.at.0);
         self.state.insert(APPLIED, entry).map(|_| ()).map_err(failed("write the applied index"))
@@ -67,7 +67,7 @@ impl<'t> Batch<'t> {
         self.rows.retain_in::<(u32, &[u8], u64), _>(all, |_, _| false).map_err(failed("remove a space's rows"))
     }
 
-    /// A new version in front of the others; `None` is a tombstone, which a key without a row does not get.
+    /// Adds a version. `None` is a tombstone, which is skipped if the key has no row.
     fn put(&mut self, space: SpaceId, key: &[u8], row: Option<&[u8]>, at: Timestamp) -> Result<(), EngineError> {
         if !self.exists(space)? {
             return Err(EngineError::NoSuchSpace(space));
@@ -80,7 +80,7 @@ impl<'t> Batch<'t> {
         let entry = (space.0, key, inverted(at));
         self.rows.insert(entry, row).map_err(failed("write a row"))?;
         if newest.is_some() {
-            self.garbage.insert((at.0, space.0, key), ()).map_err(failed("note a version to collect"))?;
+            self.garbage.insert((at.0, space.0, key), ()).map_err(failed("record a version for garbage collection"))?;
         }
         let change =
             Change { rows: i64::from(row.is_some()) - i64::from(lives), versions: 1, bytes: entry_bytes(key, row) };

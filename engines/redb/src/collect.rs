@@ -1,4 +1,4 @@
-//! Old versions go when no snapshot can see them.
+//! Garbage collection of versions that no snapshot can see.
 
 use cairn_engine_api::{EngineError, SpaceId, Timestamp};
 use redb::ReadableTable;
@@ -7,11 +7,11 @@ use crate::apply::{Batch, Change, entry_bytes};
 use crate::error::failed;
 use crate::tables::versions;
 
-/// Keys looked at in one call.
+/// Maximum number of keys processed per call.
 const KEYS_MAX: usize = 1024;
 
 impl Batch<'_> {
-    /// Forgets what no snapshot at or above `watermark` sees, of a bounded number of keys. Says whether there is more.
+    /// Removes versions that no snapshot at or above `watermark` can see. Returns whether more work remains.
     pub(crate) fn collect(&mut self, watermark: Timestamp) -> Result<bool, EngineError> {
         let mut ready = Vec::new();
         let oldest = self.garbage.iter().map_err(failed("list versions to collect"))?;
@@ -25,7 +25,9 @@ impl Batch<'_> {
             ready.push((at, SpaceId(space), key.to_vec()));
         }
         for (at, space, key) in &ready {
-            self.garbage.remove((*at, space.0, key.as_slice())).map_err(failed("note what is collected"))?;
+            self.garbage
+                .remove((*at, space.0, key.as_slice()))
+                .map_err(failed("record the garbage collection progress"))?;
             self.trim(*space, key, watermark)?;
         }
         Ok(ready.len() == KEYS_MAX)

@@ -1,4 +1,4 @@
-//! Cursors: of each key the version visible at one timestamp, in either direction.
+//! Cursors that return the version of each key visible at one timestamp, in either direction.
 
 use cairn_engine_api::{Cursor, Direction, EngineError, Entry, Timestamp};
 use redb::Range;
@@ -6,18 +6,18 @@ use redb::Range;
 use crate::error::failed;
 use crate::tables::RowKey;
 
-/// A cursor over one snapshot of redb, which it keeps as long as it lives.
+/// A cursor that holds one redb snapshot for its lifetime.
 pub(crate) struct Scan {
     range: Range<'static, RowKey, Option<&'static [u8]>>,
     at: Timestamp,
     direction: Direction,
-    /// The key whose visible version is decided (forward), or being looked for (backward).
+    /// The key whose visible version was found (forward) or is being searched for (backward).
     key: Option<Vec<u8>>,
-    /// The row given out last.
+    /// The last row returned.
     row: Vec<u8>,
-    /// Backward: the version of `key` that is visible as far as has been read. A key's versions come oldest first.
+    /// Backward scans: the best visible version of `key` so far. Versions arrive oldest first.
     candidate: Option<Vec<u8>>,
-    /// Backward: the key of the row given out last.
+    /// Backward scans: the key of the last row returned.
     given: Vec<u8>,
 }
 
@@ -30,7 +30,7 @@ impl Scan {
         Self { range, at, direction, key: None, row: Vec::new(), candidate: None, given: Vec::new() }
     }
 
-    /// Going forward a key's newest version comes first: the first one that is old enough decides.
+    /// Versions arrive newest first, so the first one at or below the timestamp is the visible one.
     fn forward(&mut self) -> Result<bool, EngineError> {
         for entry in self.range.by_ref() {
             let (key, row) = entry.map_err(failed("read the next row"))?;
@@ -48,7 +48,7 @@ impl Scan {
         Ok(false)
     }
 
-    /// Going backward the last version of a key that is old enough decides, which is known when another key comes.
+    /// Versions arrive oldest first, so the visible one is only known when the next key begins.
     fn backward(&mut self) -> Result<bool, EngineError> {
         while let Some(entry) = self.range.next_back() {
             let (key, row) = entry.map_err(failed("read the next row"))?;

@@ -24,7 +24,7 @@ const FILE: &str = "rows.redb";
 /// An engine over redb. See the crate documentation.
 pub struct Redb {
     database: Database,
-    /// What the file keeps through a crash.
+    /// The position that survives a crash.
     persisted: Mutex<Persisted>,
 }
 
@@ -35,13 +35,13 @@ impl Redb {
             .map_err(|source| EngineError::io(format!("create {}", directory.display()), source))?;
         let database = Database::create(directory.join(FILE)).map_err(failed("open the redb file"))?;
         let engine = Self { database, persisted: Mutex::default() };
-        // Makes the tables, and makes durable whatever was found.
+        // Create the tables and make the existing contents durable.
         let persisted = engine.write(Durability::Immediate, |batch| batch.applied())?;
         *engine.lock() = persisted;
         Ok(engine)
     }
 
-    /// One transaction. An error leaves nothing of it.
+    /// Runs one transaction, which is rolled back on error.
     fn write<T>(
         &self,
         durability: Durability,
@@ -67,7 +67,7 @@ impl Redb {
     }
 }
 
-/// Is the space there in this snapshot?
+/// Whether the space exists in this snapshot.
 fn check(snapshot: &ReadTransaction, space: SpaceId) -> Result<(), EngineError> {
     let spaces = snapshot.open_table(SPACES).map_err(failed("open table spaces"))?;
     let found = spaces.get(space.0).map_err(failed("look up a space"))?;
@@ -144,7 +144,7 @@ impl Engine for Redb {
         self.write(Durability::None, |batch| batch.collect(watermark))
     }
 
-    /// An engine that cannot be read has no figures: the next read says why.
+    /// On a read error, report empty statistics. The next read reports the error.
     fn stats(&self, space: Option<SpaceId>) -> EngineStats {
         self.count(space).unwrap_or_default()
     }

@@ -1,8 +1,8 @@
-//! redb's errors in the contract's words.
+//! Conversion of redb errors to engine errors.
 
 use cairn_engine_api::EngineError;
 
-/// Says what was being done: `map_err(failed("open table rows"))`.
+/// Adds the failed operation to the error: `map_err(failed("open table rows"))`.
 pub(crate) fn failed<E: Into<redb::Error>>(context: &'static str) -> impl Fn(E) -> EngineError {
     move |error| match error.into() {
         redb::Error::Corrupted(message) => EngineError::Corrupt(message),

@@ -1,24 +1,24 @@
-//! The tables in redb's file, and how a version's key is made.
+//! The redb tables and the key format of versions.
 
 use std::ops::Bound;
 
 use cairn_engine_api::{KeyRange, LogIndex, Persisted, SpaceId, Timestamp};
 use redb::TableDefinition;
 
-/// Space, key, and the timestamp inverted: of one key the newest version comes first.
+/// Space, key and inverted timestamp, so that the newest version of a key sorts first.
 pub(crate) type RowKey = (u32, &'static [u8], u64);
 /// Rows; `None` is a tombstone.
 pub(crate) const ROWS: TableDefinition<'_, RowKey, Option<&'static [u8]>> = TableDefinition::new("rows");
 /// Rows, versions and bytes of each space. A space exists when it is in here.
 pub(crate) const SPACES: TableDefinition<'_, u32, (u64, u64, u64)> = TableDefinition::new("spaces");
-/// From this timestamp on, older versions of this key may go.
+/// Keys whose older versions become garbage at a timestamp.
 pub(crate) const GARBAGE: TableDefinition<'_, (u64, u32, &'static [u8]), ()> = TableDefinition::new("garbage");
-/// What has been applied.
+/// The applied position.
 pub(crate) const STATE: TableDefinition<'_, &'static str, (u64, u64)> = TableDefinition::new("state");
 /// The one entry of [`STATE`].
 pub(crate) const APPLIED: &str = "applied";
 
-/// A timestamp as it stands in a version's key.
+/// Encodes a timestamp for a version key.
 pub(crate) fn inverted(at: Timestamp) -> u64 {
     !at.0
 }
@@ -31,7 +31,7 @@ pub(crate) fn versions(space: SpaceId, key: &[u8], at: Timestamp) -> std::ops::R
 /// One end of a range of versions.
 pub(crate) type End<'k> = Bound<(u32, &'k [u8], u64)>;
 
-/// The versions of all keys in a range. Empty where the range's ends are crossed.
+/// The versions of all keys in a range. Empty if the range is inverted.
 pub(crate) fn span<'k>(space: SpaceId, range: KeyRange<'k>) -> (End<'k>, End<'k>) {
     let start = match range.start {
         Bound::Included(key) => Bound::Included((space.0, key, 0)),
@@ -50,7 +50,7 @@ pub(crate) fn span<'k>(space: SpaceId, range: KeyRange<'k>) -> (End<'k>, End<'k>
     (start, end)
 }
 
-/// Whether a range can hold no key at all, its ends being crossed.
+/// Whether a range is inverted and so contains no key.
 pub(crate) fn is_crossed(range: KeyRange<'_>) -> bool {
     match (range.start, range.end) {
         (Bound::Included(start), Bound::Included(end)) => start > end,

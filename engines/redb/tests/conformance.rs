@@ -1,4 +1,4 @@
-//! The engine over redb keeps the contract.
+//! Runs the conformance suite on the redb engine.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl EngineFactory for Factory {
         Ok(Arc::new(Redb::open(self.directory.path())?))
     }
 
-    /// redb saves its own bookkeeping when it is closed, rows only at a checkpoint: what is left is what a crash leaves.
+    /// Rows are only saved by a checkpoint, so closing the engine is equivalent to a crash.
     fn crash(&self, engine: Arc<dyn Engine>) -> Result<(), EngineError> {
         drop(engine);
         Ok(())

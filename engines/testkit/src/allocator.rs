@@ -1,4 +1,4 @@
-//! An allocator that counts, for tests of how often and how much a piece of code allocates.
+//! A counting allocator, for tests of the number and size of allocations.
 //!
 //! ```ignore
 //! #[global_allocator]
@@ -9,7 +9,7 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Hands everything to another allocator and counts.
+/// Wraps another allocator and counts its calls.
 #[derive(Debug)]
 pub struct Counting<A>(pub A);
 
@@ -20,12 +20,12 @@ thread_local! {
 static TAKEN: AtomicU64 = AtomicU64::new(0);
 static GIVEN_BACK: AtomicU64 = AtomicU64::new(0);
 
-/// How often this thread has asked for memory, new or more.
+/// Number of allocations and reallocations by this thread.
 pub fn calls() -> u64 {
     CALLS.get()
 }
 
-/// Bytes asked for by the whole process and not given back, without what the allocator adds to each request.
+/// Bytes currently allocated by the whole process, excluding allocator overhead.
 pub fn bytes_in_use() -> u64 {
     let given_back = GIVEN_BACK.load(Relaxed);
     TAKEN.load(Relaxed).saturating_sub(given_back)
@@ -36,26 +36,26 @@ pub fn bytes_in_use() -> u64 {
 unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
-        // SAFETY: as the caller promised.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { self.0.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
-        // SAFETY: as the caller promised.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { self.0.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         GIVEN_BACK.fetch_add(layout.size() as u64, Relaxed);
-        // SAFETY: as the caller promised.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { self.0.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size);
         GIVEN_BACK.fetch_add(layout.size() as u64, Relaxed);
-        // SAFETY: as the caller promised.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { self.0.realloc(pointer, layout, size) }
     }
 }

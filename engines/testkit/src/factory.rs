@@ -1,4 +1,4 @@
-//! How the kit brings an engine to life and takes its life again.
+//! The interface through which the suite opens, closes and crashes an engine.
 
 use std::sync::Arc;
 
@@ -9,16 +9,16 @@ use crate::model::ModelEngine;
 
 /// Makes engines over one directory of its own. Each case gets a new factory, so it starts with an empty engine.
 pub trait EngineFactory: Sync {
-    /// Opens the engine over what the last one left behind. Never called while one is open.
+    /// Opens the engine on the files of the previous one. Never called while an engine is open.
     fn open(&self) -> Result<Arc<dyn Engine>, EngineError>;
 
-    /// Ends the engine as a shutdown does. The default drops it. `engine` is the last reference.
+    /// Shuts the engine down cleanly. The default drops it. `engine` is the last reference.
     fn close(&self, engine: Arc<dyn Engine>) -> Result<(), EngineError> {
         drop(engine);
         Ok(())
     }
 
-    /// Ends the engine as a killed process does: nothing is saved on the way out. `engine` is the last reference.
+    /// Simulates a killed process: the engine must not save anything. `engine` is the last reference.
     fn crash(&self, engine: Arc<dyn Engine>) -> Result<(), EngineError>;
 }
 

@@ -1,4 +1,4 @@
-//! What a case answers.
+//! The result of a test case.
 
 use std::fmt;
 
@@ -8,16 +8,16 @@ use cairn_engine_api::EngineError;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Failure(String);
 
-/// Passed, or why not.
+/// The result of a case.
 pub type Outcome<T = ()> = Result<T, Failure>;
 
 impl Failure {
-    /// A failure with its story.
+    /// Creates a failure with a message.
     pub fn new(story: impl Into<String>) -> Self {
         Self(story.into())
     }
 
-    /// The same failure, told with what was being done.
+    /// Adds context to the message.
     pub fn during(self, doing: impl fmt::Display) -> Self {
         Self(format!("{}\n  during: {doing}", self.0))
     }
@@ -41,7 +41,7 @@ impl From<EngineError> for Failure {
     }
 }
 
-/// Returns a [`Failure`] with the formatted story unless the condition holds.
+/// Returns a [`Failure`] with the formatted message unless the condition holds.
 macro_rules! ensure {
     ($condition:expr, $($story:tt)+) => {
         if !$condition {

@@ -1,44 +1,45 @@
-//! # cairn-engine-testkit: one proof for every engine
+//! # cairn-engine-testkit: the conformance suite for storage engines
 //!
-//! Whoever writes an engine writes one [`EngineFactory`] (how to open it, close it, kill it) and one line:
+//! An engine author implements [`EngineFactory`] (open, close, crash) and adds one line:
 //!
 //! ```ignore
 //! cairn_engine_testkit::conformance_tests!(MyFactory::new());
 //! ```
 //!
-//! That line expands to one `#[test]` for each [`conformance::CASES`] entry, so an engine gets every case that is added
-//! here later without a change of its own.
+//! That line expands to one `#[test]` for each entry of [`conformance::CASES`], so new cases apply to every engine
+//! automatically.
 //!
 //! ```text
-//!   seed --> Generator --> Step, Step, Step ...          ops/          what happens
+//! seed --> Generator --> Step, Step, Step ...          ops/          the workload
 //!                            |
 //!                            v
-//!             +----------- World -----------+            world.rs      does it to both and compares
+//! +----------- World -----------+            world.rs      applies each step to both and compares
 //!             |                             |
-//!      the engine under test          model::Store       model/        what should have happened
+//! the engine under test          model::Store       model/        the expected results
 //!             ^
 //!             | open, close, crash
-//!        EngineFactory                                   factory.rs    knows the engine's directory
+//! EngineFactory                                   factory.rs    owns the engine's directory
 //! ```
 //!
-//! * **The model** ([`model::Store`]) keeps every version in `BTreeMap`s and never collects, so it can tell what a read
-//!   at any timestamp must answer. [`model::ModelEngine`] wraps it into a whole engine: the smallest example of one.
-//! * **The generator** ([`ops::Generator`]) draws batches, reads and restarts from a seed, over key families that are hard
-//!   on index structures ([`ops::Shape`]).
-//! * **The cases** ([`conformance`]) are either random histories against the model or directed scenes: a cursor that
+//! * **The model** ([`model::Store`]) keeps every version in `BTreeMap`s, so it knows the correct result of a read
+//! at any timestamp. [`model::ModelEngine`] wraps it in a complete engine, which is also the smallest example.
+//! * **The generator** ([`ops::Generator`]) derives batches, reads and restarts from a seed, with key families that
+//! stress index structures ([`ops::Shape`]).
+//! * **The cases** ([`conformance`]) are random histories checked against the model, or directed tests: a cursor that
 //!   outlives its space, readers racing the writer, a checkpoint in the middle of a load followed by a crash.
-//! * **An engine on disk, played** ([`on_disk::OnDisk`]): the model with bytes that are not in memory and writers that must
-//!   wait, for tests of the layers above.
-//! * **An allocator that counts** ([`allocator`]), for tests of memory.
-//! * **The kit is tested too**: `tests/saboteurs.rs` breaks the model in some twenty ways, and each break must be caught.
+//! * **A simulated disk engine** ([`on_disk::OnDisk`]) adds cache misses and write throttling to the model, for
+//! tests of the layers above.
+//! * **A counting allocator** ([`allocator`]) supports tests of memory usage.
+//! * **The suite is tested too**: `tests/saboteurs.rs` injects bugs into the model, and the suite must catch each one.
 //!
-//! Every failure prints its seed. `CAIRN_SEED=n` repeats exactly that run (of a race: the same history, not the same
-//! interleaving), `CAIRN_ROUNDS=n` draws more seeds than usual.
+//! Every failure prints its seed. `CAIRN_SEED=n` repeats that run (for concurrent cases, the history but not the
+//! interleaving). `CAIRN_ROUNDS=n` runs more seeds.
 //!
-//! **Where the contract leaves room, the kit takes the weaker reading**, so that no engine is forced into more than
-//! `cairn-engine-api` says: spaces are not versioned by timestamp; an id once dropped is not created again; after a
-//! restart only timestamps from the last batch on are read, since no snapshot outlives a restart; `stats` may be an
-//! estimate. What is missing: injected I/O errors and corrupt bytes (engines test their own formats), and measurements.
+//! **The suite requires no more than `cairn-engine-api` specifies.** Spaces are not versioned by timestamp. A dropped
+//! space id is not reused. After a restart only timestamps from the last batch on are read, because no snapshot
+//! survives a restart. `stats` may be an estimate. The suite does not inject I/O errors or corruption (engines test
+//! their own formats) and does not measure performance. Reading order: `factory`, `model`, `ops`, `world`,
+//! `conformance`.
 
 pub mod allocator;
 pub mod conformance;

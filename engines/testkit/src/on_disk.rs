@@ -1,4 +1,4 @@
-//! The model with the manners of an engine on disk: reads miss memory, writers are told to wait, the core does not apply.
+//! The model with the behaviour of a disk engine: cache misses, write throttling and background apply.
 
 use std::fmt;
 
@@ -9,28 +9,28 @@ use cairn_engine_api::{
 
 use crate::model::ModelEngine;
 
-/// What a read is about to touch.
+/// The data that a read is about to access.
 #[derive(Clone, Copy, Debug)]
 pub enum Touched<'a> {
     /// The key of a `get`.
     Key(&'a [u8]),
     /// A range, before its first row.
     Range,
-    /// A row that a scan has come to.
+    /// A row that a scan has reached.
     Row(&'a [u8]),
 }
 
 /// How an engine behaves. The default is one whose bytes are all in memory and that admits everything.
 pub trait Habits: fmt::Debug + Send + Sync {
-    /// A read that may block brings this into memory.
+    /// Called when a blocking read loads the data into memory.
     fn fetch(&self, _space: SpaceId, _touched: Touched<'_>) {}
 
-    /// May a read that must not block see this?
+    /// Whether a non-blocking read can access the data.
     fn is_resident(&self, _space: SpaceId, _touched: Touched<'_>) -> bool {
         true
     }
 
-    /// The answer to a writer that asks for room.
+    /// The result of an admission request.
     fn admit(&self, _bytes: u64) -> Admit {
         Admit::Yes
     }
@@ -40,7 +40,7 @@ pub trait Habits: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// What the engine says it can do, `resident` and `admission` being its powers.
+    /// The capabilities that the engine reports.
     fn capabilities<'a>(&self, resident: &'a dyn ResidentRead, admission: &'a dyn Admission) -> Capabilities<'a> {
         Capabilities {
             resident: Some(resident),
@@ -51,12 +51,12 @@ pub trait Habits: fmt::Debug + Send + Sync {
     }
 }
 
-/// The model's data under somebody's habits.
+/// The model with a configurable behaviour.
 #[derive(Debug)]
 pub struct OnDisk<H> {
     /// The data.
     pub data: ModelEngine,
-    /// How it is come by.
+    /// The simulated behaviour.
     pub habits: H,
 }
 
@@ -155,7 +155,7 @@ impl<H: Habits> OnDisk<H> {
     }
 }
 
-/// A read of this, which may block or must not.
+/// Simulates a blocking or non-blocking access to the data.
 fn touch<H: Habits>(habits: &H, space: SpaceId, touched: Touched<'_>, blocks: bool) -> Result<(), EngineError> {
     if blocks {
         habits.fetch(space, touched);

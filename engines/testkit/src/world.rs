@@ -1,4 +1,4 @@
-//! An engine and the model side by side: whatever is done is done to both, and every answer is compared.
+//! Applies every step to both an engine and the model, and compares the results.
 
 use std::sync::Arc;
 
@@ -21,8 +21,8 @@ pub struct World<'f> {
     engine: Option<Arc<dyn Engine>>,
     model: Store,
     log: Vec<Batch>,
-    /// The most that the engine has ever claimed to keep.
-    promised: Persisted,
+    /// The highest position that the engine has reported as persisted.
+    reported: Persisted,
 }
 
 impl<'f> World<'f> {
@@ -30,8 +30,8 @@ impl<'f> World<'f> {
     pub fn new(factory: &'f dyn EngineFactory) -> Outcome<Self> {
         let engine = factory.open()?;
         ensure!(engine.persisted() == Persisted::default(), "a new engine claims to keep {:?}", engine.persisted());
-        let promised = Persisted::default();
-        Ok(Self { factory, engine: Some(engine), model: Store::default(), log: Vec::new(), promised })
+        let reported = Persisted::default();
+        Ok(Self { factory, engine: Some(engine), model: Store::default(), log: Vec::new(), reported })
     }
 
     /// The engine under test.
@@ -39,7 +39,7 @@ impl<'f> World<'f> {
         self.engine.as_ref().expect("an engine is open between steps")
     }
 
-    /// What the engine must be equal to.
+    /// The model with the expected contents.
     pub fn model(&self) -> &Store {
         &self.model
     }
@@ -91,12 +91,12 @@ impl<'f> World<'f> {
         ensure!(kept.index >= upto.index, "a checkpoint up to {upto:?} returned {kept:?}");
         let persisted = self.engine().persisted();
         ensure!(persisted.index >= upto.index, "after a checkpoint up to {upto:?}, persisted() is {persisted:?}");
-        self.note_promise()
+        self.record_persisted()
     }
 
     /// Shuts the engine down, starts it again and replays.
     pub fn reopen(&mut self) -> Outcome {
-        self.note_promise()?;
+        self.record_persisted()?;
         let engine = self.engine.take().expect("an engine is open between steps");
         self.factory.close(engine)?;
         self.recover()
@@ -104,35 +104,35 @@ impl<'f> World<'f> {
 
     /// Kills the engine, starts it again and replays.
     pub fn crash(&mut self) -> Outcome {
-        self.note_promise()?;
+        self.record_persisted()?;
         let engine = self.engine.take().expect("an engine is open between steps");
         self.factory.crash(engine)?;
         self.recover()
     }
 
-    /// Remembers what the engine says it would keep, which may never become less.
-    fn note_promise(&mut self) -> Outcome {
+    /// Records the engine's persisted position, which must never decrease.
+    fn record_persisted(&mut self) -> Outcome {
         let persisted = self.engine().persisted();
-        ensure!(persisted.index >= self.promised.index, "persisted() went from {:?} to {persisted:?}", self.promised);
+        ensure!(persisted.index >= self.reported.index, "persisted() went from {:?} to {persisted:?}", self.reported);
         ensure!(
             persisted.index <= self.model.applied().index,
             "persisted() is {persisted:?}, but only {:?} was ever delivered",
             self.model.applied()
         );
-        self.promised = persisted;
+        self.reported = persisted;
         Ok(())
     }
 
-    /// Opens what the last engine left, checks that it kept its promise, and replays the rest of the log.
+    /// Reopens the engine, checks that it recovered the reported position, and replays the rest of the log.
     fn recover(&mut self) -> Outcome {
         let engine = self.factory.open()?;
         self.engine = Some(engine);
-        let promised = self.promised;
+        let reported = self.reported;
         let kept = self.engine().persisted();
-        ensure!(kept.index >= promised.index, "after a restart {kept:?} is left of the promised {promised:?}");
-        self.note_promise()?;
+        ensure!(kept.index >= reported.index, "recovered {kept:?}, but {reported:?} was reported as persisted");
+        self.record_persisted()?;
         let rest = self.log.iter().filter(|batch| batch.stamp.index > kept.index).count();
-        // A little more than needed: recovery reads whole segments.
+        // Replay slightly more than needed, because recovery reads whole segments.
         self.replay(rest + 3)?;
         self.check_all(self.model.applied().at)
     }
@@ -170,7 +170,7 @@ impl<'f> World<'f> {
         }
     }
 
-    /// What a scan must answer; `None` when the space does not exist.
+    /// The expected rows of a scan, or `None` if the space does not exist.
     pub fn expect_scan(
         &self,
         space: SpaceId,
@@ -200,7 +200,7 @@ impl<'f> World<'f> {
         Ok(())
     }
 
-    /// Spaces that the log has created and that are gone.
+    /// Spaces that the log has created and dropped.
     fn dropped(&self) -> impl Iterator<Item = SpaceId> + '_ {
         let changes = self.log.iter().flat_map(|batch| &batch.changes);
         changes.filter_map(|change| match change {
@@ -265,7 +265,7 @@ pub fn collect_all(engine: &dyn Engine, watermark: Timestamp) -> Outcome {
     Err(Failure::new(format!("collect still reports work after {COLLECT_CALLS_MAX} calls")))
 }
 
-/// Turns a missing space into an answer; other errors are failures.
+/// Converts a missing space into `None`. Other errors are failures.
 fn plain<T>(answer: Result<T, EngineError>) -> Outcome<Option<T>> {
     match answer {
         Ok(found) => Ok(Some(found)),

@@ -1,4 +1,4 @@
-//! The model is an engine like any other.
+//! Runs the conformance suite on the model engine.
 
 use cairn_engine_testkit::ModelFactory;
 

@@ -26,7 +26,7 @@ macro_rules! caught {
             }
         )*
 
-        /// No fault is forgotten here.
+        /// Lists every fault.
         #[test]
         fn every_fault_has_a_test() {
             let tested = [$(Fault::$fault),*];
@@ -46,14 +46,14 @@ caught! {
     a_scan_in_the_wrong_direction: IgnoresDirection by bounds_of_every_kind;
     an_excluded_bound_included: IncludesExcludedStart by bounds_of_every_kind;
     an_end_bound_ignored: IgnoresEnd by bounds_of_every_kind;
-    a_cursor_that_moves_on: CursorFollowsWrites by cursor_is_stable_under_later_batches, nobody_waits_for_a_cursor;
+    a_cursor_that_moves_on: CursorFollowsWrites by cursor_is_stable_under_later_batches, cursor_does_not_block_the_writer;
     a_cursor_that_dies_with_its_space: CursorDiesWithSpace by cursor_outlives_its_space;
-    a_cursor_that_blocks_the_writer: CursorHoldsLock by nobody_waits_for_a_cursor;
+    a_cursor_that_blocks_the_writer: CursorHoldsLock by cursor_does_not_block_the_writer;
     a_collection_too_far: CollectsTooMuch by collect_keeps_what_is_visible, reads_while_collecting_equal_the_model;
     a_collection_that_forgets_nothing: CollectsNothing by collect_forgets;
     a_tombstone_collected_alone: DropsTombstonesEarly by collect_keeps_deleted_rows_deleted;
     a_collection_that_never_ends: CollectNeverEnds by collect_forgets;
-    a_false_promise: PromisesTooMuch by crash_without_checkpoint, whole_life_equals_the_model;
+    detects_a_false_persisted_index: OverstatesPersisted by crash_without_checkpoint, whole_life_equals_the_model;
     a_checkpoint_of_own_batches_only: CheckpointIgnoresUpto by checkpoint_covers_other_engines;
     a_restart_that_forgets_a_space: RestartForgetsASpace by checkpoint_then_crash, checkpoint_while_writing;
     a_space_that_survives_its_drop: KeepsDroppedSpaces by create_and_drop_twice, stats_follow_the_data;
@@ -71,7 +71,7 @@ caught! {
     a_read_that_never_becomes_resident: NeverResident by read_from_memory_after_blocking_read;
 }
 
-/// A fault that breaks nothing fails nothing: the suite does not cry wolf, the wrapper itself is sound.
+/// Without a fault every case passes, so the wrapper itself causes no failures.
 #[test]
 fn the_wrapper_alone_passes() {
     for case in CASES {

@@ -1,11 +1,12 @@
-//! Which way to keep versions in RocksDB? Measures three layouts on the same rows, with nothing of vinyl around them:
+//! Compares three layouts for row versions in RocksDB on the same rows, without vinyl:
 //!
-//! * `plain`: one version per key, the floor that RocksDB itself sets;
-//! * `suffix`: key bytes + inverted timestamp as the stored key, read by seeking an iterator under a prefix bloom filter;
+//! * `plain`: one version per key, as a baseline;
+//! * `suffix`: key bytes + inverted timestamp as the stored key, read by seeking an iterator under a prefix bloom
+//!   filter;
 //! * `udt`: RocksDB's user-defined timestamps with its built-in comparator, read by `Get`.
 //!
-//! `cargo run --release -p cairn-vinyl --example measure_versions -- [rows] [versions]`; the decision drawn from it is in
-//! `docs/decisions/vinyl-versions.md`.
+//! `cargo run --release -p cairn-vinyl --example measure_versions -- [rows] [versions]`. See `docs/decisions.md` for
+//! the resulting choice.
 
 use std::time::Instant;
 

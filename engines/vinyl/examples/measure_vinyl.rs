@@ -1,4 +1,4 @@
-//! What the engine costs on top of RocksDB: the same rows through [`Vinyl`] and through a bare database without versions.
+//! Measures the overhead of [`Vinyl`] over a bare RocksDB database without versions.
 //!
 //! `cargo run --release -p cairn-vinyl --example measure_vinyl -- [rows]`
 
@@ -12,7 +12,7 @@ const SPACE: SpaceId = SpaceId::new(VINYL_CODE, 1);
 const BATCH: u64 = 10;
 const READS: u64 = 300_000;
 const VALUE: [u8; 100] = [7; 100];
-/// Each figure is the best of so many runs: the machine has other work.
+/// Number of runs. Each figure is the best of them, to reduce noise.
 const RUNS: usize = 5;
 
 fn main() {

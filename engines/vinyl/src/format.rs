@@ -41,7 +41,10 @@ fn unreadable(path: &Path) -> EngineError {
 
 fn mark(directory: &Path, path: &Path) -> Result<(), EngineError> {
     if directory.join("CURRENT").exists() {
-        return Err(EngineError::Format(format!("{} holds a RocksDB database of somebody else", directory.display())));
+        return Err(EngineError::Format(format!(
+            "{} holds a RocksDB database that vinyl did not create",
+            directory.display()
+        )));
     }
     let fresh = directory.join("VINYL.new");
     let written = (|| {

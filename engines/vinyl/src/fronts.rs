@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_skipped_until_somebody_writes_into_it() {
+    fn a_gap_is_skipped_until_it_is_written_to() {
         let fronts = Fronts::default();
         let skip = |start: u8, at: u64| fronts.skip(&key(start), Timestamp(at));
         fronts.note(fronts.turn(), &key(10), &key(50), Timestamp(5));

@@ -61,7 +61,7 @@ mod tests {
         full.guard(|| Err(no_space())).expect_err("no space");
         let again = full.guard(|| panic!("asked again")).expect_err("still none");
         assert!(matches!(again, EngineError::NoSpace { message, .. } if message == "no space"));
-        full.refused.lock().expect("nobody panics").as_mut().expect("refused").until = Instant::now();
+        full.refused.lock().expect("the lock is not poisoned").as_mut().expect("refused").until = Instant::now();
         full.guard(|| Ok(())).expect("the pause is over");
         full.guard(|| Ok(())).expect("and forgotten");
     }

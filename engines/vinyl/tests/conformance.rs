@@ -1,5 +1,5 @@
-//! Vinyl keeps the engine contract: with the default settings, and with settings so small that every history flushes,
-//! compacts and collects all the time.
+//! Runs the conformance suite on vinyl, with the default settings and with settings so small that every history
+//! triggers flushes, compactions and garbage collection.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl EngineFactory for Factory {
     }
 }
 
-/// Everything as small as it may be.
+/// The minimum of every size setting.
 fn tiny() -> VinylConfig {
     VinylConfig {
         block_cache_bytes: 1 << 20,

@@ -1,5 +1,5 @@
-//! A real SIGKILL, at random moments: a child process writes batches and tells the parent the index of each one applied
-//! and of each checkpoint; the parent kills it, opens what is left and replays.
+//! Recovery after SIGKILL at a random time. A child process writes batches and reports each applied index and
+//! checkpoint. The parent kills it, reopens the engine and replays.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -23,7 +23,7 @@ fn config() -> VinylConfig {
     }
 }
 
-/// Batch 1 creates the space. Batch `n` gives ten keys the value `n` and deletes one: every state tells its last batch.
+/// Batch 1 creates the space. Batch `n` sets ten keys to `n` and deletes one, so a state identifies its last batch.
 fn apply(vinyl: &Vinyl, n: u64) {
     let stamp = Stamp { at: Timestamp(n), index: LogIndex(n), watermark: Timestamp::ZERO };
     if n == 1 {
@@ -60,7 +60,7 @@ fn check(vinyl: &Vinyl, n: u64) {
 
 /// The child: writes until it is killed.
 #[test]
-#[ignore = "runs as the child process of a_killed_process_keeps_what_it_promised"]
+#[ignore = "runs as the child process of a_killed_process_keeps_persisted_data"]
 fn child() {
     let Ok(directory) = std::env::var(DIRECTORY) else { return };
     let vinyl = Vinyl::open(config(), Path::new(&directory)).expect("the directory of the parent");
@@ -80,7 +80,7 @@ fn child() {
     }
 }
 
-/// Starts a child, kills it after a while, and returns the last index it applied and the last it promised.
+/// Starts a child, kills it after a delay, and returns the last applied index and the last persisted index.
 fn run_and_kill(directory: &Path, after: Duration) -> (u64, u64) {
     let mut child = Command::new(std::env::current_exe().expect("this test has a path"))
         .args(["--exact", "child", "--ignored", "--nocapture"])
@@ -108,15 +108,15 @@ fn run_and_kill(directory: &Path, after: Duration) -> (u64, u64) {
 }
 
 #[test]
-fn a_killed_process_keeps_what_it_promised() {
+fn a_killed_process_keeps_persisted_data() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (mut replayed, mut best) = (0, 0);
     for round in 0..KILLS {
         let pause = Duration::from_millis(150 + 170 * round + u64::from(rand_millis()));
-        let (applied, promised) = run_and_kill(directory.path(), pause);
+        let (applied, reported) = run_and_kill(directory.path(), pause);
         let vinyl = Vinyl::open(config(), directory.path()).expect("what a killed process left");
         let kept = vinyl.persisted().index.0;
-        assert!(kept >= promised, "{promised} was promised, {kept} is left");
+        assert!(kept >= reported, "{reported} was reported as persisted, but {kept} was recovered");
         assert!(kept <= applied + 1, "{kept} is left, but only {applied} were applied");
         if kept > 0 {
             check(&vinyl, kept);
@@ -131,7 +131,7 @@ fn a_killed_process_keeps_what_it_promised() {
         }
     }
     assert!(best > 100, "the children got to batch {best} only: this test tests nothing");
-    assert!(replayed > 0, "no batch was lost and replayed: the kills came at the wrong moments");
+    assert!(replayed > 0, "no batch was lost and replayed: every kill came right after a checkpoint");
 }
 
 /// Up to a quarter of a second, different in each run.

@@ -1,4 +1,4 @@
-//! Damaged and foreign files are refused with a message that says what is wrong; wrong settings, too.
+//! Corrupt files, foreign databases and invalid settings are rejected with a specific error.
 
 use std::fs;
 
@@ -84,7 +84,7 @@ fn a_newer_format_is_refused() {
 #[test]
 fn two_engines_do_not_share_a_directory() {
     let directory = filled();
-    let first = Vinyl::open(VinylConfig::default(), directory.path()).expect("nobody else has it");
+    let first = Vinyl::open(VinylConfig::default(), directory.path()).expect("the directory is not locked");
     let error = open_error(&directory).to_string();
     assert!(error.contains("lock") && error.contains("open vinyl in"), "{error}");
     drop(first);

@@ -1,4 +1,4 @@
-//! Reads by key at a timestamp are spared most files by the bloom filters, and reads from memory miss and then hit.
+//! Bloom filters let point reads skip most files, and a non-blocking read succeeds after a blocking one.
 
 use cairn_engine_api::{
     Direction, Engine, EngineError, KeyRange, LogIndex, Op, Persisted, SpaceId, SpaceOptions, Stamp, Timestamp,

@@ -1,10 +1,10 @@
-//! What a slow scan remembers of deleted rows never hides a row.
+//! The cache of deleted key ranges never hides a live row.
 
 use cairn_engine_api::{Direction, Engine, KeyRange, LogIndex, Op, SpaceId, SpaceOptions, Stamp, Timestamp};
 use cairn_vinyl::{VINYL_CODE, Vinyl, VinylConfig};
 
 const SPACE: SpaceId = SpaceId::new(VINYL_CODE, 1);
-/// Deleted rows that no scan steps over unnoticed.
+/// Enough deleted rows for a scan to cache the range.
 const DELETED: u32 = 50_000;
 
 fn apply(vinyl: &Vinyl, index: u64, ops: &[Op<'_>]) {
@@ -21,7 +21,7 @@ fn a_scan_that_began_before_a_batch_and_ran_after_it() {
     apply(&vinyl, 2, &keys.iter().map(|key| Op::Put { space: SPACE, key, value: b"old" }).collect::<Vec<_>>());
     apply(&vinyl, 3, &keys.iter().map(|key| Op::Delete { space: SPACE, key }).collect::<Vec<_>>());
 
-    // Of a transaction that reads what is on its way to the engine from elsewhere.
+    // The timestamp of a reader that sees commits that the engine has not applied yet.
     let scan = || vinyl.scan(SPACE, KeyRange::ALL, Timestamp(4), Direction::Forward).expect("the space exists");
     let mut early = scan();
     apply(&vinyl, 4, &[Op::Put { space: SPACE, key: &keys[7], value: b"new" }]);

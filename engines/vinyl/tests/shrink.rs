@@ -1,4 +1,4 @@
-//! Collection really gives disk space back, and back-pressure shows when RocksDB falls behind.
+//! Garbage collection frees disk space, and writers are throttled when RocksDB falls behind.
 
 use cairn_engine_api::{Admit, Engine, LogIndex, Op, Persisted, SpaceId, SpaceOptions, Stamp, Timestamp};
 use cairn_vinyl::{Compression, VINYL_CODE, Vinyl, VinylConfig};
@@ -49,7 +49,7 @@ fn superseded_versions_give_their_space_back() {
     assert!(after.disk_bytes < 3 * ROWS * 500, "{after:?}");
 }
 
-/// Rewrites are for garbage, and new rows are none: a load costs what RocksDB's own compactions cost.
+/// Loading new rows creates no garbage, so it must not trigger rewrites.
 #[test]
 fn new_rows_are_not_rewritten_and_overwritten_ones_are() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -81,7 +81,7 @@ fn new_rows_are_not_rewritten_and_overwritten_ones_are() {
 }
 
 #[test]
-fn a_dropped_space_gives_its_space_back_and_leaves_its_neighbour() {
+fn dropping_a_space_frees_its_files_and_keeps_other_spaces() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let vinyl = Vinyl::open(config(), directory.path()).expect("an empty directory");
     create(&vinyl);
@@ -98,9 +98,9 @@ fn a_dropped_space_gives_its_space_back_and_leaves_its_neighbour() {
     assert_eq!(row, [3; 500]);
 }
 
-/// RocksDB compacts level 0 by itself once it has four files, here with the flush that a rewrite begins with. Such a
-/// compaction may have begun before the watermark was raised: then its files still have the garbage, and those that it has yet
-/// to write must not be taken for rewritten ones.
+/// RocksDB compacts level 0 once it has four files, here triggered by the flush at the start of a rewrite. That
+/// compaction may have begun before the watermark advanced. Its output then still contains garbage and must not be
+/// mistaken for rewritten files.
 #[test]
 fn a_compaction_under_way_leaves_no_garbage_behind() {
     for round in 0..10 {
@@ -161,7 +161,7 @@ fn an_idle_engine_admits() {
     assert_eq!(admission.admit(1 << 30), Admit::Yes);
 }
 
-/// Memtables of the smallest size fill faster than they are flushed: the engine says so, catches up, and admits again.
+/// Minimum-size memtables fill faster than they are flushed. The engine throttles writers until it catches up.
 #[test]
 fn a_flood_of_writes_is_told_to_wait_and_then_admitted() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -183,7 +183,7 @@ fn a_flood_of_writes_is_told_to_wait_and_then_admitted() {
     }
 }
 
-/// The old versions of a hot row go with the flushes that happen anyway, without a rewrite of everything.
+/// Regular flushes remove the old versions of a hot row, without a full rewrite.
 #[test]
 fn flushes_drop_what_the_watermark_has_passed() {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -60,7 +60,7 @@ impl Candidate<'_> {
 pub fn next_step(wanted: usize, leader: u64, members: &[Candidate<'_>]) -> Option<Step> {
     let (arbiters, copies): (Vec<_>, Vec<_>) = members.iter().copied().partition(|member| member.arbiter);
     let voting = copies.iter().filter(|copy| copy.votes).count();
-    match next_of_copies(wanted, leader, &copies) {
+    match next_of_replicas(wanted, leader, &copies) {
         None => next_of_arbiters(voting.is_multiple_of(2), &copies, &arbiters),
         Some(demotion @ Step::Demote(_)) if !voting.is_multiple_of(2) => {
             next_of_arbiters(true, &copies, &arbiters).or(Some(demotion))
@@ -83,7 +83,7 @@ fn next_of_arbiters(needed: bool, copies: &[Candidate<'_>], arbiters: &[Candidat
     spares.min_by_key(|spare| (spare.crowding(copies), spare.id)).map(|spare| Step::Promote(spare.id))
 }
 
-fn next_of_copies(wanted: usize, leader: u64, members: &[Candidate<'_>]) -> Option<Step> {
+fn next_of_replicas(wanted: usize, leader: u64, members: &[Candidate<'_>]) -> Option<Step> {
     let voters: Vec<&Candidate<'_>> = members.iter().filter(|member| member.votes).collect();
     let others = || voters.iter().copied().filter(|voter| voter.id != leader);
     if voters.len() > wanted {
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(next(3, &[voter, voter, voter, spare]), None);
         assert_eq!(next(1, &[voter, voter, voter]), Some(Step::Demote(3)));
         assert_eq!(next(1, &[voter, spare, spare]), None);
-        assert_eq!(next(3, &[voter, (false, Away, "a")]), None, "nobody is there to get a vote");
+        assert_eq!(next(3, &[voter, (false, Away, "a")]), None, "no member is available to promote");
     }
 
     #[test]
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arbiter_votes_where_the_copies_are_an_even_number() {
+    fn an_arbiter_votes_if_the_replica_count_is_even() {
         let (voter, spare, away) = ((true, Here, "a"), (false, Here, "a"), (true, Lost, "a"));
         let (votes, waits, lost) = ((true, Here, ARBITER), (false, Here, ARBITER), (true, Lost, ARBITER));
         assert_eq!(next(2, &[voter, voter, waits]), Some(Step::Promote(3)));

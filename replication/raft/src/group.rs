@@ -18,7 +18,9 @@ use self::appends::split_appends;
 use self::retention::Hold;
 use crate::lease::Lease;
 use crate::member::{Member, Members};
-use crate::record::{Base, Entry, Parts, RecordKind, describe, description, pieces, put_entry_record, put_vote, wish};
+use crate::record::{
+    Base, Entry, Parts, RecordKind, describe, description, pieces, put_entry_record, put_vote, replica_count_entry,
+};
 use crate::restore::Restored;
 use crate::store::Store;
 
@@ -74,7 +76,7 @@ pub struct Turn {
 
 /// This instance is not the leader, so it cannot propose entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("this instance does not lead the group")]
+#[error("this instance is not the leader of the Raft group")]
 pub struct NotLeader;
 
 /// Why Raft turned this leader into a follower.
@@ -160,11 +162,11 @@ pub struct Group {
     silent_ticks: usize,
     /// Ticks for which this instance still backs the leader's lease and refuses votes. raft-rs forgets the leader as
     /// soon as it sees a newer term, and could then grant an earlier vote request during the lease.
-    promised_ticks: usize,
+    lease_ticks: usize,
     /// Whether to report this instance's log position to the leader, which cannot know it after a snapshot.
     announce: bool,
     /// The target of the last leadership transfer.
-    heir: u64,
+    transferee: u64,
     /// Arbiters may have discarded the entries up to this index.
     forgettable: u64,
     /// Log retention for the receivers of snapshots.
@@ -227,9 +229,9 @@ impl Group {
             leads_since: 0,
             heard: BTreeMap::new(),
             silent_ticks: if alone || fault!(VoteAfterStart) { 0 } else { settings.election_ticks },
-            promised_ticks: 0,
+            lease_ticks: 0,
             announce: true,
-            heir: 0,
+            transferee: 0,
             forgettable,
             held: Vec::new(),
             step_down: None,
@@ -247,7 +249,7 @@ impl Group {
     pub fn tick(&mut self) {
         self.ticks += 1;
         self.silent_ticks = self.silent_ticks.saturating_sub(1);
-        self.promised_ticks = self.promised_ticks.saturating_sub(1);
+        self.lease_ticks = self.lease_ticks.saturating_sub(1);
         self.tick_holds();
         let was_leader = self.is_leader();
         self.raw.tick();
@@ -266,8 +268,8 @@ impl Group {
         let asks_for_vote =
             matches!(message.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         // The target of a leadership transfer need not wait for the lease.
-        let is_heir = message.context == CAMPAIGN_TRANSFER;
-        if asks_for_vote && (self.silent_ticks > 0 || (self.promised_ticks > 0 && !is_heir)) {
+        let is_transferee = message.context == CAMPAIGN_TRANSFER;
+        if asks_for_vote && (self.silent_ticks > 0 || (self.lease_ticks > 0 && !is_transferee)) {
             return true;
         }
         let from = message.from;
@@ -290,7 +292,7 @@ impl Group {
         }
         self.step_aside();
         if leads && self.raw.raft.leader_id == from {
-            self.promised_ticks = self.settings.election_ticks;
+            self.lease_ticks = self.settings.election_ticks;
         }
         if self.announce && leads && self.raw.raft.leader_id == from {
             // The report may be lost, so repeat it until the leader sends entries that follow this log.
@@ -352,8 +354,8 @@ impl Group {
     }
 
     /// Proposes a new replication factor. See [`Self::govern`].
-    pub fn want(&mut self, copies: u32) -> Result<u64, NotLeader> {
-        self.propose_entries(vec![wish(copies)])
+    pub fn set_replication_factor(&mut self, copies: u32) -> Result<u64, NotLeader> {
+        self.propose_entries(vec![replica_count_entry(copies)])
     }
 
     /// Proposes the entries contiguously, or none of them.
@@ -437,14 +439,14 @@ impl Group {
         }
         if self.voted_at <= self.synced {
             // Heartbeat and pre-vote responses depend on no entries, so they must not wait for a long sync.
-            let promises_nothing = |message: &mut Message| {
+            let needs_no_sync = |message: &mut Message| {
                 matches!(
                     message.get_msg_type(),
                     MessageType::MsgHeartbeatResponse | MessageType::MsgRequestPreVoteResponse
                 )
             };
             turn.messages.append(&mut messages);
-            turn.messages.extend(later.extract_if(.., promises_nothing));
+            turn.messages.extend(later.extract_if(.., needs_no_sync));
         }
         // A sole voter becomes the leader immediately. Other members must not see a term that it could win again after
         // a crash.
@@ -519,7 +521,7 @@ impl Group {
     /// Returns the log base for a member that receives a snapshot at `index`, and retains the later entries for
     /// `ticks`. Returns `None` if the membership changed after `index` or the entry has been discarded; a newer
     /// snapshot is needed then.
-    pub fn base_for_image(&mut self, member: u64, index: u64, ticks: usize) -> Option<Base> {
+    pub fn base_for_snapshot(&mut self, member: u64, index: u64, ticks: usize) -> Option<Base> {
         if index < self.members_at {
             return None;
         }
@@ -531,7 +533,7 @@ impl Group {
     /// Returns whether a received snapshot with this `base` should be installed. Local entries that follow it are
     /// preserved, because this instance may have acknowledged them. If it returns `true`, the group must process no
     /// messages until it is reopened.
-    pub fn welcomes(&mut self, base: &mut Base) -> bool {
+    pub fn accepts_snapshot(&mut self, base: &mut Base) -> bool {
         let lacks = self.raw.store().term_of(base.index) != Some(base.term);
         base.is_new = fault!(ImageForgetsTheTail) || lacks;
         if !lacks && self.is_arbiter() {

@@ -41,7 +41,7 @@ impl HistoryEnd {
 impl Group {
     /// Returns the committed entries after `end`, up to about `bytes_max`. Returns `None` if the log has a different
     /// entry at `end` or has discarded it.
-    pub fn history_behind(&self, end: HistoryEnd, bytes_max: usize) -> Option<HistoryPiece> {
+    pub fn history_after(&self, end: HistoryEnd, bytes_max: usize) -> Option<HistoryPiece> {
         let store = self.store();
         if store.term_of(end.index)? != end.term {
             return None;

@@ -34,10 +34,10 @@ impl Lease {
         if self.given_up {
             return None;
         }
-        let mut moments: Vec<(u64, u64)> = self.heard.iter().map(|(id, at)| (*at, *id)).collect();
-        moments.push((now, own));
-        moments.sort_unstable_by(|one, other| other.cmp(one));
-        let ids = |upto: usize| moments[..=upto].iter().map(|(_, id)| *id).collect();
-        (0..moments.len()).find(|upto| members.has_quorum(&ids(*upto))).map(|upto| moments[upto].0)
+        let mut ack_times: Vec<(u64, u64)> = self.heard.iter().map(|(id, at)| (*at, *id)).collect();
+        ack_times.push((now, own));
+        ack_times.sort_unstable_by(|one, other| other.cmp(one));
+        let ids = |upto: usize| ack_times[..=upto].iter().map(|(_, id)| *id).collect();
+        (0..ack_times.len()).find(|upto| members.has_quorum(&ids(*upto))).map(|upto| ack_times[upto].0)
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!  leader      propose(batch) ---> entry ---+---> journal --- synced ---> persisted(place) ---+
-//!                                           |                                                 +--> quorum: committed --> clients
+//!                                           |                                                 +--> quorum: committed
 //!                                           +---> messages ---> others' journals --- acks ----+
 //!  follower    step(message)  ---> entries ------> journal --- synced ---> ack leaves         committed --> engines
 //! ```
@@ -28,6 +28,7 @@
 //! `lease`, `governor` (the choice of voters), `restore` (startup), `history` (log export).
 
 pub mod codec;
+mod compat;
 pub mod governor;
 mod group;
 mod history;

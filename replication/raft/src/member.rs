@@ -76,12 +76,12 @@ impl Members {
     }
 
     /// Returns the replication factor: the target number of voting replicas.
-    pub fn copies(&self) -> usize {
+    pub fn replication_factor(&self) -> usize {
         self.copies as usize
     }
 
     /// Sets the replication factor.
-    pub fn want(&mut self, copies: u32) {
+    pub fn set_replication_factor(&mut self, copies: u32) {
         self.copies = copies;
     }
 
@@ -167,7 +167,7 @@ mod tests {
         let mut members = Members::default();
         members.describe(member(1));
         members.describe(member(2));
-        members.want(3);
+        members.set_replication_factor(3);
         members.expel(2);
         members.describe(Member { name: "again".into(), ..member(2) });
         assert!(members.is_expelled(2) && members.named("again").is_none());

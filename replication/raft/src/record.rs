@@ -43,12 +43,12 @@ pub struct Base {
 
 impl Base {
     /// Returns the base of a new group with one member, whose engines have everything up to `index`. Its replication
-    /// factor is 1; see [`Members::want`].
-    pub fn found(index: u64, member: Member) -> Self {
+    /// factor is 1; see [`Members::set_replication_factor`].
+    pub fn bootstrap(index: u64, member: Member) -> Self {
         let voting = ConfState { voters: vec![member.id], ..ConfState::default() };
         let mut members = Members::default();
         members.describe(member);
-        members.want(1);
+        members.set_replication_factor(1);
         Self { index, term: 1, members_at: index, voting, members, is_new: false }
     }
 
@@ -181,7 +181,7 @@ pub(crate) fn describe(members: &mut Members, entry: &eraftpb::Entry) -> bool {
     if entry.context == MEMBER {
         Member::take(&mut data).into_iter().for_each(|member| members.describe(member));
     } else {
-        data.u32().into_iter().for_each(|copies| members.want(copies));
+        data.u32().into_iter().for_each(|copies| members.set_replication_factor(copies));
     }
     true
 }
@@ -194,7 +194,7 @@ pub(crate) fn description(member: &Member) -> (Bytes, Bytes) {
 }
 
 /// Returns the context and data of an entry that sets the replication factor.
-pub(crate) fn wish(copies: u32) -> (Bytes, Bytes) {
+pub(crate) fn replica_count_entry(copies: u32) -> (Bytes, Bytes) {
     (Bytes::from_static(COPIES), copies.to_le_bytes().to_vec().into())
 }
 

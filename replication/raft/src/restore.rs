@@ -25,7 +25,7 @@ pub enum RestoreError {
         source: Malformed,
     },
     /// An entry is missing.
-    #[error("record {} of the log holds entry {index}, but the one before it is missing", place.0)]
+    #[error("record {} of the log holds entry {index}, but the preceding entry is missing", place.0)]
     Gap {
         /// Its WAL position.
         place: LogPlace,
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn a_change_of_members_comes_again_where_only_the_one_before_is_described() {
         let mut restoring = Restoring::new(12);
-        let mut base = Base::found(10, Member::default());
+        let mut base = Base::bootstrap(10, Member::default());
         let mut take = |kind, place, payload: &[u8]| restoring.take(kind, LogPlace(place), payload).expect("a record");
         let described = |base: &Base| {
             let mut payload = Vec::new();

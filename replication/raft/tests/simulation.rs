@@ -1,5 +1,6 @@
-//! Groups over a network that loses, doubles, delays and reorders, on disks that forget what was not synced; members join and leave
-//! meanwhile. In every third run some members are arbiters, and one copy is lost for good, wherever the others must be able to go on. One seed is one run: `CAIRN_SEED=7 cargo test -p cairn-raft`; `CAIRN_SEEDS=100000` runs many.
+//! Simulates Raft groups with membership changes, on a network that drops, duplicates, delays and reorders messages and
+//! on disks that lose unsynced writes. Every third run has arbiters and permanently loses one replica when the others
+//! must be able to continue. `CAIRN_SEED=7 cargo test -p cairn-raft` repeats a run, and `CAIRN_SEEDS=100000` runs many.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -14,7 +15,7 @@ use cairn_raft::{Base, Group, Journal, Member, Payload, RecordKind, Restoring, R
 const STEPS: usize = 6_000;
 const SEEDS: u64 = 60;
 
-/// A log in memory: records, and how many of them a crash leaves.
+/// An in-memory log that tracks how many records survive a crash.
 #[derive(Default)]
 struct Disk {
     /// Place of the first record.
@@ -35,17 +36,17 @@ impl Journal for Disk {
 struct Node {
     id: u64,
     disk: Disk,
-    /// `None`: it is down, or has never had anything.
+    /// `None` if the node is down or was never initialized.
     group: Option<Group>,
-    /// What the engines have: index -> batch.
+    /// The contents of the engines: index -> batch.
     applied: BTreeMap<u64, Bytes>,
     applied_upto: u64,
-    /// What they keep without the log.
+    /// The checkpointed contents, which do not need the log.
     kept: (u64, BTreeMap<u64, Bytes>),
     needs_image: bool,
-    /// It votes, and applies nothing.
+    /// An arbiter votes but applies nothing.
     arbiter: bool,
-    /// Its machine has burnt.
+    /// The node is permanently lost.
     lost: bool,
 }
 
@@ -55,25 +56,25 @@ struct World {
     arbiters: Option<Arbiters>,
     rng: SimRng,
     nodes: Vec<Node>,
-    /// On their way: bytes, so that the codec is used, too.
+    /// Messages in flight, encoded so that the codec is tested too.
     net: Vec<Vec<u8>>,
-    /// What was committed anywhere: never to change.
+    /// Entries committed on any node. They must never change.
     history: BTreeMap<u64, Bytes>,
     leaders: BTreeMap<u64, u64>,
-    /// Cut off from everybody.
+    /// The node that is partitioned from all others.
     alone: Option<u64>,
     batches: u64,
     images: u64,
 }
 
-/// What a run with arbiters has besides.
+/// Additional state of a run with arbiters.
 #[derive(Default)]
 struct Arbiters {
-    /// To whom the leader says up to where all copies have everything.
+    /// Pending notices to arbiters of the index that all replicas have reached.
     told: Vec<(u64, u64)>,
-    /// Members change no more. What was begun before stands before this entry, or never happens.
+    /// Membership is frozen. An earlier change either precedes this entry or never takes effect.
     settled: Option<u64>,
-    /// The copies that vote now and for ever, once every voter has that on its disk: one of them may be lost.
+    /// The final voting replicas, once every voter has that configuration on disk. One of them may then be lost.
     copies: Vec<u64>,
 }
 
@@ -100,7 +101,7 @@ impl Node {
         }
     }
 
-    /// The machine stops: what was not synced is gone.
+    /// Crashes the node, losing unsynced records.
     fn crash(&mut self) {
         self.group = None;
         self.disk.records.truncate(self.disk.synced);
@@ -134,8 +135,8 @@ impl World {
     fn new(seed: u64) -> Self {
         let mut first = Node::new(1, false);
         let mut bytes = Vec::new();
-        let mut base = Base::found(1_000, member(1, false));
-        base.members.want(2);
+        let mut base = Base::bootstrap(1_000, member(1, false));
+        base.members.set_replication_factor(2);
         base.put(&mut bytes);
         first.disk.append(RecordKind::Base, &bytes).expect("in memory");
         (first.disk.synced, first.needs_image) = (1, false);
@@ -198,7 +199,7 @@ impl World {
             let lacks = |node: &mut Node| node.group.as_mut().is_some_and(|group| group.lacks(first));
             let named = self.nodes.iter_mut().find(|node| node.id == behind);
             if let Some(lost) = named.and_then(|node| lacks(node).then_some(node)) {
-                // It goes on voting meanwhile: its vote may be needed for the leader that has the image.
+                // The node keeps voting, because electing the leader that can send the snapshot may need its vote.
                 lost.needs_image = true;
             }
         }
@@ -244,7 +245,7 @@ impl World {
             .max_by_key(|at| self.nodes[*at].group.as_ref().map(|group| group.status().term))
     }
 
-    /// An engine keeps what it has; the log before it goes.
+    /// Checkpoints the engines and truncates the log.
     fn checkpoint(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let Some(group) = &mut node.group else { return };
@@ -261,7 +262,7 @@ impl World {
         node.disk.synced -= needless;
     }
 
-    /// The leader's engines, as they are, for a member that has nothing.
+    /// Sends a snapshot of the leader's engines to an empty member.
     fn image(&mut self, to: usize) {
         let Some(from) = self.leader().filter(|from| *from != to) else { return };
         let Node { id, arbiter, .. } = self.nodes[to];
@@ -271,14 +272,14 @@ impl World {
         if source.arbiter || group.members().get(id).is_none() {
             return;
         }
-        let base = if arbiter { group.base_for_arbiter(id, 200) } else { group.base_for_image(id, upto, 200) };
+        let base = if arbiter { group.base_for_arbiter(id, 200) } else { group.base_for_snapshot(id, upto, 200) };
         let Some(mut base) = base else { return };
         let (upto, rows) = if arbiter { (0, BTreeMap::new()) } else { (upto, source.applied.clone()) };
         let target = &mut self.nodes[to];
         if !target.disk.records.is_empty() && target.group.is_none() {
             return;
         }
-        if target.group.as_mut().is_some_and(|group| !group.welcomes(&mut base)) {
+        if target.group.as_mut().is_some_and(|group| !group.accepts_snapshot(&mut base)) {
             // It has caught up meanwhile.
             target.needs_image = false;
             return;
@@ -304,9 +305,9 @@ impl World {
         if group.is_changing() {
             return;
         }
-        if let Some(ripe) = group.ripe().cloned() {
-            // A leader that has been sent away adds nothing any more. Here and below.
-            let _ = group.promote(&ripe);
+        if let Some(learner) = group.promotable_learner().cloned() {
+            // A leader that was removed proposes no more changes, here or below.
+            let _ = group.promote(&learner);
         } else if group.members().present().count() < wanted && group.members().next_id() < 8 {
             // If that is never committed, the next one gets this number.
             let next = group.members().next_id();
@@ -321,7 +322,8 @@ impl World {
         self.turn(at);
     }
 
-    /// As the server's governor: two copies and an arbiter vote, members come and go, and arbiters hear what they may forget.
+    /// Acts as the server's governor: keeps two replicas and an arbiter voting, adds and removes members, and tells
+    /// arbiters which entries they may discard.
     fn govern(&mut self, at: usize) {
         let (expels, joins) = (self.below(8) == 0, self.below(2) == 0);
         let Some(arbiters) = &mut self.arbiters else { return };
@@ -347,7 +349,7 @@ impl World {
         self.turn(at);
     }
 
-    /// An arbiter hears something, perhaps late.
+    /// Delivers a notice to an arbiter, possibly late.
     fn tell(&mut self) {
         let waiting = self.arbiters.as_ref().map_or(0, |arbiters| arbiters.told.len());
         if waiting > 0 {
@@ -358,7 +360,7 @@ impl World {
         }
     }
 
-    /// One copy never comes back. The others must not need it: whatever they lack at this moment, one of them or the arbiter has it.
+    /// Loses one replica permanently. Another replica or the arbiter must have every entry that the others lack.
     fn lose_one(&mut self) {
         if self.arbiters.is_none() || self.nodes.iter().any(|node| node.lost) {
             return;
@@ -373,7 +375,7 @@ impl World {
         }
     }
 
-    /// Once two copies and an arbiter vote, members change no more, and then it is looked whether all voters know who they are.
+    /// Freezes membership once two replicas and an arbiter vote, then checks whether all voters know the configuration.
     fn settle(&mut self) {
         let Some(leader) = self.leader().map(|leader| &self.nodes[leader]) else { return };
         let voters = |node: &Node| -> Vec<u64> {
@@ -388,14 +390,14 @@ impl World {
             let is_base = |(kind, _): &(RecordKind, Vec<u8>)| *kind == RecordKind::Base;
             voters(node) == all && !node.disk.records[node.disk.synced..].iter().any(is_base)
         };
-        // Somebody who is down may know of a change of members.
+        // A node that is down may hold a membership change.
         let down = |node: &Node| if node.disk.records.is_empty() { 0 } else { u64::MAX };
         let last = |node: &Node| node.group.as_ref().map_or_else(|| down(node), |group| group.status().last);
-        let everybody_ends = self.nodes.iter().map(last).max().unwrap_or(0);
+        let highest_end = self.nodes.iter().map(last).max().unwrap_or(0);
         let (applied, all_know) = (leader.applied_upto, all.iter().all(knows));
         let Some(arbiters) = &mut self.arbiters else { return };
         match arbiters.settled {
-            None => arbiters.settled = Some(everybody_ends).filter(|end| are_enough && *end < u64::MAX),
+            None => arbiters.settled = Some(highest_end).filter(|end| are_enough && *end < u64::MAX),
             Some(settled) if applied <= settled => {}
             Some(_) if !are_enough => arbiters.settled = None,
             Some(_) if all_know => arbiters.copies = copies,
@@ -441,7 +443,7 @@ impl World {
         }
     }
 
-    /// Everything works again: the group must come to rest, and all members must have the same.
+    /// Heals all faults. The group must converge, with identical data on all members.
     fn calm(&mut self) {
         self.alone = None;
         for _ in 0..400 {
@@ -475,11 +477,11 @@ impl World {
             }
         }
         let seed = self.seed;
-        let leader = self.leader().unwrap_or_else(|| panic!("seed {seed}: nobody leads"));
+        let leader = self.leader().unwrap_or_else(|| panic!("seed {seed}: no leader"));
         let group = self.nodes[leader].group.as_ref().expect("it leads");
         let last = *self.history.last_key_value().expect("something was committed").0;
         assert_eq!(self.nodes[leader].applied_upto, last, "seed {seed}: the leader has all");
-        // A spare arbiter may have to wait for the copy that is lost.
+        // A spare arbiter may have to wait for the lost replica.
         let counts = |node: &&Node| !node.lost && (!node.arbiter || group.role(node.id) == Role::Voter);
         for node in self.nodes.iter().filter(counts) {
             if group.members().get(node.id).is_none() || group.members().is_expelled(node.id) {

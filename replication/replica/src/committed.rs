@@ -8,7 +8,7 @@ use cairn_base::{LogIndex, fault};
 use cairn_raft::codec::RaftEntry;
 use cairn_raft::{Group, Journal, Payload};
 use cairn_txn::record::RecordError;
-use cairn_txn::{Foreign, ReplayError, Shard};
+use cairn_txn::{ReplayError, ReplicatedRecord, Shard};
 
 /// The number of unapplied batches in a slow engine above which a follower pauses.
 const BACKLOG_MAX: usize = 20_000;
@@ -28,7 +28,7 @@ pub enum Role<'a> {
     Arbiter(&'a mut Shard),
 }
 
-/// A batch to parse on another thread. Pass the result to [`Committed::go_on`]; later entries wait for it.
+/// A batch to parse on another thread. Pass the result to [`Committed::apply_parsed`]; later entries wait for it.
 #[derive(Debug)]
 pub struct Large {
     batch: Bytes,
@@ -36,8 +36,8 @@ pub struct Large {
 
 impl Large {
     /// Parses the batch. This is slow.
-    pub fn read(&self) -> Result<Foreign, RecordError> {
-        Foreign::read(Arc::from(self.batch.as_ref()), true)
+    pub fn read(&self) -> Result<ReplicatedRecord, RecordError> {
+        ReplicatedRecord::read(Arc::from(self.batch.as_ref()), true)
     }
 }
 
@@ -48,7 +48,7 @@ pub enum ApplyError<E: std::error::Error> {
     #[error("{0}")]
     Log(E),
     /// The shard refuses a record.
-    #[error("cannot apply what the cluster has committed: {0}")]
+    #[error("could not apply a committed Raft entry: {0}")]
     Record(#[from] ReplayError),
     /// An engine has failed.
     #[error("{0}")]
@@ -115,7 +115,7 @@ impl Committed {
                         break;
                     }
                     Payload::Commit(batch) => {
-                        follow(shard, Foreign::read(Arc::from(batch.as_ref()), false), entry.index)?
+                        follow(shard, ReplicatedRecord::read(Arc::from(batch.as_ref()), false), entry.index)?
                     }
                     Payload::Own | Payload::Part => shard.durable(LogIndex(entry.index)),
                 }
@@ -140,11 +140,11 @@ impl Committed {
     }
 
     /// Applies a large batch after it has been parsed.
-    pub fn go_on<E: std::error::Error>(
+    pub fn apply_parsed<E: std::error::Error>(
         &mut self,
         group: &mut Group,
         shard: &mut Shard,
-        read: Result<Foreign, RecordError>,
+        read: Result<ReplicatedRecord, RecordError>,
     ) -> Result<(), ApplyError<E>> {
         if let Some(index) = self.reading.take() {
             follow(shard, read, index)?;
@@ -166,7 +166,7 @@ fn must_wait(role: &Role<'_>) -> bool {
 /// Gives a committed record to the engines.
 fn follow<E: std::error::Error>(
     shard: &mut Shard,
-    record: Result<Foreign, RecordError>,
+    record: Result<ReplicatedRecord, RecordError>,
     index: u64,
 ) -> Result<(), ApplyError<E>> {
     let index = LogIndex(index);

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use cairn_base::{Fate, LogIndex, LogPlace};
+use cairn_base::{CommitOutcome, LogIndex, LogPlace};
 use cairn_raft::{Group, Journal, NotLeader, RecordKind};
 use cairn_storage::Log;
 use cairn_txn::{CommitLog, CommitLogError};
@@ -47,7 +47,7 @@ impl CommitLog for Proposals {
         self.log.kick();
         index.map(LogIndex).map_err(|NotLeader| CommitLogError::Failed {
             reason: "another instance leads the cluster now".to_owned(),
-            fate: Fate::DidNotHappen,
+            fate: CommitOutcome::DidNotHappen,
         })
     }
 }

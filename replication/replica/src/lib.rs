@@ -20,6 +20,7 @@
 //! Reading order: `journal`, `committed`, `leadership`, `restore`.
 
 mod committed;
+mod compat;
 mod journal;
 mod leadership;
 mod restore;

@@ -21,7 +21,8 @@ pub enum RestoreError {
     Group(#[from] cairn_raft::RestoreError),
     /// The WAL has lost synced records. Other members rely on the votes and acknowledged entries in them.
     #[error(
-        "the log ends at record {}, and was synced up to record {}: start with an empty directory, and the instance joins as a new one",
+        "the log ends at record {}, but was synced up to record {}: start with an empty data directory to join \
+         the cluster as a new instance",
         last.0, synced.0
     )]
     LostTail {
@@ -75,7 +76,7 @@ pub fn restore_with_report(
     let mut restoring = Restoring::new(shard.durable_point().index.0);
     let resume = Resume { from: home.noted.from, floor: LogIndex::ZERO };
     let mut take = |record: Record<'_>| -> Result<(), cairn_wal::ReplayError> {
-        let kind = RecordKind::from_number(record.kind).ok_or("a record of an unknown kind")?;
+        let kind = RecordKind::from_number(record.kind).ok_or("unknown record kind")?;
         restoring.take(kind, record.index.into(), record.payload)?;
         transactions += replay(&mut restoring, shard, engines)?;
         Ok(())

@@ -14,7 +14,7 @@ use crate::blocks::Blocks;
 use crate::error::WaitEdge;
 use crate::event::Event;
 use crate::shard::{SeenLock, SeenLocks};
-use crate::sieve::hash;
+use crate::write_filter::hash;
 
 /// An idle lock table keeps room for this many locks.
 const IDLE_SLOTS_MAX: usize = 65_536;
@@ -71,7 +71,7 @@ pub(crate) struct HeldLocks {
     log: Blocks<Held>,
     pending: Option<Ticket>,
     /// Whether its lock timeout is shorter than the deadlock timeout.
-    pub(crate) is_impatient: bool,
+    pub(crate) has_short_timeout: bool,
     /// The slot that was granted during a wait and has not been requested again yet.
     arrived: Option<u32>,
 }
@@ -89,7 +89,7 @@ struct Waiting {
     ticket: Ticket,
     mode: LockMode,
     deadline: Option<u64>,
-    is_impatient: bool,
+    has_short_timeout: bool,
 }
 
 impl HeldLocks {
@@ -105,7 +105,7 @@ impl HeldLocks {
     pub(crate) fn reset(&mut self, txn: TxnId) {
         debug_assert!(self.log.is_empty() && self.pending.is_none());
         self.txn = txn;
-        self.is_impatient = false;
+        self.has_short_timeout = false;
         self.log.clear(256);
     }
 }
@@ -262,18 +262,18 @@ impl LockManager {
         let ticket = Ticket(self.last_ticket);
         let Request { mode, deadline, .. } = request;
         self.entry(slot).enqueue(Waiter { txn: held.txn, ticket, mode, upgrade: own.is_some() });
-        let is_impatient = held.is_impatient;
-        self.waiting.insert(held.txn, Waiting { slot, ticket, mode, deadline, is_impatient });
+        let has_short_timeout = held.has_short_timeout;
+        self.waiting.insert(held.txn, Waiting { slot, ticket, mode, deadline, has_short_timeout });
         self.tickets.insert(ticket, held.txn);
         self.deadlines.extend(deadline.map(|deadline| (deadline, ticket)));
         let searches = self.is_waited_for(held) && !fault!(NoDeadlockSearch);
         // A waiter whose lock timeout is shorter than `deadlock_timeout` is not part of a deadlock, as in PostgreSQL,
         // unless it completes the cycle itself.
-        let gives_up = |txn| txn != held.txn && self.waiting.get(&txn).is_some_and(|waiting| waiting.is_impatient);
+        let gives_up = |txn| txn != held.txn && self.waiting.get(&txn).is_some_and(|waiting| waiting.has_short_timeout);
         let blockers = |txn| if gives_up(txn) { Vec::new() } else { self.blockers(txn) };
-        let circle = searches.then(|| graph::cycle(held.txn, blockers));
-        if let Some(circle) = circle.flatten() {
-            let edges = self.describe(&circle);
+        let cycle = searches.then(|| graph::cycle(held.txn, blockers));
+        if let Some(cycle) = cycle.flatten() {
+            let edges = self.describe(&cycle);
             self.cancel(ticket, events);
             return Acquired::Deadlock(edges);
         }
@@ -316,14 +316,14 @@ impl LockManager {
         entry.expect("waiters keep their entry").blockers(waiting.ticket)
     }
 
-    fn describe(&self, circle: &[TxnId]) -> Vec<WaitEdge> {
+    fn describe(&self, cycle: &[TxnId]) -> Vec<WaitEdge> {
         let edge = |(at, txn): (usize, &TxnId)| {
             let waiting = self.waiting[txn];
             let entry = self.entries.get(waiting.slot as usize).as_ref().expect("waiters keep their entry");
             let (space, key) = (entry.space, entry.key.to_vec());
-            WaitEdge { waiter: *txn, mode: waiting.mode, space, key, holder: circle[(at + 1) % circle.len()] }
+            WaitEdge { waiter: *txn, mode: waiting.mode, space, key, holder: cycle[(at + 1) % cycle.len()] }
         };
-        circle.iter().enumerate().map(edge).collect()
+        cycle.iter().enumerate().map(edge).collect()
     }
 
     fn waits_for(&self, txn: TxnId, request: &Request<'_>) -> bool {

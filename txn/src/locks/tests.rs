@@ -127,7 +127,7 @@ fn upgrades_wait_for_holders_only_and_in_front() {
 }
 
 #[test]
-fn an_upgrade_that_conflicts_with_nobody_is_immediate() {
+fn an_upgrade_without_conflicts_is_immediate() {
     let mut locks = Table::new(3);
     locks.take(0, b"k", LockMode::KeyShare);
     locks.queue(1, b"k", LockMode::Update);
@@ -144,7 +144,7 @@ fn two_upgrades_are_a_deadlock() {
 }
 
 #[test]
-fn a_circle_of_two_makes_the_requester_the_victim() {
+fn a_cycle_of_two_makes_the_requester_the_victim() {
     let mut locks = Table::new(2);
     locks.take(0, b"a", LockMode::Update);
     locks.take(1, b"b", LockMode::Update);
@@ -159,9 +159,9 @@ fn a_circle_of_two_makes_the_requester_the_victim() {
 }
 
 #[test]
-fn who_gives_up_soon_anyway_makes_nobody_a_victim() {
+fn a_waiter_with_a_short_timeout_causes_no_deadlock_victim() {
     let mut locks = Table::new(2);
-    locks.txns[0].is_impatient = true;
+    locks.txns[0].has_short_timeout = true;
     locks.take(0, b"a", LockMode::Update);
     locks.take(1, b"b", LockMode::Update);
     let waiting = locks.queue(0, b"b", LockMode::Update);
@@ -172,7 +172,7 @@ fn who_gives_up_soon_anyway_makes_nobody_a_victim() {
 }
 
 #[test]
-fn a_circle_of_three_through_a_queue_is_found() {
+fn detects_a_cycle_of_three_through_a_queue() {
     let mut locks = Table::new(4);
     locks.take(0, b"a", LockMode::Update);
     locks.take(1, b"b", LockMode::Update);
@@ -188,7 +188,7 @@ fn a_circle_of_three_through_a_queue_is_found() {
 }
 
 #[test]
-fn a_circle_over_somebody_who_only_queues_is_found() {
+fn detects_a_cycle_through_a_waiter_that_holds_no_lock() {
     let mut locks = Table::new(3);
     locks.take(0, b"k", LockMode::KeyShare);
     locks.take(1, b"x", LockMode::Update);

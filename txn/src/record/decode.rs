@@ -9,7 +9,7 @@ use super::{FORMAT_VERSION, HEADER_BYTES, TAG_CREATE, TAG_DELETE, TAG_DROP, TAG_
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordError {
     /// Shorter than its header or its operations.
-    #[error("commit record is cut short at byte {0}")]
+    #[error("commit record is truncated at byte {0}")]
     Cut(usize),
     /// Written by another version.
     #[error("commit record has format {0}, this build reads format {FORMAT_VERSION}")]
@@ -26,7 +26,7 @@ pub enum RecordError {
     #[error("commit record has text that is not UTF-8 at byte {0}")]
     Text(usize),
     /// Bytes after the last operation.
-    #[error("commit record goes on after its last operation, at byte {0}")]
+    #[error("commit record has unexpected data after its last operation, at byte {0}")]
     Tail(usize),
 }
 

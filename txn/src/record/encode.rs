@@ -102,7 +102,7 @@ impl RecordWriter {
     }
 
     fn buffer(&mut self) -> &mut [u8] {
-        Arc::get_mut(&mut self.bytes).expect("nobody else has the buffer before `finish`")
+        Arc::get_mut(&mut self.bytes).expect("the buffer is not shared before `finish`")
     }
 
     fn cursor(&mut self) -> Out<'_> {

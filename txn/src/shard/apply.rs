@@ -22,7 +22,7 @@ impl Shard {
         let behind = self.unstable.partition_point(|record| record.index <= upto);
         let at = behind.checked_sub(1).map_or(self.acknowledged.at, |last| self.unstable[last].at);
         self.acknowledged = Snapshot { at, index: upto };
-        self.tell();
+        self.publish_watermark();
         self.events.push(Event::Durable(upto));
     }
 
@@ -47,7 +47,7 @@ impl Shard {
             self.acknowledged = self.durable;
             self.events.push(Event::Durable(upto));
         }
-        self.tell();
+        self.publish_watermark();
         self.report_applied();
     }
 
@@ -63,7 +63,7 @@ impl Shard {
         }
         if progress.away <= index {
             progress.away = LogIndex::ZERO;
-            self.tell();
+            self.publish_watermark();
         }
         self.report_applied();
     }

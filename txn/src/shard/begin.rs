@@ -54,7 +54,8 @@ impl Shard {
         is_fresh
     }
 
-    /// Begins a statement; must come before its first read, lock or write. Under READ COMMITTED it takes a new snapshot.
+    /// Begins a statement; must come before its first read, lock or write. Under READ COMMITTED it takes a new
+    /// snapshot.
     pub fn begin_statement(&mut self, txn: &mut Txn) -> Result<(), TxnError> {
         self.check_alive()?;
         let state = txn.state_mut();
@@ -289,7 +290,7 @@ impl Shard {
     /// incrementally.
     pub(super) fn finish(&mut self, mut state: Box<State>) {
         self.close_reads(&mut state);
-        self.call_back(&mut state);
+        self.abort_bulk_load(&mut state);
         if state.locks.mark() > LOCKS_AT_ONCE || state.writes.is_large() {
             self.locks.stop_waiting(&mut state.locks, &mut self.events);
             self.leaving.push(state);

@@ -9,13 +9,13 @@ use cairn_engine_api::Op;
 use smallvec::SmallVec;
 
 use super::large::Encoded;
-use super::{Shard, ahead};
+use super::{Shard, bulk_load};
 use crate::error::TxnError;
 use crate::ports::CommitLogError;
 use crate::record::{Record, RecordWriter};
 use crate::run::{Contents, Run};
 use crate::snapshots::Snapshot;
-use crate::trail::Trail;
+use crate::subscription::ChangeSubscription;
 use crate::txn::{State, Txn};
 use crate::writeset::{SpaceChange, WriteSet};
 
@@ -54,7 +54,7 @@ impl Shard {
     fn try_commit(&mut self, state: &mut State, mut encoded: Option<Encoded>) -> Result<Commit, TxnError> {
         self.check_alive()?;
         if encoded.is_none() {
-            ahead::settle(&mut state.writes);
+            bulk_load::settle(&mut state.writes);
         }
         let ops_bytes = encoded.as_ref().map_or_else(|| encoded_len(&state.writes), Encoded::ops_bytes);
         if ops_bytes == 0 {
@@ -85,7 +85,7 @@ impl Shard {
                 (bytes, Some(contents), index)
             }
         };
-        state.writes.set_ahead(None);
+        state.writes.set_bulk_load(None);
         // The commit can no longer fail, so the window need not reach back to its snapshot.
         self.close_snapshot(state);
         self.publish(bytes, contents, at, index);
@@ -123,8 +123,8 @@ impl Shard {
         encoded: Encoded,
         at: Timestamp,
     ) -> Result<(Arc<[u8]>, Contents, LogIndex), TxnError> {
-        let (bytes, contents, laid_by) = encoded.stamped(at);
-        let index = match laid_by {
+        let (bytes, contents, record_file) = encoded.stamped(at);
+        let index = match record_file {
             None => self.submit(&bytes)?,
             Some(file) => {
                 let index = self.submit(&file.reference(at, &bytes).encode())?;
@@ -136,14 +136,14 @@ impl Shard {
     }
 
     /// Subscribes to the writes that are committed to these spaces from now on.
-    pub fn trail(&self, spaces: Vec<SpaceId>) -> Trail {
-        self.feeder.trail(spaces)
+    pub fn subscribe(&self, spaces: Vec<SpaceId>) -> ChangeSubscription {
+        self.publisher.subscribe(spaces)
     }
 
     /// Makes a submitted record visible by adding it to the overlay, the window and the engines' queues. `contents` is
     /// its index, if that has been built already.
     pub(super) fn publish(&mut self, bytes: Arc<[u8]>, contents: Option<Contents>, at: Timestamp, index: LogIndex) {
-        self.feeder.tell(at, &bytes);
+        self.publisher.notify(at, &bytes);
         let record = Rc::new(Record { bytes, at, index });
         let observed = self.tracked.oldest().is_some();
         if record.view().len() >= self.config.run_ops_min {
@@ -215,7 +215,7 @@ pub(super) fn surviving(writes: &WriteSet) -> impl Iterator<Item = WrittenKey<'_
 /// unless it was bulk-loaded.
 fn space_changes(writes: &WriteSet) -> impl Iterator<Item = &SpaceChange> {
     writes.spaces().iter().filter(|change| match change {
-        SpaceChange::Created(space, _) => !writes.dropped(*space) && !writes.is_ahead(*space),
+        SpaceChange::Created(space, _) => !writes.dropped(*space) && !writes.is_bulk_loaded(*space),
         SpaceChange::Dropped(space) => !writes.has_whole(*space),
     })
 }

@@ -11,7 +11,7 @@ use crate::run::Contents;
 
 /// A commit record from another instance. Its bytes are untrusted, so they are checked once, on any thread.
 #[derive(Debug)]
-pub struct Foreign {
+pub struct ReplicatedRecord {
     bytes: Arc<[u8]>,
     at: Timestamp,
     /// The spaces that it changes.
@@ -20,7 +20,7 @@ pub struct Foreign {
     contents: Option<Contents>,
 }
 
-impl Foreign {
+impl ReplicatedRecord {
     /// Checks and parses a record. Takes about a second for a few million keys.
     pub fn read(bytes: Arc<[u8]>, large: bool) -> Result<Self, RecordError> {
         let view = RecordView::parse(&bytes)?;
@@ -41,8 +41,8 @@ impl Shard {
     /// Applies a durable record from the leader. It becomes visible and reaches the engines like a local commit. The
     /// shard can serve readers between such records, and can become the leader at any time without repair. A rejected
     /// record has no effect.
-    pub fn follow(&mut self, record: Foreign, index: LogIndex) -> Result<(), ReplayError> {
-        let Foreign { bytes, at, spaces, contents } = record;
+    pub fn follow(&mut self, record: ReplicatedRecord, index: LogIndex) -> Result<(), ReplayError> {
+        let ReplicatedRecord { bytes, at, spaces, contents } = record;
         if index <= self.last.index || at <= self.last.at {
             return Err(ReplayError::Order { index, at, last: self.durable_point() });
         }

@@ -23,7 +23,7 @@ impl Shard {
         if ready > LogIndex::ZERO {
             self.apply_wanted.set(self.apply_wanted.get().max(ready));
         }
-        let (feed, feed_wanted) = self.feeder.feed(self.last.at);
+        let (feed, feed_wanted) = self.publisher.feed(self.last.at);
         let view = SnapshotView {
             engines: self.store.engines.clone(),
             at: state.snapshot.at,
@@ -47,7 +47,7 @@ impl Shard {
 /// Copies the transaction's writes to `spaces`.
 fn own_writes(state: &State, spaces: &[SpaceId]) -> WriteSet {
     let mut own = WriteSet::default();
-    own.set_ahead(state.writes.ahead().cloned());
+    own.set_bulk_load(state.writes.bulk_load().cloned());
     for change in state.writes.spaces() {
         if let SpaceChange::Created(space, _) = change {
             own.change_space(SpaceChange::Created(*space, Default::default()));

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The log has one write in flight at a time, so a record of hundreds of megabytes would delay all later commits. Such
-//! a record can first be written to a file of its own ([`Encoded::lay_by`]). That has no effect yet: the log does not
+//! a record can first be written to a file of its own ([`Encoded::set_file`]). That has no effect yet: the log does not
 //! mention the file, and recovery ignores it. The commit then validates, assigns the timestamp and submits a small
 //! [`Reference`] in one step, so it is atomic like any other commit.
 
@@ -18,7 +18,7 @@ use cairn_base::limits::MIB;
 use cairn_base::{SpaceId, Timestamp};
 
 use super::commit::{Commit, encode, encoded_len};
-use super::{Shard, ahead};
+use super::{Shard, bulk_load};
 use crate::error::TxnError;
 use crate::locks::TxnId;
 use crate::record::{Reference, stamp};
@@ -49,11 +49,11 @@ pub struct Encoded {
     /// Empty if the record would be too large.
     record: Arc<[u8]>,
     contents: Contents,
-    laid_by: Option<LaidBy>,
+    record_file: Option<LargeRecordFile>,
 }
 
 /// A file that contains the record of a transaction that has not committed yet.
-pub struct LaidBy {
+pub struct LargeRecordFile {
     /// The file's number.
     pub file: u64,
     /// CRC32C of its bytes.
@@ -62,7 +62,7 @@ pub struct LaidBy {
     pub needless: Option<Box<dyn FnOnce() + Send>>,
 }
 
-impl LaidBy {
+impl LargeRecordFile {
     /// Returns the reference to log for a record that commits at `at`.
     pub(super) fn reference(&self, at: Timestamp, record: &[u8]) -> Reference {
         Reference { at, file: self.file, bytes: record.len() as u64, checksum: self.checksum }
@@ -74,7 +74,7 @@ impl LaidBy {
     }
 }
 
-impl Drop for LaidBy {
+impl Drop for LargeRecordFile {
     fn drop(&mut self) {
         if let Some(needless) = self.needless.take() {
             needless();
@@ -82,7 +82,7 @@ impl Drop for LaidBy {
     }
 }
 
-impl fmt::Debug for LaidBy {
+impl fmt::Debug for LargeRecordFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LaidBy").field("file", &self.file).finish_non_exhaustive()
     }
@@ -105,12 +105,12 @@ impl Draft {
 
 impl Encoded {
     pub(super) fn new(ops_bytes: usize, record: Arc<[u8]>) -> Self {
-        Self { ops_bytes, contents: Contents::of(&record), record, laid_by: None }
+        Self { ops_bytes, contents: Contents::of(&record), record, record_file: None }
     }
 
     /// Returns a placeholder for a record that exceeds the size limit.
     pub(super) fn too_large(ops_bytes: usize) -> Self {
-        Self { ops_bytes, record: Arc::default(), contents: Contents::default(), laid_by: None }
+        Self { ops_bytes, record: Arc::default(), contents: Contents::default(), record_file: None }
     }
 
     /// Returns the record without its commit timestamp. It is empty if the record cannot be committed.
@@ -119,8 +119,8 @@ impl Encoded {
     }
 
     /// Declares that [`Self::record`] is durable in `file`, so that the log needs only a reference to it.
-    pub fn lay_by(&mut self, file: LaidBy) {
-        self.laid_by = Some(file);
+    pub fn set_file(&mut self, file: LargeRecordFile) {
+        self.record_file = Some(file);
     }
 
     pub(super) fn ops_bytes(&self) -> usize {
@@ -146,9 +146,9 @@ impl Encoded {
     }
 
     /// Stamps the record with `at` and returns it with its index and its file.
-    pub(super) fn stamped(mut self, at: Timestamp) -> (Arc<[u8]>, Contents, Option<LaidBy>) {
+    pub(super) fn stamped(mut self, at: Timestamp) -> (Arc<[u8]>, Contents, Option<LargeRecordFile>) {
         stamp(&mut self.record, at);
-        (self.record, self.contents, self.laid_by)
+        (self.record, self.contents, self.record_file)
     }
 }
 
@@ -159,7 +159,7 @@ impl Shard {
         let writes = &mut txn.state_mut().writes;
         let bytes_max = self.config.batch_bytes_max;
         let large = writes.len() >= self.config.run_ops_min || writes.bytes() >= BYTES_MIN;
-        large.then(|| Draft::new(ahead::take(writes), bytes_max))
+        large.then(|| Draft::new(bulk_load::take(writes), bytes_max))
     }
 
     /// Commits a transaction whose writes were taken by [`Self::take_writes`] and encoded.

@@ -91,15 +91,15 @@ impl Shard {
     fn catch_up(&mut self, state: &mut State, space: SpaceId, key: &[u8]) -> Result<(), TxnError> {
         match self.store.change_since_snapshot(state, space, key, self.last.at)? {
             Change::None => Ok(()),
-            Change::Changed => self.overtaken(state, Conflict::ConcurrentUpdate),
-            Change::Unknown => self.overtaken(state, Conflict::SnapshotTooOld),
+            Change::Changed => self.handle_newer_version(state, Conflict::ConcurrentUpdate),
+            Change::Unknown => self.handle_newer_version(state, Conflict::SnapshotTooOld),
         }
     }
 
     /// Advances the snapshot, restarts the statement or fails, after a lock found a version newer than the snapshot.
-    fn overtaken(&mut self, state: &mut State, conflict: Conflict) -> Result<(), TxnError> {
+    fn handle_newer_version(&mut self, state: &mut State, conflict: Conflict) -> Result<(), TxnError> {
         if state.tracking {
-            return self.overtaken_tracking(state, conflict);
+            return self.handle_newer_version_tracked(state, conflict);
         }
         let renewable = state.isolation == Isolation::ReadCommitted || state.statement.first;
         if !renewable {
@@ -115,7 +115,7 @@ impl Shard {
         Ok(())
     }
 
-    fn overtaken_tracking(&mut self, state: &mut State, conflict: Conflict) -> Result<(), TxnError> {
+    fn handle_newer_version_tracked(&mut self, state: &mut State, conflict: Conflict) -> Result<(), TxnError> {
         if self.extend(state).is_ok() {
             return Ok(());
         }

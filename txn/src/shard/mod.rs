@@ -8,32 +8,33 @@ use std::sync::Arc;
 
 use cairn_base::limits::{BATCH_BYTES_MAX, MIB};
 use cairn_base::seam::Clock;
-use cairn_base::{Fate, LogIndex, SpaceId, Timestamp, fault};
+use cairn_base::{CommitOutcome, LogIndex, SpaceId, Timestamp, fault};
 use cairn_engine_api::Persisted;
 use rustc_hash::FxHashSet;
 
 use self::store::CommittedStore;
+use crate::change_feed::ChangePublisher;
 use crate::engines::Engines;
 use crate::error::{Conflict, TxnError};
 use crate::event::Event;
-use crate::feed::Feeder;
 use crate::locks::LockManager;
 use crate::ports::{Applier, CommitLog};
+use crate::read_watermark::ReadWatermark;
 use crate::record::Record;
 use crate::snapshots::{ActiveSet, Snapshot};
-use crate::tide::Tide;
 use crate::txn::{Orphans, State, StatePool};
 use crate::validate::{BackwardValidator, Validator};
 
-pub(crate) mod ahead;
 mod apply;
 mod begin;
+pub(crate) mod bulk_load;
 mod commit;
 mod exported;
 mod follow;
 mod frozen;
 mod large;
 mod lock;
+mod lock_status;
 mod pin;
 mod prepare;
 mod read;
@@ -42,17 +43,16 @@ mod savepoint;
 mod shared;
 mod store;
 mod validation;
-mod watch;
 mod write;
 
-pub use ahead::{AheadDraft, Going};
+pub use bulk_load::{BulkLoadBatch, BulkLoadDraft};
 pub use commit::Commit;
 pub use exported::ExportedSnapshot;
-pub use follow::Foreign;
-pub use large::{Draft, Encoded, LaidBy};
+pub use follow::ReplicatedRecord;
+pub use large::{Draft, Encoded, LargeRecordFile};
+pub use lock_status::{SeenLock, SeenLocks};
 pub use prepare::{Decision, PrepareDraft, PreparedAt, Proposal, Unfinished};
 pub use replay::ReplayError;
-pub use watch::{SeenLock, SeenLocks};
 
 /// The settings of a shard.
 #[derive(Clone, Debug)]
@@ -120,9 +120,9 @@ pub struct Shard {
     plain: ActiveSet,
     pins: pin::Pins,
     /// Set if reader cores read these engines too.
-    tide: Option<Arc<Tide>>,
+    read_watermark: Option<Arc<ReadWatermark>>,
     events: Vec<Event>,
-    feeder: Feeder,
+    publisher: ChangePublisher,
     /// The index that a session is waiting to see applied, or zero.
     apply_wanted: Cell<LogIndex>,
     /// When sessions that found an engine busy should retry, in monotonic nanoseconds.
@@ -217,9 +217,9 @@ impl Shard {
             tracked: ActiveSet::default(),
             plain: ActiveSet::default(),
             pins: pin::Pins::default(),
-            tide: None,
+            read_watermark: None,
             events: Vec::new(),
-            feeder: Feeder::default(),
+            publisher: ChangePublisher::default(),
             apply_wanted: Cell::new(LogIndex::ZERO),
             busy_retry: Cell::new(None),
             idle: StatePool::default(),
@@ -298,7 +298,7 @@ impl Shard {
         }
         let open = [self.tracked.oldest(), self.plain.oldest(), self.pins.oldest()];
         let oldest = open.into_iter().flatten().fold(self.durable.at, Timestamp::min);
-        self.tide.as_ref().map_or(oldest, |tide| tide.floor(oldest))
+        self.read_watermark.as_ref().map_or(oldest, |read_watermark| read_watermark.gc_watermark(oldest))
     }
 
     /// Returns the number of open read-write transactions that have taken a snapshot.
@@ -327,7 +327,7 @@ impl Shard {
             return;
         }
         self.poisoned = Some(reason.into());
-        self.tell();
+        self.publish_watermark();
         self.unstable.clear();
         self.store.overlay.clear();
         self.events.push(Event::Poisoned);
@@ -341,7 +341,7 @@ impl Shard {
     fn check_alive(&self) -> Result<(), TxnError> {
         match &self.poisoned {
             None => Ok(()),
-            Some(reason) => Err(TxnError::Poisoned { reason: reason.clone(), fate: Fate::DidNotHappen }),
+            Some(reason) => Err(TxnError::Poisoned { reason: reason.clone(), fate: CommitOutcome::DidNotHappen }),
         }
     }
 }

@@ -31,7 +31,7 @@ use cairn_engine_api::{KeyRange, Op};
 
 use super::commit::{Commit, encoded_len};
 use super::large::{Draft, Encoded, KEYS_MIN};
-use super::{Shard, ahead};
+use super::{Shard, bulk_load};
 use crate::claims::{Body, Claim, RestoreError, Watched};
 use crate::error::{Conflict, TxnError};
 use crate::locks::{Acquired, LockMode, Request, TxnId, Wait};
@@ -95,10 +95,10 @@ pub struct Proposal {
     is_part: bool,
 }
 
-/// A commit that is waiting for a prepared transaction. [`Shard::go_on`] resumes it. Dropping it aborts the
+/// A commit that is waiting for a prepared transaction. [`Shard::resume_commit`] resumes it. Dropping it aborts the
 /// transaction.
 #[derive(Debug)]
-#[must_use = "its transaction is aborted otherwise"]
+#[must_use = "dropping this value aborts the transaction"]
 pub struct Unfinished {
     txn: Txn,
     rest: Rest,
@@ -185,7 +185,7 @@ impl Shard {
         let guarded = guards.iter().map(|guard| (guard.space, Read::Range(guard.range.as_range())));
         let reads = state.reads.get_mut();
         let reads = Watched::of(reads.iter().map(|read| (read.space, read.read)).chain(guarded));
-        let (locks, writes) = (locks.collect(), ahead::take(&mut state.writes));
+        let (locks, writes) = (locks.collect(), bulk_load::take(&mut state.writes));
         PrepareDraft { at, note, writes, bytes_max: self.config.batch_bytes_max, locks, reads, is_part: false }
     }
 
@@ -215,7 +215,7 @@ impl Shard {
             return Err(TxnError::TooLarge { limit: self.config.batch_bytes_max as u64 });
         }
         self.store.check_written(&proposal.record)?;
-        self.check_promised_spaces(proposal.record.dropped())?;
+        self.check_prepared_spaces(proposal.record.dropped())?;
         if self.undecided.iter().any(|other| proposal.record.written().any(|space| other.writes.drops(space))) {
             return Err(self.stats.refuse(Conflict::ConcurrentUpdate));
         }
@@ -254,7 +254,7 @@ impl Shard {
     fn commit_prepared(&mut self, undecided: Undecided) -> Result<Commit, TxnError> {
         let Undecided { at: home, parts, txn, writes, reads, is_part, state } = undecided;
         let (record, contents) = writes.into_parts();
-        let mut bytes = Rc::into_inner(record).expect("nobody else has a prepared record").bytes;
+        let mut bytes = Rc::into_inner(record).expect("a prepared record is not shared").bytes;
         let at = self.next_timestamp();
         stamp(&mut bytes, at);
         match self.submit(&bytes) {
@@ -332,7 +332,7 @@ impl Shard {
             deadline: None,
         };
         let held = self.locks.acquire(&mut state.locks, request, &mut self.events);
-        debug_assert!(matches!(held, Acquired::Now), "nobody waits for a decision before there is something to decide");
+        debug_assert!(matches!(held, Acquired::Now), "the decision lock is free before the prepare");
         self.undecided.push(Undecided {
             at,
             parts,
@@ -373,7 +373,7 @@ impl Shard {
     }
 
     /// Resumes a commit or prepare that waited for a prepared transaction.
-    pub fn go_on(&mut self, unfinished: Unfinished) -> Result<Commit, TxnError> {
+    pub fn resume_commit(&mut self, unfinished: Unfinished) -> Result<Commit, TxnError> {
         match unfinished.rest {
             Rest::Commit(encoded) => self.end_with(unfinished.txn, encoded),
             Rest::Prepare(proposal) => self.prepare(unfinished.txn, *proposal),
@@ -395,11 +395,11 @@ impl Shard {
             return Ok(());
         }
         match encoded {
-            None => self.check_promised_spaces(state.writes.spaces().iter().filter_map(|change| match change {
+            None => self.check_prepared_spaces(state.writes.spaces().iter().filter_map(|change| match change {
                 SpaceChange::Dropped(space) => Some(*space),
                 SpaceChange::Created(..) => None,
             }))?,
-            Some(encoded) => self.check_promised_spaces(encoded.dropped())?,
+            Some(encoded) => self.check_prepared_spaces(encoded.dropped())?,
         }
         self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
         let disturbs = |other: &Undecided| match &*encoded {
@@ -418,7 +418,7 @@ impl Shard {
 
     /// Fails with 40001 if a prepared transaction has written to a space that is being dropped. Table locks normally
     /// prevent this, but the prepared commit cannot be rejected, and recovery could not get past it.
-    fn check_promised_spaces(&mut self, mut dropped: impl Iterator<Item = SpaceId>) -> Result<(), TxnError> {
+    fn check_prepared_spaces(&mut self, mut dropped: impl Iterator<Item = SpaceId>) -> Result<(), TxnError> {
         let is_written = |space| self.undecided.iter().any(|one| one.writes.touches(space, Read::Range(KeyRange::ALL)));
         if dropped.any(is_written) { Err(self.stats.refuse(Conflict::ConcurrentUpdate)) } else { Ok(()) }
     }

@@ -8,10 +8,10 @@ use cairn_engine_api::{Direction, KeyRange};
 
 use super::Shard;
 use crate::bounds::OwnedRange;
+use crate::column_read_set::ColumnReadSet;
 use crate::cursor::TxnCursor;
 use crate::error::TxnError;
 use crate::fetch::ReadTask;
-use crate::sight::Sight;
 use crate::txn::{State, Txn};
 
 impl Shard {
@@ -21,14 +21,14 @@ impl Shard {
         self.get_seen(txn, space, key, None, out)
     }
 
-    /// Like [`Self::get`], for a reader that uses only the columns in `sight`. Changes to other columns do not conflict
-    /// with this read.
+    /// Like [`Self::get`], for a reader that uses only the columns in `columns`. Changes to other columns do not
+    /// conflict with this read.
     pub fn get_seen(
         &self,
         txn: &Txn,
         space: SpaceId,
         key: &[u8],
-        sight: Option<&Arc<dyn Sight>>,
+        columns: Option<&Arc<dyn ColumnReadSet>>,
         out: &mut Vec<u8>,
     ) -> Result<bool, TxnError> {
         let state = self.reading(txn)?;
@@ -36,9 +36,9 @@ impl Shard {
             return Ok(found);
         }
         if state.tracking {
-            state.reads.borrow_mut().point(space, key, sight);
+            state.reads.borrow_mut().point(space, key, columns);
         }
-        self.store.get_at(state, space, key, state.moment(space), out)
+        self.store.get_at(state, space, key, state.read_timestamp(space), out)
     }
 
     /// Opens a cursor over a range at the transaction's snapshot, in key order or against it.
@@ -51,11 +51,11 @@ impl Shard {
     ) -> Result<TxnCursor<'a>, TxnError> {
         let state = self.reading(txn)?;
         let tracking = state.tracking && !state.writes.created(space);
-        self.store.scan_at(state, space, range, direction, state.moment(space), tracking)
+        self.store.scan_at(state, space, range, direction, state.read_timestamp(space), tracking)
     }
 
-    /// Reads one row for a constraint (uniqueness, foreign key): under SERIALIZABLE like [`Self::get`]; below, the newest
-    /// committed version whatever the snapshot, and the commit fails with 40001 if it has changed by then.
+    /// Reads one row for a constraint (uniqueness, foreign key): under SERIALIZABLE like [`Self::get`]; below, the
+    /// newest committed version whatever the snapshot, and the commit fails with 40001 if it has changed by then.
     pub fn constraint_get(&self, txn: &Txn, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Result<bool, TxnError> {
         let state = self.reading(txn)?;
         if state.tracking {
@@ -69,8 +69,8 @@ impl Shard {
         self.store.get_at(state, space, key, self.last.at, out)
     }
 
-    /// Opens a cursor for a constraint: under SERIALIZABLE like [`Self::scan`]; below, over the newest committed versions,
-    /// and the commit fails with 40001 if anything in the whole range has changed by then.
+    /// Opens a cursor for a constraint: under SERIALIZABLE like [`Self::scan`]; below, over the newest committed
+    /// versions, and the commit fails with 40001 if anything in the whole range has changed by then.
     pub fn constraint_scan<'a>(
         &'a self,
         txn: &'a Txn,
@@ -143,7 +143,7 @@ impl Shard {
         let in_engine = engine.resident && self.store.overlay.creation(space).is_none();
         let task = || {
             let engine = Arc::clone(&engine.engine);
-            ReadTask::range(engine, space, OwnedRange::copy(range), direction, txn.state().moment(space))
+            ReadTask::range(engine, space, OwnedRange::copy(range), direction, txn.state().read_timestamp(space))
         };
         Ok(in_engine.then(task))
     }
@@ -152,7 +152,7 @@ impl Shard {
     pub fn prefetch_keys(&self, txn: &Txn, space: SpaceId, keys: Vec<Vec<u8>>) -> Result<Option<ReadTask>, TxnError> {
         let engine = self.store.engines.of(space)?;
         let in_engine = engine.resident && self.store.overlay.creation(space).is_none();
-        let task = || ReadTask::keys(Arc::clone(&engine.engine), space, keys, txn.state().moment(space));
+        let task = || ReadTask::keys(Arc::clone(&engine.engine), space, keys, txn.state().read_timestamp(space));
         Ok(in_engine.then(task))
     }
 

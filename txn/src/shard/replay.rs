@@ -33,7 +33,7 @@ pub enum ReplayError {
     /// An engine has persisted records that the log has lost. New records would reuse their indexes, and the engine
     /// would skip them as already applied.
     #[error(
-        "engine {} has applied record {}, but the log ends at record {}: the log has lost its tail",
+        "engine {} has applied record {}, but the log ends at record {}: the end of the log is missing",
         engine.0, applied.index.0, last.index.0
     )]
     EngineAhead {

@@ -135,8 +135,8 @@ impl CommittedStore {
     /// the space, even if that is newer than the snapshot.
     pub(super) fn ready(&self, space: SpaceId, state: &State) -> LogIndex {
         let Some(progress) = self.progress(space.engine()) else { return LogIndex::ZERO };
-        let moment = state.moment(space);
-        let visible = progress.unapplied.partition_point(|record| record.at <= moment);
+        let read_timestamp = state.read_timestamp(space);
+        let visible = progress.unapplied.partition_point(|record| record.at <= read_timestamp);
         let newest = visible.checked_sub(1).map_or(LogIndex::ZERO, |newest| progress.unapplied[newest].index);
         newest.max(self.overlay.creation(space).unwrap_or(LogIndex::ZERO))
     }

@@ -4,9 +4,9 @@ use cairn_base::{SpaceId, Timestamp, fault};
 
 use super::Shard;
 use super::store::CommittedStore;
+use crate::column_read_set::ColumnReadSet;
 use crate::error::{Conflict, TxnError};
 use crate::readset::{Read, Remembered};
-use crate::sight::Sight;
 use crate::txn::State;
 use crate::validate::Validator;
 
@@ -50,11 +50,11 @@ impl Validation<'_> {
         reads.before(state.statement.start.reads).all(|read| self.holds(state, read).is_ok())
     }
 
-    fn holds(&self, state: &State, Remembered { space, read, sight }: Remembered<'_>) -> Result<(), Conflict> {
+    fn holds(&self, state: &State, Remembered { space, read, columns }: Remembered<'_>) -> Result<(), Conflict> {
         let verdict = self.validator.holds(&self.store.window, space, read, state.snapshot.at);
-        match (verdict, read, sight) {
-            (Err(Conflict::ReadWriteDependency), Read::Point(key), Some(sight))
-                if self.looks_the_same(state, space, key, sight.as_ref()) =>
+        match (verdict, read, columns) {
+            (Err(Conflict::ReadWriteDependency), Read::Point(key), Some(columns))
+                if self.columns_unchanged(state, space, key, columns.as_ref()) =>
             {
                 Ok(())
             }
@@ -64,12 +64,12 @@ impl Validation<'_> {
 
     /// Returns whether the columns that were read are unchanged in a row that was written after the snapshot. Returns
     /// `false` if the row cannot be read now.
-    fn looks_the_same(&self, state: &State, space: SpaceId, key: &[u8], sight: &dyn Sight) -> bool {
+    fn columns_unchanged(&self, state: &State, space: SpaceId, key: &[u8], columns: &dyn ColumnReadSet) -> bool {
         let versions = || -> Result<bool, TxnError> {
             let (then, now) =
                 (self.row_at(state, space, key, state.snapshot.at)?, self.row_at(state, space, key, self.newest)?);
             Ok(match (then, now) {
-                (Some(then), Some(now)) => sight.same(&then, &now),
+                (Some(then), Some(now)) => columns.same(&then, &now),
                 (then, now) => then.is_none() && now.is_none(),
             })
         };

@@ -36,7 +36,7 @@ pub(crate) struct WriteSet {
     /// The position at which each space change was made.
     spaces_at: Vec<WriteMark>,
     /// The state of the bulk load, whose rows are no longer buffered.
-    ahead: Option<Arc<Ahead>>,
+    bulk_load: Option<Arc<BulkLoad>>,
     /// Bytes that the entries would take in a record, roughly; only ever an over-estimate.
     bytes: usize,
     /// Whether anything was written or rolled back since [`Self::clear`]. Most transactions only read.
@@ -64,9 +64,9 @@ pub(crate) enum SpaceChange {
     Dropped(SpaceId),
 }
 
-/// The state of a transaction's [bulk load](crate::shard::ahead).
+/// The state of a transaction's [bulk load](crate::shard::bulk_load).
 #[derive(Debug)]
-pub(crate) struct Ahead {
+pub(crate) struct BulkLoad {
     /// The spaces created by the transaction that already exist in their engines.
     pub(crate) spaces: Vec<SpaceId>,
     /// The timestamp of the last bulk-load record.
@@ -169,29 +169,29 @@ impl WriteSet {
     /// Returns whether this transaction created `space` and has not bulk-loaded it, so that all its rows are in the
     /// write set.
     pub(crate) fn has_whole(&self, space: SpaceId) -> bool {
-        self.created(space) && !self.is_ahead(space)
+        self.created(space) && !self.is_bulk_loaded(space)
     }
 
     /// Returns whether `space` has bulk-loaded rows in its engine, which only this transaction can see.
-    pub(crate) fn is_ahead(&self, space: SpaceId) -> bool {
-        self.ahead.as_ref().is_some_and(|ahead| ahead.spaces.contains(&space))
+    pub(crate) fn is_bulk_loaded(&self, space: SpaceId) -> bool {
+        self.bulk_load.as_ref().is_some_and(|bulk_load| bulk_load.spaces.contains(&space))
     }
 
     /// Returns the state of the bulk load.
-    pub(crate) fn ahead(&self) -> Option<&Arc<Ahead>> {
-        self.ahead.as_ref()
+    pub(crate) fn bulk_load(&self) -> Option<&Arc<BulkLoad>> {
+        self.bulk_load.as_ref()
     }
 
     /// Replaces the state of the bulk load and returns the old one.
-    pub(crate) fn set_ahead(&mut self, ahead: Option<Arc<Ahead>>) -> Option<Arc<Ahead>> {
-        self.used |= ahead.is_some();
-        std::mem::replace(&mut self.ahead, ahead)
+    pub(crate) fn set_bulk_load(&mut self, bulk_load: Option<Arc<BulkLoad>>) -> Option<Arc<BulkLoad>> {
+        self.used |= bulk_load.is_some();
+        std::mem::replace(&mut self.bulk_load, bulk_load)
     }
 
     /// Returns the timestamp at which to read `space`: `snapshot`, or later if that is needed to see bulk-loaded rows.
-    pub(crate) fn moment(&self, space: SpaceId, snapshot: Timestamp) -> Timestamp {
-        match &self.ahead {
-            Some(ahead) if ahead.spaces.contains(&space) => snapshot.max(ahead.upto),
+    pub(crate) fn read_timestamp(&self, space: SpaceId, snapshot: Timestamp) -> Timestamp {
+        match &self.bulk_load {
+            Some(bulk_load) if bulk_load.spaces.contains(&space) => snapshot.max(bulk_load.upto),
             _ => snapshot,
         }
     }
@@ -250,12 +250,12 @@ impl WriteSet {
         self.spaces_at[number]
     }
 
-    /// Returns the whole write set, and retains its contents up to `mark`, later writes to spaces other than `going`,
+    /// Returns the whole write set, and retains its contents up to `mark`, later writes to spaces other than `batch`,
     /// and all space changes. Marks up to `mark` remain valid.
-    pub(crate) fn part(&mut self, mark: WriteMark, going: &[SpaceId]) -> WriteSet {
+    pub(crate) fn part(&mut self, mark: WriteMark, batch: &[SpaceId]) -> WriteSet {
         let kept = self.beginning(mark);
         let whole = std::mem::replace(self, kept);
-        for write in whole.since(mark).filter(|write| !going.contains(&write.space)) {
+        for write in whole.since(mark).filter(|write| !batch.contains(&write.space)) {
             self.write(write.space, write.key, write.now);
         }
         whole
@@ -307,7 +307,7 @@ impl WriteSet {
             undo: self.undo.beginning(mark.undo),
             spaces: self.spaces.clone(),
             spaces_at: self.spaces_at.iter().enumerate().map(later).collect(),
-            ahead: self.ahead.clone(),
+            bulk_load: self.bulk_load.clone(),
             bytes: mark.bytes,
             used: true,
         }
@@ -356,7 +356,7 @@ impl WriteSet {
         self.undo.clear(256);
         self.spaces.clear();
         self.spaces_at.clear();
-        self.ahead = None;
+        self.bulk_load = None;
         self.bytes = 0;
     }
 

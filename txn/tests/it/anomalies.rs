@@ -1,5 +1,5 @@
-//! One script per anomaly, named as in Adya's thesis and the Hermitage collection, at the three levels. Two transactions
-//! work on rows `1` = 10 and `2` = 20; table [`T`] is applied on the core and [`S`] by an applier.
+//! One script per anomaly, named as in Adya's thesis and the Hermitage tests, at the three isolation levels. Two
+//! transactions work on rows `1` = 10 and `2` = 20. Table [`T`] is applied on the core and [`S`] by an applier.
 
 use cairn_base::SpaceId;
 use cairn_engine_api::{Direction, KeyRange};

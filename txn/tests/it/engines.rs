@@ -1,4 +1,4 @@
-//! Engines that misbehave as real ones may: slow to apply, bytes not in memory, full.
+//! Engines with slow apply, cache misses and memory limits.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -7,7 +7,7 @@ use cairn_engine_api::*;
 use cairn_engine_testkit::model::ModelEngine;
 use cairn_engine_testkit::on_disk::{Habits, OnDisk, Touched};
 
-/// A model engine that trims as eagerly as the contract allows, with or without the special powers of one on disk.
+/// A model engine that collects garbage as eagerly as the contract allows, optionally acting as a disk engine.
 pub type DiskEngine = OnDisk<Eager>;
 
 #[derive(Debug)]
@@ -16,13 +16,13 @@ pub struct Eager {
     /// Keys whose bytes are in memory; a blocking read brings them in. `None`: all of them are.
     resident: Option<Mutex<HashSet<Vec<u8>>>>,
     pub admission: Mutex<Admit>,
-    /// What it was asked to admit.
+    /// The admission requests received.
     pub asked: Mutex<Vec<u64>>,
-    /// Below this its history has holes.
+    /// The GC watermark. Older versions may be missing.
     pub floor: Timestamp,
 }
 
-/// An engine that others apply to.
+/// An engine with a background applier.
 pub fn on_disk(all_resident: bool) -> DiskEngine {
     let resident = (!all_resident).then(Mutex::default);
     let (admission, asked) = (Mutex::new(Admit::Yes), Mutex::default());

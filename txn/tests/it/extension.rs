@@ -6,7 +6,7 @@ use cairn_txn::*;
 
 use crate::world::*;
 
-/// Runs `statement` until it is through, restarting it as a session does. The other side of a wait is `unblock`.
+/// Runs `statement` to completion, restarting it as a session does. Calls `unblock` when it has to wait.
 fn update_counter(world: &mut World, txn: &mut Txn, key: &str) -> Result<Option<Ticket>, TxnError> {
     match world.lock(txn, T, key)? {
         Lock::Queued(ticket) => return Ok(Some(ticket)),
@@ -17,9 +17,9 @@ fn update_counter(world: &mut World, txn: &mut Txn, key: &str) -> Result<Option<
     Ok(None)
 }
 
-/// pgbench's tpcb-like script from 16 clients on one branch row: account, teller, branch, history; interleaved by statement.
+/// pgbench's tpcb-like script from 16 clients on one branch row, interleaved by statement.
 #[test]
-fn a_hot_row_queues_and_nobody_fails() {
+fn writers_of_a_hot_row_queue_without_failing() {
     for level in [Isolation::Serializable, Isolation::ReadCommitted] {
         let mut world = World::new();
         let clients = 16;
@@ -167,7 +167,7 @@ fn a_guard_is_checked_at_commit_at_every_level() {
             world.shard.guard(&child, T, range).unwrap();
             world.put(&mut child, S, "c1", "p1");
             world.seed(T, &[(touched, "changed")]);
-            // A later statement has a newer snapshot; the guard is as old as it was.
+            // A later statement has a newer snapshot, but the guard keeps its original timestamp.
             world.next(&mut child);
             world.seed(T, &[("z", "")]);
             assert_eq!(is_serialization(world.shard.commit(child)), fails, "{level:?} {touched}");
@@ -226,25 +226,25 @@ fn a_statement_that_starts_again_has_read_nothing() {
     assert_eq!(world.get(&txn, T, "a").as_deref(), Some("2"));
 }
 
-/// Sees the first byte of a row.
+/// A column set that covers the first byte of a row.
 #[derive(Debug)]
 struct FirstByte;
 
-impl Sight for FirstByte {
+impl ColumnReadSet for FirstByte {
     fn same(&self, then: &[u8], now: &[u8]) -> bool {
         then.first() == now.first()
     }
 }
 
 fn first_byte(world: &World, txn: &Txn, key: &str) -> Option<u8> {
-    let sight: Arc<dyn Sight> = Arc::new(FirstByte);
+    let columns: Arc<dyn ColumnReadSet> = Arc::new(FirstByte);
     let mut row = Vec::new();
-    world.shard.get_seen(txn, T, key.as_bytes(), Some(&sight), &mut row).unwrap();
+    world.shard.get_seen(txn, T, key.as_bytes(), Some(&columns), &mut row).unwrap();
     row.first().copied()
 }
 
 #[test]
-fn a_change_of_what_was_not_looked_at_is_no_conflict() {
+fn a_change_to_an_unread_column_is_not_a_conflict() {
     let mut world = World::new();
     world.seed(T, &[("read", "1a"), ("hot", "1")]);
     let mut txn = world.rw(Isolation::Serializable);
@@ -255,7 +255,7 @@ fn a_change_of_what_was_not_looked_at_is_no_conflict() {
     assert_eq!(world.lock(&mut txn, T, "hot").unwrap(), Lock::Granted);
     assert_eq!(world.get(&txn, T, "hot").as_deref(), Some("2"));
     world.put(&mut txn, T, "hot", "3");
-    // ... and the commit is good, durable versions or not.
+    // ... and the commit succeeds, whether or not the newer versions are durable.
     world.seed(T, &[("read", "1c")]);
     world.settle();
     world.seed(T, &[("read", "1d")]);
@@ -264,7 +264,7 @@ fn a_change_of_what_was_not_looked_at_is_no_conflict() {
 }
 
 #[test]
-fn a_change_of_what_was_looked_at_is_a_conflict() {
+fn a_change_to_a_read_column_is_a_conflict() {
     for changed in ["2a", ""] {
         let mut world = World::new();
         world.seed(T, &[("read", "1a")]);
@@ -277,7 +277,7 @@ fn a_change_of_what_was_looked_at_is_a_conflict() {
 }
 
 #[test]
-fn a_row_that_came_or_went_is_a_conflict_whatever_was_looked_at() {
+fn an_insert_or_delete_is_a_conflict_for_any_column_set() {
     let mut world = World::new();
     world.seed(T, &[("goes", "1")]);
     for key in ["goes", "comes"] {
@@ -294,9 +294,9 @@ fn a_row_that_came_or_went_is_a_conflict_whatever_was_looked_at() {
     }
 }
 
-/// The whole row and a part of it, in either order: both are remembered.
+/// Reading both the whole row and some columns, in either order, depends on the whole row.
 #[test]
-fn who_looks_again_and_sees_more_depends_on_more() {
+fn a_second_read_of_more_columns_extends_the_read_set() {
     for whole_first in [true, false] {
         let mut world = World::new();
         world.seed(T, &[("read", "1a")]);

@@ -1,8 +1,8 @@
 //! Random histories of list appends by many clients, checked for cycles.
 //!
-//! Each append writes a value that nobody else writes, so a list tells in which order its transactions came, and a read
-//! tells exactly which of them it saw. From that the checker draws every dependency (write-write, write-read, read-write,
-//! and real time: answered before begun) and looks for a cycle. Broken validation must produce one.
+//! Each append writes a unique value, so a list records the order of its writers and a read identifies the writers that
+//! it saw. The checker derives all dependencies (write-write, write-read, read-write and real-time order) and searches
+//! for a cycle. Broken validation must produce one.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use rand::{Rng, SeedableRng};
 use crate::engines;
 use crate::world::*;
 
-/// Each row holds two lists. Who reads one of them does not see the other ([`Half`]).
+/// Each row holds two lists. A read of one list does not depend on the other ([`Half`]).
 const ROWS: u8 = 12;
 const LISTS: u8 = 2 * ROWS;
 
 /// Marks the values of a row's second list.
 const SECOND: u64 = 1 << 63;
 
-/// What a run is made of.
+/// The parameters of a run.
 #[derive(Clone)]
 struct Plan {
     seed: u64,
@@ -32,26 +32,26 @@ struct Plan {
     transactions: usize,
     level: Isolation,
     validator: Rc<dyn Validator>,
-    /// What the reader of a row's first or second list sees of it.
-    sights: [Arc<dyn Sight>; 2],
+    /// The column sets for reading the first and the second list of a row.
+    column_sets: [Arc<dyn ColumnReadSet>; 2],
 }
 
 impl Plan {
     fn new(seed: u64) -> Self {
         let validator = Rc::new(BackwardValidator);
-        let sights: [Arc<dyn Sight>; 2] = [Arc::new(Half(0)), Arc::new(Half(SECOND))];
-        Self { seed, clients: 8, transactions: 400, level: Isolation::Serializable, validator, sights }
+        let column_sets: [Arc<dyn ColumnReadSet>; 2] = [Arc::new(Half(0)), Arc::new(Half(SECOND))];
+        Self { seed, clients: 8, transactions: 400, level: Isolation::Serializable, validator, column_sets }
     }
 }
 
-/// One client and what it is in the middle of.
+/// One client and its current transaction.
 #[derive(Default)]
 struct Client {
     txn: Option<Txn>,
     /// Step in which the transaction began.
     began: u64,
     done: Vec<Operation>,
-    /// What was done before the running statement.
+    /// The progress before the running statement.
     before: Vec<Operation>,
     statement: Option<Statement>,
     statements_left: usize,
@@ -79,11 +79,11 @@ struct Run {
     started: usize,
     committed: usize,
     failed: usize,
-    /// Committed, not durable: answered when the log says so.
+    /// Committed but not durable. The client gets its reply when the log is synced.
     unanswered: Vec<(cairn_base::LogIndex, u64)>,
 }
 
-/// Runs a plan; answers how many transactions committed and failed, and what is wrong with the history.
+/// Runs a plan. Returns the numbers of committed and failed transactions, and the anomalies found.
 fn run(plan: Plan) -> (usize, usize, Option<Anomaly>) {
     // Some runs keep every batch of a few rows as a sorted run.
     let run_ops_min = if plan.seed.is_multiple_of(3) { 2 } else { 4_096 };
@@ -119,7 +119,7 @@ impl Run {
         (self.committed, self.failed, cairn_serial::check(&self.history).err())
     }
 
-    /// The log, the applier, collection, time.
+    /// Advances the log, the applier, garbage collection and the clock.
     fn background(&mut self) {
         match self.random.random_range(0..20) {
             0 => {
@@ -147,7 +147,7 @@ impl Run {
         for event in self.world.events() {
             if let Event::Granted(ticket) = event {
                 let waiting = self.clients.iter_mut().find(|client| client.waits == Some(ticket));
-                waiting.expect("somebody waits for what is granted").waits = None;
+                waiting.expect("a granted lock has a waiter").waits = None;
             }
         }
     }
@@ -210,7 +210,7 @@ impl Run {
         self.clients[client] = Client { txn: Some(txn), began: self.step, statements_left, ..Client::default() };
     }
 
-    /// Sometimes opens a savepoint, sometimes returns to it: the writes since then never were, the reads were.
+    /// Randomly creates a savepoint or rolls back to it. A rollback undoes writes but keeps reads.
     fn savepoints(&mut self, client: &mut Client, txn: &mut Txn) {
         match (self.random.random_range(0..8), client.savepoint.take()) {
             (0, _) => client.savepoint = Some((self.world.shard.savepoint(txn), client.done.len())),
@@ -318,9 +318,9 @@ impl Run {
     /// Reads one list, and nothing else of its row.
     fn list(&self, txn: &Txn, list: u8) -> Result<Vec<u64>, TxnError> {
         let (space, key, mark) = place_of(list);
-        let sight = &self.plan.sights[usize::from(mark == SECOND)];
+        let columns = &self.plan.column_sets[usize::from(mark == SECOND)];
         let mut row = Vec::new();
-        self.world.shard.get_seen(txn, space, &[key], Some(sight), &mut row)?;
+        self.world.shard.get_seen(txn, space, &[key], Some(columns), &mut row)?;
         Ok(decode(&row, mark))
     }
 
@@ -357,7 +357,7 @@ fn space_of(row: u8) -> SpaceId {
     if row.is_multiple_of(2) { T } else { S }
 }
 
-/// A list was seen. Own appends say nothing about others, and may be taken back.
+/// Records a read of a list, excluding the transaction's own appends, which may be rolled back.
 fn saw(done: &mut Vec<Operation>, key: u8, mut list: Vec<u64>) {
     list.retain(|value| !done.contains(&Operation::Append(key, *value)));
     done.push(Operation::Read(key, list));
@@ -369,11 +369,11 @@ fn decode(row: &[u8], mark: u64) -> Vec<u64> {
     values.filter(|value| value & SECOND == mark).map(|value| value & !SECOND).collect()
 }
 
-/// Sees the list with this mark.
+/// A column set that covers the list with this mark.
 #[derive(Debug)]
 struct Half(u64);
 
-impl Sight for Half {
+impl ColumnReadSet for Half {
     fn same(&self, then: &[u8], now: &[u8]) -> bool {
         decode(then, self.0) == decode(now, self.0)
     }
@@ -434,26 +434,26 @@ fn broken_validation_turns_the_checker_red() {
     let broken: [Rc<dyn Validator>; 3] = [Rc::new(BlindValidator), Rc::new(RowsOnlyValidator), Rc::new(RangesOnly)];
     for validator in broken {
         let red = (1..=20).find(|seed| run(Plan { validator: Rc::clone(&validator), ..Plan::new(*seed) }).2.is_some());
-        assert!(red.is_some(), "nobody notices {validator:?}");
+        assert!(red.is_some(), "the checker missed {validator:?}");
     }
 }
 
-/// Sees nothing.
+/// An empty column set.
 #[derive(Debug)]
 struct Blind;
 
-impl Sight for Blind {
+impl ColumnReadSet for Blind {
     fn same(&self, _: &[u8], _: &[u8]) -> bool {
         true
     }
 }
 
 #[test]
-fn a_sight_that_sees_too_little_turns_the_checker_red() {
-    let sees: [[Arc<dyn Sight>; 2]; 2] =
+fn checker_detects_an_incomplete_column_read_set() {
+    let sees: [[Arc<dyn ColumnReadSet>; 2]; 2] =
         [[Arc::new(Blind), Arc::new(Blind)], [Arc::new(Half(SECOND)), Arc::new(Half(0))]];
-    for sights in sees {
-        let red = (1..=20).find(|seed| run(Plan { sights: sights.clone(), ..Plan::new(*seed) }).2.is_some());
-        assert!(red.is_some(), "nobody notices {sights:?}");
+    for column_sets in sees {
+        let red = (1..=20).find(|seed| run(Plan { column_sets: column_sets.clone(), ..Plan::new(*seed) }).2.is_some());
+        assert!(red.is_some(), "the checker missed {column_sets:?}");
     }
 }

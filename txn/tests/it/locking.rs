@@ -1,4 +1,4 @@
-//! Locks as sessions meet them: waiting, deadlock, timeout, cancel, NOWAIT, SKIP LOCKED.
+//! Locks as used by sessions: waiting, deadlock, timeout, cancel, NOWAIT, SKIP LOCKED.
 
 use std::time::Duration;
 
@@ -121,7 +121,7 @@ fn a_lock_is_free_as_soon_as_the_commit_is_submitted() {
 }
 
 #[test]
-fn nobody_waits_for_the_many_locks_of_another() {
+fn releasing_many_locks_does_not_block_other_transactions() {
     let mut world = World::new();
     let mut large = world.rw(Isolation::Serializable);
     let large_id = large.id();
@@ -185,7 +185,7 @@ fn a_read_only_statement_notices_ddl_that_is_not_durable_yet() {
     let lock = world.shard.lock(&mut reader, T, b"table", LockMode::KeyShare, Wait::Wait);
     assert_eq!(lock.unwrap(), Lock::Granted);
     assert_eq!(world.commit(reader).wait, ddl.wait, "it has seen what is not durable");
-    // One that locks before it reads need not start again.
+    // A statement that locks before it reads does not need to restart.
     let mut reader = world.ro();
     let lock = world.shard.lock(&mut reader, T, b"table", LockMode::KeyShare, Wait::Wait);
     assert_eq!(lock.unwrap(), Lock::Granted);

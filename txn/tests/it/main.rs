@@ -1,9 +1,9 @@
-//! The shard as a whole, through its public API: scripts by one author, and random histories by many clients.
+//! Tests of the shard through its public API: directed scripts and random multi-client histories.
 
 #![allow(unreachable_pub, reason = "a test binary has no outside")]
 
-mod ahead;
 mod anomalies;
+mod bulk_load;
 mod engines;
 mod extension;
 mod frozen;

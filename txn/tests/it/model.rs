@@ -1,6 +1,6 @@
-//! Snapshot reads against a model: a few transactions at a time write, delete, scan, go back to savepoints and commit,
-//! while the log and the applier lag behind. Each transaction writes keys of its own third, so nobody waits or conflicts, and every
-//! answer can be computed from the commits in its snapshot and its own writes.
+//! Checks snapshot reads against a model. Concurrent transactions write, delete, scan, roll back to savepoints and
+//! commit while the log and the applier lag behind. Their keys are disjoint, so they never wait or conflict, and every
+//! result follows from the commits in the snapshot and the transaction's own writes.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -60,7 +60,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A running transaction and what it has written, now and at earlier moments.
+/// A running transaction with its current writes and earlier states of them.
 struct Open {
     txn: Txn,
     own: Rows,

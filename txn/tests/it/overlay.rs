@@ -1,8 +1,8 @@
-//! From submit to applied: what is durable when, who may be answered, and what happens when the log fails.
+//! The commit pipeline from submit to apply: durability, acknowledgement and log failures.
 
 use std::ops::Bound;
 
-use cairn_base::{Fate, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex};
 use cairn_engine_api::{Admit, Direction, Engine, KeyRange};
 use cairn_txn::*;
 
@@ -120,11 +120,11 @@ fn read_only_transactions_read_what_is_durable_and_never_wait() {
 #[test]
 fn a_refused_record_never_happened_and_the_shard_goes_on() {
     let mut world = World::new();
-    world.log.borrow_mut().refuse = Some(Fate::DidNotHappen);
+    world.log.borrow_mut().refuse = Some(CommitOutcome::DidNotHappen);
     let mut txn = world.rw(Isolation::Serializable);
     world.put(&mut txn, T, "a", "1");
     let error = world.shard.commit(txn).unwrap_err();
-    assert_eq!((error.sqlstate(), error.fate()), ("58000", Fate::DidNotHappen));
+    assert_eq!((error.sqlstate(), error.outcome()), ("58000", CommitOutcome::DidNotHappen));
     world.log.borrow_mut().refuse = None;
     let mut txn = world.rw(Isolation::Serializable);
     assert_eq!(world.get(&txn, T, "a"), None);
@@ -141,10 +141,10 @@ fn a_failed_log_poisons_the_shard() {
     assert_eq!(world.events(), [Event::Poisoned]);
     assert_eq!(world.shard.stats().overlay_versions, 0);
     let error = world.try_get(&open, T, "pending").unwrap_err();
-    assert_eq!((error.sqlstate(), error.fate()), ("57P01", Fate::DidNotHappen));
+    assert_eq!((error.sqlstate(), error.outcome()), ("57P01", CommitOutcome::DidNotHappen));
     assert!(world.shard.commit(open).is_err());
     assert!(world.shard.begin(Isolation::Serializable, Access::ReadOnly).is_err());
-    // Reports that were under way change nothing any more.
+    // Late reports have no effect.
     world.sync();
     world.shard.applied(SLOW, LogIndex(1_000));
     assert_eq!(world.fast.stats(Some(T)).rows, 0);
@@ -155,9 +155,9 @@ fn a_submit_that_may_have_happened_is_unknown() {
     let mut world = World::new();
     let mut txn = world.rw(Isolation::Serializable);
     world.put(&mut txn, T, "a", "1");
-    world.log.borrow_mut().refuse = Some(Fate::Unknown);
+    world.log.borrow_mut().refuse = Some(CommitOutcome::Unknown);
     let error = world.shard.commit(txn).unwrap_err();
-    assert_eq!((error.sqlstate(), error.fate()), ("40003", Fate::Unknown));
+    assert_eq!((error.sqlstate(), error.outcome()), ("40003", CommitOutcome::Unknown));
     assert!(world.shard.poisoned().is_some());
 }
 
@@ -261,7 +261,7 @@ fn a_space_created_by_a_large_batch_is_readable_before_it_is_applied() {
     assert_eq!(world.all(&reader, table), ["a=1", "b=2"]);
 }
 
-/// No engine could apply such a record, and no start could get past it.
+/// No engine could apply such a record, so recovery would fail on it.
 #[test]
 fn nothing_is_committed_to_a_space_that_is_gone() {
     let mut world = World::new();
@@ -271,7 +271,7 @@ fn nothing_is_committed_to_a_space_that_is_gone() {
     world.shard.drop_space(&mut ddl, T).unwrap();
     let dropped = world.commit(ddl).wait.unwrap();
     assert!(matches!(world.shard.commit(late), Err(TxnError::Engine(EngineError::NoSuchSpace(T)))));
-    // Made again, it takes writes again.
+    // A re-created space accepts writes again.
     let mut ddl = world.rw(Isolation::Serializable);
     world.shard.create_space(&mut ddl, T, Default::default()).unwrap();
     world.shard.put_fresh(&mut ddl, T, b"a", b"2").unwrap();
@@ -409,7 +409,7 @@ fn a_space_younger_than_the_snapshot_is_empty_applied_or_not() {
         let created = world.commit(txn).wait.expect("it wrote");
         assert_eq!((world.get(&old, table, "a"), world.all(&old, table)), (None, vec![]));
         let frozen = world.shard.frozen(&old, &[table]).unwrap();
-        assert_eq!(frozen.ready, created, "on another thread nobody can read before the engine knows the space");
+        assert_eq!(frozen.ready, created, "the view must wait until the engine has created the space");
         assert!(world.shard.prefetch(&old, table, KeyRange::ALL, Direction::Forward).unwrap().is_none());
         world.settle();
         assert_eq!((world.get(&old, table, "a"), world.all(&old, table)), (None, vec![]));

@@ -1,8 +1,8 @@
-//! Commits in two phases: what a prepared transaction keeps, what others see of it, and that nothing but a decision ends it.
+//! Two-phase commit: the state of a prepared transaction, its visibility, and that only a decision ends it.
 
 use std::sync::Arc;
 
-use cairn_base::{Fate, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex};
 use cairn_engine_api::{KeyRange, Persisted};
 use cairn_txn::*;
 
@@ -26,7 +26,7 @@ fn decide(world: &mut World, name: &str, decision: Decision) {
     world.shard.decide(&at(name), decision).unwrap();
 }
 
-/// The commit must wait for a decision: what it waits for.
+/// Asserts that the commit waits for a prepared transaction, and returns its ticket.
 fn undecided(world: &mut World, result: Result<Commit, TxnError>) -> (Ticket, Unfinished) {
     match result {
         Err(TxnError::Undecided(ticket)) => (ticket, world.shard.take_unfinished().unwrap()),
@@ -34,7 +34,7 @@ fn undecided(world: &mut World, result: Result<Commit, TxnError>) -> (Ticket, Un
     }
 }
 
-/// Rows of a table but for those that store prepared transactions.
+/// The rows of a table, excluding those that store prepared transactions.
 fn rows(world: &mut World, space: SpaceId) -> Vec<String> {
     let reader = world.rw(Isolation::ReadCommitted);
     let range = KeyRange::from(b"a");
@@ -65,7 +65,7 @@ fn a_prepared_transaction_is_unseen_and_keeps_its_locks_until_it_is_decided() {
             Decision::Abort => (vec!["a=old".to_owned()], vec![]),
         };
         assert_eq!((rows(&mut world, T), rows(&mut world, S)), expected);
-        // Nothing is left of it, neither in the shard nor among the rows.
+        // No trace of the transaction remains in the shard or the table.
         let reader = world.ro();
         assert_eq!(world.all(&reader, T).len(), 1);
         assert_eq!(world.shard.undecided(), 0);
@@ -91,7 +91,7 @@ fn what_it_has_read_stays_as_it_is() {
         assert_eq!(rows(&mut world, T), ["a=1", "b=1"]);
         decide(&mut world, "x", decision);
         assert!(world.events().contains(&Event::Granted(ticket)));
-        let result = world.shard.go_on(unfinished);
+        let result = world.shard.resume_commit(unfinished);
         match decision {
             Decision::Commit => assert!(is_serialization(result)),
             Decision::Abort => drop(result.unwrap()),
@@ -101,7 +101,7 @@ fn what_it_has_read_stays_as_it_is() {
 }
 
 #[test]
-fn a_commit_that_disturbs_nobody_does_not_wait() {
+fn a_commit_without_conflicts_does_not_wait() {
     let mut world = World::new();
     world.seed(T, &[("a", "1"), ("b", "1")]);
     let mut txn = world.rw(Isolation::Serializable);
@@ -116,7 +116,7 @@ fn a_commit_that_disturbs_nobody_does_not_wait() {
     assert_eq!(rows(&mut world, T), ["a=1", "b=2", "c=1"]);
 }
 
-/// Two prepared transactions may be decided in any order, so the second one must not depend on the first, nor the other way round.
+/// Prepared transactions may be decided in any order, so neither of two may depend on the other.
 #[test]
 fn who_would_depend_on_a_decision_is_not_prepared_before_it() {
     for reads_first in [true, false] {
@@ -132,7 +132,7 @@ fn who_would_depend_on_a_decision_is_not_prepared_before_it() {
         let result = try_prepare(&mut world, second, "second");
         let (_, unfinished) = undecided(&mut world, result);
         decide(&mut world, "first", Decision::Abort);
-        world.shard.go_on(unfinished).unwrap();
+        world.shard.resume_commit(unfinished).unwrap();
         decide(&mut world, "second", Decision::Commit);
         assert_eq!(rows(&mut world, T), if reads_first { ["a=2", "b=1"] } else { ["a=1", "b=2"] });
     }
@@ -194,7 +194,7 @@ fn a_log_that_refuses_decides_nothing() {
     world.put(&mut txn, T, "a", "1");
     prepare(&mut world, txn, "x");
     for decision in [Decision::Commit, Decision::Abort] {
-        world.log.borrow_mut().refuse = Some(Fate::DidNotHappen);
+        world.log.borrow_mut().refuse = Some(CommitOutcome::DidNotHappen);
         assert!(matches!(world.shard.decide(&at("x"), decision), Err(TxnError::LogRefused { .. })));
         assert_eq!(world.shard.undecided(), 1);
     }
@@ -203,7 +203,7 @@ fn a_log_that_refuses_decides_nothing() {
     assert_eq!(rows(&mut world, T), ["a=1"]);
 }
 
-/// A shard made from the log, with its prepared transactions taken up again.
+/// Recovers a shard from the log, including its prepared transactions.
 fn restarted(records: Vec<(LogIndex, Vec<u8>)>, names: &[&str]) -> World {
     let (fast, slow) = (Arc::new(engines::in_memory()), Arc::new(engines::on_disk(true)));
     let mut world = World::bare(ShardConfig::default(), fast, slow, Persisted::default());
@@ -241,7 +241,7 @@ fn after_a_restart_it_holds_what_it_held() {
     assert!(world.get(&txn, T, "b").is_some());
     world.put(&mut txn, T, "a", "2");
     world.shard.put_fresh(&mut txn, S, b"k7", b"fresh").unwrap();
-    // More than one row takes.
+    // Too large for a single row.
     let long = "x".repeat(3 << 20);
     world.put(&mut txn, S, "long", &long);
     prepare(&mut world, txn, "x");
@@ -256,7 +256,7 @@ fn after_a_restart_it_holds_what_it_held() {
     let result = world.shard.commit(other);
     let (_, unfinished) = undecided(&mut world, result);
     decide(&mut world, "x", Decision::Commit);
-    world.shard.go_on(unfinished).unwrap();
+    world.shard.resume_commit(unfinished).unwrap();
     assert_eq!(rows(&mut world, T), ["a=2", "b=2"]);
 
     // The decision is in the log, too.
@@ -267,7 +267,7 @@ fn after_a_restart_it_holds_what_it_held() {
     assert_eq!(world.all(&reader, T).len(), 2);
 }
 
-/// The prepared one may have been answered before `b` was changed: who sees that must not miss it.
+/// The prepared transaction may have been acknowledged before `b` changed, so a reader of `b` must not miss it.
 #[test]
 fn a_snapshot_that_has_moved_past_it_is_validated_without_writes() {
     for (key, is_decided, commits) in [("a", false, false), ("a", true, false), ("c", false, true), ("c", true, true)] {

@@ -1,4 +1,4 @@
-//! Recovery: the log's records make the engines whole again, however much they had kept.
+//! Recovery: replaying the log restores the engines from any checkpoint.
 
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ fn a_log_that_lost_its_tail_is_noticed() {
     assert!(matches!(short.shard.finish_recovery(), Err(ReplayError::EngineAhead { engine: FAST, .. })));
 }
 
-/// The log's end is lost, an engine remembers a collection that came after it, and the wall clock has gone back behind both.
+/// The log's tail is lost, an engine has a later GC watermark, and the wall clock is behind both.
 #[test]
 fn commits_come_above_the_floor_of_every_engine() {
     let records = written();

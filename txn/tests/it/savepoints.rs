@@ -1,4 +1,4 @@
-//! Savepoints: writes and locks go, reads stay.
+//! Rolling back to a savepoint undoes writes and releases locks, but keeps reads.
 
 use cairn_txn::*;
 

@@ -1,4 +1,4 @@
-//! What is visible when, at the three levels.
+//! Visibility at the three isolation levels.
 
 use cairn_engine_api::{Direction, KeyRange};
 use cairn_txn::*;
@@ -6,7 +6,7 @@ use cairn_txn::*;
 use crate::world::*;
 
 #[test]
-fn own_writes_are_visible_at_once_and_to_nobody_else() {
+fn uncommitted_writes_are_visible_only_to_their_transaction() {
     let mut world = World::new();
     world.seed(T, &[("a", "1"), ("b", "2")]);
     let mut mine = world.rw(Isolation::Serializable);

@@ -1,4 +1,4 @@
-//! A shard with a log and an applier that do what the test tells them, and short words for scripts.
+//! A shard with a log and an applier under the test's control, and helpers for scripts.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_base::seam::sim::SimClock;
-use cairn_base::{EngineCode, Fate, LogIndex, SpaceId};
+use cairn_base::{CommitOutcome, EngineCode, LogIndex, SpaceId};
 use cairn_engine_api::{Direction, Engine, KeyRange, Persisted, SpaceOptions, Stamp};
 use cairn_txn::*;
 
@@ -24,7 +24,7 @@ pub const S: SpaceId = SpaceId::new(SLOW, 1);
 #[derive(Debug, Default)]
 pub struct MemLog {
     pub records: Vec<(LogIndex, Vec<u8>)>,
-    pub refuse: Option<Fate>,
+    pub refuse: Option<CommitOutcome>,
 }
 
 impl MemLog {
@@ -41,7 +41,7 @@ impl CommitLog for SharedLog {
         if let Some(fate) = log.refuse {
             let reason = "told to refuse".to_owned();
             return Err(match fate {
-                Fate::DidNotHappen => CommitLogError::Refused(reason),
+                CommitOutcome::DidNotHappen => CommitLogError::Refused(reason),
                 _ => CommitLogError::Failed { reason, fate },
             });
         }
@@ -187,7 +187,7 @@ impl World {
         true
     }
 
-    /// Everything durable and applied, no event left.
+    /// Makes all commits durable and applied, and drains the events.
     pub fn settle(&mut self) {
         self.sync();
         while self.apply_one() {}
@@ -208,7 +208,7 @@ pub fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-/// A 40001?
+/// Whether the error is a serialization failure (40001).
 pub fn is_serialization<T: std::fmt::Debug>(result: Result<T, TxnError>) -> bool {
     matches!(result, Err(TxnError::Serialization(_)))
 }

@@ -19,15 +19,15 @@ pub struct ChosenDevice {
 /// Selects a device by the configuration and the kernel's features. `real` is false for a simulated disk.
 pub(crate) fn choose(kind: DeviceKind, real: bool) -> io::Result<ChosenDevice> {
     match kind {
-        DeviceKind::Uring => uring("asked for by configuration".to_owned()),
-        DeviceKind::Portable => portable("asked for by configuration".to_owned()),
+        DeviceKind::Uring => uring("set by configuration".to_owned()),
+        DeviceKind::Portable => portable("set by configuration".to_owned()),
         DeviceKind::Auto if !real => Ok(ChosenDevice {
             device: Box::new(SimDevice::new()),
             name: "simulated",
             reason: "the disk is simulated".to_owned(),
         }),
-        DeviceKind::Auto => match uring("the kernel offers io_uring".to_owned()) {
-            Err(error) => portable(format!("the kernel offers no io_uring: {error}")),
+        DeviceKind::Auto => match uring("io_uring is available".to_owned()) {
+            Err(error) => portable(format!("io_uring is not available: {error}")),
             chosen => chosen,
         },
     }

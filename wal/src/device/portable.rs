@@ -52,7 +52,7 @@ pub(super) fn write_and_sync(write: &LogWrite) -> io::Result<()> {
 }
 
 fn thread_is_gone() -> io::Error {
-    io::Error::other("the log device's thread is gone")
+    io::Error::other("the log writer thread has exited")
 }
 
 impl LogDevice for PortableDevice {

@@ -126,7 +126,7 @@ fn the_simulated_gate_holds_the_sync_back() {
 }
 
 #[test]
-fn choices_follow_wish_and_world() {
+fn device_choice_follows_the_option_and_the_platform() {
     use crate::options::DeviceKind;
     assert_eq!(choose(DeviceKind::Auto, false).expect("a device").name, "simulated");
     assert_eq!(choose(DeviceKind::Portable, true).expect("a device").name, "portable");

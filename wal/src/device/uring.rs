@@ -114,10 +114,10 @@ impl UringDevice {
             let waits = write.sync && *self.syncs_in_caller.get_or_insert_with(|| syncs_in_caller(fd));
             &[if waits { entry.flags(Flags::ASYNC) } else { entry }]
         };
-        // SAFETY: the entries point into `under_way.write.buffer` and name the descriptor of `under_way.write.file`. Both
-        // are owned by `self.under_way` and neither touched nor dropped while its state is `Submitted`: `advance` gives
-        // them up only after the completion, `drop` waits for it, and `end` leaks them if waiting fails. A moved device
-        // moves the buffer's handle, not its heap bytes.
+        // SAFETY: the entries point into `under_way.write.buffer` and name the descriptor of `under_way.write.file`.
+        // Both are owned by `self.under_way` and neither touched nor dropped while its state is `Submitted`: `advance`
+        // gives them up only after the completion, `drop` waits for it, and `end` leaks them if waiting fails. A moved
+        // device moves the buffer's handle, not its heap bytes.
         unsafe { self.ring.submission().push_multiple(entries) }.map_err(io::Error::other)?;
         under_way.state = State::Submitted;
         let count = entries.len();
@@ -125,7 +125,7 @@ impl UringDevice {
             // A sync that is separated from its write does not cover it. Leak the buffer, which the kernel may still
             // read.
             std::mem::forget(self.under_way.take());
-            return Err(io::Error::other("the kernel took a write without its sync"));
+            return Err(io::Error::other("the kernel accepted a write but not the linked sync"));
         }
         Ok(())
     }

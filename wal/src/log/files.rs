@@ -128,7 +128,8 @@ impl Files {
         if fits { Ok(()) } else { self.preparer.check_space(self.active.number.next()) }
     }
 
-    /// The segment that was prepared. If the disk was full then, it is tried once more: space may have been freed since.
+    /// The segment that was prepared. If the disk was full then, it is tried once more: space may have been freed
+    /// since.
     fn take_prepared(&mut self) -> io::Result<PreparedSegment> {
         match self.preparer.take() {
             Err(error) if is_full(&error) => {

@@ -42,7 +42,8 @@ pub use sync::{SyncFailed, SyncJob, Synced};
 ///
 /// let place = Place { disk: Arc::new(SimDisk::new()), dir: "/wal".into() };
 /// let mut replay = |record: Record<'_>| Ok(println!("{} bytes", record.payload.len()));
-/// let opened = Wal::open(place, Options::default(), &mut SimRng::new(1), Resume::EVERYTHING, &mut replay, &mut |_| {})?;
+/// let mut rng = SimRng::new(1);
+/// let opened = Wal::open(place, Options::default(), &mut rng, Resume::EVERYTHING, &mut replay, &mut |_| {})?;
 /// let mut wal = opened.wal;
 /// // One turn of the loop: whatever the sessions commit, then one submission for all of them.
 /// let index = wal.next_index();
@@ -266,7 +267,7 @@ impl Wal {
             return Ok(());
         }
         let begun = writer.begin_segment(self.durability == Durability::Sync, &mut self.stats);
-        begun.map_err(|error| self.poison_with("begin a segment behind", error))
+        begun.map_err(|error| self.poison_with("start a new segment after", error))
     }
 
     /// Releases the segments that contain only records below `index`, and returns their number. The files are deleted

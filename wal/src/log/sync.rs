@@ -16,7 +16,7 @@ use crate::segment::SegmentNumber;
 
 /// Files to sync: see [`Wal::begin_sync`](crate::Wal::begin_sync).
 #[derive(Debug)]
-#[must_use = "nothing is synced until it runs, and the log must learn of the outcome"]
+#[must_use = "run the job and pass its result to `Wal::end_sync`"]
 pub struct SyncJob {
     upto: LogIndex,
     /// The last one may still be written to.
@@ -34,7 +34,7 @@ pub struct Synced {
 
 /// A failed sync. It must not be retried, because the OS may have dropped the data.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot sync the log: {0}")]
+#[error("could not sync the log: {0}")]
 pub struct SyncFailed(#[source] pub(super) io::Error);
 
 impl SyncJob {

@@ -3,7 +3,7 @@
 use std::io;
 
 use cairn_base::seam::sim::{SimRng, SyncFault};
-use cairn_base::{Fate, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex};
 
 use crate::testing::{World, payload, resume};
 use crate::{Durability, OpenError, Options, RECORD_BYTES_MAX, Record, Stats, Wal, WalError};
@@ -70,7 +70,10 @@ fn a_record_comes_back_as_it_was_given() {
 fn a_refused_record_leaves_the_log_as_it_was() {
     let mut log = World::new().open();
     let gap = log.wal.append(Record { kind: 1, group: 0, index: LogIndex(2), payload: b"" }).expect_err("a gap");
-    assert_eq!((gap.to_string().as_str(), gap.fate()), ("the next log index is 1, not 2", Fate::DidNotHappen));
+    assert_eq!(
+        (gap.to_string().as_str(), gap.outcome()),
+        ("the next log index is 1, not 2", CommitOutcome::DidNotHappen)
+    );
     let too_large = vec![0; RECORD_BYTES_MAX + 1];
     let refused = Record { kind: 1, group: 0, index: LogIndex(1), payload: &too_large };
     let error = log.wal.append(refused).expect_err("too large");
@@ -251,7 +254,7 @@ fn after_a_failure_everything_is_refused_for_ever() {
         log.wal.submit().expect("submit");
         let error = log.wal.wait().expect_err(name);
         assert!(error.to_string().starts_with("the log is poisoned: write or sync /wal/000000000001.log: injected"));
-        assert_eq!(error.fate(), Fate::Unknown);
+        assert_eq!(error.outcome(), CommitOutcome::Unknown);
         let next = log.wal.next_index();
         for again in [
             log.wal.append(Record { kind: 1, group: 0, index: next, payload: b"" }).err(),
@@ -283,7 +286,7 @@ fn a_full_disk_is_tried_again_when_the_segment_is_needed() {
     let committed = log.commit_until_full(1000);
     let refused = log.try_append(1000).expect_err("no room for another segment");
     let WalError::Full(failure) = &refused else { panic!("{refused}") };
-    assert_eq!((failure.source.kind(), refused.fate()), (io::ErrorKind::StorageFull, Fate::DidNotHappen));
+    assert_eq!((failure.source.kind(), refused.outcome()), (io::ErrorKind::StorageFull, CommitOutcome::DidNotHappen));
     world.disk.set_capacity(None);
     log.commit(&[1000; 6]);
     drop(log);
@@ -377,9 +380,9 @@ fn switching_durability_off_and_on_keeps_numbers_apart() {
     drop(log);
 
     world.options.durability = Durability::Sync;
-    let behind = world.try_open(resume(4, 9)).expect_err("somebody needs 6 to 9 and nobody has them");
+    let behind = world.try_open(resume(4, 9)).expect_err("records 6 to 9 are needed but missing");
     assert!(matches!(behind, OpenError::Missing { from: LogIndex(6), upto: LogIndex(9), .. }), "{behind}");
-    let mut log = world.try_open(resume(10, 9)).expect("everybody has everything up to 9");
+    let mut log = world.try_open(resume(10, 9)).expect("all engines have the records up to 9");
     assert_eq!(log.recovery.skipped, Some((LogIndex(5), LogIndex(10))));
     assert_eq!((log.wal.next_index(), log.durable()), (LogIndex(10), 9));
     log.commit(&[100; 3]);
@@ -406,7 +409,7 @@ fn a_new_log_under_existing_users_needs_them_to_agree() {
 }
 
 #[test]
-fn whoever_takes_the_records_can_refuse_one() {
+fn the_replay_callback_can_reject_a_record() {
     let world = World::new();
     world.open().commit(&[8; 3]);
     let error = Wal::open(

@@ -85,9 +85,5 @@ fn log_of(segments: &[FoundSegment]) -> Option<Result<LogId, OpenError>> {
 
 /// The first segment of a log is given its name after its header was synced, so one header is always there.
 fn no_header(first: &FoundSegment) -> OpenError {
-    OpenError::Corrupt {
-        file: first.path.clone(),
-        offset: 0,
-        what: "no segment has a readable header, though every log begins with one".to_owned(),
-    }
+    OpenError::Corrupt { file: first.path.clone(), offset: 0, what: "no log segment has a readable header".to_owned() }
 }

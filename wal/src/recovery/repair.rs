@@ -20,7 +20,8 @@ use crate::{OpenError, TornTail};
 /// Bytes read and written back at a time.
 const REWRITE_BYTES: u64 = 1 << 20;
 
-/// Cuts what is torn, removes what is not part of the log, and makes the rest durable. Creates the log if there is none.
+/// Cuts what is torn, removes what is not part of the log, and makes the rest durable. Creates the log if there is
+/// none.
 pub(crate) fn repair(
     place: &Place,
     options: Options,

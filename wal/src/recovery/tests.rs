@@ -117,17 +117,17 @@ fn damage_is_named_with_file_and_offset() {
     assert_eq!(
         message(&|world| world.disk.flip(&world.path(1), 64 + 500, 1).expect("flip")),
         "the log is corrupt: /wal/000000000001.log at offset 64: damaged batch; record 1 had been made durable before \
-         what stands at offset 2057 of 000000000001.log"
+         the data at offset 2057 of 000000000001.log"
     );
     assert_eq!(
         message(&|world| world.disk.flip(&world.path(2), 3, 1).expect("flip")),
         "the log is corrupt: /wal/000000000002.log at offset 0: unreadable segment header; record 3 had been made \
-         durable before what stands at offset 2057 of 000000000002.log"
+         durable before the data at offset 2057 of 000000000002.log"
     );
     assert_eq!(
         message(&|world| world.disk.remove(&world.path(2)).expect("remove")),
         "the log is corrupt: /wal/000000000002.log at offset 0: the segment is missing; record 3 had been made durable \
-         before what stands at offset 0 of 000000000003.log"
+         before the data at offset 0 of 000000000003.log"
     );
     let zeroed = message(&|world| {
         let mut bytes = world.bytes(2);
@@ -153,7 +153,7 @@ fn a_refused_log_is_not_touched() {
 }
 
 #[test]
-fn damage_below_the_first_record_wanted_harms_nobody() {
+fn damage_before_the_first_requested_record_is_ignored() {
     let (world, ..) = small_log();
     world.disk.flip(&world.path(1), 100, 1).expect("flip");
     world.try_open(resume(5, 4)).expect("open").assert_replayed(5, 7);

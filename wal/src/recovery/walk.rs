@@ -262,7 +262,7 @@ impl Walker<'_, '_> {
         let (file, offset, what) = self.damage(end, offset, spot);
         let (segment, at) = witness;
         let by = self.segments[segment].path.file_name().unwrap_or_default().to_string_lossy();
-        let what = format!("{what}; record {} had been made durable before what stands at offset {at} of {by}", lost.0);
+        let what = format!("{what}; record {} had been made durable before the data at offset {at} of {by}", lost.0);
         OpenError::Corrupt { file, offset, what }
     }
 

@@ -131,7 +131,7 @@ impl Preparer {
             };
             match answer {
                 Some(answer) => self.receive(answer),
-                None => return Err(io::Error::other("the thread that prepares log segments is gone")),
+                None => return Err(io::Error::other("the thread that prepares log segments has exited")),
             }
         }
     }

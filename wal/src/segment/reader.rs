@@ -37,11 +37,11 @@ pub(crate) enum BadSpot {
 impl std::fmt::Display for BadSpot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Empty => write!(f, "zeros where a batch should be"),
-            Self::EndOfFile => write!(f, "the file ends where a batch should be"),
+            Self::Empty => write!(f, "found zeros instead of a batch"),
+            Self::EndOfFile => write!(f, "found the end of the file instead of a batch"),
             Self::NoFrame => write!(f, "damaged frame header"),
             Self::Torn => write!(f, "damaged batch"),
-            Self::Malformed => write!(f, "a frame that holds no batch"),
+            Self::Malformed => write!(f, "found a frame that is not a batch"),
             Self::Gap(found) => write!(f, "a batch that begins at index {}", found.0),
         }
     }

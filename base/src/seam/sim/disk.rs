@@ -179,7 +179,7 @@ impl State {
     }
 
     fn image(&mut self, id: FileId) -> io::Result<&mut FileImage> {
-        self.files.get_mut(&id).ok_or_else(|| io::Error::other("the simulated file is gone"))
+        self.files.get_mut(&id).ok_or_else(|| io::Error::other("the simulated file no longer exists"))
     }
 
     fn set_names(&mut self, dir: &Path, sets: Vec<(PathBuf, Option<FileId>)>) {
@@ -263,7 +263,10 @@ impl Disk for SimDisk {
         let mut state = self.locked();
         let id = state.id_of(from)?;
         if dir_of(from) != dir_of(to) {
-            return Err(io::Error::new(io::ErrorKind::Unsupported, "the simulated disk renames within a directory"));
+            return Err(io::Error::new(
+                io::ErrorKind::Unsupported,
+                "the simulated disk can only rename within a directory",
+            ));
         }
         state.set_names(dir_of(to), vec![(from.to_owned(), None), (to.to_owned(), Some(id))]);
         Ok(())

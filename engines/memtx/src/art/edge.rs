@@ -99,7 +99,7 @@ impl<'g> Edge<'g> {
 /// A slot of the tree: one writer stores, any number of readers load.
 ///
 /// Readers rely on this invariant: a slot holds only edges to live targets, and an unlinked target is freed only after
-/// every guard that was pinned at that time has been dropped (see [`super::pen::Pen`]).
+/// every guard that was pinned at that time has been dropped (see [`super::write_handle::WriteHandle`]).
 pub(crate) struct AtomicEdge(AtomicPtr<u8>);
 
 impl AtomicEdge {

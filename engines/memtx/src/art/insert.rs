@@ -5,8 +5,8 @@ use cairn_engine_api::Timestamp;
 
 use super::edge::{AtomicEdge, Edge, View};
 use super::node::{Kind, NodeRef};
-use super::pen::Pen;
 use super::version::VersionRef;
+use super::write_handle::WriteHandle;
 use super::{Tree, common_prefix_len};
 
 /// Maximum number of versions that an update examines when it trims a chain. Longer chains are left to the sweep.
@@ -29,51 +29,61 @@ impl Tree {
         row: &[u8],
         at: Timestamp,
         watermark: Timestamp,
-        pen: &mut Pen<'g>,
+        handle: &mut WriteHandle<'g>,
     ) -> Garbage {
-        let fresh = pen.version(key, row, at);
-        let old = self.insert(fresh, pen);
+        let fresh = handle.version(key, row, at);
+        let old = self.insert(fresh, handle);
         if old.is_none_or(VersionRef::is_tombstone) {
-            pen.counts.rows.add(1);
+            handle.counts.rows.add(1);
         }
         match old {
             None => Garbage::None,
-            Some(old) => after_update(fresh, old, watermark, pen),
+            Some(old) => after_update(fresh, old, watermark, handle),
         }
     }
 
     /// Puts a tombstone in front of the key's versions; does nothing where there is no row.
-    pub(crate) fn delete<'g>(&self, key: &[u8], at: Timestamp, watermark: Timestamp, pen: &mut Pen<'g>) -> Garbage {
-        let Some((slot, old)) = self.locate(key, pen) else { return Garbage::None };
+    pub(crate) fn delete<'g>(
+        &self,
+        key: &[u8],
+        at: Timestamp,
+        watermark: Timestamp,
+        handle: &mut WriteHandle<'g>,
+    ) -> Garbage {
+        let Some((slot, old)) = self.locate(key, handle) else { return Garbage::None };
         if old.is_tombstone() {
             return Garbage::None;
         }
-        let fresh = pen.tombstone(key, at);
+        let fresh = handle.tombstone(key, at);
         fresh.link(old);
         slot.store(Edge::leaf(fresh));
-        pen.counts.rows.subtract(1);
-        after_update(fresh, old, watermark, pen)
+        handle.counts.rows.subtract(1);
+        after_update(fresh, old, watermark, handle)
     }
 
     /// Replaces the newest version of `key` with a copy, if it is the one at `place`, which has no older versions.
-    pub(crate) fn relocate(&self, key: &[u8], place: *const u8, pen: &mut Pen<'_>) {
-        match self.locate(key, pen) {
+    pub(crate) fn relocate(&self, key: &[u8], place: *const u8, handle: &mut WriteHandle<'_>) {
+        match self.locate(key, handle) {
             Some((slot, version)) if version.into_raw().cast_const() == place => {
-                slot.store(Edge::leaf(pen.copy_version(version)));
+                slot.store(Edge::leaf(handle.copy_version(version)));
             }
             _ => {}
         }
     }
 
     /// The slot that holds the newest version of `key`, and that version.
-    pub(super) fn locate<'g, 't>(&'t self, key: &[u8], pen: &Pen<'g>) -> Option<(&'t AtomicEdge, VersionRef<'g>)>
+    pub(super) fn locate<'g, 't>(
+        &'t self,
+        key: &[u8],
+        handle: &WriteHandle<'g>,
+    ) -> Option<(&'t AtomicEdge, VersionRef<'g>)>
     where
         'g: 't,
     {
         let mut slot = &self.root;
         let mut depth = 0;
         loop {
-            match slot.load(pen.guard).view() {
+            match slot.load(handle.guard).view() {
                 View::Empty => return None,
                 View::Leaf(version) => return version.has_key(key).then_some((slot, version)),
                 View::Node(node) => {
@@ -90,12 +100,12 @@ impl Tree {
     }
 
     /// Publishes `fresh`; returns the version that was its key's newest until now.
-    fn insert<'g>(&self, fresh: VersionRef<'g>, pen: &mut Pen<'g>) -> Option<VersionRef<'g>> {
+    fn insert<'g>(&self, fresh: VersionRef<'g>, handle: &mut WriteHandle<'g>) -> Option<VersionRef<'g>> {
         let key = fresh.key();
         let mut slot = &self.root;
         let mut depth = 0;
         loop {
-            match slot.load(pen.guard).view() {
+            match slot.load(handle.guard).view() {
                 // The root of an empty tree, or the terminal of a node.
                 View::Empty => {
                     slot.store(Edge::leaf(fresh));
@@ -110,13 +120,13 @@ impl Tree {
                     return Some(old);
                 }
                 View::Leaf(other) => {
-                    slot.store(Edge::node(fork(other, fresh, depth, pen)));
+                    slot.store(Edge::node(fork(other, fresh, depth, handle)));
                     return None;
                 }
                 View::Node(node) => {
                     let common = common_prefix_len(node.prefix(), &key[depth..]);
                     if common < node.prefix_len() {
-                        split(slot, node, common, fresh, depth, pen);
+                        split(slot, node, common, fresh, depth, handle);
                         return None;
                     }
                     depth += common;
@@ -126,9 +136,9 @@ impl Tree {
                     };
                     depth += 1;
                     match node.find(byte) {
-                        Some(child) if !child.load(pen.guard).is_empty() => slot = child,
+                        Some(child) if !child.load(handle.guard).is_empty() => slot = child,
                         _ => {
-                            add_child(slot, node, byte, fresh, pen);
+                            add_child(slot, node, byte, fresh, handle);
                             return None;
                         }
                     }
@@ -139,9 +149,9 @@ impl Tree {
 }
 
 /// A node that leads to two keys which agree up to `depth` and differ (or one ends) later.
-fn fork<'g>(a: VersionRef<'g>, b: VersionRef<'g>, depth: usize, pen: &mut Pen<'g>) -> NodeRef<'g> {
+fn fork<'g>(a: VersionRef<'g>, b: VersionRef<'g>, depth: usize, handle: &mut WriteHandle<'g>) -> NodeRef<'g> {
     let common = common_prefix_len(&a.key()[depth..], &b.key()[depth..]);
-    let node = pen.node(Kind::Node4, &[&a.key()[depth..depth + common]]);
+    let node = handle.node(Kind::Node4, &[&a.key()[depth..depth + common]]);
     attach(node, a, depth + common);
     attach(node, b, depth + common);
     node
@@ -165,39 +175,44 @@ fn split<'g>(
     common: usize,
     fresh: VersionRef<'g>,
     depth: usize,
-    pen: &mut Pen<'g>,
+    handle: &mut WriteHandle<'g>,
 ) {
     let prefix = node.prefix();
-    let upper = pen.node(Kind::Node4, &[&prefix[..common]]);
-    let lower = pen.copy(node, node.kind(), &[&prefix[common + 1..]]);
+    let upper = handle.node(Kind::Node4, &[&prefix[..common]]);
+    let lower = handle.copy(node, node.kind(), &[&prefix[common + 1..]]);
     let had_room = upper.push(prefix[common], Edge::node(lower));
     debug_assert!(had_room, "a fresh node has room");
     attach(upper, fresh, depth + common);
     slot.store(Edge::node(upper));
     // SAFETY: `slot` was the only slot that led to `node`, and it has just been overwritten.
-    unsafe { pen.retire_node(node) };
+    unsafe { handle.retire_node(node) };
 }
 
 /// Adds a child, in place while there is room that was never used, else in a copy with more room.
-fn add_child<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: u8, fresh: VersionRef<'g>, pen: &mut Pen<'g>) {
+fn add_child<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: u8, fresh: VersionRef<'g>, handle: &mut WriteHandle<'g>) {
     if node.push(byte, Edge::leaf(fresh)) {
         return;
     }
     // A Node48 can run out of unused slots after removals. A copy of the same kind is then enough.
     let kind = if node.count() < node.kind().capacity() { node.kind() } else { node.kind().larger() };
-    let copy = pen.copy(node, kind, &[node.prefix()]);
+    let copy = handle.copy(node, kind, &[node.prefix()]);
     let had_room = copy.push(byte, Edge::leaf(fresh));
     debug_assert!(had_room, "the copy's kind was chosen to fit one more");
     slot.store(Edge::node(copy));
     // SAFETY: `slot` was the only slot that led to `node`, and it has just been overwritten.
-    unsafe { pen.retire_node(node) };
+    unsafe { handle.retire_node(node) };
 }
 
-fn after_update<'g>(fresh: VersionRef<'g>, old: VersionRef<'g>, watermark: Timestamp, pen: &mut Pen<'g>) -> Garbage {
+fn after_update<'g>(
+    fresh: VersionRef<'g>,
+    old: VersionRef<'g>,
+    watermark: Timestamp,
+    handle: &mut WriteHandle<'g>,
+) -> Garbage {
     let waits_already = is_dirty(old);
-    trim(fresh, watermark, TRIM_HOPS_MAX, pen);
+    trim(fresh, watermark, TRIM_HOPS_MAX, handle);
     if let Some(old) = fresh.older() {
-        pen.set_aside(fresh, old);
+        handle.set_aside(fresh, old);
     }
     if !waits_already && is_dirty(fresh) { Garbage::New } else { Garbage::None }
 }
@@ -208,13 +223,13 @@ pub(super) fn is_dirty(newest: VersionRef<'_>) -> bool {
 }
 
 /// Cuts off all versions older than the newest one at or below `watermark`, unless that is further than `hops_max`.
-pub(super) fn trim<'g>(newest: VersionRef<'g>, watermark: Timestamp, hops_max: usize, pen: &mut Pen<'g>) {
+pub(super) fn trim<'g>(newest: VersionRef<'g>, watermark: Timestamp, hops_max: usize, handle: &mut WriteHandle<'g>) {
     let mut keep = newest;
     for _ in 0..hops_max {
         if keep.at() <= watermark {
             if let Some(invisible) = keep.cut() {
                 // SAFETY: `cut` has just removed the only link to `invisible` that the tree can reach.
-                unsafe { pen.retire_chain(invisible) };
+                unsafe { handle.retire_chain(invisible) };
             }
             return;
         }

@@ -26,31 +26,31 @@ mod insert;
 mod laid_out;
 mod leaves;
 mod node;
-mod pen;
 mod remove;
 mod slab;
 #[cfg(all(test, not(cairn_loom)))]
 mod tests;
 mod version;
 mod walk;
+mod write_handle;
 
 pub(crate) use build::Builder;
 pub(crate) use history::History;
 pub(crate) use insert::Garbage;
 pub(crate) use laid_out::{LaidOut, Versions, laid_out_bytes, lay_out};
 pub(crate) use leaves::Leaves;
-pub(crate) use pen::{Bin, Demolition, Pen};
 pub(crate) use slab::{Slabs, WINDOW_BYTES, Window};
 #[cfg(any(test, feature = "measure"))]
 pub(crate) use version::version_bytes;
 pub(crate) use version::{LENGTH_MAX, VersionRef};
 pub(crate) use walk::Walk;
+pub(crate) use write_handle::{RetireList, TreeReclaimer, WriteHandle};
 
 use edge::{AtomicEdge, Edge, View};
 
 use crate::sync::Guard;
 
-/// An ordered map from keys to version chains. Dropping it does not free its content: see [`Demolition`].
+/// An ordered map from keys to version chains. Dropping it does not free its content: see [`TreeReclaimer`].
 pub(crate) struct Tree {
     root: AtomicEdge,
 }

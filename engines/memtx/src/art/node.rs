@@ -23,7 +23,7 @@ use std::ptr::NonNull;
 
 use super::bytes::{ByteSet, find_in_4, find_in_16};
 use super::edge::{AtomicEdge, Edge};
-use crate::sync::{AtomicU16, AtomicU64, Guard, Layout, Ordering, Witness, alloc, dealloc, handle_alloc_error};
+use crate::sync::{AccessCheck, AtomicU16, AtomicU64, Guard, Layout, Ordering, alloc, dealloc, handle_alloc_error};
 
 /// The four sizes of inner nodes. The numbers are the tags in edges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,7 +90,7 @@ struct Header {
     count: AtomicU16,
     /// Slots filled since the node was made (Node4, Node16, Node48).
     used: AtomicU16,
-    witness: Witness,
+    access_check: AccessCheck,
 }
 
 #[repr(C)]
@@ -131,7 +131,7 @@ const _: () = assert!(size_of::<Node48>() == 16 + 256 + 32 + 384 && size_of::<No
 impl Header {
     fn empty(prefix_len: u32) -> Self {
         let (count, used) = (AtomicU16::new(0), AtomicU16::new(0));
-        Self { terminal: AtomicEdge::empty(), prefix_len, count, used, witness: Witness::new() }
+        Self { terminal: AtomicEdge::empty(), prefix_len, count, used, access_check: AccessCheck::new() }
     }
 }
 
@@ -236,7 +236,7 @@ impl<'g> NodeRef<'g> {
     fn header(self) -> &'g Header {
         // SAFETY: every kind starts with a Header; the node lives for `'g` and only its atomic fields change.
         let header = unsafe { self.raw.cast::<Header>().as_ref() };
-        header.witness.look();
+        header.access_check.read();
         header
     }
 
@@ -423,7 +423,7 @@ impl<'g> NodeRef<'g> {
     /// The node is unreachable, and no reference to it is used again.
     pub(crate) unsafe fn free(self) -> usize {
         let layout = self.kind.layout(self.prefix_len());
-        self.header().witness.end();
+        self.header().access_check.end();
         // SAFETY: `allocate` allocated it with this layout, and the caller guarantees exclusive access.
         unsafe { dealloc(self.raw.as_ptr(), layout) };
         layout.size()

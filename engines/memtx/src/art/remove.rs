@@ -5,7 +5,7 @@ use cairn_engine_api::Timestamp;
 use super::edge::{AtomicEdge, Edge, View};
 use super::insert::{is_dirty, trim};
 use super::node::{Kind, NodeRef};
-use super::pen::Pen;
+use super::write_handle::WriteHandle;
 use super::{Tree, common_prefix_len};
 
 /// A Node48 with this many children becomes a Node16. It is below 16 so that alternating inserts and removals do not
@@ -17,22 +17,22 @@ const NODE256_CHILDREN_MIN: usize = 40;
 impl Tree {
     /// Trims one key's versions up to `watermark`, and removes the key if only a tombstone remains. Returns the newest
     /// version's timestamp if more can be removed later.
-    pub(crate) fn sweep(&self, key: &[u8], watermark: Timestamp, pen: &mut Pen<'_>) -> Option<Timestamp> {
-        let (_, newest) = self.locate(key, pen)?;
-        trim(newest, watermark, usize::MAX, pen);
+    pub(crate) fn sweep(&self, key: &[u8], watermark: Timestamp, handle: &mut WriteHandle<'_>) -> Option<Timestamp> {
+        let (_, newest) = self.locate(key, handle)?;
+        trim(newest, watermark, usize::MAX, handle);
         if newest.is_tombstone() && newest.at() <= watermark {
-            self.remove(key, pen);
+            self.remove(key, handle);
             return None;
         }
         is_dirty(newest).then_some(newest.at())
     }
 
     /// Takes a key and all its versions out of the tree.
-    fn remove(&self, key: &[u8], pen: &mut Pen<'_>) {
+    fn remove(&self, key: &[u8], handle: &mut WriteHandle<'_>) {
         let mut slot = &self.root;
         let mut depth = 0;
         let leaf = loop {
-            let node = match slot.load(pen.guard).view() {
+            let node = match slot.load(handle.guard).view() {
                 View::Empty => return,
                 View::Leaf(leaf) => {
                     // Only a leaf right under the root gets here: others are handled at their node.
@@ -44,8 +44,8 @@ impl Tree {
             depth = node.behind_prefix(depth);
             let byte = key.get(depth).copied();
             let Some(child) = byte.map_or(Some(node.terminal()), |byte| node.find(byte)) else { return };
-            if let View::Leaf(leaf) = child.load(pen.guard).view() {
-                take_child_out(slot, node, byte, pen);
+            if let View::Leaf(leaf) = child.load(handle.guard).view() {
+                take_child_out(slot, node, byte, handle);
                 break leaf;
             }
             slot = child;
@@ -53,12 +53,12 @@ impl Tree {
         };
         debug_assert_eq!(common_prefix_len(leaf.key(), key), key.len(), "the caller located this very key");
         // SAFETY: the leaf was in one slot only, and that slot (or its node) is out of the tree now.
-        unsafe { pen.retire_chain(leaf) };
+        unsafe { handle.retire_chain(leaf) };
     }
 }
 
 /// Takes a leaf (under `byte`, or the terminal) out of `node`, which `slot` leads to.
-fn take_child_out<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: Option<u8>, pen: &mut Pen<'g>) {
+fn take_child_out<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: Option<u8>, handle: &mut WriteHandle<'g>) {
     let in_place = match byte {
         None => {
             node.terminal().store(Edge::EMPTY);
@@ -76,22 +76,28 @@ fn take_child_out<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: Option<u8>, pe
     if in_place && !smaller {
         return;
     }
-    replace_without(slot, node, byte.filter(|_| !in_place), left, pen);
+    replace_without(slot, node, byte.filter(|_| !in_place), left, handle);
 }
 
 /// Replaces `node` by what holds the same keys except the child under `absent`.
-fn replace_without<'g>(slot: &AtomicEdge, node: NodeRef<'g>, absent: Option<u8>, left: usize, pen: &mut Pen<'g>) {
-    let terminal = node.terminal().load(pen.guard);
+fn replace_without<'g>(
+    slot: &AtomicEdge,
+    node: NodeRef<'g>,
+    absent: Option<u8>,
+    left: usize,
+    handle: &mut WriteHandle<'g>,
+) {
+    let terminal = node.terminal().load(handle.guard);
     match (left, terminal.is_empty()) {
         (0, _) => slot.store(terminal),
         (1, true) => {
-            let (byte, only) = only_child(node, absent, pen);
-            merge_down(slot, node, byte, only, pen);
+            let (byte, only) = only_child(node, absent, handle);
+            merge_down(slot, node, byte, only, handle);
         }
         _ => {
-            let copy = pen.node(Kind::for_children(left), &[node.prefix()]);
+            let copy = handle.node(Kind::for_children(left), &[node.prefix()]);
             copy.terminal().store(terminal);
-            node.for_each_child(pen.guard, |byte, edge| {
+            node.for_each_child(handle.guard, |byte, edge| {
                 if Some(byte) != absent {
                     let had_room = copy.push(byte, edge);
                     debug_assert!(had_room, "the copy's kind was chosen to fit");
@@ -101,13 +107,13 @@ fn replace_without<'g>(slot: &AtomicEdge, node: NodeRef<'g>, absent: Option<u8>,
         }
     }
     // SAFETY: `slot` was the only slot that led to `node`, and it has just been overwritten.
-    unsafe { pen.retire_node(node) };
+    unsafe { handle.retire_node(node) };
 }
 
 /// The one child besides `absent`.
-fn only_child<'g>(node: NodeRef<'g>, absent: Option<u8>, pen: &Pen<'g>) -> (u8, Edge<'g>) {
+fn only_child<'g>(node: NodeRef<'g>, absent: Option<u8>, handle: &WriteHandle<'g>) -> (u8, Edge<'g>) {
     let mut only = None;
-    node.for_each_child(pen.guard, |byte, edge| {
+    node.for_each_child(handle.guard, |byte, edge| {
         if Some(byte) != absent {
             only = Some((byte, edge));
         }
@@ -116,13 +122,13 @@ fn only_child<'g>(node: NodeRef<'g>, absent: Option<u8>, pen: &Pen<'g>) -> (u8, 
 }
 
 /// Path compression: replaces a node that has one child and no terminal with that child.
-fn merge_down<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: u8, child: Edge<'g>, pen: &mut Pen<'g>) {
+fn merge_down<'g>(slot: &AtomicEdge, node: NodeRef<'g>, byte: u8, child: Edge<'g>, handle: &mut WriteHandle<'g>) {
     match child.view() {
         View::Node(inner) => {
-            let merged = pen.copy(inner, inner.kind(), &[node.prefix(), &[byte], inner.prefix()]);
+            let merged = handle.copy(inner, inner.kind(), &[node.prefix(), &[byte], inner.prefix()]);
             slot.store(Edge::node(merged));
             // SAFETY: `inner` was reachable through `node` only, which `slot` has just stopped leading to.
-            unsafe { pen.retire_node(inner) };
+            unsafe { handle.retire_node(inner) };
         }
         View::Leaf(_) | View::Empty => slot.store(child),
     }

@@ -328,7 +328,7 @@ mod tests {
         assert!(window.leaves(64, 1001, AT).is_none(), "fewer than that");
         assert!(window.leaves(64, 999, AT).is_none(), "more than that");
         assert!(window.leaves(64, 1000, Timestamp(8)).is_none(), "of another snapshot");
-        assert!(window.leaves(72, 1000, AT).is_none(), "elsewhere");
+        assert!(window.leaves(72, 1000, AT).is_none(), "wrong offset");
         assert!(window.leaves(64, 1000, AT).is_some());
     }
 }

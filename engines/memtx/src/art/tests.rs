@@ -7,7 +7,7 @@ use cairn_engine_api::{Direction, KeyRange, Timestamp};
 use proptest::prelude::*;
 
 use super::insert::Garbage;
-use super::{Bin, Builder, Demolition, History, Leaves, Pen, Tree, VersionRef};
+use super::{Builder, History, Leaves, RetireList, Tree, TreeReclaimer, VersionRef, WriteHandle};
 use crate::ledger::{Ledger, SpaceCounts};
 use crate::sync::{Arc, pin};
 
@@ -21,7 +21,7 @@ struct Bed {
     tree: Tree,
     counts: SpaceCounts,
     ledger: Arc<Ledger>,
-    bin: Bin,
+    retire_list: RetireList,
     history: History,
     dirty: BTreeSet<Vec<u8>>,
     now: u64,
@@ -30,20 +30,29 @@ struct Bed {
 impl Bed {
     fn new() -> Self {
         let ledger = Arc::new(Ledger::default());
-        let bin = Bin::new(Arc::clone(&ledger));
+        let retire_list = RetireList::new(Arc::clone(&ledger));
         let history = History::new(Arc::clone(&ledger));
-        Self { tree: Tree::new(), counts: SpaceCounts::default(), ledger, bin, history, dirty: BTreeSet::new(), now: 0 }
+        Self {
+            tree: Tree::new(),
+            counts: SpaceCounts::default(),
+            ledger,
+            retire_list,
+            history,
+            dirty: BTreeSet::new(),
+            now: 0,
+        }
     }
 
     fn write(&mut self, key: &[u8], row: Option<&[u8]>, watermark: u64) {
         self.now += 1;
         let guard = pin();
         let history = (self.now > watermark + OLD_AFTER).then_some(&mut self.history);
-        let mut pen = Pen { guard: &guard, counts: &self.counts, bin: &mut self.bin, history };
+        let mut handle =
+            WriteHandle { guard: &guard, counts: &self.counts, retire_list: &mut self.retire_list, history };
         let (at, watermark) = (Timestamp(self.now), Timestamp(watermark));
         let garbage = match row {
-            Some(row) => self.tree.put(key, row, at, watermark, &mut pen),
-            None => self.tree.delete(key, at, watermark, &mut pen),
+            Some(row) => self.tree.put(key, row, at, watermark, &mut handle),
+            None => self.tree.delete(key, at, watermark, &mut handle),
         };
         if garbage == Garbage::New {
             self.dirty.insert(key.to_vec());
@@ -52,9 +61,10 @@ impl Bed {
 
     fn sweep(&mut self, watermark: u64) {
         let guard = pin();
-        let mut pen = Pen { guard: &guard, counts: &self.counts, bin: &mut self.bin, history: None };
+        let mut handle =
+            WriteHandle { guard: &guard, counts: &self.counts, retire_list: &mut self.retire_list, history: None };
         let tree = &self.tree;
-        self.dirty.retain(|key| tree.sweep(key, Timestamp(watermark), &mut pen).is_some());
+        self.dirty.retain(|key| tree.sweep(key, Timestamp(watermark), &mut handle).is_some());
     }
 
     fn get(&self, key: &[u8], at: u64) -> Option<Vec<u8>> {
@@ -83,7 +93,7 @@ impl Drop for Bed {
     fn drop(&mut self) {
         let guard = pin();
         // SAFETY: the test has ended, so the tree is no longer used.
-        drop(unsafe { Demolition::new(self.tree.root(&guard), Arc::clone(&self.ledger)) });
+        drop(unsafe { TreeReclaimer::new(self.tree.root(&guard), Arc::clone(&self.ledger)) });
     }
 }
 

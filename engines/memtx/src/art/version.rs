@@ -21,7 +21,7 @@ use cairn_engine_api::Timestamp;
 
 use super::history::{self, History};
 use super::slab;
-use crate::sync::{AtomicPtr, Guard, Layout, Ordering, Witness, alloc, dealloc, handle_alloc_error};
+use crate::sync::{AccessCheck, AtomicPtr, Guard, Layout, Ordering, alloc, dealloc, handle_alloc_error};
 
 /// Longest row and longest key that a version can hold: 1 GiB, PostgreSQL's own limit for a field.
 pub(crate) const LENGTH_MAX: usize = 1 << 30;
@@ -45,7 +45,7 @@ pub(super) struct Version {
     pub(super) at: Timestamp,
     pub(super) key_len: u32,
     pub(super) row_len: u32,
-    witness: Witness,
+    access_check: AccessCheck,
 }
 
 #[cfg(not(cairn_loom))]
@@ -115,7 +115,7 @@ impl<'g> VersionRef<'g> {
         let row_bytes = row.unwrap_or_default();
         let row_len = flag | if row.is_some() { row_bytes.len() as u32 } else { TOMBSTONE };
         let older = AtomicPtr::new(ptr::null_mut());
-        let header = Version { older, at, key_len: key.len() as u32, row_len, witness: Witness::new() };
+        let header = Version { older, at, key_len: key.len() as u32, row_len, access_check: AccessCheck::new() };
         // SAFETY: the caller guarantees the room, and exclusively owned memory overlaps neither the key nor the row.
         unsafe {
             raw.write(header);
@@ -146,7 +146,7 @@ impl<'g> VersionRef<'g> {
     fn header(self) -> &'g Version {
         // SAFETY: allocated for `'g` (type invariant), and only its atomic field changes.
         let header = unsafe { self.raw.as_ref() };
-        header.witness.look();
+        header.access_check.read();
         header
     }
 
@@ -284,7 +284,7 @@ impl<'g> VersionRef<'g> {
         let bytes = self.bytes();
         let layout = layout(bytes - size_of::<Version>(), 0);
         let (in_history, in_window) = (self.is_in_history(), self.is_in_window());
-        self.header().witness.end();
+        self.header().access_check.end();
         if in_window {
             // SAFETY: only versions in windows have this flag, and the caller guarantees exclusive access.
             return unsafe { slab::release(self.raw.cast()) };

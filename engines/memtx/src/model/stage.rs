@@ -3,7 +3,7 @@
 use cairn_engine_api::{Cursor, Direction, KeyRange, SpaceId, SpaceOptions, Timestamp};
 
 use crate::MEMTX_CODE;
-use crate::art::{Bin, History, Pen, VersionRef};
+use crate::art::{History, RetireList, VersionRef, WriteHandle};
 use crate::cursor::SpaceCursor;
 use crate::ledger::Ledger;
 use crate::space::Space;
@@ -16,7 +16,7 @@ const RECLAIMS: usize = 4;
 pub(super) struct Stage {
     pub(super) space: Arc<Space>,
     ledger: Arc<Ledger>,
-    bin: Bin,
+    retire_list: RetireList,
     history: History,
     /// Whether an old snapshot is open, so that superseded versions move to the history area.
     pub(super) has_old_snapshot: bool,
@@ -30,7 +30,7 @@ impl Stage {
         let space = Arc::new(Space::new(id, SpaceOptions::default(), Arc::clone(&ledger)));
         let mut stage = Self {
             space,
-            bin: Bin::new(Arc::clone(&ledger)),
+            retire_list: RetireList::new(Arc::clone(&ledger)),
             history: History::new(Arc::clone(&ledger)),
             has_old_snapshot: false,
             ledger,
@@ -43,36 +43,36 @@ impl Stage {
     /// Puts the row that [`row`] names.
     pub(super) fn put(&mut self, key: &[u8], at: u64, watermark: u64) {
         let row = row(key, at);
-        self.with_pen(|space, pen| space.tree.put(key, &row, Timestamp(at), Timestamp(watermark), pen));
+        self.with_handle(|space, handle| space.tree.put(key, &row, Timestamp(at), Timestamp(watermark), handle));
     }
 
     /// Deletes a row and, the watermark having passed it, takes its key out of the tree.
     pub(super) fn remove(&mut self, key: &[u8], at: u64) {
-        self.with_pen(|space, pen| {
-            space.tree.delete(key, Timestamp(at), Timestamp(at), pen);
-            space.tree.sweep(key, Timestamp(at), pen);
+        self.with_handle(|space, handle| {
+            space.tree.delete(key, Timestamp(at), Timestamp(at), handle);
+            space.tree.sweep(key, Timestamp(at), handle);
         });
     }
 
     /// Trims the versions of a key.
     pub(super) fn sweep(&mut self, key: &[u8], watermark: u64) {
-        self.with_pen(|space, pen| space.tree.sweep(key, Timestamp(watermark), pen));
+        self.with_handle(|space, handle| space.tree.sweep(key, Timestamp(watermark), handle));
     }
 
     /// Frees what no reader sees any more, as `Engine::collect` does.
     pub(super) fn reclaim(&mut self) {
-        self.bin.empty(&pin());
+        self.retire_list.empty(&pin());
         for _ in 0..3 {
             pin().flush();
         }
-        self.bin.free_some(usize::MAX);
+        self.retire_list.free_some(usize::MAX);
     }
 
     /// Frees what is known to be free already.
     #[cfg(feature = "deliberate-bugs")]
     pub(super) fn free(&mut self) {
-        self.bin.empty(&pin());
-        self.bin.free_some(usize::MAX);
+        self.retire_list.empty(&pin());
+        self.retire_list.free_some(usize::MAX);
     }
 
     /// Ends the scenario after its readers have finished, and checks that all memory outside the tree is freed.
@@ -87,11 +87,12 @@ impl Stage {
         assert_eq!(self.ledger.used(), self.space.counts.bytes(), "memory is lost, or counted wrong");
     }
 
-    fn with_pen<T>(&mut self, change: impl FnOnce(&Space, &mut Pen<'_>) -> T) {
+    fn with_handle<T>(&mut self, change: impl FnOnce(&Space, &mut WriteHandle<'_>) -> T) {
         let guard = pin();
         let history = self.has_old_snapshot.then_some(&mut self.history);
-        let mut pen = Pen { guard: &guard, counts: &self.space.counts, bin: &mut self.bin, history };
-        change(&self.space, &mut pen);
+        let mut handle =
+            WriteHandle { guard: &guard, counts: &self.space.counts, retire_list: &mut self.retire_list, history };
+        change(&self.space, &mut handle);
     }
 }
 

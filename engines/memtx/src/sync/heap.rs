@@ -108,7 +108,7 @@ mod pages {
 }
 
 /// Under loom, freed memory is retained until the execution ends, so that a late reader reliably finds an ended
-/// [`super::Witness`].
+/// [`super::AccessCheck`].
 #[cfg(cairn_loom)]
 mod kept {
     use std::alloc::Layout;

@@ -12,12 +12,12 @@
 //! ```
 //! `docs/testing.md` describes the checkers and their limits.
 
+mod access_check;
 #[cfg(any(cairn_loom, cairn_tsan))]
 mod arc;
 mod heap;
 #[cfg(any(cairn_loom, cairn_tsan))]
 mod once;
-mod witness;
 
 pub(crate) use std::sync::{Mutex, MutexGuard};
 
@@ -37,10 +37,10 @@ pub(crate) use once::OnceLock;
 
 pub(crate) use crossbeam_epoch::{Guard, pin, unprotected};
 
+pub(crate) use access_check::AccessCheck;
 #[cfg(all(test, cairn_loom))]
 pub(crate) use heap::release_kept;
 pub(crate) use heap::{Layout, alloc, dealloc, handle_alloc_error, map, map_file, map_over, reserve, unmap, withdraw};
-pub(crate) use witness::Witness;
 
 /// Locks a mutex, ignoring poisoning: every step leaves the writer's state consistent.
 #[cfg(not(cairn_tsan))]

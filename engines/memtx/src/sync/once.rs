@@ -30,7 +30,7 @@ impl<T> OnceLock<T> {
         if self.get().is_none() {
             self.0.store(Box::into_raw(Box::new(make())), Ordering::Release);
         }
-        self.get().expect("it was filled a moment ago")
+        self.get().expect("the cell was just filled")
     }
 }
 

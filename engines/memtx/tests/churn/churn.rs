@@ -1,4 +1,4 @@
-//! Updates, deletes and inserts without end, with long snapshots coming and going.
+//! A continuous workload of updates, deletes and inserts, with overlapping long-running snapshots.
 
 use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
@@ -15,11 +15,11 @@ const SPACE: SpaceId = SpaceId::new(MEMTX_CODE, 1);
 pub(crate) const BATCH_OPS: usize = 64;
 /// Rows that a snapshot reads after each batch.
 const ROWS_PER_BATCH: usize = 20;
-/// Snapshots open at a time at most.
+/// Maximum number of open snapshots.
 const SNAPSHOTS_MAX: usize = 3;
-/// One in so many updates goes to any row, the others to the hot ones.
+/// One in this many updates targets a random row. The others target hot rows.
 const COLD_PART: u64 = 4;
-/// One in so many rows is hot.
+/// One in this many rows is hot.
 const HOT_PART: usize = 16;
 
 /// An engine under churn.
@@ -33,7 +33,7 @@ pub(crate) struct Churn<'e> {
     snapshots: Vec<Snapshot<'e>>,
 }
 
-/// A reader that stays for long, as a report or a backup does.
+/// A long-running reader, such as a report or a backup.
 struct Snapshot<'e> {
     at: Timestamp,
     /// The batch after which it ends.
@@ -49,7 +49,7 @@ pub(crate) fn open() -> Memtx {
     engine
 }
 
-/// Loads rows into a fresh engine, as a restore does; nothing else has ever been in it.
+/// Loads rows into a new engine, as a restore does.
 pub(crate) fn load(engine: &Memtx, live: &Live) {
     let mut n = 2;
     let mut rows = live.iter().map(|(number, length)| (key(number), Some(row(number, length))));
@@ -78,7 +78,7 @@ impl<'e> Churn<'e> {
         churn
     }
 
-    /// One batch, and what the snapshots read meanwhile. A new snapshot stays for up to `snapshot_batches_max` batches.
+    /// Applies one batch and runs the snapshot reads. A new snapshot lasts up to `snapshot_batches_max` batches.
     pub(crate) fn step(&mut self, snapshot_batches_max: u64) {
         self.change();
         self.snapshots.retain(|snapshot| snapshot.until > self.n);
@@ -92,13 +92,13 @@ impl<'e> Churn<'e> {
         self.engine.collect(self.watermark()).expect("memory does not fail");
     }
 
-    /// One batch without a look at snapshots.
+    /// Applies one batch without opening, reading or closing snapshots.
     pub(crate) fn change(&mut self) {
         let batch = self.draw();
         self.apply(&batch);
     }
 
-    /// All snapshots end, and what can go goes.
+    /// Closes all snapshots and collects all garbage.
     pub(crate) fn rest(&mut self) {
         self.snapshots.clear();
         collect_all(self.engine, Timestamp(self.n));
@@ -154,7 +154,7 @@ impl<'e> Churn<'e> {
 }
 
 impl<'e> Snapshot<'e> {
-    /// Reads on, from the start again at the end.
+    /// Continues the scan, wrapping around at the end.
     fn read(&mut self, engine: &'e Memtx) {
         for _ in 0..ROWS_PER_BATCH {
             if self.cursor.next().expect("memory does not fail").is_none() {

@@ -1,4 +1,4 @@
-//! How much memory an engine takes, told by three who do not know of each other.
+//! Three independent measurements of an engine's memory usage.
 
 use std::fmt;
 
@@ -9,15 +9,15 @@ use cairn_memtx::Memtx;
 /// Bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Footprint {
-    /// What the engine itself counts.
+    /// Bytes that the engine reports.
     pub(crate) counted: u64,
-    /// What the process asked of the allocator, beyond what it had asked before the engine was opened.
+    /// Growth in allocated bytes since the engine was opened.
     pub(crate) allocated: u64,
-    /// Memory that the operating system has given to the process, beyond what it had before the engine was opened.
+    /// Growth in resident memory since the engine was opened.
     pub(crate) resident: u64,
 }
 
-/// The process before it opened an engine.
+/// The memory usage of the process before it opened an engine.
 #[derive(Clone, Copy)]
 pub(crate) struct Before {
     allocated: u64,
@@ -29,7 +29,7 @@ impl Before {
         Self { allocated: bytes_in_use(), resident: resident_bytes() }
     }
 
-    /// What `engine` takes now.
+    /// Measures the current footprint of `engine`.
     pub(crate) fn footprint(self, engine: &Memtx) -> Footprint {
         Footprint {
             counted: engine.stats(None).memory_bytes,
@@ -40,7 +40,7 @@ impl Before {
 }
 
 impl Footprint {
-    /// How many times `fresh`: counted, allocated, resident.
+    /// The ratios to `fresh`: counted, allocated, resident.
     pub(crate) fn ratios(self, fresh: Self) -> [f64; 3] {
         let ratio = |now: u64, fresh: u64| now as f64 / fresh as f64;
         [
@@ -50,12 +50,12 @@ impl Footprint {
         ]
     }
 
-    /// As three numbers, for another process.
+    /// Serializes the footprint for another process.
     pub(crate) fn to_line(self) -> String {
         format!("{} {} {}", self.counted, self.allocated, self.resident)
     }
 
-    /// What [`Self::to_line`] wrote.
+    /// Parses the output of [`Self::to_line`].
     pub(crate) fn from_line(line: &str) -> Option<Self> {
         let mut numbers = line.split(' ').map(|word| word.parse().ok());
         let mut next = || numbers.next().flatten();

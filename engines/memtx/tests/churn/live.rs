@@ -1,6 +1,6 @@
-//! The rows that are there now: which keys, and how long each row is.
+//! The set of live rows: their keys and lengths.
 //!
-//! A key follows from its number, a row from its number and length, so that the list stays small beside the engine.
+//! Keys and rows are derived from a number and a length, so this list is small compared with the engine.
 
 use std::io::{self, Read, Write};
 
@@ -24,7 +24,7 @@ impl Live {
         self.numbers.len()
     }
 
-    /// A number that was never used, with a row of any length.
+    /// Adds a row with an unused number and a random length.
     pub(crate) fn insert(&mut self, rng: &mut impl Rng) -> (u64, u16) {
         let (number, length) = (self.next_number, any_length(rng));
         self.next_number += 1;
@@ -33,13 +33,13 @@ impl Live {
         (number, length)
     }
 
-    /// A new row in the place of the one at `position`.
+    /// Replaces the row at `position`.
     pub(crate) fn update(&mut self, position: usize, rng: &mut impl Rng) -> (u64, u16) {
         self.lengths[position] = any_length(rng);
         (self.numbers[position], self.lengths[position])
     }
 
-    /// The row at `position` goes.
+    /// Removes the row at `position`.
     pub(crate) fn delete(&mut self, position: usize) -> u64 {
         self.lengths.swap_remove(position);
         self.numbers.swap_remove(position)
@@ -55,7 +55,7 @@ impl Live {
         self.numbers.iter().copied().zip(self.lengths.iter().copied())
     }
 
-    /// Writes the list down for another process.
+    /// Saves the list for another process.
     pub(crate) fn save(&self, to: &mut impl Write) -> io::Result<()> {
         self.iter().try_for_each(|(number, length)| {
             to.write_all(&number.to_le_bytes())?;
@@ -81,7 +81,7 @@ fn any_length(rng: &mut impl Rng) -> u16 {
     (ROW_BYTES_MIN + rng.below(ROW_BYTES_MAX - ROW_BYTES_MIN)) as u16
 }
 
-/// Keys as tables and indexes have them: rising integers, composites of 24 bytes, strings.
+/// Typical table and index keys: ascending integers, 24-byte composite keys and strings.
 pub(crate) fn key(number: u64) -> Vec<u8> {
     let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     match number % 3 {

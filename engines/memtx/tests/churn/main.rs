@@ -1,9 +1,9 @@
-//! Memory after churn: updates, deletes, inserts, long snapshots coming and going. What is live in the end must take at
-//! most 1.2 times what it takes in an engine that was never given anything else.
+//! Memory usage after a long workload of updates, deletes, inserts and long-running snapshots. The live rows must take
+//! at most 1.2 times the memory that they take in a freshly loaded engine.
 //!
-//! The short form, in `make test`, counts bytes. `CAIRN_CHURN_MINUTES=60` (`make churn MINUTES=60`) is the long one, with
-//! the server's allocator, at a steady rate: every minute all snapshots end, and then the resident memory of this process is
-//! compared, too, with that of a second process that loads the same live rows into a fresh engine.
+//! The short form, in `make test`, counts bytes. `CAIRN_CHURN_MINUTES=60` (`make churn MINUTES=60`) is the long one,
+//! with the server's allocator, at a steady rate: every minute all snapshots end, and then the resident memory of this
+//! process is compared, too, with that of a second process that loads the same live rows into a fresh engine.
 
 mod churn;
 mod footprint;
@@ -25,7 +25,7 @@ use live::Live;
 #[global_allocator]
 static ALLOCATOR: Counting<MiMalloc> = Counting(MiMalloc);
 
-/// The bar: times the footprint of a fresh engine.
+/// Maximum ratio to the footprint of a fresh engine.
 const RATIO_MAX: f64 = 1.2;
 
 /// Live rows of the short form.
@@ -39,11 +39,11 @@ const LONG_ROWS: usize = 200_000;
 const LONG_BATCHES_PER_SECOND: f64 = 20_000.0 / BATCH_OPS as f64;
 /// The longest life of a snapshot in the long form: forty seconds' batches.
 const LONG_SNAPSHOT_BATCHES: u64 = (40.0 * LONG_BATCHES_PER_SECOND) as u64;
-/// Between two rests of the long form.
+/// Interval between two measurements of the long form.
 const REST_EVERY: Duration = Duration::from_secs(60);
-/// The allocator gives memory back to the system with a delay, and only while it is used.
+/// The allocator returns memory to the system with a delay, and only while it is being called.
 const SETTLE: Duration = Duration::from_millis(100);
-/// Few changes in so many pauses let it.
+/// Number of pauses, each with a few changes, that give the allocator time to do so.
 const SETTLES: usize = 30;
 
 #[test]
@@ -79,7 +79,7 @@ fn churn_briefly(seed: u64) {
     let churned = before.footprint(&engine);
     drop(engine);
 
-    // The list of live rows is in both.
+    // Both measurements include the list of live rows.
     let engine = churn::open();
     churn::load(&engine, &live);
     let fresh = before.footprint(&engine);
@@ -121,7 +121,7 @@ fn churn_for(duration: Duration, seed: u64) {
     assert!(most.iter().all(|ratio| *ratio <= RATIO_MAX), "more than {RATIO_MAX} times a fresh engine");
 }
 
-/// Steps at the steady rate; returns what was in use at the end.
+/// Runs at the steady rate and returns the final memory usage.
 fn churn_until(end: Instant, churn: &mut Churn<'_>, footprint: impl Fn() -> Footprint) -> Footprint {
     let start = Instant::now();
     let mut batches = 0.0;
@@ -145,7 +145,7 @@ fn settle(mut use_memory: impl FnMut()) {
     }
 }
 
-/// What the same live rows take in a process of their own.
+/// Measures the same live rows in a separate process.
 fn fresh_footprint(live: &Live) -> Footprint {
     let directory = tempfile::tempdir().expect("the system has a temporary directory");
     let path: PathBuf = directory.path().join("live");
@@ -159,7 +159,7 @@ fn fresh_footprint(live: &Live) -> Footprint {
     line.and_then(Footprint::from_line).unwrap_or_else(|| panic!("no footprint in {text}"))
 }
 
-/// Stands before the footprint that the second process prints.
+/// Prefix of the footprint line that the second process prints.
 const FRESH: &str = "fresh footprint: ";
 /// Bytes of a row in the file: number and length.
 const SAVED_ROW_BYTES: u64 = 10;

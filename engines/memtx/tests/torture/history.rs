@@ -1,4 +1,4 @@
-//! What the writer does, drawn from a seed before the race, and so what every read must answer.
+//! The writer's batches, generated from a seed before the run, and the expected result of every read.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,12 @@ const PHASE: u64 = 500;
 /// All batches of a race. Batch `n` carries timestamp `n`, from 1 on.
 pub(crate) struct History {
     pub(crate) batches: Vec<BTreeMap<Vec<u8>, Row>>,
-    /// What each key was given, and when.
+    /// The timestamped values of each key.
     keys: BTreeMap<Vec<u8>, Vec<(u64, Row)>>,
 }
 
 impl History {
-    /// Draws a history; phases of growth and of decay alternate.
+    /// Generates a history with alternating phases of growth and decay.
     pub(crate) fn draw(seed: u64, length: u64) -> Self {
         let mut rng = SimRng::new(seed);
         let batches: Vec<_> = (1..=length).map(|n| batch(&mut rng, n)).collect();
@@ -38,12 +38,12 @@ impl History {
         self.keys.keys().map(Vec::as_slice)
     }
 
-    /// What a get of `key` at `at` must answer.
+    /// The expected result of reading `key` at `at`.
     pub(crate) fn row(&self, key: &[u8], at: u64) -> Option<&[u8]> {
         row_at(self.keys.get(key)?, at)
     }
 
-    /// What a scan at `at` must answer, row by row.
+    /// The expected rows of a scan at `at`.
     pub(crate) fn rows(&self, range: KeyRange<'_>, at: u64, direction: Direction) -> Vec<(&[u8], &[u8])> {
         let inside = self.keys.iter().filter(|(key, _)| range.contains(key));
         let mut rows: Vec<_> = inside.filter_map(|(key, rows)| Some((key.as_slice(), row_at(rows, at)?))).collect();

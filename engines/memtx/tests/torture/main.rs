@@ -1,9 +1,9 @@
-//! Readers on every processor against one writer that grows, shrinks and sweeps the trees as hard as it can. Every read, by
-//! key and by range in both directions, is held against the history at its timestamp.
+//! Stress test: readers on every CPU run against one writer that grows, shrinks and sweeps the trees. Every point read
+//! and range scan is checked against the history at its timestamp.
 //!
 //! `CAIRN_SEED=n` repeats a history (not the interleaving), `CAIRN_ROUNDS=n` runs the n seeds from there on, and
-//! `CAIRN_BATCHES=n` makes each history so long. `make races` is the long form; ThreadSanitizer and AddressSanitizer run
-//! the same program (`docs/concurrency.md`).
+//! `CAIRN_BATCHES=n` sets the length of each history. `make races` is the long form. ThreadSanitizer and
+//! AddressSanitizer run the same program (`docs/testing.md`).
 
 mod history;
 mod race;
@@ -35,14 +35,14 @@ fn every_racing_read_is_right() {
     }
 }
 
-/// Spaces come, are filled and go while others read them: a reader finds all of a space or none.
+/// Spaces are created, filled and dropped during reads. A reader sees a whole space or none of it.
 #[test]
 fn spaces_come_and_go_under_readers() {
     switch_planted_bug();
     spaces::come_and_go();
 }
 
-/// `CAIRN_FAULT=Name` switches a deliberate bug on, to show that this test and the checkers around it notice.
+/// `CAIRN_FAULT=Name` enables a deliberate bug, to show that this test and the sanitizers detect it.
 #[cfg(feature = "deliberate-bugs")]
 fn switch_planted_bug() {
     cairn_base::fault::switch_from_environment("CAIRN_FAULT").expect("CAIRN_FAULT names a deliberate bug");

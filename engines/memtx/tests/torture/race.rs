@@ -1,4 +1,4 @@
-//! The race itself: one writer, readers of three tempers, and a thread that writes images all the time.
+//! The threads of the stress test: one writer, three kinds of readers, and a continuous checkpointer.
 //!
 //! ```text
 //!   writer    apply 1, apply 2, ... apply n          never above the oldest announced timestamp: watermark = min(pins)
@@ -6,7 +6,7 @@
 //!               brief   gets and short scans at the newest batch
 //!               long    the same snapshot for many reads, while hundreds of batches pass
 //!               slow    one cursor, a few rows at a time, while nodes under it are replaced
-//!   images    checkpoint, checkpoint, ...
+//! checkpointer   checkpoint, checkpoint, ...
 //! ```
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -22,9 +22,9 @@ use tempfile::TempDir;
 use crate::history::{History, Row, key};
 
 pub(crate) const SPACE: SpaceId = SpaceId::new(MEMTX_CODE, 1);
-/// The writer waits for a read after so many batches at the latest.
+/// Maximum number of batches before the writer waits for a read.
 const BATCHES_PER_READ: u64 = 16;
-/// The writer collects after so many batches.
+/// Number of batches between garbage collections.
 const BATCHES_PER_COLLECT: u64 = 16;
 /// Reads of a long snapshot.
 const LONG_READS: u64 = 60;
@@ -56,7 +56,7 @@ pub(crate) struct Race<'a> {
     over: AtomicBool,
 }
 
-/// Ends the race when its thread ends, also by a panic: nobody waits for reads that never come.
+/// Stops the run when its thread ends, even by a panic, so that the writer does not wait for reads forever.
 pub(crate) struct OnDrop<'a>(pub(crate) &'a AtomicBool);
 
 impl Drop for OnDrop<'_> {
@@ -90,11 +90,11 @@ impl<'a> Race<'a> {
                 scope.spawn(move || self.read(number, *temper, SimRng::new(seed + number as u64 * 1000)))
             });
             let mut threads: Vec<_> = readers.collect();
-            threads.push(scope.spawn(|| self.write_images()));
+            threads.push(scope.spawn(|| self.write_checkpoints()));
             let outcome = catch_unwind(AssertUnwindSafe(|| self.write()));
             self.over.store(true, Ordering::Release);
             let outcomes = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
-            // The first to fail has the story.
+            // The first failure is the informative one.
             outcomes
                 .collect::<Vec<_>>()
                 .into_iter()
@@ -104,7 +104,7 @@ impl<'a> Race<'a> {
         self.reads.load(Ordering::Relaxed)
     }
 
-    /// Afterwards: the last image holds what it says, and when all is deleted nothing is left.
+    /// Checks that the last checkpoint is correct, and that deleting all rows frees all memory.
     pub(crate) fn check_the_end(&self) {
         let newest = self.engine.checkpoint(Persisted::default(), &|_| {}).expect("the directory takes an image");
         let again = open(&self.directory);
@@ -125,7 +125,7 @@ impl<'a> Race<'a> {
             let ops: Vec<_> = batch.iter().map(|(key, row)| operation(key, row)).collect();
             self.engine.apply(&ops, stamp(n, self.oldest(n - 1))).expect("sound");
             self.applied.store(n, Ordering::SeqCst);
-            // The readers must get their turns, also on a busy machine.
+            // Let the readers make progress, even on a busy machine.
             while self.reads.load(Ordering::Relaxed) < n / BATCHES_PER_READ && !self.over.load(Ordering::Relaxed) {
                 std::thread::yield_now();
             }
@@ -139,7 +139,7 @@ impl<'a> Race<'a> {
         Timestamp(self.pins.iter().map(|pin| pin.load(Ordering::SeqCst)).fold(now, u64::min))
     }
 
-    fn write_images(&self) {
+    fn write_checkpoints(&self) {
         let _over = OnDrop(&self.over);
         while !self.over.load(Ordering::Acquire) {
             self.engine.checkpoint(Persisted::default(), &|_| {}).expect("the directory takes an image");
@@ -150,7 +150,7 @@ impl<'a> Race<'a> {
         let _over = OnDrop(&self.over);
         let pin = &self.pins[number];
         while !self.over.load(Ordering::Acquire) {
-            // First announce something old enough, then look what is current, then hold that.
+            // Announce an old timestamp first, then load the current one, then announce that.
             pin.store(0, Ordering::SeqCst);
             let at = self.applied.load(Ordering::SeqCst);
             pin.store(at, Ordering::SeqCst);
@@ -166,7 +166,7 @@ impl<'a> Race<'a> {
         pin.store(u64::MAX, Ordering::SeqCst);
     }
 
-    /// A get and a scan, held against the history.
+    /// Checks a point read and a scan against the history.
     fn read_once(&self, at: u64, rng: &mut SimRng, between_rows: impl FnMut()) {
         let (low, high) = (key(rng), key(rng));
         let mut row = Vec::new();
@@ -183,7 +183,7 @@ impl<'a> Race<'a> {
         self.reads.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Now and then waits until the writer has gone on.
+    /// Occasionally waits until the writer has advanced.
     fn let_a_batch_pass(&self, rng: &mut SimRng) {
         let before = self.applied.load(Ordering::Relaxed);
         // The writer may be waiting for this very read.

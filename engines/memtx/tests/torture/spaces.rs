@@ -1,4 +1,4 @@
-//! Spaces come, are filled and go while others read them: a reader finds all of a space or none.
+//! Spaces are created, filled and dropped during reads. A reader sees a whole space or none of it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,7 +23,7 @@ struct Scene {
     over: AtomicBool,
 }
 
-/// Runs the scene.
+/// Runs the scenario.
 pub(crate) fn come_and_go() {
     let scene = Scene {
         engine: Memtx::open(MemtxConfig::default(), None, &|_, _| {}).expect("memory only opens"),

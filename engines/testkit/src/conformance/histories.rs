@@ -14,7 +14,7 @@ pub(super) fn reads_equal_the_model(factory: &dyn EngineFactory, seed: u64) -> O
     history(factory, seed, Mix::READS)
 }
 
-/// The same while old versions are forgotten.
+/// The same with garbage collection.
 pub(super) fn reads_while_collecting_equal_the_model(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     history(factory, seed, Mix::COLLECTING)
 }

@@ -1,4 +1,4 @@
-//! Sizes at the edge.
+//! Extreme sizes of keys, values and version chains.
 
 use cairn_base::limits::KEY_BYTES_MAX;
 use cairn_engine_api::{Direction, EngineCode, SpaceId};
@@ -74,7 +74,7 @@ pub(super) fn keys_above_the_limit(factory: &dyn EngineFactory, _seed: u64) -> O
     world.crash()
 }
 
-/// A hot row with thousands of versions that may not be forgotten yet.
+/// A hot row with thousands of versions above the GC watermark.
 pub(super) fn many_versions_of_one_key(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     const VERSIONS: u64 = 3000;
     let mut world = World::new(factory)?;

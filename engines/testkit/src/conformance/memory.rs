@@ -1,4 +1,4 @@
-//! Reads from memory only, for engines that can miss.
+//! Non-blocking reads, for engines whose data may not be in memory.
 
 use cairn_engine_api::{Direction, EngineError, KeyRange, SpaceId, Timestamp};
 
@@ -7,7 +7,7 @@ use crate::failure::{Failure, Outcome, ensure};
 use crate::ops::{Generator, Mix, Step};
 use crate::world::{World, read_get};
 
-/// Rounds of (ask memory, read from disk) after which the same small read must be answered from memory.
+/// Maximum rounds of a non-blocking and a blocking read before the non-blocking read must succeed.
 const ROUNDS_MAX: usize = 3;
 
 /// After a restart nothing may be in memory. A blocking read brings the blocks in, and the same read from memory then
@@ -60,7 +60,10 @@ fn scan_until_resident(world: &World<'_>, space: SpaceId, at: Timestamp) -> Outc
             Ok(last) => {
                 let expected =
                     world.expect_scan(space, KeyRange::ALL, at, Direction::Backward, 1).into_iter().flatten();
-                ensure!(last == expected.map(|row| row.0).next(), "a scan from memory ends elsewhere in {space:?}");
+                ensure!(
+                    last == expected.map(|row| row.0).next(),
+                    "a scan from memory ends at the wrong key in {space:?}"
+                );
                 return Ok(());
             }
             Err(EngineError::NotResident) => {}

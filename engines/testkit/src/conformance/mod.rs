@@ -19,12 +19,12 @@ pub struct Case {
     pub name: &'static str,
     /// Runs it once on a new engine.
     pub run: fn(&dyn EngineFactory, u64) -> Outcome,
-    /// Do different seeds give different runs?
+    /// Whether the case depends on the seed.
     pub seeded: bool,
 }
 
-/// Declares the cases once: as the list [`CASES`] and as the tests that [`conformance_tests!`](crate::conformance_tests)
-/// expands to.
+/// Declares the cases once: as the list [`CASES`] and as the tests that
+/// [`conformance_tests!`](crate::conformance_tests) expands to.
 macro_rules! cases {
     ($($module:ident :: $name:ident $seeded:literal),* $(,)?) => {
         /// Every case, in the order from simple to hard.
@@ -86,10 +86,11 @@ cases! {
     memory::read_from_memory_after_blocking_read true,
     races::readers_see_whole_snapshots true,
     races::newest_read_is_current true,
-    races::nobody_waits_for_a_cursor false,
+    races::cursor_does_not_block_the_writer false,
 }
 
-/// Runs the case `name` for several seeds, or for the one in `CAIRN_SEED`, and panics with the seed of the first failure.
+/// Runs the case `name` for several seeds, or for the one in `CAIRN_SEED`, and panics with the seed of the first
+/// failure.
 pub fn run(name: &str, make: &dyn Fn() -> Box<dyn EngineFactory>) {
     let case = CASES.iter().find(|case| case.name == name).expect("the macro names existing cases");
     for seed in seeds(case) {
@@ -100,7 +101,7 @@ pub fn run(name: &str, make: &dyn Fn() -> Box<dyn EngineFactory>) {
     }
 }
 
-/// One seed from the environment; else a fixed one and a few that nobody has seen before.
+/// The seed from the environment, or else one fixed seed and a few random ones.
 fn seeds(case: &Case) -> Vec<u64> {
     let number = |name: &str| {
         let text = std::env::var(name).ok()?;

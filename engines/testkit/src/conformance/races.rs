@@ -1,7 +1,7 @@
-//! Readers on their own threads while the writer works.
+//! Readers that run concurrently with the writer.
 //!
-//! The whole history is drawn before the race and given to a model that never forgets, so a reader can check each answer
-//! by timestamp alone, without a lock that would order it against the writer.
+//! The history is generated in advance and applied to a model without garbage collection. A reader can then check each
+//! result by timestamp alone, without a lock that would synchronize it with the writer.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -23,7 +23,7 @@ const READERS: u64 = 2;
 const BATCHES: usize = 1200;
 const KEYS: u64 = 50;
 
-/// A history drawn in advance, and how much of it has been applied.
+/// A pregenerated history and the progress of applying it.
 struct Race {
     history: Vec<Batch>,
     model: Store,
@@ -64,7 +64,7 @@ impl Race {
         self.history[applied.saturating_sub(1)].stamp.at
     }
 
-    /// Pins the present for a reader and returns it.
+    /// Pins the current timestamp for a reader and returns it.
     fn pin(&self, reader: u64) -> Timestamp {
         let mut pins = self.pins.lock().expect("no thread panics with this lock");
         let now = self.now();
@@ -121,7 +121,7 @@ impl Race {
     }
 }
 
-/// Ends the race when dropped, also by a panic of the writer: the readers must not run for ever.
+/// Stops the readers when dropped, even if the writer panics.
 struct Whistle<'a>(&'a AtomicBool);
 
 impl Drop for Whistle<'_> {
@@ -130,10 +130,10 @@ impl Drop for Whistle<'_> {
     }
 }
 
-/// What a reader does over and over.
+/// The body of a reader's loop.
 type Reader = fn(&Race, &dyn Engine, u64, &mut StdRng) -> Outcome;
 
-/// Readers pin a timestamp and read it several times, by key and by range, both ways, while it becomes older and older.
+/// Readers pin a timestamp and repeat point reads and scans at it while the writer advances.
 pub(super) fn readers_see_whole_snapshots(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     Race::new(seed)?.run(factory, seed, |race, engine, reader, rng| {
         let at = race.pin(reader);
@@ -179,8 +179,7 @@ fn check_range(race: &Race, engine: &dyn Engine, space: SpaceId, range: KeyRange
     Ok(())
 }
 
-/// Reads without an upper limit in time find what was applied before they began, or something newer that really was
-/// written: never older, never invented.
+/// A read at the maximum timestamp returns the last version applied before it began, or a newer written version.
 pub(super) fn newest_read_is_current(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     Race::new(seed)?.run(factory, seed, |race, engine, reader, rng| {
         race.pin(reader);
@@ -188,7 +187,7 @@ pub(super) fn newest_read_is_current(factory: &dyn EngineFactory, seed: u64) -> 
         let key = shape.key(rng.random_range(0..KEYS));
         let before = race.now();
         let found = read_get(engine, space, &key, Timestamp::MAX)?.flatten();
-        // One batch may be half way in when the read ends.
+        // One batch may be partly applied when the read ends.
         let after = race.history[race.applied.load(Ordering::Acquire).min(race.history.len() - 1)].stamp.at;
         let versions = race.model.versions(space, &key)?;
         let newer = versions.iter().filter(|version| version.at > before && version.at <= after);
@@ -206,8 +205,8 @@ pub(super) fn newest_read_is_current(factory: &dyn EngineFactory, seed: u64) -> 
     })
 }
 
-/// An open cursor holds up neither the writer nor a collection nor a checkpoint nor another reader.
-pub(super) fn nobody_waits_for_a_cursor(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
+/// An open cursor does not block the writer, garbage collection, a checkpoint or another reader.
+pub(super) fn cursor_does_not_block_the_writer(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     const PATIENCE: Duration = Duration::from_secs(10);
     let engine = factory.open()?;
     let mut changes = vec![create(SPACE)];
@@ -229,10 +228,10 @@ pub(super) fn nobody_waits_for_a_cursor(factory: &dyn EngineFactory, _seed: u64)
         };
         let outcome = work();
         drop(writer);
-        // Nobody listens any more when the case has run out of patience.
+        // The receiver is gone if the case has timed out.
         let _ = done.send(outcome);
     });
-    is_done.recv_timeout(PATIENCE).map_err(|_| Failure::new("somebody waits for an open cursor"))??;
+    is_done.recv_timeout(PATIENCE).map_err(|_| Failure::new("an open cursor blocks another operation"))??;
     let mut left = 0;
     while let Some(entry) = cursor.next()? {
         ensure!(entry.value == b"old", "an open cursor sees later batches");

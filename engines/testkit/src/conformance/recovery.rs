@@ -1,4 +1,4 @@
-//! What an engine is after a crash, and what a log delivered twice does to it.
+//! Crash recovery and idempotent replay.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -10,10 +10,10 @@ use crate::failure::{Failure, Outcome, ensure};
 use crate::ops::{Generator, Mix, Step};
 use crate::world::World;
 
-/// Only batches, many of them, with spaces coming and going.
+/// A mix of batches only, with spaces being created and dropped.
 const LOAD: Mix = Mix { ddl_percent: 15, keys: 15, ..Mix::READS };
 
-/// Checkpoints that a writer must have had beside it.
+/// Minimum number of checkpoints that must overlap with the writer.
 const CHECKPOINTS_BESIDE: usize = 2;
 
 fn load(world: &mut World<'_>, generator: &mut Generator, batches: usize) -> Outcome {
@@ -37,7 +37,7 @@ pub(super) fn batch_is_applied_once(factory: &dyn EngineFactory, seed: u64) -> O
     world.check_all(Timestamp::MAX)
 }
 
-/// An engine that got nothing lately does not hold the log back: a checkpoint moves it up to the core's last index.
+/// An idle engine does not prevent log truncation: a checkpoint advances it to the core's last index.
 pub(super) fn checkpoint_covers_other_engines(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let engine = factory.open()?;
     batch(1, [create(SPACE), put(b"k", b"v")]).apply_to(engine.as_ref())?;
@@ -48,7 +48,7 @@ pub(super) fn checkpoint_covers_other_engines(factory: &dyn EngineFactory, _seed
         "asked for {upto:?}, got {kept:?} and {:?}",
         engine.persisted()
     );
-    // An older target does not take anything back, now or after a restart.
+    // A checkpoint with an older target does not move the persisted position back, even after a restart.
     let older = Persisted { index: LogIndex(7), at: time(7) };
     let kept = engine.checkpoint(older, &|_| {})?;
     ensure!(kept == upto, "a checkpoint up to {older:?} moved {upto:?} to {kept:?}");
@@ -65,7 +65,7 @@ pub(super) fn checkpoint_covers_other_engines(factory: &dyn EngineFactory, _seed
     Ok(())
 }
 
-/// Load, checkpoint, load, crash: what was checkpointed needs no replay, the rest comes from the log. Again and again.
+/// Repeats load, checkpoint, load, crash. Only the batches after the checkpoint need replay.
 pub(super) fn checkpoint_then_crash(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     let mut generator = Generator::new(seed, LOAD);
     let mut world = World::new(factory)?;
@@ -105,7 +105,7 @@ pub(super) fn crash_of_an_empty_engine(factory: &dyn EngineFactory, _seed: u64) 
     world.crash()
 }
 
-/// Checkpoints run on another thread while the writer goes on; a crash at the end finds all that they promised.
+/// Checkpoints run concurrently with the writer. Everything that they report as persisted survives a crash.
 pub(super) fn checkpoint_while_writing(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     let mut generator = Generator::new(seed, LOAD);
     let mut world = World::new(factory)?;
@@ -127,7 +127,8 @@ pub(super) fn checkpoint_while_writing(factory: &dyn EngineFactory, seed: u64) -
                 Ok(())
             });
             let mut loaded = load(&mut world, &mut generator, 150);
-            // On a busy machine the other thread may come late: the writer goes on until checkpoints ran beside it.
+            // On a busy machine the other thread may start late, so the writer continues until checkpoints have
+            // overlapped.
             while loaded.is_ok() && taken.load(Ordering::Acquire) < CHECKPOINTS_BESIDE && !checkpoints.is_finished() {
                 loaded = load(&mut world, &mut generator, 1);
             }

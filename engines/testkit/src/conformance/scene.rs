@@ -1,4 +1,4 @@
-//! Small words to write directed cases with.
+//! Helpers for directed test cases.
 
 use cairn_engine_api::{EngineCode, LogIndex, SpaceId, Stamp, Timestamp};
 
@@ -27,7 +27,7 @@ pub(super) fn delete(key: &[u8]) -> Change {
     Change::Delete { space: SPACE, key: key.to_vec() }
 }
 
-/// A batch with log index `n` at timestamp `10 n` that lets nothing be forgotten.
+/// A batch with log index `n` at timestamp `10 n` that does not advance the GC watermark.
 pub(super) fn batch(n: u64, changes: impl Into<Vec<Change>>) -> Batch {
     Batch { changes: changes.into(), stamp: stamp(n) }
 }

@@ -1,4 +1,4 @@
-//! What a snapshot sees, and for how long.
+//! Snapshot visibility and garbage collection.
 
 use std::ops::Bound;
 
@@ -36,7 +36,7 @@ pub(super) fn bounds_of_every_kind(factory: &dyn EngineFactory, _seed: u64) -> O
     Ok(())
 }
 
-/// A key that is written, deleted, written again and emptied reads right at each moment of its life.
+/// A key that is written, deleted, rewritten and set to an empty value reads correctly at every timestamp.
 pub(super) fn every_timestamp_of_one_key(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let mut world = World::new(factory)?;
     world.apply(&batch(1, [create(SPACE), put(b"neighbour", b"n")]))?;
@@ -51,7 +51,7 @@ pub(super) fn every_timestamp_of_one_key(factory: &dyn EngineFactory, _seed: u64
     Ok(())
 }
 
-/// A cursor goes on at its timestamp while batches change the very keys it has yet to reach.
+/// A cursor keeps its snapshot while later batches change the keys ahead of it.
 pub(super) fn cursor_is_stable_under_later_batches(factory: &dyn EngineFactory, seed: u64) -> Outcome {
     let mut generator = Generator::new(seed, Mix { ddl_percent: 0, keys: 40, ..Mix::READS });
     let mut world = World::new(factory)?;
@@ -130,7 +130,7 @@ fn rewrite(n: u64, keys: u64, value: &[u8]) -> Batch {
     batch(n, (0..keys).map(|number| put(&key(number), value)).collect::<Vec<Change>>())
 }
 
-/// Superseded versions and deleted rows really go.
+/// Garbage collection removes superseded versions and deleted rows.
 pub(super) fn collect_forgets(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     const KEYS: u64 = 50;
     let mut world = World::new(factory)?;
@@ -150,8 +150,8 @@ pub(super) fn collect_forgets(factory: &dyn EngineFactory, _seed: u64) -> Outcom
     Ok(())
 }
 
-/// A tombstone may only go together with everything below it: a row once deleted stays deleted, whatever is collected
-/// later and however the engine has spread its versions over files.
+/// A tombstone may only be removed together with all older versions. A deleted row must never reappear, however the
+/// engine has spread its versions over files.
 pub(super) fn collect_keeps_deleted_rows_deleted(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     const KEYS: u64 = 30;
     let mut world = World::new(factory)?;
@@ -176,7 +176,7 @@ pub(super) fn collect_keeps_deleted_rows_deleted(factory: &dyn EngineFactory, _s
     Ok(())
 }
 
-/// What a dropped space held goes too.
+/// Garbage collection removes the rows of a dropped space.
 pub(super) fn dropped_space_is_collected(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let mut world = World::new(factory)?;
     world.apply(&batch(1, [create(SPACE)]))?;

@@ -1,4 +1,4 @@
-//! Spaces come, are used, and go.
+//! Creating and dropping spaces.
 
 use cairn_engine_api::{Direction, EngineCode, EngineError, EngineStats, SpaceId, SpaceOptions, Timestamp};
 
@@ -8,7 +8,7 @@ use crate::failure::{Outcome, ensure};
 use crate::ops::{Change, Range};
 use crate::world::{World, read_get};
 
-/// A new engine and a new space answer, and have nothing.
+/// A new engine and a new space are readable and empty.
 pub(super) fn reads_of_nothing(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let mut world = World::new(factory)?;
     world.check_get(SPACE, b"", Timestamp::MAX)?;
@@ -24,7 +24,7 @@ pub(super) fn reads_of_nothing(factory: &dyn EngineFactory, _seed: u64) -> Outco
     Ok(())
 }
 
-/// Creating what exists keeps its rows; dropping what does not exist is no error.
+/// Creating an existing space keeps its rows. Dropping a missing space is not an error.
 pub(super) fn create_and_drop_twice(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let mut world = World::new(factory)?;
     world.apply(&batch(1, [create(SPACE), put(b"k", b"v")]))?;
@@ -36,7 +36,7 @@ pub(super) fn create_and_drop_twice(factory: &dyn EngineFactory, _seed: u64) -> 
     world.check_all(time(4))
 }
 
-/// A batch that names an unknown space is an error that changes nothing, not even what stands before the mistake.
+/// A batch that names an unknown space fails atomically: its earlier operations have no effect.
 pub(super) fn unknown_space_is_refused_whole(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let unknown = SpaceId::new(EngineCode(9), 77);
     let mut world = World::new(factory)?;
@@ -76,7 +76,7 @@ pub(super) fn create_use_and_drop_in_one_batch(factory: &dyn EngineFactory, _see
     world.crash()
 }
 
-/// The smallest and the largest space numbers are spaces like others, and neighbours do not see each other's rows.
+/// The smallest and largest space numbers work, and adjacent spaces do not see each other's rows.
 pub(super) fn numbers_at_the_edges(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let spaces = [0, 1, 254, 255, 256, 65_535, 65_536, SpaceId::NUMBER_MAX - 1, SpaceId::NUMBER_MAX]
         .map(|number| SpaceId::new(EngineCode(9), number));
@@ -95,7 +95,7 @@ pub(super) fn numbers_at_the_edges(factory: &dyn EngineFactory, _seed: u64) -> O
     world.crash()
 }
 
-/// No settings are fine; a setting that nobody knows is refused by name, before anything is created.
+/// Empty options are accepted. An unknown option is rejected by name before anything is created.
 pub(super) fn settings_are_checked(factory: &dyn EngineFactory, _seed: u64) -> Outcome {
     let mut world = World::new(factory)?;
     world.engine().validate(&SpaceOptions::default())?;

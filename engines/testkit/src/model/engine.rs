@@ -16,18 +16,18 @@ use super::store::Store;
 /// A whole engine in a `BTreeMap` behind a reader-writer lock: the reference for tests, and an example of how little an
 /// engine needs. A scan copies its rows when it is opened, so a cursor holds no lock.
 ///
-/// With a directory, [`Engine::checkpoint`] writes everything to one image file there, and [`ModelEngine::open`] reads it
-/// back. Without one nothing outlives the process, and a checkpoint has nothing to do.
+/// With a directory, [`Engine::checkpoint`] writes all data to one file there, and [`ModelEngine::open`] loads it.
+/// Without one, the engine is not durable and a checkpoint does nothing.
 pub struct ModelEngine {
     store: RwLock<Store>,
-    /// What the image (or, without one, the process) keeps. Held for a moment only.
+    /// The position of the last checkpoint. The lock is only held briefly.
     persisted: Mutex<Persisted>,
     /// Held for the whole of a checkpoint.
     checkpoint: Mutex<()>,
     home: Option<Home>,
 }
 
-/// Where the image is.
+/// The location of the checkpoint file.
 #[derive(Debug)]
 struct Home {
     disk: Arc<dyn Disk>,
@@ -35,12 +35,12 @@ struct Home {
 }
 
 impl ModelEngine {
-    /// An empty engine that lives and dies with the process.
+    /// Creates an empty engine that is not durable.
     pub fn in_memory() -> Self {
         Self::new(Store::default(), None)
     }
 
-    /// The engine whose image is in `directory`, which is created when it is missing.
+    /// Opens the engine in `directory`, which is created if it is missing.
     pub fn open(directory: &Path) -> Result<Self, EngineError> {
         Self::open_on(Arc::new(RealDisk), directory)
     }
@@ -117,7 +117,7 @@ impl Engine for ModelEngine {
     fn checkpoint(&self, upto: Persisted, progress: &dyn Fn(u64)) -> Result<Persisted, EngineError> {
         let _one_at_a_time = self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner);
         let mut copy = self.read().clone();
-        // What was promised once stays promised, though the caller may know of less now.
+        // The persisted position never moves back, even if the caller passes an older target.
         for point in [upto, self.persisted()] {
             if copy.applied.index < point.index {
                 copy.applied = point;
@@ -136,7 +136,7 @@ impl Engine for ModelEngine {
         Ok(false)
     }
 
-    /// All with the default settings: the model keeps none.
+    /// The model stores no options, so every space reports the defaults.
     fn spaces(&self) -> Option<Vec<(SpaceId, SpaceOptions)>> {
         Some(self.read().spaces().map(|space| (space, SpaceOptions::default())).collect())
     }

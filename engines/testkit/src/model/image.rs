@@ -1,4 +1,4 @@
-//! The model's image file: all of a [`Store`] as one run of length-prefixed fields.
+//! The model's checkpoint file: a whole [`Store`] as a sequence of length-prefixed fields.
 //!
 //! ```text
 //!  magic "cairn-model-1\n" | applied index u64 | applied timestamp u64 | spaces u64
@@ -7,7 +7,7 @@
 //!    per version: timestamp u64 | 0, or 1 followed by length u64, bytes
 //!  crc of all before: u32 (all integers little-endian)
 //! ```
-//! Written beside the old one, synced, and renamed into place, so that a crash leaves one whole image.
+//! The file is written under a temporary name, synced and renamed, so a crash leaves one complete file.
 
 use std::io;
 use std::path::Path;
@@ -20,7 +20,7 @@ use super::store::{Store, Version};
 const NAME: &str = "model.image";
 const MAGIC: &[u8] = b"cairn-model-1\n";
 
-/// Replaces the image in `directory`.
+/// Replaces the checkpoint file in `directory`.
 pub(super) fn save(disk: &dyn Disk, directory: &Path, store: &Store) -> Result<(), EngineError> {
     let target = directory.join(NAME);
     let fresh = directory.join("model.image.new");
@@ -35,7 +35,7 @@ pub(super) fn save(disk: &dyn Disk, directory: &Path, store: &Store) -> Result<(
     written.map_err(|error| EngineError::io(format!("write image {}", target.display()), error))
 }
 
-/// Reads the image in `directory`; without one the store is empty.
+/// Reads the checkpoint file in `directory`. Returns an empty store if there is none.
 pub(super) fn load(disk: &dyn Disk, directory: &Path) -> Result<Store, EngineError> {
     disk.create_dir_all(directory)
         .map_err(|error| EngineError::io(format!("create directory {}", directory.display()), error))?;
@@ -89,12 +89,12 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// FNV-1a: this image guards against torn files in tests, not against media decay.
+/// FNV-1a, which is enough to detect torn files in tests.
 fn checksum(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
 
-/// `None` when the bytes are anything but one whole image.
+/// Returns `None` unless the bytes are exactly one valid file.
 fn decode(bytes: &[u8]) -> Option<Store> {
     let (body, sum) = bytes.split_last_chunk::<4>()?;
     if checksum(body) != u32::from_le_bytes(*sum) {

@@ -1,7 +1,7 @@
-//! The model: what every engine must be equal to, written so plainly that it can be checked by reading.
+//! The reference model that engines are compared with. It is simple enough to verify by reading.
 //!
 //! [`Store`] is the data alone: a map of maps of version lists, no locks, no files. [`ModelEngine`] puts it behind a
-//! lock and gives it an image file, which makes it a complete (slow) engine.
+//! lock and adds a checkpoint file, which makes it a complete but slow engine.
 
 mod engine;
 mod image;

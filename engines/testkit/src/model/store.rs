@@ -51,7 +51,7 @@ impl Store {
         Ok(())
     }
 
-    /// Does every operation find its space, given what the operations before it do?
+    /// Whether the space of every operation exists, given the preceding operations.
     fn check_spaces(&self, ops: &[Op<'_>]) -> Result<(), EngineError> {
         let mut changed = BTreeMap::new();
         for op in ops {
@@ -107,7 +107,7 @@ impl Store {
         Ok(self.keys(space)?.get(key).map_or(&[], Vec::as_slice))
     }
 
-    /// Forgets what no snapshot at or above `watermark` can see.
+    /// Removes versions that no snapshot at or above `watermark` can see.
     pub fn collect(&mut self, watermark: Timestamp) {
         for keys in self.spaces.values_mut() {
             keys.retain(|_, versions| {
@@ -148,7 +148,7 @@ fn trim(versions: &mut Versions, watermark: Timestamp) {
     }
 }
 
-/// Can no key be inside? (`BTreeMap::range` panics on such bounds.)
+/// Whether the bounds admit no key. `BTreeMap::range` panics on such bounds.
 fn is_empty(range: KeyRange<'_>) -> bool {
     match (range.start, range.end) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,

@@ -1,4 +1,4 @@
-//! The model against answers written by hand: everything else is compared with it.
+//! Checks the model against explicit expected values, because all other tests rely on it.
 
 use std::ops::Bound;
 

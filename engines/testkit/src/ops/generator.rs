@@ -1,4 +1,4 @@
-//! Draws steps from a seed.
+//! Generates steps from a seed.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -23,14 +23,14 @@ pub struct Mix {
     pub crash: u32,
     /// Chance in percent that a batch also creates or drops a space.
     pub ddl_percent: u32,
-    /// Does the watermark in a batch's stamp follow the newest timestamp? Otherwise it stays at the last collection.
+    /// Whether each batch advances the GC watermark. Otherwise the watermark stays at the last collection.
     pub watermark_in_stamps: bool,
     /// Different keys per space: fewer means longer version chains.
     pub keys: u64,
 }
 
 impl Mix {
-    /// Writes and reads at every timestamp; nothing is ever forgotten.
+    /// Writes and reads at every timestamp, without garbage collection.
     pub const READS: Self = Self {
         apply: 30,
         replay: 0,
@@ -73,19 +73,19 @@ pub struct Generator<R = StdRng> {
     last: Stamp,
     /// Timestamps of all batches.
     times: Vec<Timestamp>,
-    /// No read may be below.
+    /// Lower bound for read timestamps.
     floor: Timestamp,
 }
 
 impl Generator {
-    /// Starts a history that a seed decides.
+    /// Starts a history determined by a seed.
     pub fn new(seed: u64, mix: Mix) -> Self {
         Self::drawing_from(StdRng::seed_from_u64(seed), mix)
     }
 }
 
 impl<R: RngCore> Generator<R> {
-    /// Starts a history that these random numbers decide.
+    /// Starts a history determined by a random number generator.
     pub fn drawing_from(rng: R, mix: Mix) -> Self {
         let last = Stamp { at: Timestamp(100), index: LogIndex::ZERO, watermark: Timestamp::ZERO };
         Self {
@@ -100,7 +100,7 @@ impl<R: RngCore> Generator<R> {
         }
     }
 
-    /// The random numbers, for what the caller decides besides.
+    /// The random number generator, for the caller's own choices.
     pub fn rng(&mut self) -> &mut R {
         &mut self.rng
     }
@@ -185,7 +185,7 @@ impl<R: RngCore> Generator<R> {
             1 => self.rng.random_range(1000..9000),
             _ => self.rng.random_range(1..40),
         };
-        // One number a value, repeated: whoever chooses the numbers has better use for them.
+        // Repeats one random number, so that a value consumes little of a fuzzer's input.
         let mark = self.rng.random::<u16>().to_be_bytes();
         Change::Put { space, key, value: mark.into_iter().cycle().take(length).collect() }
     }

@@ -1,4 +1,4 @@
-//! Generated work: batches, reads and the events of an engine's life, drawn from a seed.
+//! Generated workloads: batches, reads, checkpoints and restarts derived from a seed.
 
 mod generator;
 mod keys;
@@ -53,7 +53,7 @@ impl fmt::Debug for Change {
 pub struct Batch {
     /// The changes, in order; a key occurs at most once.
     pub changes: Vec<Change>,
-    /// Its place in the log and in time.
+    /// The log index and timestamps of the batch.
     pub stamp: Stamp,
 }
 
@@ -94,7 +94,7 @@ impl fmt::Debug for Range {
     }
 }
 
-/// One thing that happens to an engine.
+/// One step of a workload.
 #[derive(Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the arguments of the call named")]
 pub enum Step {
@@ -104,7 +104,7 @@ pub enum Step {
     Replay { count: usize },
     /// [`Engine::get`].
     Get { space: SpaceId, key: Vec<u8>, at: Timestamp },
-    /// [`Engine::scan`], given up after `limit` rows.
+    /// [`Engine::scan`], stopped after `limit` rows.
     Scan { space: SpaceId, range: Range, at: Timestamp, direction: Direction, limit: usize },
     /// [`Engine::collect`], until there is no more to do or (`once`) a single time.
     Collect { watermark: Timestamp, once: bool },
@@ -136,7 +136,7 @@ impl fmt::Debug for Step {
     }
 }
 
-/// Bytes for people: hexadecimal, cut after a few, with the length.
+/// Displays bytes as truncated hexadecimal with their length.
 pub struct Short<'a>(
     /// The bytes.
     pub &'a [u8],

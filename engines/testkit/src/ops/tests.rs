@@ -1,4 +1,4 @@
-//! The generator draws what its documentation says.
+//! Checks that the generator produces the documented workloads.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Cursors that are wrong in one way.
+//! Cursors with one injected bug.
 
 use std::sync::RwLockReadGuard;
 
@@ -43,7 +43,7 @@ impl<'a> SpoiltCursor<'a> {
         Ok(if next.is_some() { next } else { self.held.take() })
     }
 
-    /// Reads the row under the cursor again, at no timestamp at all.
+    /// Reads the current row again, ignoring the snapshot timestamp.
     fn refresh(&mut self) -> Result<(), EngineError> {
         let mut newest = Vec::new();
         if self.engine.inner.get(self.space, &self.row.0, Timestamp::MAX, &mut newest)? {

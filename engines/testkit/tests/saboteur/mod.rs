@@ -1,4 +1,4 @@
-//! Engines that are wrong in one way.
+//! Engines with one injected bug.
 
 mod cursor;
 
@@ -48,7 +48,7 @@ faults! {
     CollectsNothing,
     DropsTombstonesEarly,
     CollectNeverEnds,
-    PromisesTooMuch,
+    OverstatesPersisted,
     CheckpointIgnoresUpto,
     RestartForgetsASpace,
     KeepsDroppedSpaces,
@@ -101,7 +101,7 @@ struct Saboteur {
     fault: Option<Fault>,
     /// The last stamp delivered.
     applied: Mutex<Persisted>,
-    /// Counts deliveries, for the fault that takes each for a new one.
+    /// Counts deliveries, for the fault that treats a replayed batch as new.
     deliveries: AtomicU64,
     /// Tombstones delivered: key and time.
     tombstones: Mutex<BTreeMap<(SpaceId, Vec<u8>), Timestamp>>,
@@ -150,7 +150,7 @@ impl Saboteur {
         if self.has(Fault::CutsLongKeys) { &key[..key.len().min(256)] } else { key }
     }
 
-    /// The operation as this engine does it, or nothing.
+    /// The operation as modified by the fault, or `None` if the fault drops it.
     fn spoil<'o>(&self, op: &Op<'o>) -> Option<Op<'o>> {
         let space = self.space(op.space());
         match op {
@@ -167,7 +167,7 @@ impl Saboteur {
         }
     }
 
-    /// The stamp as the model inside takes it: its indexes are doubled, which leaves room for batches of our own.
+    /// The stamp for the inner model. Indexes are doubled to leave room for injected batches.
     fn stamp(&self, stamp: Stamp) -> Stamp {
         let mut applied = self.applied.lock().expect("no panic under this lock");
         let newest = applied.at.max(stamp.at);
@@ -190,7 +190,7 @@ impl Saboteur {
         }
     }
 
-    /// Drops the tombstones below the watermark and nothing else: what they hid shows again.
+    /// Removes only the tombstones below the watermark, so that deleted rows reappear.
     fn resurrect(&self, watermark: Timestamp) -> Result<bool, EngineError> {
         let mut tombstones = self.tombstones.lock().expect("no panic under this lock");
         let applied = *self.applied.lock().expect("no panic under this lock");
@@ -211,14 +211,14 @@ impl Saboteur {
     }
 }
 
-/// A space that the generator makes and that is there.
+/// An existing space that the generator created.
 fn any_space(engine: &ModelEngine) -> Option<SpaceId> {
     let made = (0..1000).map(|number| SpaceId::new(EngineCode(9), number));
     let mut there = made.filter(|space| engine.get(*space, b"", Timestamp::MAX, &mut Vec::new()).is_ok());
     there.next()
 }
 
-/// An index and time of the model inside as the outside knows it.
+/// Converts a position of the inner model to the external numbering.
 fn outside(inside: Persisted) -> Persisted {
     Persisted { index: LogIndex(inside.index.0 / 2), at: inside.at }
 }
@@ -285,7 +285,7 @@ impl Engine for Saboteur {
     }
 
     fn persisted(&self) -> Persisted {
-        if self.has(Fault::PromisesTooMuch) {
+        if self.has(Fault::OverstatesPersisted) {
             return *self.applied.lock().expect("no panic under this lock");
         }
         outside(self.inner.persisted())

@@ -27,37 +27,37 @@ impl Group {
     /// Returns the index up to which all current and future voting replicas have every entry, so that arbiters may
     /// [discard](Self::forget_shared) them. Returns `None` if this instance cannot determine it now.
     pub fn shared(&mut self) -> Option<u64> {
-        let shared = self.all_copies_have()?;
+        let shared = self.all_replicas_have()?;
         self.forgettable = self.forgettable.max(shared);
         Some(shared)
     }
 
-    fn all_copies_have(&self) -> Option<u64> {
+    fn all_replicas_have(&self) -> Option<u64> {
         // A replica that is being promoted is not among the voters yet.
-        if self.is_changing() { None } else { self.copies_have(|_| true) }
+        if self.is_changing() { None } else { self.replicas_have(|_| true) }
     }
 
     /// Returns the index that all voting replicas selected by `counts` have reached.
-    fn copies_have(&self, counts: impl Fn(u64) -> bool) -> Option<u64> {
+    fn replicas_have(&self, counts: impl Fn(u64) -> bool) -> Option<u64> {
         if !self.is_leader() || self.is_arbiter() {
             return None;
         }
-        let matched = self.voting_copies().filter(|copy| counts(copy.id)).filter_map(|copy| self.progress(copy.id));
+        let matched = self.voting_replicas().filter(|copy| counts(copy.id)).filter_map(|copy| self.progress(copy.id));
         matched.map(|progress| progress.matched).min().map(|matched| matched.min(self.applied))
     }
 
     /// Returns the log base for an arbiter: the position of the slowest replica rather than the leader's. Retains the
-    /// later entries for `ticks`. Returns `None` as [`Self::base_for_image`] does, or if a voting replica is
+    /// later entries for `ticks`. Returns `None` as [`Self::base_for_snapshot`] does, or if a voting replica is
     /// unreachable.
     pub fn base_for_arbiter(&mut self, member: u64, ticks: usize) -> Option<Base> {
         let answers = |id| self.progress(id).is_some_and(|progress| progress.active);
         let index = match self.role(member) {
             // The replicas committed the entries that this voter missed. Ignore unreachable replicas, because no
             // further commit may be possible without the arbiter.
-            Role::Voter => self.copies_have(answers)?,
-            _ => self.all_copies_have()?,
+            Role::Voter => self.replicas_have(answers)?,
+            _ => self.all_replicas_have()?,
         };
-        let base = self.base_for_image(member, index, ticks)?;
+        let base = self.base_for_snapshot(member, index, ticks)?;
         self.forgettable = self.forgettable.max(index);
         Some(base)
     }
@@ -83,7 +83,7 @@ impl Group {
     pub(super) fn is_needed_by(&self, candidate: &Message) -> bool {
         let status = self.status();
         let lacks = (candidate.log_term, candidate.index) < (status.last_term, status.last);
-        self.is_arbiter() && !self.is_leader() && self.promised_ticks == 0 && lacks
+        self.is_arbiter() && !self.is_leader() && self.lease_ticks == 0 && lacks
     }
 
     /// Probes a replica again that seems to need entries which this arbiter has discarded. The replica has them, but
@@ -108,7 +108,7 @@ impl Group {
         self.is_arbiter()
             && self.is_leader()
             && leads_for > self.settings.election_ticks as u64
-            && !self.voting_copies().any(helps)
+            && !self.voting_replicas().any(helps)
     }
 
     /// On an arbiter that is the leader, transfers the leadership to a replica once that has caught up.

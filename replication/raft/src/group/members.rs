@@ -45,7 +45,7 @@ impl Group {
             let (votes, near) = (self.role(id) == Role::Voter, self.could_vote(member));
             Candidate { id, votes, arbiter, presence, near, domain: failure_domain }
         });
-        let step = next_step(self.members.copies(), self.settings.id, &candidates.collect::<Vec<_>>())?;
+        let step = next_step(self.members.replication_factor(), self.settings.id, &candidates.collect::<Vec<_>>())?;
         let (kind, id) = match step {
             Step::Promote(id) => (ConfChangeType::AddNode, id),
             Step::Demote(id) => (ConfChangeType::AddLearnerNode, id),
@@ -128,7 +128,7 @@ impl Group {
     }
 
     /// Returns a learner that has caught up and could vote.
-    pub fn ripe(&self) -> Option<&Member> {
+    pub fn promotable_learner(&self) -> Option<&Member> {
         self.members.present().find(|member| {
             let answers = self.progress(member.id).is_some_and(|progress| progress.active);
             self.role(member.id) == Role::Learner && answers && self.could_vote(member)
@@ -145,10 +145,10 @@ impl Group {
     /// [successor](Self::successor). The lease ends for the rest of the term, because the successor may start its
     /// election at any later time. If the transfer fails, [`Self::start_new_term`] is the way back.
     pub fn transfer_leadership(&mut self, target: Option<u64>) -> bool {
-        let Some(heir) = self.successor(target) else { return false };
-        self.heir = heir;
+        let Some(transferee) = self.successor(target) else { return false };
+        self.transferee = transferee;
         self.lease.give_up();
-        self.raw.transfer_leader(heir);
+        self.raw.transfer_leader(transferee);
         true
     }
 
@@ -178,7 +178,7 @@ impl Group {
     /// responds. `None` if there is no such follower, or if this instance is not the leader.
     pub fn successor(&self, target: Option<u64>) -> Option<u64> {
         let is_wanted = |id: u64| id != self.id() && target.is_none_or(|target| target == id);
-        let others = self.voting_copies().filter(|member| is_wanted(member.id));
+        let others = self.voting_replicas().filter(|member| is_wanted(member.id));
         let progress = others.filter_map(|member| Some((self.progress(member.id)?, member.id)));
         let last = self.status().last;
         // An unresponsive member may have stopped too, and one that just started must apply many entries before it can
@@ -186,13 +186,13 @@ impl Group {
         let fitness = |(progress, id): &(Progress, u64)| {
             let steady = self.heard.get(id).map_or(u64::MAX, |heard| heard.since);
             let is_near = progress.matched + CAUGHT_UP >= last;
-            (self.silence(*id) <= PAUSE, *id != self.heir, is_near, Reverse(steady), progress.matched)
+            (self.silence(*id) <= PAUSE, *id != self.transferee, is_near, Reverse(steady), progress.matched)
         };
         progress.filter(|(progress, _)| progress.active).max_by_key(fitness).map(|(_, id)| id)
     }
 
     /// Iterates over the voters that store rows.
-    pub(super) fn voting_copies(&self) -> impl Iterator<Item = &Member> {
+    pub(super) fn voting_replicas(&self) -> impl Iterator<Item = &Member> {
         self.members.present().filter(|member| !member.arbiter && self.role(member.id) == Role::Voter)
     }
 }

@@ -32,7 +32,7 @@ impl Leader {
     fn new(election_ticks: usize) -> Self {
         let member = |id| Member { id, name: format!("i{id}"), ..Member::default() };
         let mut base = Vec::new();
-        Base::found(BASE, member(1)).put(&mut base);
+        Base::bootstrap(BASE, member(1)).put(&mut base);
         let mut restoring = Restoring::new(BASE);
         restoring.take(RecordKind::Base, LogPlace(1), &base).unwrap();
         let settings = Settings { id: 1, election_ticks, heartbeat_ticks: 1, seed: 1, entry_bytes_max: MIB };
@@ -83,7 +83,7 @@ impl Leader {
 
     fn start_snapshot(&mut self, receiver: u64, mib: usize) -> u64 {
         let index = self.group.status().applied;
-        self.group.base_for_image(receiver, index, 1_000).unwrap();
+        self.group.base_for_snapshot(receiver, index, 1_000).unwrap();
         self.group.extend_hold(receiver, mib * MIB);
         index
     }

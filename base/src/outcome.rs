@@ -2,7 +2,7 @@
 
 /// What is known about an operation that ended in an error (Materialize's determinate / indeterminate split).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum CommitOutcome {
     /// It took effect and is durable.
     Happened,
     /// It had no effect and never will, so it can be retried.

@@ -35,7 +35,7 @@ impl Job<'_> {
 }
 
 /// A checkpoint file with a valid preamble and footer.
-pub(super) struct ImageReader {
+pub(super) struct CheckpointReader {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
     pub(super) preamble: Preamble,
@@ -45,15 +45,19 @@ pub(super) struct ImageReader {
     seed: FrameSeed,
 }
 
-impl ImageReader {
+impl CheckpointReader {
     /// Opens a checkpoint file and checks everything except the blocks.
     pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Self, EngineError> {
-        let read_error = |error| EngineError::io(format!("read image {}", path.display()), error);
+        let read_error = |error| EngineError::io(format!("read checkpoint file {}", path.display()), error);
         let file = disk.open(path, OpenMode::Read).map_err(read_error)?;
         let bytes = file.len().map_err(read_error)?;
         let least = (PREAMBLE_BYTES + TRAILER_BYTES) as u64;
         if bytes < least {
-            return Err(corrupt(path, bytes, format_args!("the file ends here, an image has at least {least} bytes")));
+            return Err(corrupt(
+                path,
+                bytes,
+                format_args!("unexpected end of file: a checkpoint file has at least {least} bytes"),
+            ));
         }
         let mut head = [0; PREAMBLE_BYTES];
         file.read_exact_at(&mut head, 0).map_err(read_error)?;
@@ -64,7 +68,7 @@ impl ImageReader {
         file.read_exact_at(&mut tail, end).map_err(read_error)?;
         let offset = preamble::decode_trailer(seed, &tail)
             .filter(|offset| (PREAMBLE_BYTES as u64..end).contains(offset))
-            .ok_or_else(|| corrupt(path, end, "the trailer is damaged or the file was cut"))?;
+            .ok_or_else(|| corrupt(path, end, "the trailer is corrupt or the file is truncated"))?;
         let mut image = Self { file, path: path.to_path_buf(), preamble, footer: Footer::default(), bytes, seed };
         image.footer = image.read_footer(offset, end)?;
         image.check_gaps()?;
@@ -87,7 +91,7 @@ impl ImageReader {
         let payload = self.check_frame(&bytes, kind::FOOTER, offset)?;
         Footer::decode(payload, self.preamble.version)
             .filter(|footer| footer.is_consistent(PREAMBLE_BYTES as u64, offset))
-            .ok_or_else(|| corrupt(&self.path, offset, "the footer contradicts itself"))
+            .ok_or_else(|| corrupt(&self.path, offset, "the footer is inconsistent"))
     }
 
     /// Maps adjacent windows. Returns none if they cannot be mapped and locked.
@@ -152,12 +156,12 @@ impl ImageReader {
 
     /// An input or output error about this file.
     pub(super) fn io(&self, error: std::io::Error) -> EngineError {
-        EngineError::io(format!("read image {}", self.path.display()), error)
+        EngineError::io(format!("read checkpoint file {}", self.path.display()), error)
     }
 
     fn read_bytes(&self, offset: u64, length: u64) -> Result<Vec<u8>, EngineError> {
         // The trailer and the footer were checked against the file's length, which bounds this allocation.
-        let mut bytes = vec![0; usize::try_from(length).map_err(|_| self.corrupt(offset, "the length is absurd"))?];
+        let mut bytes = vec![0; usize::try_from(length).map_err(|_| self.corrupt(offset, "invalid frame length"))?];
         self.file.read_exact_at(&mut bytes, offset).map_err(|error| self.io(error))?;
         Ok(bytes)
     }
@@ -166,7 +170,7 @@ impl ImageReader {
     fn check_frame<'b>(&self, bytes: &'b [u8], kind: u8, offset: u64) -> Result<&'b [u8], EngineError> {
         let frame = frame::decode(self.seed, bytes).map_err(|error: FrameError| corrupt(&self.path, offset, error))?;
         if frame.kind != kind || frame.frame_bytes() != bytes.len() {
-            return Err(self.corrupt(offset, "the frame is not the one that belongs here"));
+            return Err(self.corrupt(offset, "unexpected frame at this offset"));
         }
         Ok(frame.payload)
     }

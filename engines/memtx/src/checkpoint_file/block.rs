@@ -154,7 +154,7 @@ impl BlockReader {
             return Err("the block is too short");
         };
         if id != space.0 || rows != entry.rows {
-            return Err("the block is not the one that the footer names");
+            return Err("the block does not match the footer");
         }
         self.raw.clear();
         self.raw.resize(raw_bytes as usize, 0);
@@ -166,12 +166,12 @@ impl BlockReader {
         let mut leaves = Leaves::with_capacity(rows as usize);
         for _ in 0..rows {
             let (Some(key), Some(row)) = (input.bytes(), input.bytes()) else {
-                return Err("the block holds fewer rows than it says");
+                return Err("the block has fewer rows than its header declares");
             };
             leaves.push(key, row, at);
         }
         if !input.is_empty() {
-            return Err("the block holds more than its rows");
+            return Err("unexpected data after the last row of the block");
         }
         window::check_first_key(leaves, entry)
     }

@@ -85,19 +85,19 @@ pub(super) fn encode_numbers(magic: &[u8; 8], version: u32, numbers: [u64; 3]) -
 /// Decodes the version and the numbers that [`encode_numbers`] wrote.
 pub(super) fn decode_numbers(magic: &[u8; 8], bytes: &[u8; PREAMBLE_BYTES]) -> Result<(u32, [u64; 3]), PreambleError> {
     if &bytes[..8] != magic {
-        return Err(PreambleError::Corrupt(0, "the first bytes are not those of such a file"));
+        return Err(PreambleError::Corrupt(0, "invalid magic number"));
     }
     if crc32c::crc32c(&bytes[..12]) != u32_at(bytes, 12) {
-        return Err(PreambleError::Corrupt(8, "the version's checksum is wrong"));
+        return Err(PreambleError::Corrupt(8, "incorrect checksum of the format version"));
     }
     let version = u32_at(bytes, 8);
     match version {
         1..=FORMAT_VERSION => {}
-        0 => return Err(PreambleError::Corrupt(8, "there is no format version 0")),
+        0 => return Err(PreambleError::Corrupt(8, "invalid format version 0")),
         newer => return Err(PreambleError::Newer(newer)),
     }
     if crc32c::crc32c(&bytes[..CRC_AT]) != u32_at(bytes, CRC_AT) || bytes[CRC_AT + 4..] != [0; 4] {
-        return Err(PreambleError::Corrupt(16, "the preamble's checksum is wrong"));
+        return Err(PreambleError::Corrupt(16, "incorrect checksum of the preamble"));
     }
     Ok((version, [16, 24, 32].map(|at| u64_at(bytes, at))))
 }

@@ -25,7 +25,7 @@ mod window;
 mod write;
 
 pub(crate) use evacuation::Windows;
-pub(crate) use store::{ImageStore, Loaded};
+pub(crate) use store::{CheckpointStore, Loaded};
 
 use std::fmt::Display;
 use std::path::Path;
@@ -47,8 +47,8 @@ mod kind {
 /// Builds a corruption error that names the file and offset, and explains why there is no fallback.
 fn corrupt(path: &Path, offset: u64, what: impl Display) -> EngineError {
     EngineError::Corrupt(format!(
-        "{} at offset {offset}: {what}. This image is the only copy of rows whose log records may be gone, so no older \
-         state was opened instead; restore the file, or rebuild this instance from another copy of its data",
+        "{} at offset {offset}: {what}. No older checkpoint was loaded, because the log records since then may have \
+         been removed. Restore the file, or rebuild this instance from a backup or a replica",
         path.display()
     ))
 }

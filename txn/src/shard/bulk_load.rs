@@ -24,63 +24,63 @@ use crate::error::TxnError;
 use crate::record::{Record, RecordWriter};
 use crate::run::{Contents, Run};
 use crate::txn::{State, Txn};
-use crate::writeset::{Ahead, SpaceChange, WriteSet};
+use crate::writeset::{BulkLoad, SpaceChange, WriteSet};
 
 /// Rows that were removed from a write set for bulk loading and are not encoded yet.
 #[derive(Debug)]
-pub struct AheadDraft {
+pub struct BulkLoadDraft {
     writes: WriteSet,
-    going: Going,
+    batch: BulkLoadBatch,
     bytes_max: usize,
 }
 
 /// The spaces and the marker row of one bulk-load record.
 #[derive(Debug)]
-pub struct Going {
+pub struct BulkLoadBatch {
     spaces: Vec<SpaceId>,
     note: (SpaceId, Vec<u8>),
 }
 
-impl AheadDraft {
+impl BulkLoadDraft {
     /// Encodes the record. This is slow, so call it on a worker thread.
-    pub fn encode(self) -> (Encoded, Going) {
-        let Self { writes, going, bytes_max } = self;
+    pub fn encode(self) -> (Encoded, BulkLoadBatch) {
+        let Self { writes, batch, bytes_max } = self;
         let created = || {
             let created = writes.spaces().iter().filter_map(|change| match change {
                 SpaceChange::Created(space, options) => Some((*space, options)),
                 SpaceChange::Dropped(_) => None,
             });
-            created.filter(|(space, _)| going.spaces.contains(space) && writes.has_whole(*space))
+            created.filter(|(space, _)| batch.spaces.contains(space) && writes.has_whole(*space))
         };
-        let is_note = |space, key: &[u8]| space == going.note.0 && key == going.note.1;
-        let rows = || writes.iter().filter(|(space, key, _)| going.spaces.contains(space) || is_note(*space, key));
+        let is_note = |space, key: &[u8]| space == batch.note.0 && key == batch.note.1;
+        let rows = || writes.iter().filter(|(space, key, _)| batch.spaces.contains(space) || is_note(*space, key));
         let ops_bytes =
             created().map(|(_, options)| RecordWriter::create_len(options)).sum::<usize>() + rows_len(rows());
         if ops_bytes > bytes_max {
-            return (Encoded::too_large(ops_bytes), going);
+            return (Encoded::too_large(ops_bytes), batch);
         }
         let mut record = RecordWriter::new(ops_bytes);
         created().for_each(|(space, options)| record.create(space, options));
         encode_rows(&mut record, rows());
-        (Encoded::new(ops_bytes, record.finish_unstamped()), going)
+        (Encoded::new(ops_bytes, record.finish_unstamped()), batch)
     }
 }
 
 impl Shard {
     /// Returns the spaces, created by this transaction, whose rows should be bulk-loaded now. Returns `None` if the
     /// transaction has written too little, or if a savepoint could still roll those rows back.
-    pub fn to_go_ahead(&self, txn: &Txn, bytes_min: usize) -> Option<Vec<SpaceId>> {
+    pub fn bulk_load_spaces(&self, txn: &Txn, bytes_min: usize) -> Option<Vec<SpaceId>> {
         let state = txn.state();
         let writes = &state.writes;
         if writes.bytes() < bytes_min {
             return None;
         }
-        let (first, going) = going(writes)?;
-        let rows: usize = going.iter().map(|space| writes.keys_in(*space)).sum();
+        let (first, batch) = batch(writes)?;
+        let rows: usize = batch.iter().map(|space| writes.keys_in(*space)).sum();
         // Rows of other spaces are copied for every batch, so they must be the minority.
         let is_most = rows >= writes.len() / 2;
         let can_return = state.savepoints.iter().any(|savepoint| savepoint.writes.spaces > first);
-        (is_most && !can_return).then_some(going)
+        (is_most && !can_return).then_some(batch)
     }
 
     /// Redirects the transaction's writes to spaces that it has just created, so that they can be bulk-loaded. `pairs`
@@ -96,10 +96,10 @@ impl Shard {
 
     /// Removes the rows to be bulk-loaded from the write set. `note` is the key of the marker row, which is the same
     /// for every batch, and `named` is its value, which lists these spaces and those of earlier batches. The running
-    /// statement's work so far can no longer be undone. The caller must then call [`Self::go_ahead`] or abort.
-    pub fn draft_ahead(&self, txn: &mut Txn, note: (SpaceId, Vec<u8>), named: &[u8]) -> Option<AheadDraft> {
+    /// statement's work so far can no longer be undone. The caller must then call [`Self::submit_bulk_load`] or abort.
+    pub fn draft_bulk_load(&self, txn: &mut Txn, note: (SpaceId, Vec<u8>), named: &[u8]) -> Option<BulkLoadDraft> {
         let state = txn.state_mut();
-        let (first, spaces) = going(&state.writes)?;
+        let (first, spaces) = batch(&state.writes)?;
         let mark = state.writes.space_mark(first);
         let mut writes = state.writes.part(mark, &spaces);
         writes.write(note.0, &note.1, Some(named));
@@ -108,12 +108,17 @@ impl Shard {
             state.statement.start.writes = state.writes.mark();
             state.statement.is_final = true;
         }
-        Some(AheadDraft { writes, going: Going { spaces, note }, bytes_max: self.config.batch_bytes_max })
+        Some(BulkLoadDraft { writes, batch: BulkLoadBatch { spaces, note }, bytes_max: self.config.batch_bytes_max })
     }
 
     /// Submits a bulk-load record to the log. After an error the transaction must be aborted. To bound memory use, wait
     /// for [`Event::Applied`](crate::Event::Applied) before loading more.
-    pub fn go_ahead(&mut self, txn: &mut Txn, encoded: Encoded, going: Going) -> Result<LogIndex, TxnError> {
+    pub fn submit_bulk_load(
+        &mut self,
+        txn: &mut Txn,
+        encoded: Encoded,
+        batch: BulkLoadBatch,
+    ) -> Result<LogIndex, TxnError> {
         self.check_alive()?;
         if encoded.is_too_large() {
             return Err(TxnError::TooLarge { limit: self.config.batch_bytes_max as u64 });
@@ -122,9 +127,9 @@ impl Shard {
         let (bytes, contents, index) = self.submit_encoded(encoded, at)?;
         self.publish_unseen(bytes, contents, at, index);
         let state = txn.state_mut();
-        let mut spaces = state.writes.ahead().map(|before| before.spaces.clone()).unwrap_or_default();
-        spaces.extend(going.spaces.into_iter().filter(|space| !state.writes.is_ahead(*space)));
-        state.writes.set_ahead(Some(Arc::new(Ahead { spaces, upto: at, index, note: going.note })));
+        let mut spaces = state.writes.bulk_load().map(|before| before.spaces.clone()).unwrap_or_default();
+        spaces.extend(batch.spaces.into_iter().filter(|space| !state.writes.is_bulk_loaded(*space)));
+        state.writes.set_bulk_load(Some(Arc::new(BulkLoad { spaces, upto: at, index, note: batch.note })));
         // The engines now account for these bytes themselves.
         state.admitted.clear();
         self.apply_wanted.set(self.apply_wanted.get().max(index));
@@ -142,14 +147,14 @@ impl Shard {
 
     /// Drops the bulk-loaded spaces of a failed transaction. If the log rejects the record, the next startup drops
     /// them.
-    pub(super) fn call_back(&mut self, state: &mut State) {
-        let Some(ahead) = state.writes.set_ahead(None) else { return };
+    pub(super) fn abort_bulk_load(&mut self, state: &mut State) {
+        let Some(bulk_load) = state.writes.set_bulk_load(None) else { return };
         if self.poisoned.is_some() {
             return;
         }
         let mut writes = WriteSet::default();
-        ahead.spaces.iter().for_each(|space| writes.change_space(SpaceChange::Dropped(*space)));
-        writes.write(ahead.note.0, &ahead.note.1, None);
+        bulk_load.spaces.iter().for_each(|space| writes.change_space(SpaceChange::Dropped(*space)));
+        writes.write(bulk_load.note.0, &bulk_load.note.1, None);
         let at = self.next_timestamp();
         let bytes = encode(&writes, encoded_len(&writes)).finish(at);
         if let Ok(index) = self.submit(&bytes) {
@@ -162,23 +167,23 @@ impl Shard {
 pub(super) fn take(writes: &mut WriteSet) -> WriteSet {
     settle(writes);
     let taken = std::mem::take(writes);
-    writes.set_ahead(taken.ahead().cloned());
+    writes.set_bulk_load(taken.bulk_load().cloned());
     taken
 }
 
 /// Prepares for the commit: drops bulk-loaded spaces whose creation was rolled back, and deletes the marker.
 pub(super) fn settle(writes: &mut WriteSet) {
-    let Some(ahead) = writes.ahead().cloned() else { return };
-    for space in &ahead.spaces {
+    let Some(bulk_load) = writes.bulk_load().cloned() else { return };
+    for space in &bulk_load.spaces {
         if !writes.created(*space) && !writes.dropped(*space) {
             writes.change_space(SpaceChange::Dropped(*space));
         }
     }
-    writes.write(ahead.note.0, &ahead.note.1, None);
+    writes.write(bulk_load.note.0, &bulk_load.note.1, None);
 }
 
 /// Returns the index of the space change that created the first bulk-loadable space, and all such spaces.
-fn going(writes: &WriteSet) -> Option<(usize, Vec<SpaceId>)> {
+fn batch(writes: &WriteSet) -> Option<(usize, Vec<SpaceId>)> {
     let own = writes.spaces().iter().enumerate().filter_map(|(number, change)| match change {
         SpaceChange::Created(space, _) => Some((number, *space)),
         SpaceChange::Dropped(_) => None,

@@ -32,7 +32,7 @@ impl CoverNote {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, PreambleError> {
-        let bytes = bytes.try_into().map_err(|_| PreambleError::Corrupt(0, "a cover note has 48 bytes"))?;
+        let bytes = bytes.try_into().map_err(|_| PreambleError::Corrupt(0, "the cover file is not 48 bytes long"))?;
         let (_, [image, index, at]) = decode_numbers(MAGIC, bytes)?;
         Ok(Self { image: LogIndex(image), covered: Persisted { index: LogIndex(index), at: Timestamp(at) } })
     }

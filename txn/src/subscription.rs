@@ -11,23 +11,23 @@ use cairn_engine_api::Op;
 
 use crate::record::{self, Ops};
 
-/// The writes to some spaces that were committed since [`Shard::trail`](crate::Shard::trail), in commit order. Records
-/// stay in memory until they are consumed or the subscription is dropped.
+/// The writes to some spaces that were committed since [`Shard::subscribe`](crate::Shard::subscribe), in commit order.
+/// Records stay in memory until they are consumed or the subscription is dropped.
 #[derive(Debug)]
-pub struct Trail {
-    left: Rc<Left>,
+pub struct ChangeSubscription {
+    pending: Rc<Pending>,
     /// The offset of the next operation in the first record. `None` means the first operation.
     place: Option<u32>,
 }
 
 /// The records that have not been consumed yet.
 #[derive(Debug)]
-struct Left {
+struct Pending {
     spaces: Vec<SpaceId>,
     records: RefCell<VecDeque<(Timestamp, Arc<[u8]>)>>,
 }
 
-impl Trail {
+impl ChangeSubscription {
     /// Passes the next writes to `each` as space, key and row, where `None` is a deletion. Examines at most `most`
     /// operations and returns whether none remain. If `each` fails, the next call repeats that write.
     pub fn follow<E>(
@@ -45,12 +45,12 @@ impl Trail {
         most: usize,
         mut each: impl FnMut(SpaceId, &[u8], Option<&[u8]>) -> Result<(), E>,
     ) -> Result<bool, E> {
-        let mut records = self.left.records.borrow_mut();
+        let mut records = self.pending.records.borrow_mut();
         for _ in 0..most {
             let Some((_, record)) = records.front().filter(|(at, _)| *at <= snapshot) else { break };
             let (op, next) = Ops::op_and_next(record, self.place);
             match op {
-                _ if !self.left.spaces.contains(&op.space()) => {}
+                _ if !self.pending.spaces.contains(&op.space()) => {}
                 Op::Put { space, key, value } => each(space, key, Some(value))?,
                 Op::Delete { space, key } => each(space, key, None)?,
                 Op::CreateSpace { .. } | Op::DropSpace { .. } => {}
@@ -66,21 +66,21 @@ impl Trail {
 
 /// The shard's side of all subscriptions.
 #[derive(Default)]
-pub(crate) struct Trails(Vec<Weak<Left>>);
+pub(crate) struct Subscriptions(Vec<Weak<Pending>>);
 
-impl Trails {
-    pub(crate) fn begin(&mut self, spaces: Vec<SpaceId>) -> Trail {
-        let left = Rc::new(Left { spaces, records: RefCell::default() });
-        self.0.push(Rc::downgrade(&left));
-        Trail { left, place: None }
+impl Subscriptions {
+    pub(crate) fn begin(&mut self, spaces: Vec<SpaceId>) -> ChangeSubscription {
+        let pending = Rc::new(Pending { spaces, records: RefCell::default() });
+        self.0.push(Rc::downgrade(&pending));
+        ChangeSubscription { pending, place: None }
     }
 
     /// Delivers a newly visible record. Returns whether any subscription remains.
-    pub(crate) fn tell(&mut self, at: Timestamp, record: &Arc<[u8]>) -> bool {
-        self.0.retain(|left| left.strong_count() > 0);
-        for left in self.0.iter().filter_map(Weak::upgrade) {
-            if record::ops(record).any(|(_, op)| left.spaces.contains(&op.space())) {
-                left.records.borrow_mut().push_back((at, record.clone()));
+    pub(crate) fn notify(&mut self, at: Timestamp, record: &Arc<[u8]>) -> bool {
+        self.0.retain(|pending| pending.strong_count() > 0);
+        for pending in self.0.iter().filter_map(Weak::upgrade) {
+            if record::ops(record).any(|(_, op)| pending.spaces.contains(&op.space())) {
+                pending.records.borrow_mut().push_back((at, record.clone()));
             }
         }
         !self.0.is_empty()
@@ -110,9 +110,9 @@ mod tests {
         writer.finish(Timestamp(1))
     }
 
-    fn followed(trail: &mut Trail, most: usize) -> (String, bool) {
+    fn followed(subscription: &mut ChangeSubscription, most: usize) -> (String, bool) {
         let mut seen = String::new();
-        let is_end = trail.follow(most, |_, key, row| {
+        let is_end = subscription.follow(most, |_, key, row| {
             seen += &format!("{}={} ", key.escape_ascii(), row.unwrap_or(b"gone").escape_ascii());
             Ok::<_, ()>(())
         });
@@ -121,38 +121,38 @@ mod tests {
 
     #[test]
     fn writes_to_its_spaces_come_in_order_and_in_steps() {
-        let mut trails = Trails::default();
-        let mut trail = trails.begin(vec![SpaceId(1), SpaceId(3)]);
-        trails.tell(Timestamp(1), &record(&[(1, "a", Some("1")), (2, "b", Some("2")), (3, "c", None)]));
-        trails.tell(Timestamp(1), &record(&[(2, "d", Some("3"))]));
-        trails.tell(Timestamp(1), &record(&[(1, "a", None)]));
-        assert_eq!(followed(&mut trail, 2), ("a=1 ".to_owned(), false));
-        assert_eq!(trail.follow(9, |_, _, _| Err("busy")), Err("busy"));
-        assert_eq!(followed(&mut trail, 2), ("c=gone a=gone ".to_owned(), true));
+        let mut subscriptions = Subscriptions::default();
+        let mut subscription = subscriptions.begin(vec![SpaceId(1), SpaceId(3)]);
+        subscriptions.notify(Timestamp(1), &record(&[(1, "a", Some("1")), (2, "b", Some("2")), (3, "c", None)]));
+        subscriptions.notify(Timestamp(1), &record(&[(2, "d", Some("3"))]));
+        subscriptions.notify(Timestamp(1), &record(&[(1, "a", None)]));
+        assert_eq!(followed(&mut subscription, 2), ("a=1 ".to_owned(), false));
+        assert_eq!(subscription.follow(9, |_, _, _| Err("busy")), Err("busy"));
+        assert_eq!(followed(&mut subscription, 2), ("c=gone a=gone ".to_owned(), true));
     }
 
     #[test]
     fn writes_that_a_snapshot_does_not_see_stay_for_later() {
-        let mut trails = Trails::default();
-        let mut trail = trails.begin(vec![SpaceId(1)]);
-        trails.tell(Timestamp(5), &record(&[(1, "a", None)]));
-        trails.tell(Timestamp(6), &record(&[(1, "b", None)]));
+        let mut subscriptions = Subscriptions::default();
+        let mut subscription = subscriptions.begin(vec![SpaceId(1)]);
+        subscriptions.notify(Timestamp(5), &record(&[(1, "a", None)]));
+        subscriptions.notify(Timestamp(6), &record(&[(1, "b", None)]));
         let mut keys = Vec::new();
-        let is_end = trail.follow_upto(Timestamp(5), 9, |_, key, _| {
+        let is_end = subscription.follow_upto(Timestamp(5), 9, |_, key, _| {
             keys.extend_from_slice(key);
             Ok::<_, ()>(())
         });
         assert_eq!((keys, is_end), (b"a".to_vec(), Ok(true)));
-        assert_eq!(followed(&mut trail, 9), ("b=gone ".to_owned(), true));
+        assert_eq!(followed(&mut subscription, 9), ("b=gone ".to_owned(), true));
     }
 
     #[test]
     fn nothing_is_kept_for_one_that_was_dropped() {
-        let (mut trails, record) = (Trails::default(), record(&[(1, "a", None)]));
-        let trail = trails.begin(vec![SpaceId(1)]);
-        assert!(trails.tell(Timestamp(1), &record));
-        drop(trail);
-        assert!(!trails.tell(Timestamp(1), &record));
+        let (mut subscriptions, record) = (Subscriptions::default(), record(&[(1, "a", None)]));
+        let subscription = subscriptions.begin(vec![SpaceId(1)]);
+        assert!(subscriptions.notify(Timestamp(1), &record));
+        drop(subscription);
+        assert!(!subscriptions.notify(Timestamp(1), &record));
         assert_eq!(Arc::strong_count(&record), 1);
     }
 }

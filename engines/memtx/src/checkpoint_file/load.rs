@@ -9,7 +9,7 @@ use super::block::BlockReader;
 use super::evacuation::{Filled, Windows};
 use super::footer::BlockEntry;
 use super::kind;
-use super::read::{ImageReader, Job};
+use super::read::{CheckpointReader, Job};
 use crate::art::{Builder, Leaves, Slabs};
 use crate::ledger::Ledger;
 use crate::space::Space;
@@ -27,7 +27,7 @@ type Decoded = (usize, Result<Leaves, EngineError>);
 
 /// Loads all spaces and returns them with their mapped windows. `progress` receives the loaded and total row counts.
 pub(super) fn load_spaces(
-    image: &ImageReader,
+    image: &CheckpointReader,
     ledger: &Arc<Ledger>,
     progress: &dyn Fn(u64, u64),
 ) -> Result<(Vec<Arc<Space>>, Windows), EngineError> {
@@ -62,7 +62,7 @@ pub(super) fn load_spaces(
 
 /// Decodes runs of blocks until none remain or the receiver is gone.
 fn decode_blocks(
-    image: &ImageReader,
+    image: &CheckpointReader,
     runs: &[&[Job<'_>]],
     slabs: &Slabs,
     next: &AtomicU64,
@@ -84,7 +84,7 @@ fn decode_blocks(
 }
 
 fn link_spaces(
-    image: &ImageReader,
+    image: &CheckpointReader,
     ledger: &Arc<Ledger>,
     mut blocks: InOrder,
     progress: &dyn Fn(u64, u64),
@@ -119,12 +119,13 @@ fn link_spaces(
 }
 
 fn link_block(
-    image: &ImageReader,
+    image: &CheckpointReader,
     block: &BlockEntry,
     builder: &mut Builder,
     blocks: &mut InOrder,
 ) -> Result<(), EngineError> {
-    let leaves = blocks.next().unwrap_or_else(|| Err(image.corrupt(block.offset, "a reading thread has died")))?;
+    let leaves =
+        blocks.next().unwrap_or_else(|| Err(image.corrupt(block.offset, "a reader thread terminated unexpectedly")))?;
     builder.append(leaves).map_err(|()| image.corrupt(block.offset, "keys are out of order"))
 }
 

@@ -24,7 +24,7 @@ const WRITE_BYTES_MIN: usize = 1 << 20;
 const SYNC_BYTES: u64 = 8 << 20;
 
 /// A checkpoint file that is being written.
-struct ImageFile<'a> {
+struct CheckpointWriter<'a> {
     file: &'a dyn DiskFile,
     path: &'a Path,
     seed: FrameSeed,
@@ -40,7 +40,7 @@ struct ImageFile<'a> {
 
 /// Durably writes the rows of `spaces` that are visible at the preamble's snapshot, and returns the file's length. The
 /// caller must protect that snapshot from garbage collection.
-pub(super) fn write_image(
+pub(super) fn write_checkpoint(
     file: &dyn DiskFile,
     path: &Path,
     preamble: &Preamble,
@@ -48,7 +48,7 @@ pub(super) fn write_image(
     progress: &dyn Fn(u64),
 ) -> Result<u64, EngineError> {
     std::thread::scope(|scope| {
-        let mut image = ImageFile {
+        let mut image = CheckpointWriter {
             file,
             path,
             seed: preamble.seed(),
@@ -68,7 +68,7 @@ pub(super) fn write_image(
     })
 }
 
-impl ImageFile<'_> {
+impl CheckpointWriter<'_> {
     /// Writes one space and returns its row count.
     fn write_space(
         &mut self,
@@ -161,5 +161,5 @@ impl ImageFile<'_> {
 }
 
 fn failed(path: &Path, source: std::io::Error) -> EngineError {
-    EngineError::io(format!("write image {}", path.display()), source)
+    EngineError::io(format!("write checkpoint file {}", path.display()), source)
 }

@@ -13,23 +13,23 @@ use crate::ledger::{Ledger, SpaceCounts};
 use crate::sync::{Arc, AtomicBool, Guard, Ordering, pin, unprotected};
 
 /// The number of retired allocations that are passed to the epoch collector together.
-const BIN_ITEMS_MAX: usize = 128;
+const RETIRED_ITEMS_MAX: usize = 128;
 /// The same limit in bytes, so that a few large rows are not retained for long.
-const BIN_BYTES_MAX: usize = 1 << 20;
+const RETIRED_BYTES_MAX: usize = 1 << 20;
 
 /// Exclusive write access to one tree. A tree has at most one handle at a time.
-pub(crate) struct Pen<'g> {
+pub(crate) struct WriteHandle<'g> {
     /// Pinned for as long as references from the tree are in use.
     pub(crate) guard: &'g Guard,
     /// The space's counters.
     pub(crate) counts: &'g SpaceCounts,
     /// Where retired memory goes.
-    pub(crate) bin: &'g mut Bin,
+    pub(crate) retire_list: &'g mut RetireList,
     /// Set while an old snapshot is open. Superseded versions are then moved there.
     pub(crate) history: Option<&'g mut History>,
 }
 
-impl<'g> Pen<'g> {
+impl<'g> WriteHandle<'g> {
     /// Allocates an unpublished version.
     pub(crate) fn version(&mut self, key: &[u8], row: &[u8], at: Timestamp) -> VersionRef<'g> {
         self.counted(VersionRef::allocate(key, Some(row), at), true)
@@ -47,7 +47,7 @@ impl<'g> Pen<'g> {
 
     fn counted(&mut self, version: VersionRef<'g>, in_ledger: bool) -> VersionRef<'g> {
         if in_ledger {
-            self.bin.ledger.take(version.bytes());
+            self.retire_list.ledger.take(version.bytes());
         }
         self.counts.versions.add(1);
         self.counts.version_bytes.add(version.bytes() as u64);
@@ -57,7 +57,7 @@ impl<'g> Pen<'g> {
     /// Allocates an empty, unpublished node.
     pub(crate) fn node(&mut self, kind: Kind, prefix_parts: &[&[u8]]) -> NodeRef<'g> {
         let node = NodeRef::allocate(kind, prefix_parts);
-        self.bin.ledger.take(node.bytes());
+        self.retire_list.ledger.take(node.bytes());
         self.counts.node_bytes.add(node.bytes() as u64);
         node
     }
@@ -78,15 +78,15 @@ impl<'g> Pen<'g> {
         let Some(copy) = self.history.as_mut().and_then(|history| old.copy_to(history)) else { return };
         newest.link(copy);
         // Readers may still be at `old`; it leads on to the same older versions.
-        self.bin.push(Edge::leaf(old).into_raw(), old.bytes());
+        self.retire_list.push(Edge::leaf(old).into_raw(), old.bytes());
     }
 
     /// Copies a version that has no older ones, and retires the original.
     pub(crate) fn copy_version(&mut self, original: VersionRef<'g>) -> VersionRef<'g> {
         debug_assert!(original.older().is_none(), "older versions would be lost");
         let copy = VersionRef::allocate(original.key(), original.row(), original.at());
-        self.bin.ledger.take(copy.bytes());
-        self.bin.push(Edge::leaf(original).into_raw(), original.bytes());
+        self.retire_list.ledger.take(copy.bytes());
+        self.retire_list.push(Edge::leaf(original).into_raw(), original.bytes());
         copy
     }
 
@@ -96,7 +96,7 @@ impl<'g> Pen<'g> {
     /// It is in no slot of the tree any more and was not retired before.
     pub(crate) unsafe fn retire_node(&mut self, node: NodeRef<'_>) {
         self.counts.node_bytes.subtract(node.bytes() as u64);
-        self.bin.push(Edge::node(node).into_raw(), node.bytes());
+        self.retire_list.push(Edge::node(node).into_raw(), node.bytes());
     }
 
     /// Frees a version and all older ones once no reader can be at them.
@@ -109,7 +109,7 @@ impl<'g> Pen<'g> {
             next = version.older();
             self.counts.versions.subtract(1);
             self.counts.version_bytes.subtract(version.bytes() as u64);
-            self.bin.push(Edge::leaf(version).into_raw(), version.bytes());
+            self.retire_list.push(Edge::leaf(version).into_raw(), version.bytes());
         }
     }
 }
@@ -122,7 +122,7 @@ impl<'g> Pen<'g> {
 /// The epoch collector runs deferred functions on any thread, including readers. It therefore only sets a batch's flag
 /// once no earlier reader remains, and the writer frees the memory in bounded steps.
 #[derive(Debug)]
-pub(crate) struct Bin {
+pub(crate) struct RetireList {
     retired: Vec<Retired>,
     bytes: usize,
     waiting: VecDeque<Batch>,
@@ -144,7 +144,7 @@ struct Retired(*mut u8);
 // SAFETY: this value has the exclusive right to free its target, which can be done on any thread.
 unsafe impl Send for Retired {}
 
-impl Bin {
+impl RetireList {
     /// An empty bin that reports to `ledger`.
     pub(crate) fn new(ledger: Arc<Ledger>) -> Self {
         Self { retired: Vec::new(), bytes: 0, waiting: VecDeque::new(), ledger }
@@ -157,7 +157,7 @@ impl Bin {
 
     /// Starts the grace period of the retired allocations if enough have accumulated.
     pub(crate) fn empty_when_full(&mut self, guard: &Guard) {
-        if self.retired.len() >= BIN_ITEMS_MAX || self.bytes >= BIN_BYTES_MAX {
+        if self.retired.len() >= RETIRED_ITEMS_MAX || self.bytes >= RETIRED_BYTES_MAX {
             self.empty(guard);
         }
     }
@@ -195,7 +195,7 @@ impl Bin {
     }
 }
 
-impl Drop for Bin {
+impl Drop for RetireList {
     fn drop(&mut self) {
         let waiting = self.waiting.drain(..).flat_map(|batch| batch.retired);
         let retired: Vec<Retired> = waiting.chain(std::mem::take(&mut self.retired)).collect();
@@ -228,12 +228,12 @@ unsafe fn free(raw: *mut u8) -> usize {
 
 /// Frees a whole tree, a bounded number of allocations at a time.
 #[derive(Debug)]
-pub(crate) struct Demolition {
+pub(crate) struct TreeReclaimer {
     stack: Vec<Retired>,
     ledger: Arc<Ledger>,
 }
 
-impl Demolition {
+impl TreeReclaimer {
     /// Prepares to free everything that `root` leads to.
     ///
     /// # Safety
@@ -268,7 +268,7 @@ impl Demolition {
     }
 }
 
-impl Drop for Demolition {
+impl Drop for TreeReclaimer {
     fn drop(&mut self) {
         while self.step(usize::MAX) {}
     }

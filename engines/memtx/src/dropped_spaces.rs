@@ -6,18 +6,18 @@
 
 use std::collections::VecDeque;
 
-use crate::art::Demolition;
+use crate::art::TreeReclaimer;
 use crate::space::Space;
 use crate::sync::Arc;
 
 /// The dropped spaces, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Graves {
+pub(crate) struct DroppedSpaces {
     dropped: VecDeque<Arc<Space>>,
-    demolition: Option<Demolition>,
+    reclaimer: Option<TreeReclaimer>,
 }
 
-impl Graves {
+impl DroppedSpaces {
     /// Queues a space that was removed from the directory.
     pub(crate) fn bury(&mut self, space: Arc<Space>) {
         self.dropped.push_back(space);
@@ -25,20 +25,20 @@ impl Graves {
 
     /// Frees up to about `steps` allocations. Returns whether more can be freed now.
     pub(crate) fn dig(&mut self, steps: usize) -> bool {
-        if self.demolition.is_none() {
-            self.demolition = self.next_free();
+        if self.reclaimer.is_none() {
+            self.reclaimer = self.next_free();
         }
-        let Some(demolition) = &mut self.demolition else { return false };
-        if demolition.step(steps) {
+        let Some(reclaimer) = &mut self.reclaimer else { return false };
+        if reclaimer.step(steps) {
             return true;
         }
-        self.demolition = None;
+        self.reclaimer = None;
         self.dropped.iter().any(|space| Arc::strong_count(space) == 1)
     }
 
-    fn next_free(&mut self) -> Option<Demolition> {
+    fn next_free(&mut self) -> Option<TreeReclaimer> {
         let position = self.dropped.iter().position(|space| Arc::strong_count(space) == 1)?;
         let space = self.dropped.remove(position).and_then(Arc::into_inner)?;
-        Some(space.into_demolition())
+        Some(space.into_reclaimer())
     }
 }

@@ -1,4 +1,4 @@
-//! What one instance owes a leader, message by message.
+//! A follower's obligations to the leader (leases and acknowledgements), tested message by message.
 
 use cairn_base::LogPlace;
 use cairn_raft::{Base, Group, Journal, Member, RecordKind, Restoring, Settings};
@@ -6,13 +6,13 @@ use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{Entry, Message, MessageType};
 
 const TICKS: usize = 8;
-/// Everything up to here is in the engines, and not in the log.
+/// The last index that is in the engines and no longer in the log.
 const BASE: u64 = 1_000;
 
-/// Instance 2 of a cluster that 1 has founded, some time after its start.
+/// Instance 2 of a cluster that instance 1 bootstrapped, some time after startup.
 fn follower() -> Group {
     let mut bytes = Vec::new();
-    Base::found(BASE, Member { id: 1, name: "i1".to_owned(), ..Member::default() }).put(&mut bytes);
+    Base::bootstrap(BASE, Member { id: 1, name: "i1".to_owned(), ..Member::default() }).put(&mut bytes);
     let mut restoring = Restoring::new(BASE);
     restoring.take(RecordKind::Base, LogPlace(1), &bytes).expect("a sound log");
     let settings = Settings { id: 2, election_ticks: TICKS, heartbeat_ticks: 1, seed: 1, entry_bytes_max: 1_000 };
@@ -28,14 +28,14 @@ fn message(from: u64, kind: MessageType, term: u64) -> Message {
 }
 
 #[test]
-fn who_has_heard_a_leader_votes_for_nobody_else() {
+fn a_follower_refuses_votes_during_the_leader_lease() {
     let mut group = follower();
     let asks = || Message { index: BASE + 10, log_term: 5, ..message(3, MessageType::MsgRequestVote, 6) };
     assert!(group.step(message(1, MessageType::MsgHeartbeat, 5)));
     assert_eq!(group.leader(), Some(1));
-    // A newer term comes to its ears, here from an heir that has too little: the leader is forgotten, the promise is not.
-    let heir = message(4, MessageType::MsgRequestVote, 6);
-    assert!(group.step(Message { context: CAMPAIGN_TRANSFER.into(), ..heir }));
+    // A transferee with a stale log announces a newer term. The follower forgets the leader but honours its lease.
+    let transferee = message(4, MessageType::MsgRequestVote, 6);
+    assert!(group.step(Message { context: CAMPAIGN_TRANSFER.into(), ..transferee }));
     assert_eq!(group.leader(), None);
     group.step(asks());
     assert_eq!(group.status().vote, 0);
@@ -44,7 +44,7 @@ fn who_has_heard_a_leader_votes_for_nobody_else() {
     assert_eq!(group.status().vote, 3);
 }
 
-/// So many entries from a leader; the one before them is of the first term.
+/// Appends entries from a leader. The preceding entry has term 1.
 fn append(first: u64, count: u64, term: u64) -> Message {
     let entry = |index| Entry { index, term, ..Entry::default() };
     Message {
@@ -86,7 +86,7 @@ fn a_log_that_ends_with_replaced_entries_leads_up_to_them() {
     take(&mut group, &mut records, append(BASE + 1, 4, 5));
     let written = group.compact(BASE, &mut records).expect("the log works");
     let last_kept = take(&mut group, &mut records, append(BASE + 5, 1, 5));
-    // Another leader knows nothing of these entries. Then the log is cut, and the machine stops before it has kept the new ones.
+    // A new leader overwrites these entries. The log is truncated, and the node crashes before it syncs the new ones.
     take(&mut group, &mut records, append(BASE + 1, 5, 6));
     let needed = group.needed_from(written).0;
     let mut restoring = Restoring::new(BASE);

@@ -54,12 +54,12 @@ fn rows(engine: &Memtx, number: u32) -> Rows {
     rows
 }
 
-fn image_path(index: u64) -> PathBuf {
+fn checkpoint_path(index: u64) -> PathBuf {
     Path::new(DIR).join(format!("{index:020}.image"))
 }
 
 /// Returns a disk with one small checkpoint, and the rows of its space 1.
-fn disk_with_image() -> (SimDisk, Rows) {
+fn disk_with_checkpoint() -> (SimDisk, Rows) {
     let disk = SimDisk::new();
     let engine = open(&disk).expect("an empty directory opens");
     apply(&engine, 1, &[create(1), create(2), create(70_000)]);
@@ -71,7 +71,7 @@ fn disk_with_image() -> (SimDisk, Rows) {
 }
 
 #[test]
-fn an_image_brings_everything_back() {
+fn a_checkpoint_restores_all_rows() {
     let disk = SimDisk::new();
     let engine = open(&disk).expect("an empty directory opens");
     apply(&engine, 1, &[create(1), create(2), create(3)]);
@@ -109,7 +109,7 @@ fn an_image_brings_everything_back() {
 }
 
 #[test]
-fn an_empty_engine_has_an_image_too() {
+fn an_empty_engine_writes_a_checkpoint() {
     let disk = SimDisk::new();
     checkpoint(&open(&disk).expect("an empty directory opens"), 5).expect("the disk is sound");
     assert_eq!(open(&disk).expect("the image is sound").persisted().index, LogIndex(5));
@@ -117,8 +117,8 @@ fn an_empty_engine_has_an_image_too() {
 
 #[test]
 fn every_flipped_byte_is_found() {
-    let (disk, _) = disk_with_image();
-    let path = image_path(3);
+    let (disk, _) = disk_with_checkpoint();
+    let path = checkpoint_path(3);
     let length = disk.read(&path).expect("it was written").len() as u64;
     for offset in 0..length {
         let mask = 1 << (offset % 8);
@@ -143,7 +143,7 @@ fn a_flipped_byte_in_a_window_is_found() {
     // Some windows, of which the first does not begin where the block before it ends, and a rest.
     fill(&engine, 3, 2, 14_000);
     checkpoint(&engine, 3).expect("the disk is sound");
-    let path = image_path(3);
+    let path = checkpoint_path(3);
     let length = disk.read(&path).expect("it was written").len() as u64;
     assert!(length > 3 * WINDOW_BYTES as u64, "{length} bytes");
     let mut rng = SimRng::new(7);
@@ -159,8 +159,8 @@ fn a_flipped_byte_in_a_window_is_found() {
 
 #[test]
 fn every_cut_and_every_extension_is_found() {
-    let (disk, _) = disk_with_image();
-    let path = image_path(3);
+    let (disk, _) = disk_with_checkpoint();
+    let path = checkpoint_path(3);
     let whole = disk.read(&path).expect("it was written");
     for length in 0..whole.len() {
         disk.put(&path, &whole[..length]);
@@ -173,8 +173,8 @@ fn every_cut_and_every_extension_is_found() {
 }
 
 #[test]
-fn a_piece_of_another_image_does_not_fit() {
-    let (disk, _) = disk_with_image();
+fn a_block_of_another_checkpoint_is_rejected() {
+    let (disk, _) = disk_with_checkpoint();
     let other = SimDisk::new();
     {
         let engine = open(&other).expect("an empty directory opens");
@@ -183,24 +183,25 @@ fn a_piece_of_another_image_does_not_fit() {
         fill(&engine, 3, 70_000, 3);
         checkpoint(&engine, 4).expect("the disk is sound");
     }
-    let (mine, theirs) = (disk.read(&image_path(3)).expect("written"), other.read(&image_path(4)).expect("written"));
+    let (mine, theirs) =
+        (disk.read(&checkpoint_path(3)).expect("written"), other.read(&checkpoint_path(4)).expect("written"));
     assert_eq!(mine.len(), theirs.len());
     let spliced = [&mine[..PREAMBLE_BYTES], &theirs[PREAMBLE_BYTES..]].concat();
-    disk.put(&image_path(3), &spliced);
+    disk.put(&checkpoint_path(3), &spliced);
     assert!(matches!(open(&disk), Err(EngineError::Corrupt(_))));
-    disk.put(&image_path(3), &theirs);
+    disk.put(&checkpoint_path(3), &theirs);
     let error = open(&disk).expect_err("an image under the wrong name");
-    assert!(error.to_string().contains("another log index"), "{error}");
+    assert!(error.to_string().contains("log index in the checkpoint does not match"), "{error}");
 }
 
 #[test]
 fn a_newer_format_is_refused_by_name() {
-    let (disk, _) = disk_with_image();
-    let mut bytes = disk.read(&image_path(3)).expect("it was written");
+    let (disk, _) = disk_with_checkpoint();
+    let mut bytes = disk.read(&checkpoint_path(3)).expect("it was written");
     bytes[8..12].copy_from_slice(&(FORMAT_VERSION + 1).to_le_bytes());
     let crc = crc32c::crc32c(&bytes[..12]);
     bytes[12..16].copy_from_slice(&crc.to_le_bytes());
-    disk.put(&image_path(3), &bytes);
+    disk.put(&checkpoint_path(3), &bytes);
     match open(&disk) {
         Err(EngineError::Format(text)) => assert!(text.contains("image format 3"), "{text}"),
         other => panic!("{other:?}"),
@@ -208,22 +209,22 @@ fn a_newer_format_is_refused_by_name() {
 }
 
 #[test]
-fn a_damaged_newest_image_is_not_replaced_by_an_older_one() {
-    let (disk, _) = disk_with_image();
-    let older = disk.read(&image_path(3)).expect("it was written");
+fn a_corrupt_checkpoint_does_not_fall_back_to_an_older_one() {
+    let (disk, _) = disk_with_checkpoint();
+    let older = disk.read(&checkpoint_path(3)).expect("it was written");
     let engine = open(&disk).expect("the image is sound");
     fill(&engine, 4, 1, 5);
     checkpoint(&engine, 8).expect("the disk is sound");
     assert_eq!(disk.list(Path::new(DIR)).expect("it exists").len(), 1, "the older image went");
-    disk.put(&image_path(3), &older);
+    disk.put(&checkpoint_path(3), &older);
     assert_eq!(open(&disk).expect("the newest image counts").persisted().index, LogIndex(8));
-    disk.flip(&image_path(8), 60, 4).expect("it exists");
+    disk.flip(&checkpoint_path(8), 60, 4).expect("it exists");
     assert!(matches!(open(&disk), Err(EngineError::Corrupt(_))));
 }
 
 #[test]
-fn an_idle_engine_notes_that_its_image_still_counts() {
-    let (disk, rows_before) = disk_with_image();
+fn an_idle_engine_extends_its_last_checkpoint() {
+    let (disk, rows_before) = disk_with_checkpoint();
     let engine = open(&disk).expect("the image is sound");
     let note = Path::new(DIR).join("00000000000000000003.cover");
     for upto in [7, 8] {
@@ -250,8 +251,8 @@ fn an_idle_engine_notes_that_its_image_still_counts() {
 }
 
 #[test]
-fn a_failed_checkpoint_leaves_the_image_before() {
-    let (disk, rows_before) = disk_with_image();
+fn a_failed_checkpoint_keeps_the_previous_one() {
+    let (disk, rows_before) = disk_with_checkpoint();
     let faults: [&dyn Fn(); 5] = [
         &|| disk.fail_write(0, 100),
         &|| disk.fail_sync(0, SyncFault::Lost),
@@ -275,7 +276,7 @@ fn a_failed_checkpoint_leaves_the_image_before() {
             assert!(rows(&after, 1) == rows_before);
         } else {
             assert_eq!(number, 3, "only a rename that was not synced may go either way");
-            disk.remove(&image_path(4)).expect("it exists");
+            disk.remove(&checkpoint_path(4)).expect("it exists");
         }
     }
     let engine = open(&disk).expect("an image counts");
@@ -284,18 +285,21 @@ fn a_failed_checkpoint_leaves_the_image_before() {
 }
 
 #[test]
-fn a_crash_at_any_moment_keeps_what_was_promised() {
+fn a_crash_at_any_point_keeps_persisted_data() {
     for seed in 0..200 {
         let mut rng = SimRng::new(seed);
         let disk = SimDisk::new();
-        let mut promised = Persisted::default();
+        let mut persisted_state = Persisted::default();
         let mut index = 0;
         for _ in 0..4 {
             let engine = open(&disk).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
             let found = engine.persisted();
-            assert!(found.index >= promised.index, "seed {seed}: {promised:?} was promised, {found:?} is there");
+            assert!(
+                found.index >= persisted_state.index,
+                "seed {seed}: {persisted_state:?} was reported as persisted, but {found:?} was recovered"
+            );
             // The log may be truncated up to the position that the engine reports.
-            promised = found;
+            persisted_state = found;
             if found.index > LogIndex::ZERO {
                 let expected = found.index.0 * 7;
                 assert_eq!(engine.stats(Some(space(1))).rows, expected, "seed {seed}: {found:?}");
@@ -312,7 +316,7 @@ fn a_crash_at_any_moment_keeps_what_was_promised() {
                 _ => {}
             }
             if let Ok(covered) = checkpoint(&engine, index) {
-                promised = covered;
+                persisted_state = covered;
             }
             disk.clear_faults();
             if rng.below(3) == 0 { disk.kill_process() } else { disk.crash(&mut rng) }

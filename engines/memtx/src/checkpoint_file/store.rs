@@ -10,8 +10,8 @@ use super::cover::CoverNote;
 use super::evacuation::Windows;
 use super::load::load_spaces;
 use super::preamble::{FORMAT_VERSION, Preamble};
-use super::read::ImageReader;
-use super::write::write_image;
+use super::read::CheckpointReader;
+use super::write::write_checkpoint;
 use super::{corrupt, refuse};
 use crate::ledger::Ledger;
 use crate::space::Space;
@@ -23,7 +23,7 @@ const TEMPORARY_SUFFIX: &str = ".tmp";
 
 /// The checkpoint files of one engine.
 #[derive(Debug)]
-pub(crate) struct ImageStore {
+pub(crate) struct CheckpointStore {
     disk: std::sync::Arc<dyn Disk>,
     dir: PathBuf,
     /// The index in the newest file's name, which is what it covered when it was written.
@@ -42,7 +42,7 @@ pub(crate) struct Loaded {
     pub(crate) windows: Option<Windows>,
 }
 
-impl ImageStore {
+impl CheckpointStore {
     /// Opens or creates the directory and loads the newest checkpoint.
     pub(crate) fn open(
         disk: std::sync::Arc<dyn Disk>,
@@ -50,7 +50,7 @@ impl ImageStore {
         ledger: &Arc<Ledger>,
         progress: &dyn Fn(u64, u64),
     ) -> Result<(Self, Loaded), EngineError> {
-        let context = |verb: &str| format!("{verb} image directory {}", dir.display());
+        let context = |verb: &str| format!("{verb} checkpoint directory {}", dir.display());
         disk.create_dir_all(&dir).map_err(|error| EngineError::io(context("create"), error))?;
         let names = disk.list(&dir).map_err(|error| EngineError::io(context("list"), error))?;
         for name in names.iter().filter(|name| name.ends_with(TEMPORARY_SUFFIX)) {
@@ -91,9 +91,9 @@ impl ImageStore {
         progress: &dyn Fn(u64, u64),
     ) -> Result<Loaded, EngineError> {
         let path = self.path(index, SUFFIX);
-        let image = ImageReader::open(self.disk.as_ref(), &path)?;
+        let image = CheckpointReader::open(self.disk.as_ref(), &path)?;
         if image.preamble.covered.index != index {
-            return Err(corrupt(&path, 16, "the image covers another log index than its name says"));
+            return Err(corrupt(&path, 16, "the log index in the checkpoint does not match the file name"));
         }
         let (spaces, windows) = load_spaces(&image, ledger, progress)?;
         self.image = index;
@@ -108,7 +108,7 @@ impl ImageStore {
             self.disk.read(&path).map_err(|error| EngineError::io(format!("read {}", path.display()), error))?;
         let note = CoverNote::decode(&bytes).map_err(|error| refuse(&path, error))?;
         if note.image != self.image || note.covered.index < self.newest.index {
-            return Err(corrupt(&path, 16, "the note is about another image than its name says"));
+            return Err(corrupt(&path, 16, "the checkpoint named in the cover file does not match the file name"));
         }
         self.newest = note.covered;
         Ok(note.covered)
@@ -124,11 +124,11 @@ impl ImageStore {
     ) -> Result<(), EngineError> {
         let preamble = Preamble { version: FORMAT_VERSION, covered, snapshot };
         self.bytes = self.create(&self.path(covered.index, SUFFIX), |file, path| {
-            write_image(file, path, &preamble, spaces, progress)
+            write_checkpoint(file, path, &preamble, spaces, progress)
         })?;
         self.image = covered.index;
         self.newest = covered;
-        self.remove_older_images()
+        self.remove_older_checkpoints()
     }
 
     /// Records that the newest checkpoint covers `covered`. Returns `false` if there is no checkpoint yet.
@@ -174,8 +174,8 @@ impl ImageStore {
     }
 
     /// Deletes older checkpoints. The newest one must be durable under its final name.
-    fn remove_older_images(&self) -> Result<(), EngineError> {
-        let error = |error| EngineError::io(format!("remove old images in {}", self.dir.display()), error);
+    fn remove_older_checkpoints(&self) -> Result<(), EngineError> {
+        let error = |error| EngineError::io(format!("remove old checkpoint files in {}", self.dir.display()), error);
         for name in self.disk.list(&self.dir).map_err(error)? {
             let index = index_of(&name, SUFFIX).or_else(|| index_of(&name, COVER_SUFFIX));
             if index.is_some_and(|index| index < self.image) {

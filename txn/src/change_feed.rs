@@ -5,9 +5,9 @@
 //!   publish(record) ---- non-blocking channel ------>  ChangeFeed::take(upto)
 //!   frozen() opens the feed if it was requested  <---  SnapshotView::ask_for_feed()
 //! ```
-//! A view carries the feed that was open when the view was created. Every commit after [`Feed::since`] that the view
-//! sees has already been sent, because a record is sent when it becomes visible and the view is created later on the
-//! same core.
+//! A view carries the feed that was open when the view was created. Every commit after [`ChangeFeed::since`] that the
+//! view sees has already been sent, because a record is sent when it becomes visible and the view is created later on
+//! the same core.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,32 +19,32 @@ use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::Op;
 
 use crate::record;
-use crate::trail::{Trail, Trails};
+use crate::subscription::{ChangeSubscription, Subscriptions};
 
 /// Maximum bytes of unread records. Above it the feed closes, and the consumer must rebuild its cache.
 const WAITING_MAX: usize = 64 * MIB;
 
 /// One committed record.
-struct Told {
+struct FeedRecord {
     at: Timestamp,
     record: Arc<[u8]>,
 }
 
 /// The consumer's side of the change feed.
-pub struct Feed {
+pub struct ChangeFeed {
     since: Timestamp,
     waiting: AtomicUsize,
     records: Mutex<Records>,
 }
 
 struct Records {
-    receiver: Receiver<Told>,
+    receiver: Receiver<FeedRecord>,
     /// A received record that was newer than the last reader's snapshot.
-    next: Option<Told>,
+    next: Option<FeedRecord>,
 }
 
 impl Records {
-    fn next_until(&mut self, upto: Timestamp) -> Option<Told> {
+    fn next_until(&mut self, upto: Timestamp) -> Option<FeedRecord> {
         let next = self.next.take().or_else(|| self.receiver.try_recv().ok())?;
         if next.at <= upto {
             return Some(next);
@@ -63,7 +63,7 @@ pub enum Written<'a> {
     Dropped(SpaceId),
 }
 
-impl Feed {
+impl ChangeFeed {
     /// Returns the timestamp after which the feed contains every commit.
     pub fn since(&self) -> Timestamp {
         self.since
@@ -85,7 +85,7 @@ impl Feed {
     }
 }
 
-impl std::fmt::Debug for Feed {
+impl std::fmt::Debug for ChangeFeed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Feed").field("since", &self.since).finish_non_exhaustive()
     }
@@ -93,38 +93,38 @@ impl std::fmt::Debug for Feed {
 
 /// The core's side of the change feed and of all subscriptions.
 #[derive(Default)]
-pub(crate) struct Feeder {
+pub(crate) struct ChangePublisher {
     /// Set by readers that want a feed.
     wanted: Arc<AtomicBool>,
     /// Whether there is a feed or a subscription. Every commit reads it.
     is_open: Cell<bool>,
-    open: RefCell<Option<(Sender<Told>, Arc<Feed>)>>,
-    trails: RefCell<Trails>,
+    open: RefCell<Option<(Sender<FeedRecord>, Arc<ChangeFeed>)>>,
+    subscriptions: RefCell<Subscriptions>,
 }
 
-impl Feeder {
+impl ChangePublisher {
     /// Returns the feed for a view created after the commit at `newest`, and the flag with which its reader can request
     /// one.
-    pub(crate) fn feed(&self, newest: Timestamp) -> (Option<Arc<Feed>>, Arc<AtomicBool>) {
+    pub(crate) fn feed(&self, newest: Timestamp) -> (Option<Arc<ChangeFeed>>, Arc<AtomicBool>) {
         let mut open = self.open.borrow_mut();
         if open.is_none() && self.wanted.swap(false, Ordering::Relaxed) {
             let (sender, receiver) = channel();
             let records = Mutex::new(Records { receiver, next: None });
-            *open = Some((sender, Arc::new(Feed { since: newest, waiting: AtomicUsize::new(0), records })));
+            *open = Some((sender, Arc::new(ChangeFeed { since: newest, waiting: AtomicUsize::new(0), records })));
             self.is_open.set(true);
         }
         (open.as_ref().map(|(_, feed)| feed.clone()), self.wanted.clone())
     }
 
     /// Starts a subscription.
-    pub(crate) fn trail(&self, spaces: Vec<SpaceId>) -> Trail {
+    pub(crate) fn subscribe(&self, spaces: Vec<SpaceId>) -> ChangeSubscription {
         self.is_open.set(true);
-        self.trails.borrow_mut().begin(spaces)
+        self.subscriptions.borrow_mut().begin(spaces)
     }
 
     /// Delivers a newly visible record.
     #[inline]
-    pub(crate) fn tell(&self, at: Timestamp, record: &Arc<[u8]>) {
+    pub(crate) fn notify(&self, at: Timestamp, record: &Arc<[u8]>) {
         if self.is_open.get() {
             self.send(at, record);
         }
@@ -135,10 +135,10 @@ impl Feeder {
         let mut open = self.open.borrow_mut();
         open.take_if(|(sender, feed)| {
             let waiting = feed.waiting.fetch_add(record.len(), Ordering::Relaxed) + record.len();
-            sender.send(Told { at, record: record.clone() }).is_err() || waiting > WAITING_MAX
+            sender.send(FeedRecord { at, record: record.clone() }).is_err() || waiting > WAITING_MAX
         });
-        let has_trails = self.trails.borrow_mut().tell(at, record);
-        self.is_open.set(has_trails || open.is_some());
+        let has_subscriptions = self.subscriptions.borrow_mut().notify(at, record);
+        self.is_open.set(has_subscriptions || open.is_some());
     }
 }
 
@@ -153,7 +153,7 @@ mod tests {
         writer.finish(Timestamp(1))
     }
 
-    fn taken(feed: &Feed, upto: u64) -> Vec<(u64, Vec<u8>)> {
+    fn taken(feed: &ChangeFeed, upto: u64) -> Vec<(u64, Vec<u8>)> {
         let mut all = Vec::new();
         feed.take(Timestamp(upto), |at, written| match written {
             Written::Row(_, key) => all.push((at.0, key.to_vec())),
@@ -164,30 +164,30 @@ mod tests {
 
     #[test]
     fn a_reader_gets_what_its_view_sees() {
-        let feeder = Feeder::default();
-        feeder.tell(Timestamp(1), &record(1, b"before"));
-        let (none, wanted) = feeder.feed(Timestamp(1));
-        assert!(none.is_none(), "nobody has asked");
+        let publisher = ChangePublisher::default();
+        publisher.notify(Timestamp(1), &record(1, b"before"));
+        let (none, wanted) = publisher.feed(Timestamp(1));
+        assert!(none.is_none(), "no feed was requested");
         wanted.store(true, Ordering::Relaxed);
-        let feed = feeder.feed(Timestamp(1)).0.expect("somebody has asked");
+        let feed = publisher.feed(Timestamp(1)).0.expect("a feed was requested");
         assert_eq!(feed.since(), Timestamp(1));
         assert!(taken(&feed, 9).is_empty());
-        feeder.tell(Timestamp(2), &record(1, b"a"));
-        feeder.tell(Timestamp(4), &record(1, b"b"));
+        publisher.notify(Timestamp(2), &record(1, b"a"));
+        publisher.notify(Timestamp(4), &record(1, b"b"));
         assert_eq!(taken(&feed, 3), [(2, b"a".to_vec())]);
         assert_eq!(taken(&feed, 3), []);
-        feeder.tell(Timestamp(5), &record(1, b"c"));
+        publisher.notify(Timestamp(5), &record(1, b"c"));
         assert_eq!(taken(&feed, 5), [(4, b"b".to_vec()), (5, b"c".to_vec())]);
     }
 
     #[test]
-    fn nobody_is_told_for_ever_what_nobody_takes() {
-        let feeder = Feeder::default();
-        feeder.feed(Timestamp(0)).1.store(true, Ordering::Relaxed);
-        let feed = feeder.feed(Timestamp(0)).0.expect("somebody has asked");
+    fn a_feed_without_a_consumer_is_closed() {
+        let publisher = ChangePublisher::default();
+        publisher.feed(Timestamp(0)).1.store(true, Ordering::Relaxed);
+        let feed = publisher.feed(Timestamp(0)).0.expect("a feed was requested");
         let large = record(1, &vec![7; MIB]);
-        (1..70).for_each(|at| feeder.tell(Timestamp(at), &large));
-        assert!(feeder.feed(Timestamp(70)).0.is_none(), "it has ended");
+        (1..70).for_each(|at| publisher.notify(Timestamp(at), &large));
+        assert!(publisher.feed(Timestamp(70)).0.is_none(), "it has ended");
         assert_eq!(taken(&feed, 100).len(), 64, "what came before its end is there");
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn seal(seed: FrameSeed, space: SpaceId, rows: u32, versions: &[u8]) 
 /// Checks a mapped window against its footer `entry` and returns its rows in place. The frame must be valid.
 pub(super) fn map(window: &Window, space: SpaceId, entry: &BlockEntry, at: Timestamp) -> Result<Leaves, &'static str> {
     check_head(&window.bytes()[FRAME_HEADER_BYTES..], space, entry)?;
-    let leaves = window.leaves(VERSIONS_AT, entry.rows, at).ok_or("the window holds other rows than it says")?;
+    let leaves = window.leaves(VERSIONS_AT, entry.rows, at).ok_or("the rows of the window do not match its header")?;
     check_first_key(leaves, entry)
 }
 
@@ -54,11 +54,11 @@ pub(super) fn copy(payload: &[u8], space: SpaceId, entry: &BlockEntry, at: Times
     let mut versions = Versions::of(&payload[HEAD_BYTES..], at);
     let mut leaves = Leaves::with_capacity(entry.rows as usize);
     for _ in 0..entry.rows {
-        let version = versions.next().ok_or("the window holds other rows than it says")?;
+        let version = versions.next().ok_or("the rows of the window do not match its header")?;
         leaves.push(version.key, version.row, at);
     }
     if !versions.are_all() {
-        return Err("the window holds more than its rows");
+        return Err("unexpected data after the last row of the window");
     }
     check_first_key(leaves, entry)
 }
@@ -67,7 +67,7 @@ fn check_head(payload: &[u8], space: SpaceId, entry: &BlockEntry) -> Result<(), 
     let mut head = Input(payload);
     match (head.u32(), head.u32()) {
         (Some(id), Some(rows)) if id == space.0 && rows == entry.rows => Ok(()),
-        _ => Err("the window is not the one that the footer names"),
+        _ => Err("the window does not match the footer"),
     }
 }
 
@@ -75,6 +75,6 @@ pub(super) fn check_first_key(leaves: Leaves, entry: &BlockEntry) -> Result<Leav
     if leaves.first_key() == Some(&entry.first_key) {
         Ok(leaves)
     } else {
-        Err("the block begins with another key than the footer says")
+        Err("the first key of the block does not match the footer")
     }
 }

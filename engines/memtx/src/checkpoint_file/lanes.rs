@@ -57,7 +57,7 @@ impl Lanes {
         }
         let frame = self.lanes[self.taken % LANES].frames.recv();
         self.taken += 1;
-        Some(frame.unwrap_or_else(|_| Err(io::Error::other("a compressing thread has died"))))
+        Some(frame.unwrap_or_else(|_| Err(io::Error::other("a compression thread terminated unexpectedly"))))
     }
 }
 

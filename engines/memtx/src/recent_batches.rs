@@ -9,11 +9,11 @@ const BATCHES: usize = 64;
 
 /// The commit timestamps of the last batches.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct RecentBatches {
     last: VecDeque<Timestamp>,
 }
 
-impl Pace {
+impl RecentBatches {
     /// A batch has been applied.
     pub(crate) fn applied(&mut self, at: Timestamp) {
         if self.last.len() == BATCHES {
@@ -35,13 +35,13 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_old_after_many_batches() {
-        let mut pace = Pace::default();
+        let mut recent_batches = RecentBatches::default();
         for n in 10..10 + BATCHES as u64 {
-            assert!(!pace.has_old_snapshot(Timestamp(9)));
-            pace.applied(Timestamp(n));
+            assert!(!recent_batches.has_old_snapshot(Timestamp(9)));
+            recent_batches.applied(Timestamp(n));
         }
-        assert!(pace.has_old_snapshot(Timestamp(9)) && !pace.has_old_snapshot(Timestamp(10)));
-        pace.applied(Timestamp(1000));
-        assert!(pace.has_old_snapshot(Timestamp(10)));
+        assert!(recent_batches.has_old_snapshot(Timestamp(9)) && !recent_batches.has_old_snapshot(Timestamp(10)));
+        recent_batches.applied(Timestamp(1000));
+        assert!(recent_batches.has_old_snapshot(Timestamp(10)));
     }
 }

@@ -1,21 +1,22 @@
 //! Race detection for the bytes of a node or a version that are constant after publication.
 //!
-//! loom does not track plain memory, so each header contains a [`Witness`] that represents those bytes. Creating it
-//! models their write, [`Witness::look`] a read, and [`Witness::end`] their freeing. Under loom, a read panics unless
-//! it happens after the write and before the freeing. In other builds the type is empty and its methods do nothing.
+//! loom does not track plain memory, so each header contains a [`AccessCheck`] that represents those bytes. Creating it
+//! models their write, [`AccessCheck::read`] a read, and [`AccessCheck::end`] their freeing. Under loom, a read panics
+//! unless it happens after the write and before the freeing. In other builds the type is empty and its methods do
+//! nothing.
 
 #[cfg(not(cairn_loom))]
-pub(crate) use nothing::Witness;
+pub(crate) use nothing::AccessCheck;
 
 #[cfg(cairn_loom)]
-pub(crate) use watched::Witness;
+pub(crate) use watched::AccessCheck;
 
 #[cfg(not(cairn_loom))]
 mod nothing {
     /// See the module documentation.
-    pub(crate) struct Witness;
+    pub(crate) struct AccessCheck;
 
-    impl Witness {
+    impl AccessCheck {
         /// Records that the bytes are written.
         #[inline(always)]
         pub(crate) fn new() -> Self {
@@ -24,7 +25,7 @@ mod nothing {
 
         /// Records that the bytes are read.
         #[inline(always)]
-        pub(crate) fn look(&self) {}
+        pub(crate) fn read(&self) {}
 
         /// Records that the bytes are freed.
         #[inline(always)]
@@ -37,16 +38,16 @@ mod watched {
     use loom::cell::UnsafeCell;
 
     /// See the module documentation. Stores whether the bytes are still allocated.
-    pub(crate) struct Witness(UnsafeCell<bool>);
+    pub(crate) struct AccessCheck(UnsafeCell<bool>);
 
-    impl Witness {
+    impl AccessCheck {
         /// Records that the bytes are written.
         pub(crate) fn new() -> Self {
             Self(UnsafeCell::new(true))
         }
 
         /// Records that the bytes are read.
-        pub(crate) fn look(&self) {
+        pub(crate) fn read(&self) {
             // SAFETY: loom has checked that no write races this read; freed memory is kept (`heap.rs`).
             self.0.with(|there| assert!(unsafe { *there }, "a reader is at memory that was freed"));
         }

@@ -13,13 +13,13 @@ use rustc_hash::FxBuildHasher;
 const SLOTS: usize = 4_096;
 
 #[derive(Debug)]
-pub(crate) struct Sieve {
+pub(crate) struct RecentWriteFilter {
     newest: Box<[Timestamp]>,
     /// The newest commit that was not recorded key by key.
     any: Timestamp,
 }
 
-impl Sieve {
+impl RecentWriteFilter {
     pub(crate) fn new() -> Self {
         Self { newest: vec![Timestamp::ZERO; SLOTS].into(), any: Timestamp::ZERO }
     }
@@ -57,23 +57,24 @@ mod tests {
 
     #[test]
     fn a_written_key_is_never_called_unchanged() {
-        let mut sieve = Sieve::new();
+        let mut write_filter = RecentWriteFilter::new();
         for at in 1..20_000u64 {
-            sieve.note(SpaceId(1), &at.to_be_bytes(), Timestamp(at));
-            assert!(sieve.maybe_since(SpaceId(1), &at.to_be_bytes(), Timestamp(at - 1)));
-            assert!(!sieve.maybe_since(SpaceId(1), &at.to_be_bytes(), Timestamp(at)));
+            write_filter.note(SpaceId(1), &at.to_be_bytes(), Timestamp(at));
+            assert!(write_filter.maybe_since(SpaceId(1), &at.to_be_bytes(), Timestamp(at - 1)));
+            assert!(!write_filter.maybe_since(SpaceId(1), &at.to_be_bytes(), Timestamp(at)));
         }
-        sieve.note_any(Timestamp(30_000));
-        assert!(sieve.maybe_since(SpaceId(9), b"x", Timestamp(29_999)));
+        write_filter.note_any(Timestamp(30_000));
+        assert!(write_filter.maybe_since(SpaceId(9), b"x", Timestamp(29_999)));
     }
 
     #[test]
     fn few_recent_keys_leave_most_others_certain() {
-        let mut sieve = Sieve::new();
+        let mut write_filter = RecentWriteFilter::new();
         for key in 0..200u32 {
-            sieve.note(SpaceId(1), &key.to_be_bytes(), Timestamp(5));
+            write_filter.note(SpaceId(1), &key.to_be_bytes(), Timestamp(5));
         }
-        let unsure = (1_000..11_000u32).filter(|key| sieve.maybe_since(SpaceId(1), &key.to_be_bytes(), Timestamp(4)));
+        let unsure =
+            (1_000..11_000u32).filter(|key| write_filter.maybe_since(SpaceId(1), &key.to_be_bytes(), Timestamp(4)));
         assert!(unsure.count() < 1_000, "the hash spreads badly");
     }
 }

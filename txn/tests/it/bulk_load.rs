@@ -1,5 +1,5 @@
-//! Rows that go ahead of their transaction: it reads them as if they had stayed, nobody finds anything of them when it fails, and after a
-//! crash a note names them.
+//! Bulk loading, which logs rows before their transaction commits. The transaction reads them like its other writes, an
+//! abort removes them, and after a crash a marker row identifies them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,18 +14,19 @@ use crate::world::*;
 
 const NOTE: &str = "~note";
 
-/// The number of a space of the transaction's own.
+/// The number of a space that the transaction creates.
 fn own(number: u8) -> SpaceId {
     SpaceId::new(if number.is_multiple_of(2) { FAST } else { SLOW }, 10 + u32::from(number))
 }
 
-fn go_ahead(world: &mut World, txn: &mut Txn) -> bool {
-    let Some(going) = world.shard.to_go_ahead(txn, 0) else { return false };
-    let fresh = going.into_iter().filter(|space| !txn.is_ahead(*space));
-    let named: Vec<u8> = txn.ahead().iter().copied().chain(fresh).flat_map(|space| space.0.to_be_bytes()).collect();
-    let draft = world.shard.draft_ahead(txn, (T, NOTE.into()), &named).expect("there is something to go");
-    let (encoded, going) = draft.encode();
-    world.shard.go_ahead(txn, encoded, going).unwrap();
+fn submit_bulk_load(world: &mut World, txn: &mut Txn) -> bool {
+    let Some(batch) = world.shard.bulk_load_spaces(txn, 0) else { return false };
+    let fresh = batch.into_iter().filter(|space| !txn.is_bulk_loaded(*space));
+    let named: Vec<u8> =
+        txn.bulk_loaded_spaces().iter().copied().chain(fresh).flat_map(|space| space.0.to_be_bytes()).collect();
+    let draft = world.shard.draft_bulk_load(txn, (T, NOTE.into()), &named).expect("there is something to go");
+    let (encoded, batch) = draft.encode();
+    world.shard.submit_bulk_load(txn, encoded, batch).unwrap();
     true
 }
 
@@ -34,7 +35,7 @@ fn go_ahead(world: &mut World, txn: &mut Txn) -> bool {
 struct Model {
     /// Spaces that exist, and their rows.
     spaces: BTreeMap<SpaceId, BTreeMap<String, String>>,
-    /// Its writes to a table that others know.
+    /// The transaction's writes to a table that is visible to others.
     table: BTreeMap<String, Option<String>>,
 }
 
@@ -47,7 +48,7 @@ enum Step {
     Savepoint,
     RollbackTo,
     Statement,
-    Ahead,
+    BulkLoad,
     Other,
     Sync,
     Apply,
@@ -64,7 +65,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Savepoint),
         1 => Just(Step::RollbackTo),
         2 => Just(Step::Statement),
-        5 => Just(Step::Ahead),
+        5 => Just(Step::BulkLoad),
         2 => Just(Step::Other),
         2 => Just(Step::Sync),
         3 => Just(Step::Apply),
@@ -131,9 +132,9 @@ impl Run {
                 }
             }
             Step::Statement => world.next(txn),
-            Step::Ahead => {
+            Step::BulkLoad => {
                 world.shard.keep_progress(txn);
-                go_ahead(world, txn);
+                submit_bulk_load(world, txn);
             }
             Step::Other => {
                 self.others += 1;
@@ -167,9 +168,9 @@ impl Run {
                 let mut cursor = frozen.view.scan(*space, KeyRange::ALL, Direction::Forward).unwrap();
                 for row in &expected {
                     let entry = cursor.next().unwrap().expect("as many rows");
-                    assert_eq!(&format!("{}={}", text(entry.key), text(entry.value)), row, "{space:?} elsewhere");
+                    assert_eq!(&format!("{}={}", text(entry.key), text(entry.value)), row, "{space:?} in the view");
                 }
-                assert!(cursor.next().unwrap().is_none(), "{space:?} elsewhere");
+                assert!(cursor.next().unwrap().is_none(), "{space:?} in the view");
             }
         }
         for (key, value) in &model.table {
@@ -178,7 +179,7 @@ impl Run {
     }
 }
 
-/// What engines have that read the whole log: the spaces beside the two tables with their rows, and what the note names.
+/// Replays the whole log. Returns the rows of all spaces except the two tables, and the contents of the marker.
 fn recovered(world: &World) -> (BTreeMap<SpaceId, BTreeMap<String, String>>, BTreeSet<SpaceId>) {
     let (fast, slow) = (Arc::new(engines::in_memory()), Arc::new(engines::on_disk(true)));
     let mut then = World::bare(ShardConfig::default(), fast.clone(), slow.clone(), Persisted::default());
@@ -204,7 +205,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn rows_that_went_ahead_are_read_as_if_they_had_stayed(
+    fn a_transaction_reads_its_bulk_loaded_rows(
         steps in proptest::collection::vec(step(), 1..120),
         (level, run_ops_min, commits) in (0..3usize, prop_oneof![Just(1), Just(5), Just(4096)], any::<bool>()),
     ) {
@@ -238,35 +239,35 @@ proptest! {
 }
 
 #[test]
-fn nothing_goes_ahead_that_a_savepoint_may_take_back() {
+fn rows_that_a_savepoint_can_undo_are_not_bulk_loaded() {
     let mut world = World::new();
     let mut txn = world.rw(Isolation::Serializable);
     world.shard.create_space(&mut txn, own(0), SpaceOptions::default()).unwrap();
     let savepoint = world.shard.savepoint(&mut txn);
     world.shard.put_covered(&mut txn, own(0), b"a", b"1").unwrap();
-    assert!(!go_ahead(&mut world, &mut txn));
+    assert!(!submit_bulk_load(&mut world, &mut txn));
     world.shard.release(&mut txn, savepoint).unwrap();
-    assert!(go_ahead(&mut world, &mut txn));
+    assert!(submit_bulk_load(&mut world, &mut txn));
 }
 
 #[test]
-fn a_statement_whose_rows_went_ahead_does_not_begin_again() {
+fn a_statement_does_not_restart_after_a_bulk_load() {
     let mut world = World::new();
     let mut txn = world.rw(Isolation::ReadCommitted);
     world.shard.create_space(&mut txn, own(0), SpaceOptions::default()).unwrap();
     world.next(&mut txn);
     world.shard.put_covered(&mut txn, own(0), b"a", b"1").unwrap();
-    assert!(go_ahead(&mut world, &mut txn));
+    assert!(submit_bulk_load(&mut world, &mut txn));
     assert!(is_serialization(world.shard.restart_statement(&mut txn)));
 }
 
 #[test]
-fn a_prepared_transaction_keeps_what_went_ahead() {
+fn a_prepared_transaction_keeps_its_bulk_loaded_rows() {
     let mut world = World::new();
     let mut txn = world.rw(Isolation::Serializable);
     world.shard.create_space(&mut txn, own(1), SpaceOptions::default()).unwrap();
     world.shard.put_covered(&mut txn, own(1), b"a", b"1").unwrap();
-    assert!(go_ahead(&mut world, &mut txn));
+    assert!(submit_bulk_load(&mut world, &mut txn));
     let at = PreparedAt { space: T, key: b"!x".to_vec() };
     let draft = world.shard.draft_prepare(&mut txn, at.clone(), b"x".to_vec());
     world.shard.prepare(txn, draft.encode()).unwrap();
@@ -294,7 +295,7 @@ fn writes_follow_their_table_to_new_places() {
         let rows = ["a=1", "b=2", "c=1", "d=1"].map(str::to_owned);
         assert_eq!(world.all(&txn, own(1)), rows[..3 + part.len()]);
         assert_eq!(world.all(&txn, S), ["s=1", "t=1"]);
-        assert!(go_ahead(&mut world, &mut txn));
+        assert!(submit_bulk_load(&mut world, &mut txn));
         world.next(&mut txn);
         world.shard.put_covered(&mut txn, own(1), b"d", b"1").unwrap();
     }
