@@ -1,24 +1,24 @@
-//! Two runs of the same workload side by side: what changed, and what is noise.
+//! Comparison of two runs of the same workload.
 //!
-//! Where both runs measured the same peer, what is compared is our ratio to it, so that a slower machine or minute cancels
-//! out; otherwise the medians. A change counts only if it leaves the band that the spreads of both runs span.
+//! If both runs measured the same peer, the ratios to that peer are compared, which cancels differences in machine
+//! speed. Otherwise the medians are compared. A change is significant only if it exceeds the spread of both runs.
 
 use std::fmt::Write;
 
 use crate::run::{Better, Run, Series};
 use crate::stats;
 
-/// A change smaller than this is no change, however small the spreads were.
+/// Changes below this fraction count as noise, however small the spreads are.
 const BAND_LEAST: f64 = 0.05;
 
-/// What a change means.
+/// Classification of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Outside of the band, in the good direction.
+    /// A significant improvement.
     Better,
-    /// Outside of the band, in the bad direction.
+    /// A significant regression.
     Worse,
-    /// Inside of the band.
+    /// Within the noise band.
     Same,
 }
 
@@ -27,17 +27,17 @@ pub enum Verdict {
 pub struct Change {
     /// Case, subject and metric.
     pub what: String,
-    /// New divided by old: of the ratios to `peer`, or of the medians.
+    /// New value divided by old value, for the ratios to `peer` or else for the medians.
     pub factor: f64,
-    /// How far from 1 is noise.
+    /// The largest deviation from 1 that counts as noise.
     pub band: f64,
-    /// The peer that took the machine's drift out.
+    /// The peer used to normalize both runs.
     pub peer: Option<String>,
-    /// What it means.
+    /// Whether the change is significant.
     pub verdict: Verdict,
 }
 
-/// All series of ours that both runs have.
+/// Compares every Cairn series that occurs in both runs.
 pub fn compare(old: &Run, new: &Run) -> Vec<Change> {
     let ours = old.series.iter().filter(|series| !old.is_peer(&series.subject));
     ours.filter_map(|before| Some(change(old, new, before, new.beside(before, &before.subject)?))).collect()
@@ -74,7 +74,7 @@ fn verdict(factor: f64, band: f64, better: Better) -> Verdict {
     }
 }
 
-/// The comparison as text: what changed first, then how many did not.
+/// Formats the significant changes, followed by the number of unchanged figures.
 pub fn text(changes: &[Change]) -> String {
     let mut text = String::new();
     for (verdict, name) in [(Verdict::Worse, "worse"), (Verdict::Better, "better")] {

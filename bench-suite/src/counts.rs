@@ -1,20 +1,19 @@
-//! Instructions and allocations per operation: what a busy machine cannot change.
+//! Instruction and allocation counts per operation, which do not depend on machine load.
 //!
 //! ```text
 //!   bench-suite engines --using memtx,vinyl
-//!      |  after all times, once per subject:
+//!      |  after the timed rounds, once per subject:
 //!      +--> valgrind --tool=callgrind  bench-suite engines --using memtx,vinyl --counted vinyl
-//!                 |                        does one small round, prints its stretches as JSON
-//!                 +--> out.1, out.2, ...   a count for each stretch
+//!                 |                        runs one small round and prints its sections as JSON
+//!                 +--> out.1, out.2, ...   one instruction count per section
 //! ```
 //!
-//! | metric | meaning |
-//! |---|---|
-//! | `NAME instructions` | per operation, of the whole process: background threads of a store are in it, and the workload's own loop (random numbers and keys, some dozens) is in it for every subject |
-//! | `NAME allocations` | requests for memory per operation by the thread that works, through Rust's allocator: what a store in C or C++ asks for is not seen |
+//! - `NAME instructions` covers the whole process. It includes a store's background threads and, for every subject, a
+//!   few dozen instructions of the workload's own loop.
+//! - `NAME allocations` counts the worker thread's calls to Rust's allocator. Allocations in C or C++ are not seen.
 //!
-//! callgrind makes programs about fifty times slower, so rounds are small, and their size stands in the case. Without
-//! valgrind allocations are counted alone, and a note says so.
+//! callgrind slows programs down about fifty times, so counted rounds are small and the case records their size.
+//! Without valgrind only allocations are counted, and the result has a note.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -30,12 +29,12 @@ use crate::run::{Metric, Run, Subject};
 const INSTRUCTIONS: &str = "instructions";
 const ALLOCATIONS: &str = "allocations";
 
-/// Whether a metric of this name was counted here.
+/// Returns whether this module produces the metric.
 pub(crate) fn is_count(metric: &str) -> bool {
     [INSTRUCTIONS, ALLOCATIONS].iter().any(|what| metric.ends_with(what))
 }
 
-/// What a child counted in one case.
+/// The counts of one case, as reported by a child process.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Counted {
     case: Vec<(String, String)>,
@@ -43,7 +42,7 @@ pub struct Counted {
 }
 
 impl Counted {
-    /// What a meter that counts has found in a case.
+    /// Takes the counts of `case` from a counting meter.
     pub fn of(case: &[(String, String)], meter: Meter) -> Self {
         let stretches = match meter {
             Meter::Counting(stretches) => stretches,
@@ -53,12 +52,12 @@ impl Counted {
     }
 }
 
-/// Prints what this process, a child, has counted.
+/// Prints the counts for the parent process to read.
 pub fn tell(counted: &[Counted]) {
     println!("{}", serde_json::to_string(counted).expect("counts are plain data"));
 }
 
-/// Of all that a child could count, what its `--counted` names.
+/// Returns the entry that `--counted` names.
 pub(crate) fn named<'e, E>(
     entries: &'e [E],
     subject: impl Fn(&E) -> &Subject,
@@ -68,9 +67,9 @@ pub(crate) fn named<'e, E>(
     found.ok_or_else(|| BenchError::Missing("a subject of this name".to_owned()))
 }
 
-/// Runs this program once more for each subject of `run`, with the same options and `--counted SUBJECT` behind them, and
-/// adds what it counted; nothing if it would count over no rows. `directory` takes callgrind's files. What fails is a note: the
-/// times are measured already.
+/// Runs this program again for each subject of `run`, with `--counted SUBJECT` appended, and adds the counts to `run`.
+/// Does nothing if `rows` is 0. callgrind writes its files into `directory`. A failure only adds a note, so that the
+/// timed results are kept.
 ///
 /// # Errors
 /// If the hook fails.
@@ -121,7 +120,7 @@ fn metric(stretch: &Stretch, what: &str) -> Metric {
     Metric::lower(&format!("{} {what}", stretch.name))
 }
 
-/// This program on one subject, under callgrind if there is a place for its files.
+/// Runs this program for one subject, under callgrind if `files` gives an output path.
 fn child(subject: &str, files: Option<&std::path::PathBuf>) -> Result<Vec<Counted>, BenchError> {
     let own = std::env::current_exe()
         .map_err(|source| BenchError::Io { context: "find this program's file".to_owned(), source })?;
@@ -138,7 +137,7 @@ fn child(subject: &str, files: Option<&std::path::PathBuf>) -> Result<Vec<Counte
     serde_json::from_str(&text).map_err(|_| BenchError::parse("counts", &text))
 }
 
-/// All instructions of one of callgrind's files.
+/// Returns the total instruction count of a callgrind output file.
 fn total(file: &Path) -> Result<f64, BenchError> {
     let text = std::fs::read_to_string(file).map_err(BenchError::io("read", file))?;
     let line = text.lines().find_map(|line| line.strip_prefix("totals: "));

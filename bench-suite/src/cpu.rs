@@ -1,8 +1,8 @@
-//! CPU time of one thread: what a busy machine disturbs least.
+//! Per-thread CPU time, which is less sensitive to machine load than wall time.
 
 use std::time::Instant;
 
-/// Measures what the calling thread does.
+/// A CPU time stopwatch for the calling thread.
 #[derive(Debug)]
 pub struct ThreadClock {
     wall: Instant,
@@ -10,13 +10,13 @@ pub struct ThreadClock {
 }
 
 impl ThreadClock {
-    /// Starts now.
+    /// Starts the stopwatch.
     pub fn start() -> Self {
         Self { wall: Instant::now(), cpu: spent() }
     }
 
-    /// Nanoseconds of CPU that this thread has used since the start, waiting for memory included and waiting for a
-    /// processor not; of wall time where the system does not tell.
+    /// Returns the nanoseconds of CPU time since the start. Memory stalls count; time in the run queue does not. Falls
+    /// back to wall time if the kernel has no `schedstat`.
     pub fn nanos(&self) -> f64 {
         match (self.cpu, spent()) {
             (Some(before), Some(now)) => (now - before) as f64,
@@ -25,9 +25,9 @@ impl ThreadClock {
     }
 }
 
-/// Nanoseconds that this thread has run.
+/// Returns the calling thread's total CPU time in nanoseconds.
 fn spent() -> Option<u64> {
-    // The kernel brings the figure up to date when the thread is scheduled, and else at its ticks, 4 ms apart.
+    // The kernel updates the counter only on a context switch or a timer tick (every 4 ms), so force a switch.
     std::thread::yield_now();
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     text.split_whitespace().next()?.parse().ok()

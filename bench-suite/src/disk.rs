@@ -1,4 +1,4 @@
-//! The disk under a directory: its kind, its rate of syncs, how often it was flushed.
+//! Properties of the disk under a directory: file system, sync rate and I/O counters.
 
 use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::fs::MetadataExt;
@@ -11,10 +11,10 @@ use crate::error::{BenchError, output};
 /// How long [`syncs_per_second`] measures.
 const PROBE: Duration = Duration::from_millis(500);
 const PROBE_BYTES: usize = 4096;
-/// The probe's file stays this large, so that no sync changes its length.
+/// The probe file is preallocated to this size, so that no sync has to update its length.
 const PROBE_FILE_BYTES: usize = 4 << 20;
 
-/// The file system that holds `directory`, as `ext4 (rw,relatime)`.
+/// Returns the file system of `directory`, for example `ext4 (rw,relatime)`.
 pub fn file_system(directory: &Path) -> String {
     let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
     let path = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
@@ -26,7 +26,7 @@ pub fn file_system(directory: &Path) -> String {
     mounted.max_by_key(|(length, _)| *length).map_or_else(|| "unknown".to_owned(), |(_, text)| text)
 }
 
-/// How often this disk can write 4 KiB and sync, one after the other, in a file whose size does not change.
+/// Measures the rate of sequential 4 KiB writes, each followed by `fdatasync`, in a preallocated file.
 ///
 /// # Errors
 /// If the probe's file cannot be written.
@@ -45,8 +45,7 @@ pub fn syncs_per_second(directory: &Path) -> io::Result<f64> {
     Ok(syncs as f64 / begun.elapsed().as_secs_f64())
 }
 
-/// Has everything written that is waiting to be: what the subject before left in the system's memory would otherwise be written
-/// beside the next one's commits.
+/// Flushes all dirty pages, so that writeback of the previous subject's data does not delay the next one's commits.
 ///
 /// # Errors
 /// If the disk fails.
@@ -54,7 +53,7 @@ pub fn settle() -> Result<(), BenchError> {
     output(&mut Command::new("sync")).map(|_| ())
 }
 
-/// What the disk under a directory has done since the system started, whoever asked for it.
+/// Cumulative I/O counters of a block device, for all processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Done {
     /// Bytes written.
@@ -63,14 +62,14 @@ pub struct Done {
     pub flushes: u64,
 }
 
-/// The counters of the disk under `directory`. `None` where the system does not count (before Linux 5.5, or no block
-/// device). `/proc/PID/io` would tell processes apart, but counts whole page-cache folios where a block was written.
+/// Returns the counters of the disk under `directory`, or `None` before Linux 5.5 or without a block device.
+/// `/proc/PID/io` would separate processes, but it counts a whole page-cache folio for each block written.
 pub fn done(directory: &Path) -> Option<Done> {
     const SECTORS_WRITTEN: usize = 6;
     const FLUSHES: usize = 15;
     const SECTOR_BYTES: u64 = 512;
     let device = std::fs::metadata(directory).ok()?.dev();
-    // The layout of Linux's device numbers, as user space sees them.
+    // Linux's user-space encoding of device numbers.
     let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xfff00));
     let entry = Path::new("/sys/dev/block").join(format!("{major}:{minor}")).canonicalize().ok()?;
     // Flushes are counted for the whole disk, not for its partitions.
@@ -90,7 +89,7 @@ mod tests {
         let before = done(directory.path());
         let rate = syncs_per_second(directory.path()).expect("it can be written");
         assert!(rate > 1.0, "{rate}");
-        // tmpfs has no device and syncs nothing.
+        // tmpfs has no block device and therefore no counters.
         if let (Some(before), Some(after)) = (before, done(directory.path())) {
             assert!(after.flushes > before.flushes);
             assert!(after.bytes_written > before.bytes_written);

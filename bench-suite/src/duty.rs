@@ -1,18 +1,20 @@
-//! Write skew, in the form of a pair of doctors: one of two goes off duty if both are on, and comes back if one or none is. Each
-//! transaction keeps somebody on duty; two that do not see each other may leave nobody (Cahill, Röhm, Fekete, "Serializable
-//! Isolation for Snapshot Databases", SIGMOD 2008).
+//! Write skew workload with pairs of doctors on call (Cahill, Röhm, Fekete, "Serializable Isolation for Snapshot
+//! Databases", SIGMOD 2008).
+//!
+//! A doctor goes off duty if both are on duty, and otherwise goes on duty. Each transaction alone leaves one doctor on
+//! duty, but two concurrent transactions below SERIALIZABLE can leave none.
 
-/// Few pairs, so that transactions meet.
+/// Number of pairs. It is small so that transactions conflict.
 pub const PAIRS: u32 = 16;
 
-/// How many of a pair are on duty. Every SQL database of the suite takes this and the texts of [`Change`].
+/// Counts the doctors of a pair who are on duty. All SQL subjects use this query and those of [`Change`].
 pub const ON_DUTY: &str = "SELECT sum(on_duty) FROM duty WHERE pair = $1";
 
-/// How often nobody was found on duty, and where nobody is now.
+/// Counts anomalies: those that transactions recorded, plus the pairs that currently have no doctor on duty.
 pub const SKEWS: &str = "select cast((select sum(seen) from duty) as bigint) \
     + (select count(*) from (select pair from duty group by pair having sum(on_duty) = 0) as nobody)";
 
-/// The table, with both of every pair on duty.
+/// Returns the statements that create the table with all doctors on duty.
 pub fn tables() -> [String; 2] {
     let rows: Vec<String> =
         (1..=PAIRS).flat_map(|pair| (0..2).map(move |side| format!("({pair}, {side}, 1, 0)"))).collect();
@@ -23,19 +25,19 @@ pub fn tables() -> [String; 2] {
     ]
 }
 
-/// What a transaction does.
+/// The update that a transaction makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Its side goes off duty.
+    /// The doctor goes off duty.
     GoOff,
-    /// Its side comes back.
+    /// The doctor goes on duty.
     ComeOn,
-    /// Its side comes back, and it is written down that nobody was there.
+    /// The doctor goes on duty and records that the pair had no doctor on duty.
     ComeOnAlone,
 }
 
 impl Change {
-    /// A name for its statement.
+    /// Returns the name of the prepared statement.
     pub const fn name(self) -> &'static str {
         match self {
             Self::GoOff => "go off",
@@ -44,7 +46,7 @@ impl Change {
         }
     }
 
-    /// Its statement; the pair and the side are its parameters.
+    /// Returns the statement. Its parameters are the pair and the side.
     pub const fn sql(self) -> &'static str {
         match self {
             Self::GoOff => "UPDATE duty SET on_duty = 0 WHERE pair = $1 AND side = $2",
@@ -53,7 +55,7 @@ impl Change {
         }
     }
 
-    /// By how many of the pair are on duty.
+    /// Chooses the update from the number of doctors on duty.
     pub fn decide(on_duty: i64) -> Self {
         match on_duty {
             2.. => Self::GoOff,

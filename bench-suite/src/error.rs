@@ -1,68 +1,68 @@
-//! Why a measurement could not be made.
+//! The suite's error type, and running external programs.
 
 use std::io;
 use std::path::Path;
 use std::process::Command;
 
-/// A measurement, or the reading of one, failed.
+/// A failure to take a measurement or to read a result.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
-    /// The operating system refused.
+    /// An operating system error.
     #[error("cannot {context}: {source}")]
     Io {
-        /// Verb and object.
+        /// The failed action, as a verb and an object.
         context: String,
-        /// The system's answer.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// A program ended with an error.
+    /// An external program failed.
     #[error("{program} failed: {output}")]
     Program {
-        /// Its name.
+        /// The program's name.
         program: String,
-        /// What it wrote.
+        /// The program's output.
         output: String,
     },
-    /// Text that should have been there is not.
+    /// Expected content is missing from a text.
     #[error("cannot read {what} in: {text}")]
     Parse {
-        /// What was looked for.
+        /// The expected content.
         what: String,
-        /// Where.
+        /// The text that was searched.
         text: String,
     },
-    /// A result file is not one of ours.
+    /// A result file is malformed.
     #[error("{file} is no result of this suite: {source}")]
     Result {
-        /// The file.
+        /// The file's path.
         file: String,
-        /// What is wrong with it.
+        /// The parse error.
         #[source]
         source: serde_json::Error,
     },
-    /// Something needed is not installed.
+    /// A required program or feature is not installed.
     #[error("{0} is not installed")]
     Missing(String),
 }
 
 impl BenchError {
-    /// Makes an error of one of the system's: `map_err(BenchError::io("open", path))`.
+    /// Returns a function that wraps an I/O error: `map_err(BenchError::io("open", path))`.
     pub fn io(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let context = format!("{verb} {}", path.display());
         move |source| Self::Io { context, source }
     }
 
-    /// Text that could not be understood, shortened.
+    /// Creates a parse error, truncating `text`.
     pub fn parse(what: &str, text: &str) -> Self {
         Self::Parse { what: what.to_owned(), text: text.chars().take(400).collect() }
     }
 }
 
-/// Runs a program to its end and returns its standard output.
+/// Runs a program to completion and returns its standard output.
 ///
 /// # Errors
-/// If it cannot be started, or ends with another code than 0.
+/// If the program cannot be started or exits with a nonzero status.
 pub fn output(command: &mut Command) -> Result<String, BenchError> {
     let program = command.get_program().to_string_lossy().into_owned();
     let output = command.output().map_err(|source| match source.kind() {

@@ -1,4 +1,4 @@
-//! A command of the user's around each case: to keep the machine quiet while it is measured, to watch it, to drop caches.
+//! The `--hook` command, which runs before and after each case, for example to pause other work or drop caches.
 
 use std::process::Command;
 
@@ -9,15 +9,15 @@ use crate::error::{BenchError, output};
 pub struct Hook(Option<String>);
 
 impl Hook {
-    /// The hook, if there is one.
+    /// Creates a hook that runs `command`, or does nothing for `None`.
     pub fn new(command: Option<String>) -> Self {
         Self(command)
     }
 
-    /// Does `work` between the two calls. The second call comes also when the work fails.
+    /// Runs `work` between the two calls. The second call is made even if `work` fails.
     ///
     /// # Errors
-    /// What `work` says; or the hook failed.
+    /// If `work` or the hook fails.
     pub fn around<T>(&self, work: impl FnOnce() -> Result<T, BenchError>) -> Result<T, BenchError> {
         self.call("begin")?;
         let result = work();

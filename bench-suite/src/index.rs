@@ -1,17 +1,16 @@
-//! Ordered indexes in memory: points, scans and memory per key.
+//! In-memory ordered indexes: point operations, scans and memory per key.
 //!
-//! A subject is anything behind [`Index`]. In each round each subject, in turns, is built from nothing with the keys in
-//! random order, read, scanned, read by two threads, and emptied. Calls are bound statically: no subject pays for a virtual
-//! call.
+//! A subject implements [`Index`]. In each round, every subject is built from keys in random order, read, scanned, read
+//! by two threads, and emptied. Calls use static dispatch, so no subject pays for a virtual call.
 //!
 //! | metric | meaning |
 //! |---|---|
-//! | `get ns`, `insert ns`, `delete ns` | CPU time of the working thread per key, keys in random order |
-//! | `scan ns`, `scan back ns` | per row of scans of 100 from a random key on |
-//! | `get ns, 2 threads` | wall time until two threads have read half of the keys each, per key |
-//! | `bytes per key` | what the index asked of the allocator and has not given back |
-//! | `nodes, bytes per key` | the same without rows, for a subject that keeps rows of its own beside the index's nodes: what others spend to lead to a word |
-//! | `get instructions`, `get allocations`, ... | [`crate::counts`] |
+//! | `get ns`, `insert ns`, `delete ns` | CPU time of the worker thread per key, with keys in random order |
+//! | `scan ns`, `scan back ns` | scans of 100 rows from a random key, per row |
+//! | `get ns, 2 threads` | wall time per key while two threads each read half of the keys |
+//! | `bytes per key` | live bytes that the index has allocated |
+//! | `nodes, bytes per key` | the same without separately stored rows, to compare with indexes that store a word |
+//! | `get instructions`, `get allocations`, ... | see [`crate::counts`] |
 
 use std::hint::black_box;
 use std::path::Path;
@@ -31,22 +30,22 @@ use crate::meter::{Clock, Meter};
 use crate::progress::Progress;
 use crate::run::{Metric, Run, Subject};
 
-/// Rows of one scan.
+/// Number of rows per scan.
 const SCAN_ROWS: usize = 100;
 
-/// An ordered map from byte keys to one word, to be read while it is shared.
+/// An ordered map from byte keys to 64-bit values that supports concurrent readers.
 pub trait Index: Sync {
-    /// Puts a value under a key that is not there.
+    /// Inserts a key that does not exist yet.
     fn insert(&mut self, key: &[u8], value: u64);
-    /// The value under a key.
+    /// Returns the value of a key.
     fn get(&self, key: &[u8]) -> Option<u64>;
-    /// Takes a key out and says whether it was there.
+    /// Removes a key. Returns whether it existed.
     fn remove(&mut self, key: &[u8]) -> bool;
-    /// Visits up to `rows` rows from `from` on in a direction. Returns how many there were and the sum of their values,
-    /// wrapping; `None` if it cannot go that way.
+    /// Scans up to `rows` rows starting at `from`. Returns their number and the wrapping sum of their values, or `None`
+    /// if the index does not support the direction.
     fn scan(&self, from: &[u8], rows: usize, direction: Direction) -> Option<(usize, u64)>;
-    /// Bytes of its own row for this key: key, value, and whatever else belongs to a row and not to an index. 0 for an index
-    /// that keeps the value in its nodes.
+    /// Returns the size of the separately stored row for `key`, including key, value and row header. Returns 0 if the
+    /// index stores values in its nodes.
     fn row_bytes(&self, _key: &[u8]) -> usize {
         0
     }
@@ -55,37 +54,37 @@ pub trait Index: Sync {
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Shapes of keys.
+    /// Key distributions.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "dense,sparse,composite,url,email")]
     pub keys: Vec<KeyKind>,
-    /// How many.
+    /// Numbers of keys.
     #[arg(long, value_delimiter = ',', default_value = "1000000")]
     pub counts: Vec<usize>,
-    /// Rounds, one sample each.
+    /// Number of rounds; each takes one sample.
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
-    /// Seed of the keys.
+    /// Random seed for the keys.
     #[arg(long, default_value_t = 42)]
     pub seed: u64,
-    /// Count instructions and allocations with so many keys; 0 for not at all.
+    /// Number of keys for counting instructions and allocations; 0 disables counting.
     #[arg(long, default_value_t = 20_000)]
     pub counted_keys: usize,
-    /// Only count, this subject: how the suite calls itself.
+    /// Only count for this subject. The suite passes this option to its child processes.
     #[arg(long, hide = true)]
     pub counted: Option<String>,
 }
 
-/// Somebody to measure: a name, and a function that measures one round.
+/// An index to measure.
 pub struct Entry {
     /// Name and version.
     pub subject: Subject,
-    /// Which keys it takes.
+    /// Returns whether the index supports a kind of key.
     pub takes: fn(KeyKind) -> bool,
     /// Measures one round.
     pub round: fn(&Work<'_>, &mut Meter),
 }
 
-/// What one round works on.
+/// The keys of one round.
 #[derive(Debug)]
 pub struct Work<'a> {
     keys: &'a [Vec<u8>],
@@ -93,14 +92,14 @@ pub struct Work<'a> {
 }
 
 impl Work<'_> {
-    /// The width of all keys, if they have the same.
+    /// Returns the key length if all keys have the same length.
     pub fn key_width(&self) -> Option<usize> {
         let width = self.keys.first()?.len();
         self.keys.iter().all(|key| key.len() == width).then_some(width)
     }
 }
 
-/// Runs all subjects over all shapes and counts. The program's allocator has to be the testkit's counting one.
+/// Measures all subjects with all key kinds and counts. The program must use the testkit's counting allocator.
 ///
 /// # Errors
 /// If the hook fails.
@@ -140,7 +139,7 @@ pub fn measure(
     counts::measure(options.counted_keys as u64, hook, run, directory)
 }
 
-/// Counts for the subject that `options` name, in a process of its own.
+/// Counts instructions and allocations for the subject in `options.counted`. Runs in a child process.
 ///
 /// # Errors
 /// If there is no such subject.
@@ -160,10 +159,10 @@ fn case(kind: KeyKind, count: usize) -> [(String, String); 2] {
     [("keys".to_owned(), kind.name().to_owned()), ("count".to_owned(), count.to_string())]
 }
 
-/// The keys in the order of their insertion, and in the order of looking them up.
+/// Returns the keys in insertion order and in lookup order.
 ///
-/// Both are copies, which lie in memory in the order in which they are made, and so in that of their use: whoever asks an index
-/// has just made or received the key. Keys that come from memory one by one cost more than the get of a small index.
+/// Both lists are fresh copies, so the keys lie in memory in the order of their use. A real caller has just built or
+/// received its key, and a cache miss on the key would cost more than a lookup in a small index.
 fn keys_and_probes(kind: KeyKind, count: usize, seed: u64) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
     let mut drawn = kind.keys(count, seed);
     let keys = drawn.clone();
@@ -172,7 +171,7 @@ fn keys_and_probes(kind: KeyKind, count: usize, seed: u64) -> (Vec<Vec<u8>>, Vec
     (keys, probes)
 }
 
-/// One round of one subject.
+/// Measures one round of one subject.
 pub fn round<I: Index>(make: impl FnOnce() -> I, work: &Work<'_>, meter: &mut Meter) {
     let count = work.keys.len() as u64;
     let before = allocator::bytes_in_use();
@@ -215,7 +214,7 @@ fn look_up<I: Index>(index: &I, probes: &[Vec<u8>]) {
     }
 }
 
-/// Nanoseconds of wall time until two threads have looked up half of the keys each.
+/// Returns the wall time in nanoseconds that two threads need to look up half of the keys each.
 fn look_up_by_two<I: Index>(index: &I, probes: &[Vec<u8>]) -> f64 {
     let (first, second) = probes.split_at(probes.len() / 2);
     let begun = Instant::now();
@@ -226,12 +225,12 @@ fn look_up_by_two<I: Index>(index: &I, probes: &[Vec<u8>]) -> f64 {
     begun.elapsed().as_nanos() as f64
 }
 
-/// Whether scans from these keys find them: a subject that cannot go that way gets no figure for it.
+/// Returns whether the index supports scans in `direction`. If not, it gets no figure for them.
 fn can_scan<I: Index>(index: &I, starts: &[Vec<u8>], direction: Direction) -> bool {
     starts.iter().take(1).all(|key| index.scan(key, 1, direction).is_some_and(|(seen, _)| seen == 1))
 }
 
-/// Scans from these keys on; how many rows they saw.
+/// Scans from each start key and returns the total number of rows.
 fn scan<I: Index>(index: &I, starts: &[Vec<u8>], direction: Direction) -> u64 {
     let mut rows = 0;
     for key in starts {

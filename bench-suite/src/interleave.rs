@@ -1,12 +1,11 @@
-//! The order of subjects: in turns, so that a slow minute of the machine hits all alike, and so that nobody always follows the
-//! same one.
+//! Interleaved measurement order, so that a slow period of the machine affects all subjects equally.
 //!
-//! Whoever comes next finds what the subject before left behind: a disk that still gives up its blocks, memory in pieces. Were
-//! the order only rotated, each would inherit that from one and the same predecessor in all rounds. So rounds go through the rows
-//! of a design balanced for such carry-over (E. J. Williams, 1949): a zigzag that is moved on, each row followed by its mirror
-//! image. Over `2 * subjects` rounds everybody is twice at each place, and follows everybody else equally often.
+//! A subject inherits the state that its predecessor left, such as pending disk discards or fragmented memory. With
+//! simple rotation it would have the same predecessor in every round. The order therefore follows a design that
+//! balances carry-over effects (E. J. Williams, 1949): a shifted zigzag, with each row followed by its reverse. Over `2
+//! * subjects` rounds, each subject takes each position twice and follows every other subject equally often.
 
-/// Which subject is measured at which place of a round: `order(4, 0)` is `[0, 1, 3, 2]`, and `order(4, 1)` the same backwards.
+/// Returns the order of the subjects in a round: `order(4, 0)` is `[0, 1, 3, 2]`, and `order(4, 1)` is its reverse.
 pub fn order(subjects: usize, round: usize) -> impl Iterator<Item = usize> {
     let backwards = !round.is_multiple_of(2);
     (0..subjects).map(move |place| {

@@ -1,4 +1,4 @@
-//! Keys to measure with: the shapes that tables really have.
+//! Key distributions that resemble those of real tables.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -6,14 +6,14 @@ use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
 use clap::ValueEnum;
 
-/// A shape of keys.
+/// A key distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum KeyKind {
     /// 0, 1, 2, ... as 8 bytes, big-endian: a serial primary key.
     Dense,
-    /// Random 8 bytes: a hash, a random id.
+    /// Random 8 bytes: a hash or random identifier.
     Sparse,
-    /// 24 bytes of three numbers, as TPC-C's customer has: 10 districts per tenant, 3,000 ids per district.
+    /// Three 8-byte numbers, like TPC-C's customer key: 10 districts per tenant, 3,000 ids per district.
     Composite,
     /// URLs of 30 to 80 bytes over 200 hosts.
     Url,
@@ -29,7 +29,7 @@ const SECTIONS: [&str; 6] = ["item", "article/archive", "user/profile", "search/
 const NAMES: [&str; 8] = ["anna", "bertrand", "carla", "dmitri", "eleonora", "farid", "grace", "hiroshi"];
 
 impl KeyKind {
-    /// As it stands in cases.
+    /// Returns the name used in result cases.
     pub fn name(self) -> &'static str {
         match self {
             Self::Dense => "dense",
@@ -40,12 +40,12 @@ impl KeyKind {
         }
     }
 
-    /// Whether every key is 8 bytes.
+    /// Returns whether all keys have 8 bytes.
     pub fn is_word(self) -> bool {
         matches!(self, Self::Dense | Self::Sparse)
     }
 
-    /// `count` different keys in random order.
+    /// Returns `count` distinct keys in random order.
     pub fn keys(self, count: usize, seed: u64) -> Vec<Vec<u8>> {
         let mut rng = SimRng::new(seed);
         let mut keys: Vec<Vec<u8>> = (0..count as u64).map(|n| self.key(n, &mut rng)).collect();
@@ -73,15 +73,15 @@ impl KeyKind {
     }
 }
 
-/// A number from which on no run has used a key before: clients run for milliseconds and insert fewer rows than a million in
-/// each. A clock that stands before 1970 counts as standing there.
+/// Returns the start of a key range that no earlier run has used. This assumes that clients insert fewer than a million
+/// rows per millisecond. A clock set before 1970 is treated as 1970.
 pub(crate) fn never_used() -> u64 {
     const KEYS_PER_MILLISECOND: u64 = 1_000_000;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.as_millis() as u64 * KEYS_PER_MILLISECOND
 }
 
-/// The same items in another random order.
+/// Shuffles `items` in place.
 pub fn shuffle<T>(items: &mut [T], rng: &mut SimRng) {
     for n in (1..items.len()).rev() {
         items.swap(n, rng.below(n as u64 + 1) as usize);

@@ -1,30 +1,32 @@
-//! # cairn-bench-suite: every claim a ratio measured in one run
+//! # cairn-bench-suite: benchmarks of Cairn against other systems
 //!
-//! Workloads, statistics and reports that compare Cairn's engines, log and whole server with the peers that engineers
-//! would name. Every figure is a ratio to a peer of the same run, on the same disk, a moment before or after.
+//! Workloads, statistics and reports for Cairn's engines, WAL and server. Cairn and its *peers* (the systems it is
+//! compared with) are the *subjects* of a run. All subjects are measured in the same run and on the same disk.
 //!
 //! ```text
-//!   case (script, clients, ...)      round 1   A B C     round 2   B C A     round 3   C A B        A, B, C: subjects
-//!                                        |                  |                  |
-//!                                        +------ one sample per metric and round, ratios round by round ------+
-//!                                                                                                             |
-//!   Run: machine, commit, dirty state, seed, options, series of samples  ---> JSON ---> table, HTML, compare <-+
+//!   case (script, clients, ...)     round 1: A B C     round 2: C B A     round 3: B C A
+//!                                          |                  |                  |
+//!                                          +---- one sample per metric and round +
+//!                                                             |
+//!   Run: machine, commit, seed, options, samples  --->  JSON  --->  table, HTML, comparison
 //! ```
 //!
-//! **What it promises**
-//! - Subjects run in turns, in an order that is balanced, so that a slow minute of the machine hits all alike ([`interleave`]).
-//! - A figure is the median of the rounds, with its spread beside it ([`stats`]). A ratio is the median of the rounds' own
-//!   ratios. No warm-up round is removed, no outlier, no row where Cairn loses. Only samples during which the host of a virtual
-//!   machine took its processors away are measured again, and counted ([`steal`]).
-//! - Counts that noise touches little (CPU, bytes written, disk flushes, system calls per operation) or not at all
-//!   (instructions and allocations, [`counts`]) stand beside times.
-//! - The result says where it was measured ([`machine`]) and is a plain JSON file ([`run`]).
+//! **Invariants**
+//! - Subjects are interleaved in a balanced order, so a slow period affects all of them ([`interleave`]).
+//! - A figure is the median of its rounds, shown with its spread ([`stats`]). A ratio is the median of the per-round
+//!   ratios. Outliers and cases where Cairn loses are kept. Only samples with CPU steal are repeated, and the result
+//!   counts them ([`steal`]).
+//! - Times are accompanied by counts that depend less on load: CPU time, bytes written, flushes, system calls,
+//!   instructions and allocations ([`counts`]).
+//! - A result is a JSON file ([`run`]) that records the machine and the commit ([`machine`]).
+//! - The suite starts its own servers on free ports and temporary directories ([`server`]). A peer that is not
+//!   installed is skipped with a note. Competing libraries are linked only by `bench-suite/peers`.
 //!
-//! **Who is measured.** Programs (servers) are started by the suite itself on free ports and temporary directories
-//! ([`server`]); a program that is not installed is left out with a note in the result. Libraries that compete with our
-//! crates are linked by one other crate only, `bench-suite/peers`, which no ordinary build compiles.
+//! The commands in `scenario` measure Cairn's operational behaviour, such as failover. They print their figures and
+//! write no result file.
 //!
-//! **What is missing**: see `bench-suite/README.md`.
+//! Reading order: [`run`], [`session`], [`server`], then a workload such as [`pgbench`], then [`report`].
+//! `bench-suite/README.md` lists the commands and their limits.
 
 #[cfg(feature = "clients")]
 pub mod beside;

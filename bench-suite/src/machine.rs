@@ -1,4 +1,4 @@
-//! Where a run was measured: without it no figure means anything.
+//! Description of the machine and source tree on which a run was measured.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ use crate::error::output;
 pub struct Machine {
     /// Processor model.
     pub cpu: String,
-    /// Processors that the system shows.
+    /// Number of available CPUs.
     pub processors: usize,
     /// RAM, in bytes.
     pub memory_bytes: u64,
@@ -21,11 +21,11 @@ pub struct Machine {
     pub kernel: String,
     /// File system and mount options of the directory that servers wrote to.
     pub disk: String,
-    /// Write and `fdatasync` of 4 KiB in a loop on that disk, per second, before the run.
+    /// Rate of 4 KiB writes with `fdatasync` on that disk, measured before the run.
     pub syncs_per_second: f64,
-    /// Load average over one minute when the run began: what else ran.
+    /// One-minute load average at the start of the run.
     pub load_before: f64,
-    /// The same when it ended.
+    /// One-minute load average at the end of the run.
     pub load_after: f64,
     /// Commit of the source tree.
     pub commit: String,
@@ -34,7 +34,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Looks at this machine. `directory` is where servers will write.
+    /// Describes this machine. `directory` is where the servers will write.
     pub fn look(directory: &Path) -> Self {
         let git = |arguments: &[&str]| output(Command::new("git").args(arguments)).unwrap_or_default();
         Self {
@@ -51,7 +51,7 @@ impl Machine {
         }
     }
 
-    /// One line for tables.
+    /// Returns a one-line description for reports.
     pub fn summary(&self) -> String {
         let gib = self.memory_bytes as f64 / f64::from(1 << 30);
         let dirty = if self.dirty { ", with changes" } else { "" };
@@ -69,7 +69,7 @@ impl Machine {
     }
 }
 
-/// Load average over one minute; 0 where the system does not tell.
+/// Returns the one-minute load average, or 0 if it is unavailable.
 pub fn load() -> f64 {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split_whitespace().next().and_then(|word| word.parse().ok()).unwrap_or(0.0)
@@ -81,7 +81,7 @@ fn processor() -> String {
     line.map_or_else(|| "unknown".to_owned(), |rest| rest.trim_start_matches([' ', '\t', ':']).to_owned())
 }
 
-/// The machine's memory in bytes; 0 where the system does not say.
+/// Returns the machine's memory in bytes, or 0 if it is unavailable.
 pub(crate) fn memory_bytes() -> u64 {
     let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));

@@ -1,28 +1,10 @@
-//! # bench-suite: the command line
+//! The `bench-suite` command line. `bench-suite --help` lists the commands.
 //!
-//! ```text
-//! bench-suite pgbench [options]         whole servers, pgbench's built-in scripts
-//! bench-suite log [options]             the write-ahead log beside a bare loop of write and sync
-//! bench-suite engines --using a,b       engines beside each other and beside the stores beneath them
-//! bench-suite tpcc [options]            whole servers, TPC-C's five transactions, checked afterwards
-//! bench-suite tpch-data DIRECTORY       TPC-H's tables as files
-//! bench-suite tpch --data DIRECTORY     whole servers, TPC-H's queries, answers compared
-//! bench-suite tpcds --data DIRECTORY    the same with TPC-DS's
-//! bench-suite clickbench --definition DIRECTORY   the same with ClickBench's
-//! bench-suite beside --data DIRECTORY   what reports and short transactions cost each other
-//! bench-suite recovery [options]        what a crash costs: kill, start, first answer
-//! bench-suite show FILE [--metrics ..]  the table of a result again
-//! bench-suite report FILE... -o X.html  a page with plots that opens from disk
-//! bench-suite figures README.md         makes the tables in a document anew from the results that it names
-//! bench-suite compare OLD NEW           what changed between two results, and what is noise
-//! ```
+//! A benchmark command writes one JSON file into `--results`, prints a summary table to standard output and shows
+//! progress on standard error. The `measure-*` and `count-*` commands only print their figures. The exit status is 0 if
+//! the measurement completed and 1 otherwise.
 //!
-//! Every measuring command writes one JSON file into `--results` (by default `bench-suite/results`), prints a short table
-//! to standard output, and shows its progress on standard error. `--hook COMMAND` names a program that is called as
-//! `COMMAND begin` and `COMMAND end` around each case, to keep the machine quiet or to watch it. It ends with 0 when it has
-//! measured everything, with 1 and a message when it could not.
-//!
-//! What is measured and how is in the library's documentation, `cargo doc -p cairn-bench-suite`.
+//! The library's documentation describes what each command measures: `cargo doc -p cairn-bench-suite`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -36,12 +18,12 @@ use cairn_engine_testkit::allocator::Counting;
 use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
 
-/// The server's allocator, and counted.
+/// The server's allocator, wrapped to count allocations.
 #[global_allocator]
 static ALLOCATOR: Counting<MiMalloc> = Counting(MiMalloc);
 
 #[derive(Debug, Parser)]
-// Lists of measurements name options, and whoever calls them may name others behind: the last one counts (of lists of values, all).
+// `scripts/bench` appends the user's options to its own. The last value wins, but list options accumulate.
 #[command(name = "bench-suite", about = "Measures Cairn beside its peers, in one run", args_override_self = true)]
 struct Cli {
     #[command(subcommand)]
@@ -50,31 +32,31 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// pgbench's built-in scripts against whole servers.
+    /// Runs pgbench scripts against whole servers.
     Pgbench {
         #[command(flatten)]
         options: pgbench::Options,
         #[command(flatten)]
         common: Common,
     },
-    /// TPC-C's five transactions against whole servers, checked afterwards.
+    /// Runs TPC-C and checks its consistency conditions.
     Tpcc {
         #[command(flatten)]
         options: tpcc::Options,
         #[command(flatten)]
         common: Common,
     },
-    /// TPC-H's tables as files.
+    /// Generates the TPC-H tables as files.
     TpchData {
-        /// Where the files go.
+        /// Output directory.
         directory: PathBuf,
-        /// Scale factor: about so many gigabytes.
+        /// Scale factor, roughly in gigabytes.
         #[arg(long, default_value_t = 1.0)]
         scale: f64,
     },
-    /// TPC-H's 22 queries against whole servers, answers compared.
+    /// Runs the 22 TPC-H queries and compares the results with PostgreSQL's.
     Tpch {
-        /// The directory that `bench-suite tpch-data` has filled.
+        /// Directory written by `bench-suite tpch-data`.
         #[arg(long)]
         data: PathBuf,
         #[command(flatten)]
@@ -82,9 +64,9 @@ enum Command {
         #[command(flatten)]
         common: Common,
     },
-    /// TPC-DS's 99 queries against whole servers, answers compared.
+    /// Runs the 99 TPC-DS queries and compares the results with PostgreSQL's.
     Tpcds {
-        /// The directory that `make bench-tpcds` has filled.
+        /// Directory written by `make bench-tpcds`.
         #[arg(long)]
         data: PathBuf,
         #[command(flatten)]
@@ -92,37 +74,37 @@ enum Command {
         #[command(flatten)]
         common: Common,
     },
-    /// ClickBench's 43 queries against whole servers, answers compared.
+    /// Runs the 43 ClickBench queries and compares the results with PostgreSQL's.
     Clickbench {
         #[command(flatten)]
         options: clickbench::Options,
         #[command(flatten)]
         common: Common,
     },
-    /// What reports and short transactions cost each other on one server.
+    /// Measures how analytical queries and short transactions slow each other down.
     Beside {
         #[command(flatten)]
         options: beside::Options,
         #[command(flatten)]
         common: Common,
     },
-    /// What a crash costs: SIGKILL, start, first answer.
+    /// Measures crash recovery, from SIGKILL to the first query result.
     Recovery {
         #[command(flatten)]
         options: recovery::Options,
         #[command(flatten)]
         common: Common,
     },
-    /// The write-ahead log beside a bare loop of write and sync.
+    /// Compares the write-ahead log with a bare loop of write and sync.
     Log {
         #[command(flatten)]
         options: log::Options,
         #[command(flatten)]
         common: Common,
     },
-    /// Engines beside each other, through the contract and under SQL, and beside the stores beneath them.
+    /// Compares storage engines, directly and through SQL, with each other and with their underlying libraries.
     Engines {
-        /// Engines by the names that SQL knows.
+        /// Engines, by the names that `USING` accepts.
         #[arg(long, value_delimiter = ',', default_value = "memtx,vinyl,redb")]
         using: Vec<String>,
         #[command(flatten)]
@@ -132,33 +114,33 @@ enum Command {
         #[command(flatten)]
         common: Common,
     },
-    /// Prints the table of a result.
+    /// Prints the table of a result file.
     Show {
-        /// The result.
+        /// Result file.
         file: PathBuf,
-        /// Metrics by name, or `all`; without, the first.
+        /// Metric names, or `all`. The default is the first metric.
         #[arg(long, value_delimiter = ',')]
         metrics: Vec<String>,
     },
-    /// Draws results as one page.
+    /// Renders result files as one HTML page.
     Report {
-        /// The results.
+        /// Result files.
         #[arg(required = true)]
         files: Vec<PathBuf>,
-        /// The page.
+        /// Output file.
         #[arg(short, long, default_value = "bench-report.html")]
         output: PathBuf,
     },
-    /// Makes the tables in a document anew from the results that it names, which stand beside it.
+    /// Regenerates the marked tables in a Markdown document from their result files.
     Figures {
-        /// The document.
+        /// Markdown document. Result paths are relative to its directory.
         document: PathBuf,
     },
     /// Compares two results of the same workload.
     Compare {
-        /// The earlier one.
+        /// Earlier result file.
         old: PathBuf,
-        /// The later one.
+        /// Later result file.
         new: PathBuf,
     },
 }

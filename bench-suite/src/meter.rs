@@ -1,7 +1,7 @@
-//! What a stretch of work costs: its time, or counts that noise cannot touch.
+//! Measurement of named sections of a workload, as times or as instruction and allocation counts.
 //!
-//! Workloads hand every stretch to a [`Meter`] and do not know which of the two it takes. Counting happens in a process of
-//! its own, under valgrind's callgrind, with few rows: see [`crate::counts`].
+//! A workload passes each section to a [`Meter`] without knowing its mode. Counting runs in a child process under
+//! callgrind, with few rows; see [`crate::counts`].
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -12,55 +12,55 @@ use serde::{Deserialize, Serialize};
 use crate::cpu::ThreadClock;
 use crate::run::Metric;
 
-/// Which time counts.
+/// The clock that times a section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clock {
-    /// CPU time of the working thread.
+    /// CPU time of the worker thread.
     Cpu,
-    /// Wall time, for work that other threads share.
+    /// Wall time, for work that also runs on other threads.
     Wall,
 }
 
-/// The function in which a counted stretch runs, by the name that callgrind knows it by.
+/// callgrind's name for the function in which a counted section runs.
 pub(crate) const COUNTED: &str = concat!(module_path!(), "::counted_stretch");
 
-/// Measures one round of a subject, stretch by stretch.
+/// Measures the sections of one round of a subject.
 #[derive(Debug)]
 pub enum Meter {
-    /// Takes times.
+    /// Collects times.
     Timing(Vec<(Metric, f64)>),
-    /// Counts.
+    /// Collects counts.
     Counting(Vec<Stretch>),
 }
 
-/// What was counted in one stretch.
+/// The counts of one section.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Stretch {
-    /// What was done: `get`, `scan`, ...
+    /// The operation: `get`, `scan`, ...
     pub name: String,
-    /// How often.
+    /// Number of operations.
     pub operations: u64,
-    /// How often the working thread asked for memory, in all. Memory that C and C++ ask for is not seen.
+    /// Total number of allocations by the worker thread. Allocations in C or C++ are not seen.
     pub allocations: u64,
 }
 
 impl Meter {
-    /// One that takes times.
+    /// Creates a meter that collects times.
     pub fn timing() -> Self {
         Self::Timing(Vec::new())
     }
 
-    /// One that counts.
+    /// Creates a meter that collects counts.
     pub fn counting() -> Self {
         Self::Counting(Vec::new())
     }
 
-    /// Whether it counts, which takes fifty times as long.
+    /// Returns whether the meter counts, which is about fifty times slower.
     pub fn counts(&self) -> bool {
         matches!(self, Self::Counting(_))
     }
 
-    /// Does some work, which returns how many operations it was.
+    /// Measures one section. `work` returns its number of operations.
     pub fn stretch(&mut self, name: &str, clock: Clock, work: impl FnOnce() -> u64) {
         match self {
             Self::Timing(found) => {
@@ -76,14 +76,14 @@ impl Meter {
         }
     }
 
-    /// Adds a figure that is no stretch of work: memory, a rate of its own. Counting leaves it out.
+    /// Adds a figure that the workload computed itself, such as memory use. A counting meter ignores it.
     pub fn add(&mut self, metric: Metric, value: f64) {
         if let Self::Timing(found) = self {
             found.push((metric, value));
         }
     }
 
-    /// Puts a figure in front of all others: the one that a short table shows.
+    /// Moves a metric to the front, where summary tables show it.
     pub fn headline(&mut self, name: &str) {
         if let Self::Timing(found) = self {
             found.sort_by_key(|(metric, _)| metric.name != name);
@@ -116,12 +116,11 @@ fn counted(work: impl FnOnce() -> u64) -> u64 {
     operations
 }
 
-/// callgrind knows this function by its name, [`COUNTED`]: it forgets what it has counted where the function begins, and
-/// writes its count down where it ends.
+/// callgrind finds this function by the name [`COUNTED`]. It resets its counters on entry and dumps them on exit.
 #[inline(never)]
 fn counted_stretch(work: &mut dyn FnMut()) {
     work();
-    // What follows the call keeps it from becoming a jump, which would be taken for the end.
+    // Prevents a tail call, which callgrind would take for the function's exit.
     black_box(());
 }
 

@@ -1,23 +1,23 @@
-//! What a server's processes have used: CPU, of the whole tree.
+//! CPU usage and signals for a server's process tree.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Ticks per second in `/proc/PID/stat`: part of Linux's interface, the same on all machines that matter here.
+/// Clock ticks per second in `/proc/PID/stat`. It is 100 on all supported Linux platforms.
 const TICKS: u64 = 100;
 
-/// Sums over a process, its living descendants, and those descendants that have ended and were waited for.
+/// Totals over a process, its running descendants, and its descendants that have exited and been reaped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// User and system time.
     pub cpu: Duration,
-    /// Living processes.
+    /// Number of running processes.
     pub processes: usize,
 }
 
-/// What the tree under `root` has used up to now.
+/// Returns the usage of the process tree under `root` so far.
 pub fn usage_of_tree(root: u32) -> Usage {
     let mut usage = Usage::default();
     for id in tree(root) {
@@ -28,7 +28,7 @@ pub fn usage_of_tree(root: u32) -> Usage {
     usage
 }
 
-/// Process ids of `root` and all its living descendants.
+/// Returns the process ids of `root` and all its running descendants.
 pub fn tree(root: u32) -> Vec<u32> {
     let mut children: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -46,7 +46,7 @@ pub fn tree(root: u32) -> Vec<u32> {
     found
 }
 
-/// Sends a signal, as `kill` names it, to all of them. That some have ended meanwhile is no error.
+/// Sends a signal, given as an option of `kill`, to `processes`. Ignores processes that have exited.
 ///
 /// # Errors
 /// If there is no `kill` program.
@@ -58,31 +58,31 @@ pub fn signal(signal: &str, processes: &[u32]) -> io::Result<()> {
     Command::new("kill").arg(signal).args(ids).stderr(Stdio::null()).status().map(|_| ())
 }
 
-/// CPU that this process's ended children have used: a client program's share.
+/// Returns the CPU time of this process's reaped children, which is how client programs are measured.
 pub fn ended_children_cpu() -> Duration {
     let ticks = Stat::read(std::process::id()).map_or(0, |stat| stat.children_ticks);
     Duration::from_millis(ticks * 1000 / TICKS)
 }
 
-/// CPU that this process's threads have used.
+/// Returns the CPU time of this process's own threads.
 pub fn own_cpu() -> Duration {
     let ticks = Stat::read(std::process::id()).map_or(0, |stat| stat.ticks - stat.children_ticks);
     Duration::from_millis(ticks * 1000 / TICKS)
 }
 
-/// The part of `/proc/PID/stat` that matters here.
+/// The fields of `/proc/PID/stat` that the suite uses.
 struct Stat {
     parent: u32,
-    /// Own and ended children's, user and system.
+    /// User and system time of the process and its reaped children.
     ticks: u64,
-    /// Ended children's alone.
+    /// User and system time of the reaped children only.
     children_ticks: u64,
 }
 
 impl Stat {
     fn read(id: u32) -> Option<Self> {
         let text = std::fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
-        // The name in parentheses may hold anything; what follows the last one is numbers.
+        // The command name in parentheses may contain any character, so parse from the last parenthesis.
         let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
         let number = |place: usize| fields.get(place)?.parse::<u64>().ok();
         let children_ticks = number(13)? + number(14)?;

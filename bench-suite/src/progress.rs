@@ -1,12 +1,11 @@
-//! A bar for runs that take minutes.
+//! Progress display for long runs.
 
 use std::cell::RefCell;
 use std::io::IsTerminal;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// Steps done of steps to do, with the time left, on standard error: a bar on a terminal, else a line when what is
-/// measured changes.
+/// Shows progress on standard error: a bar on a terminal, otherwise one line whenever the description changes.
 #[derive(Debug)]
 pub struct Progress {
     bar: ProgressBar,
@@ -14,14 +13,14 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// A bar for so many steps.
+    /// Creates a display for `steps` steps.
     pub fn new(steps: usize) -> Self {
         let style = ProgressStyle::with_template("{bar:30} {pos}/{len}  {elapsed} of {duration}  {msg}")
             .expect("the template is right");
         Self { bar: ProgressBar::new(steps as u64).with_style(style), last: RefCell::default() }
     }
 
-    /// Says what comes now.
+    /// Sets the description of the current step.
     pub fn begin(&self, what: &str) {
         let last = self.last.replace(what.to_owned());
         if std::io::stderr().is_terminal() {
@@ -31,12 +30,12 @@ impl Progress {
         }
     }
 
-    /// One step is done.
+    /// Completes one step.
     pub fn end(&self) {
         self.bar.inc(1);
     }
 
-    /// Everything is done: the bar goes away.
+    /// Removes the bar.
     pub fn finish(self) {
         self.bar.finish_and_clear();
     }

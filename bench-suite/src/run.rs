@@ -1,4 +1,4 @@
-//! What one run of the suite found: the JSON file.
+//! The result of one run, and its JSON file. Field names are part of the file format.
 
 use std::path::{Path, PathBuf};
 
@@ -10,64 +10,64 @@ use crate::meter::Meter;
 use crate::stats;
 use crate::steal::Disturbed;
 
-/// One run: where, of what, and all samples.
+/// One run: its environment, its subjects and all samples.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Run {
-    /// Which workload: `pgbench`, `log`, ...
+    /// The workload: `pgbench`, `log`, ...
     pub suite: String,
-    /// When it began, UTC, RFC 3339.
+    /// Start time in UTC, in RFC 3339 format.
     pub started: String,
-    /// Seed of everything random in it.
+    /// Random seed.
     pub seed: u64,
-    /// Where it was measured.
+    /// The machine and source tree.
     pub machine: Machine,
-    /// Options of the run, as given or by default.
+    /// The options, including defaults.
     pub options: String,
-    /// Who was measured.
+    /// The systems that were measured.
     pub subjects: Vec<Subject>,
-    /// What a reader has to know: subjects left out, failures.
+    /// Remarks for the reader, such as skipped subjects and failures.
     pub notes: Vec<String>,
-    /// Samples during which somebody else had the processors; zeros in results from before they were counted.
+    /// Counts of samples affected by CPU steal. They are zero in files that lack the field.
     #[serde(default)]
     pub disturbed: Disturbed,
     /// All figures.
     pub series: Vec<Series>,
 }
 
-/// Somebody who is measured.
+/// A system that is measured.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subject {
-    /// Name in all tables.
+    /// The name shown in reports.
     pub name: String,
-    /// Version, as the subject says it.
+    /// The version that the system reports.
     pub version: String,
-    /// Ours, or one that ours are compared with.
+    /// Whether this is another system that Cairn is compared with.
     pub peer: bool,
 }
 
 /// One metric of one subject in one case, a sample per round.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Series {
-    /// The case: what was varied, in the order of importance.
+    /// The varied parameters and their values, most significant first.
     pub case: Vec<(String, String)>,
     /// A name of [`Run::subjects`].
     pub subject: String,
     /// What was measured.
     pub metric: Metric,
-    /// One figure a round.
+    /// One value per round.
     pub samples: Vec<f64>,
 }
 
-/// What a figure means.
+/// The name and direction of a measured quantity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metric {
     /// Short name with the unit: `tps`, `p99 us`.
     pub name: String,
-    /// Which way is good.
+    /// Which direction is an improvement.
     pub better: Better,
 }
 
-/// Which way is good.
+/// The direction in which a metric improves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Better {
@@ -78,37 +78,37 @@ pub enum Better {
 }
 
 impl Metric {
-    /// A metric of which more is better.
+    /// Creates a metric for which higher is better.
     pub fn higher(name: &str) -> Self {
         Self { name: name.to_owned(), better: Better::Higher }
     }
 
-    /// A metric of which less is better.
+    /// Creates a metric for which lower is better.
     pub fn lower(name: &str) -> Self {
         Self { name: name.to_owned(), better: Better::Lower }
     }
 }
 
 impl Series {
-    /// The median of the rounds.
+    /// Returns the median of the rounds.
     pub fn median(&self) -> f64 {
         stats::median(&self.samples)
     }
 
-    /// The case as one text: `script=tpcb-like clients=8`.
+    /// Formats the case: `script=tpcb-like clients=8`.
     pub fn case_text(&self) -> String {
         case_text(&self.case)
     }
 }
 
-/// A case as one text.
+/// Formats a case as `key=value` pairs.
 pub fn case_text(case: &[(String, String)]) -> String {
     let parts: Vec<String> = case.iter().map(|(key, value)| format!("{key}={value}")).collect();
     parts.join(" ")
 }
 
 impl Run {
-    /// A run that begins now and has measured nothing yet.
+    /// Creates an empty run that starts now.
     pub fn begin(suite: &str, seed: u64, options: &str, machine: Machine) -> Self {
         Self {
             suite: suite.to_owned(),
@@ -140,7 +140,7 @@ impl Run {
         }
     }
 
-    /// Adds all times that a meter has taken.
+    /// Adds all times that `meter` collected.
     pub fn take(&mut self, case: &[(String, String)], subject: &str, meter: Meter) {
         if let Meter::Timing(found) = meter {
             for (metric, sample) in found {
@@ -149,24 +149,24 @@ impl Run {
         }
     }
 
-    /// The series of a subject for the same case and metric.
+    /// Returns the series of `subject` with the same case and metric as `series`.
     pub fn beside(&self, series: &Series, subject: &str) -> Option<&Series> {
         let same =
             |other: &&Series| other.subject == subject && other.metric == series.metric && other.case == series.case;
         self.series.iter().find(same)
     }
 
-    /// Names of the peers.
+    /// Returns the names of the peers.
     pub fn peers(&self) -> impl Iterator<Item = &str> {
         self.subjects.iter().filter(|subject| subject.peer).map(|subject| subject.name.as_str())
     }
 
-    /// Whether a subject is compared with, not compared.
+    /// Returns whether `name` is a peer.
     pub fn is_peer(&self, name: &str) -> bool {
         self.peers().any(|peer| peer == name)
     }
 
-    /// The cases, in the order in which they were first measured.
+    /// Returns the cases in the order of their first measurement.
     pub fn cases(&self) -> Vec<Vec<(String, String)>> {
         let mut cases: Vec<Vec<(String, String)>> = Vec::new();
         for series in &self.series {
@@ -194,7 +194,7 @@ impl Run {
     /// Reads a file that [`Self::save`] wrote.
     ///
     /// # Errors
-    /// If it cannot be read, or is something else.
+    /// If the file cannot be read or parsed.
     pub fn load(path: &Path) -> Result<Self, BenchError> {
         let text = std::fs::read_to_string(path).map_err(BenchError::io("read", path))?;
         serde_json::from_str(&text).map_err(|source| BenchError::Result { file: path.display().to_string(), source })

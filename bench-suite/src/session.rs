@@ -1,4 +1,4 @@
-//! What every command that measures has in common: where it works, where the result goes, what it prints.
+//! Setup and output shared by all benchmark commands: the working directory, the result file and the summary table.
 
 use std::path::{Path, PathBuf};
 
@@ -12,19 +12,19 @@ use crate::machine::{self, Machine};
 use crate::report;
 use crate::run::Run;
 
-/// Options of every command that measures.
+/// Options of every benchmark command.
 #[derive(Clone, Debug, Args)]
 pub struct Common {
-    /// Where the result goes.
+    /// Directory for the result file.
     #[arg(long, default_value = "bench-suite/results")]
     results: PathBuf,
-    /// Where subjects keep their data while they are measured; the system's temporary directory by default.
+    /// Directory for the subjects' data. The default is the system's temporary directory.
     #[arg(long)]
     directory: Option<PathBuf>,
     /// A program that is called with `begin` and `end` around each case.
     #[arg(long)]
     hook: Option<String>,
-    /// How often a sample is measured again at most when the host of this virtual machine took its processors away meanwhile.
+    /// Maximum number of times a sample is repeated because of CPU steal by the hypervisor.
     #[arg(long, default_value_t = 3)]
     again: usize,
     /// Metrics to print, or `all`.
@@ -32,10 +32,10 @@ pub struct Common {
     metrics: Vec<String>,
 }
 
-/// Does `work` on a fresh run and in a directory that goes away at the end; keeps and shows what it measured.
+/// Runs `work` with a new run and a temporary directory, then saves and prints the result.
 ///
 /// # Errors
-/// What `work` says, or if the result cannot be written.
+/// If `work` fails or the result cannot be written.
 pub fn measured(
     suite: &str,
     seed: u64,
@@ -55,10 +55,10 @@ pub fn measured(
     Ok(())
 }
 
-/// What a process does that only counts: see [`counts`]. `work` gets a directory that goes away at the end.
+/// Runs `work` in a temporary directory and prints its counts for the parent process; see [`counts`].
 ///
 /// # Errors
-/// What `work` says.
+/// If `work` fails.
 pub fn counted(
     common: &Common,
     work: impl FnOnce(&Path) -> Result<Vec<Counted>, BenchError>,
@@ -68,7 +68,7 @@ pub fn counted(
     Ok(())
 }
 
-/// A new directory in which subjects keep their data. Servers that run as another user can enter it.
+/// Creates a temporary directory that servers running as another user can enter.
 fn place(common: &Common) -> Result<TempDir, BenchError> {
     let parent = common.directory.clone().unwrap_or_else(std::env::temp_dir);
     tempfile::Builder::new()

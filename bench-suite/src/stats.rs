@@ -1,6 +1,6 @@
 //! Medians, spreads and percentiles.
 
-/// The median of the samples (mean of the middle two of an even number); NaN of none.
+/// Returns the median, averaging the middle two of an even number of samples, or NaN if there are none.
 pub fn median(samples: &[f64]) -> f64 {
     let sorted = sorted(samples);
     let middle = sorted.len() / 2;
@@ -11,7 +11,7 @@ pub fn median(samples: &[f64]) -> f64 {
     }
 }
 
-/// Largest minus least, as a share of the median; 0 of a single sample or a median of 0.
+/// Returns (maximum - minimum) / median, or 0 if the median is 0.
 pub fn spread(samples: &[f64]) -> f64 {
     let sorted = sorted(samples);
     let median = median(samples);
@@ -21,14 +21,14 @@ pub fn spread(samples: &[f64]) -> f64 {
     }
 }
 
-/// The value below which a share of the samples lies (nearest rank); NaN of none.
+/// Returns the nearest-rank percentile for the fraction `share`, or NaN if there are no samples.
 pub fn percentile(samples: &mut [f64], share: f64) -> f64 {
     samples.sort_by(f64::total_cmp);
     let rank = (samples.len() as f64 * share).ceil() as usize;
     samples.get(rank.saturating_sub(1)).copied().unwrap_or(f64::NAN)
 }
 
-/// What each round says about `ours` against `peer`: quotients of samples of the same round.
+/// Returns the per-round ratios of `ours` to `peer`, skipping rounds in which the peer's value is 0.
 pub fn ratios(ours: &[f64], peer: &[f64]) -> Vec<f64> {
     ours.iter().zip(peer).filter(|(_, peer)| **peer != 0.0).map(|(ours, peer)| ours / peer).collect()
 }

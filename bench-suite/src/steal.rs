@@ -1,9 +1,9 @@
-//! Samples during which somebody else had the machine's processors.
+//! Repeats samples that were affected by CPU steal.
 //!
-//! The host of a virtual machine gives its processors to others now and then; the system counts that time as *stolen* (`steal`
-//! in [proc(5)](https://man7.org/linux/man-pages/man5/proc_stat.5.html)). What is measured then says more about the neighbours: commits
-//! of the same server were seen to go from 4,800 to 700 a second within a minute. So a sample that lost more than
-//! [`SHARE_MAX`] is measured again after a pause, whoever is measured, and a few times at most. How often is in the result.
+//! A hypervisor may give a virtual machine's CPUs to other machines. Linux reports that time as `steal`
+//! ([proc(5)](https://man7.org/linux/man-pages/man5/proc_stat.5.html)). It can reduce a server's throughput from 4,800
+//! to 700 commits per second within a minute. A sample of any subject that loses more than [`SHARE_MAX`] is therefore
+//! repeated after a pause, a limited number of times. The result records the repetitions.
 
 use std::time::{Duration, Instant};
 
@@ -12,24 +12,24 @@ use serde::{Deserialize, Serialize};
 use crate::error::BenchError;
 use crate::run::Run;
 
-/// The share of all processors' time that a sample may lose.
+/// The fraction of total CPU time that may be stolen during a sample.
 pub const SHARE_MAX: f64 = 0.03;
-/// Before a sample is measured again comes a pause as long as the sample, or this.
+/// The pause before a repetition lasts as long as the sample, up to this limit.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// What was done about it in a run.
+/// Counts of the samples in a run that were affected by CPU steal.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Disturbed {
-    /// How often one sample may be measured again.
+    /// Maximum number of repetitions of one sample.
     pub again_max: usize,
-    /// Samples that were thrown away and measured again.
+    /// Samples that were discarded and repeated.
     pub again: usize,
-    /// Samples that are in the result although they were disturbed.
+    /// Affected samples that were kept because no repetitions were left.
     pub kept: usize,
 }
 
 impl Disturbed {
-    /// What a reader has to know.
+    /// Returns a note for the result if any sample was affected.
     pub fn note(&self) -> Option<String> {
         let Self { again, kept, .. } = self;
         (again + kept > 0).then(|| {
@@ -39,10 +39,10 @@ impl Disturbed {
 }
 
 impl Run {
-    /// Takes a sample: `sample` measures and adds to the run, and does so again where it was disturbed.
+    /// Calls `sample`, which adds values to the run. After CPU steal, discards those values and calls it again.
     ///
     /// # Errors
-    /// What `sample` says.
+    /// If `sample` fails.
     pub fn undisturbed(
         &mut self,
         mut sample: impl FnMut(&mut Self) -> Result<(), BenchError>,
@@ -64,19 +64,19 @@ impl Run {
         Ok(())
     }
 
-    /// Samples of each series.
+    /// Returns the number of samples in each series.
     fn lengths(&self) -> Vec<usize> {
         self.series.iter().map(|series| series.samples.len()).collect()
     }
 
-    /// Takes out what came after [`Self::lengths`].
+    /// Removes everything that was added since [`Self::lengths`] returned `lengths`.
     fn cut(&mut self, lengths: &[usize]) {
         self.series.truncate(lengths.len());
         self.series.iter_mut().zip(lengths).for_each(|(series, length)| series.samples.truncate(*length));
     }
 }
 
-/// Time of all processors together since the system began, in its ticks.
+/// Total time of all CPUs since boot, in clock ticks.
 #[derive(Clone, Copy, Debug)]
 struct Spent {
     stolen: u64,
@@ -84,12 +84,12 @@ struct Spent {
 }
 
 impl Spent {
-    /// Zeros where the system does not tell: then nothing is ever stolen.
+    /// Reads `/proc/stat`. Returns zeros if it is unavailable, so that no sample is repeated.
     fn now() -> Self {
         Self::parse(&std::fs::read_to_string("/proc/stat").unwrap_or_default())
     }
 
-    /// From `cpu user nice system idle iowait irq softirq steal guest guest_nice`; guests' time is in `user` already.
+    /// Parses the first line of `/proc/stat`. Its eighth number is `steal`; the later ones are included in others.
     fn parse(stat: &str) -> Self {
         let line = stat.lines().next().unwrap_or_default();
         let ticks: Vec<u64> = line.split_whitespace().skip(1).take(8).map_while(|word| word.parse().ok()).collect();

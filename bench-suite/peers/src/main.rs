@@ -1,20 +1,20 @@
-//! # bench-peers: our crates beside the libraries that engineers would name
+//! # bench-peers: benchmarks of Cairn's crates against other libraries
 //!
 //! ```text
-//! bench-peers index [options]     memtx's tree beside congee, masstree, scc, crossbeam-skiplist, BTreeMap
-//! bench-peers engine [options]    memtx beside fjall and LMDB (RocksDB and redb are in `bench-suite engines`)
+//! bench-peers index [options]     memtx's tree, congee, masstree, scc, crossbeam-skiplist, BTreeMap
+//! bench-peers engine [options]    memtx, fjall, LMDB (`bench-suite engines` has RocksDB and redb)
 //! bench-peers keyvalue [options]  single rows and small transactions: Cairn, PostgreSQL, Redis, Tarantool, SQLite
 //! ```
 //!
-//! The only crate that links competitors. It is a workspace of its own (`make bench-peers` builds it), so that an ordinary
-//! build or test of Cairn compiles none of them. Workloads, statistics and reports are `cairn-bench-suite`'s: this crate
-//! holds an adapter for each library and nothing else. An adapter calls what the library's own documentation recommends
-//! for the purpose, and says so where there was a choice.
+//! This crate is a separate workspace, built by `make bench-peers`, so that ordinary builds and tests do not compile
+//! the competing libraries. It contains only one adapter per library; the workloads, statistics and reports come from
+//! `cairn-bench-suite`. Each adapter uses the calls that the library's documentation recommends, and a comment explains
+//! any choice.
 //!
-//! Results are written as JSON like those of `bench-suite`, and `bench-suite show`, `report` and `compare` read them.
+//! Results have the same JSON format as those of `bench-suite`, whose `show`, `report` and `compare` read them.
 //!
-//! Bytes are counted at the allocator (as asked for, its own overhead not included), so memory per key is exact and the
-//! same on every machine.
+//! Memory is counted as the bytes requested from the allocator, without its overhead, so memory per key is exact and
+//! independent of the machine.
 
 mod engine;
 mod index;
@@ -29,12 +29,12 @@ use cairn_engine_testkit::allocator::Counting;
 use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
 
-/// The server's allocator, and counted.
+/// The server's allocator, wrapped to count allocations.
 #[global_allocator]
 static ALLOCATOR: Counting<MiMalloc> = Counting(MiMalloc);
 
 #[derive(Debug, Parser)]
-// Lists of measurements name options, and whoever calls them may name others behind: the last one counts (of lists of values, all).
+// `scripts/bench` appends the user's options to its own. The last value wins, but list options accumulate.
 #[command(
     name = "bench-peers",
     about = "Measures Cairn's crates beside other libraries, in one run",
@@ -47,32 +47,32 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Ordered indexes in memory.
+    /// Compares in-memory ordered indexes.
     Index {
         #[command(flatten)]
         options: cairn_bench_suite::index::Options,
         #[command(flatten)]
         common: Common,
     },
-    /// Key-value stores.
+    /// Compares embedded key-value stores.
     Engine {
         #[command(flatten)]
         options: cairn_bench_suite::engine::Options,
         #[command(flatten)]
         common: Common,
     },
-    /// Single rows and small transactions.
+    /// Compares servers and SQLite on single-row operations and small transactions.
     Keyvalue {
         #[command(flatten)]
         options: cairn_bench_suite::keyvalue::Options,
         #[command(flatten)]
         common: Common,
     },
-    /// As `bench-suite tpch-data`.
+    /// Generates the TPC-H tables, like `bench-suite tpch-data`.
     TpchData {
-        /// Where the files go.
+        /// Output directory.
         directory: PathBuf,
-        /// Scale factor: about so many gigabytes.
+        /// Scale factor, roughly in gigabytes.
         #[arg(long, default_value_t = 1.0)]
         scale: f64,
     },

@@ -1,12 +1,12 @@
-//! What reports and short transactions cost each other on one server.
+//! Workload isolation: how analytical queries and short transactions slow each other down on one server.
 //!
-//! pgbench runs alone, and beside connections that ask TPC-H's queries without end; the queries are asked alone, and beside a tenth of the
-//! transactions that pgbench just had.
+//! pgbench runs alone, and then concurrently with connections that repeat TPC-H queries. The queries run alone, and
+//! then concurrently with pgbench limited to a tenth of the throughput that it just reached.
 //!
 //! | metric | meaning |
 //! |---|---|
-//! | `tps`, `p99 us` | of pgbench |
-//! | `report ms` | from the first query's beginning to the last one's end, one after the other |
+//! | `tps`, `p99 us` | pgbench's throughput and latency |
+//! | `report ms` | total time of the selected queries, run sequentially |
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -27,36 +27,36 @@ use crate::tpch;
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Who, as for `pgbench`.
+    /// Servers to measure, as for `pgbench`.
     #[arg(long, value_delimiter = ',', default_value = "memtx,postgres")]
     pub subjects: Vec<String>,
-    /// The directory that `bench-suite tpch-data` has filled.
+    /// Directory written by `bench-suite tpch-data`.
     #[arg(long)]
     pub data: PathBuf,
-    /// Numbers of TPC-H's queries that a report asks, in order.
+    /// Numbers of the TPC-H queries to run, in order.
     #[arg(long, value_delimiter = ',', default_value = "1,3,5,6,10,12,14,18,19")]
     pub queries: Vec<u8>,
-    /// Connections that ask without end.
+    /// Number of connections that repeat the queries.
     #[arg(long, default_value_t = 2)]
     pub reports: usize,
-    /// pgbench's scale.
+    /// pgbench scale factor.
     #[arg(long, default_value_t = 10)]
     pub scale: u32,
-    /// pgbench's clients.
+    /// Number of pgbench clients.
     #[arg(long, default_value_t = 8)]
     pub clients: u32,
-    /// Seconds that pgbench runs.
+    /// Duration of each pgbench run, in seconds.
     #[arg(long, default_value_t = 10)]
     pub seconds: u32,
-    /// Rounds, one sample each.
+    /// Number of rounds; each takes one sample.
     #[arg(long, default_value_t = 4)]
     pub rounds: usize,
 }
 
-/// Loads all servers and measures them in turns.
+/// Loads all servers and measures them in interleaved rounds.
 ///
 /// # Errors
-/// If Cairn, psql or pgbench is missing or fails, or a query is refused.
+/// If Cairn, psql or pgbench is missing or fails, or a query fails.
 pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) -> Result<(), BenchError> {
     let benchmark = tpch::benchmark();
     let subjects = subjects::start(&options.subjects, run, directory)?;
@@ -107,13 +107,14 @@ fn one(
         run.add(&case("pgbench", beside), &subject.name, &Metric::higher("tps"), tps);
         run.add(&case("pgbench", beside), &subject.name, &Metric::lower("p99 us"), p99);
     }
-    // The first one would still rest for the load before it, and make the copies that the endless ones did not get to.
+    // Discard one run: it is still throttled because of the preceding load, and it fills the column caches that the
+    // background connections did not reach.
     report(texts, subject)?;
     let quiet = report(texts, subject)?;
     let rate = format!("{:.0}", (alone.0 / 10.0).max(1.0));
     let load =
         Load::start(subject, &["-M", "prepared", "-c", &options.clients.to_string(), "-R", &rate].map(str::to_owned))?;
-    // During the first one pgbench starts, which takes a processor and sends nothing.
+    // Discard the first run: pgbench's startup uses a CPU without sending transactions.
     let beside = report(texts, subject).and_then(|_| report(texts, subject));
     drop(load);
     for (beside, millis) in [("nothing", quiet), ("a tenth of pgbench", beside?)] {
@@ -122,7 +123,7 @@ fn one(
     Ok(())
 }
 
-/// Transactions a second, and the 99th percentile of their latencies.
+/// Runs pgbench and returns its throughput and p99 latency.
 fn transactions(options: &Options, subject: &Subject, directory: &Path) -> Result<(f64, f64), BenchError> {
     let prefix = directory.join("latency");
     let mut command = subject.program("pgbench", Way::Tcp);
@@ -132,7 +133,7 @@ fn transactions(options: &Options, subject: &Subject, directory: &Path) -> Resul
     Ok((tps, crate::stats::percentile(&mut latency::take(&prefix)?, 0.99)))
 }
 
-/// pgbench, until it is dropped.
+/// A background pgbench process, killed on drop.
 struct Load(Child);
 
 impl Load {
@@ -145,12 +146,12 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        // Nothing is lost if it has ended by itself.
+        // An error means that the process has already exited.
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
-/// Asks all queries once. Answers how long they took, in milliseconds.
+/// Runs all queries once and returns the total time in milliseconds.
 fn report(texts: &[String], subject: &Subject) -> Result<f64, BenchError> {
     client::runtime()?.block_on(async {
         let client = client::connect(subject).await.map_err(|error| client::failed(subject, &error))?;

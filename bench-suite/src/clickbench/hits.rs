@@ -1,4 +1,5 @@
-//! Page views as a web site's counter would see them: few sites, pages, phrases and visitors have most of them, most texts are empty.
+//! Synthetic page views for ClickBench. Sites, pages, search phrases and visitors follow skewed distributions, and most
+//! text columns are empty.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -9,7 +10,7 @@ use cairn_base::seam::sim::SimRng;
 
 use crate::engine::Zipf;
 
-/// What the queries look for.
+/// Constants that the queries filter on.
 const COUNTER: u64 = 62;
 const USER: i64 = 435_090_932_899_640_449;
 const URL_HASH: i64 = 2_868_770_270_353_813_622;
@@ -49,11 +50,11 @@ const WORDS: [&str; 20] = [
 ];
 const PHONES: [&str; 6] = ["iPad", "iPhone", "A500", "N8-00", "ONE TOUCH 6030A", "GT-P7300B"];
 
-/// A page view: what its columns have in common.
+/// The random values from which the columns of one row are derived.
 struct View {
     number: u64,
     counter: u64,
-    /// 0 is the counter's most popular page.
+    /// Popularity rank within the site; 0 is the most popular page.
     page: u64,
     referer: u64,
     user: u64,
@@ -62,7 +63,7 @@ struct View {
     second: u64,
 }
 
-/// Writes a file of rows for the columns that `schema` names, in the form that [`crate::server::copy`] reads.
+/// Writes `rows` rows with the columns of `schema`, in the format that [`crate::server::copy`] reads.
 pub(super) fn write(file: &Path, schema: &str, rows: u64, seed: u64) -> io::Result<()> {
     let columns: Vec<(String, bool)> = schema.lines().filter_map(column).collect();
     let mut file = BufWriter::new(File::create(file)?);
@@ -87,7 +88,7 @@ pub(super) fn write(file: &Path, schema: &str, rows: u64, seed: u64) -> io::Resu
     file.flush()
 }
 
-/// A column's name, and whether it holds text.
+/// Parses a column definition into its name and whether it has a text type.
 fn column(line: &str) -> Option<(String, bool)> {
     let mut words = line.split_whitespace();
     let (name, ty) = (words.next()?, words.next()?.to_ascii_lowercase());
@@ -148,7 +149,7 @@ fn value(name: &str, is_text: bool, view: &View, rng: &mut SimRng) -> String {
     }
 }
 
-/// An empty text; without quotes it would be NULL.
+/// Returns an empty CSV string. An unquoted empty field would be NULL.
 fn empty() -> String {
     "\"\"".to_owned()
 }
@@ -167,7 +168,7 @@ fn words(seed: u64, count: u64) -> String {
     (0..count).map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// splitmix64's last steps.
+/// Hashes a value with splitmix64's finalizer.
 fn hash(value: u64, salt: u64) -> i64 {
     let mut mixed = value.wrapping_add(salt.wrapping_mul(0x9e37_79b9_7f4a_7c15)).wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);

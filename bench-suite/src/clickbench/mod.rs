@@ -1,8 +1,8 @@
-//! ClickBench: one wide table of page views, 43 queries, [compared value by value](crate::queries).
+//! ClickBench: 43 queries over one wide table of page views, with [verified results](crate::queries).
 //!
-//! Table and queries are [ClickBench's](https://github.com/ClickHouse/ClickBench) and come from a copy of it: its folder `postgresql` has
-//! `create.sql` and `queries.sql`. Its 100 million rows are a download of 14 GB; ours are [made up](hits), with the
-//! values that the queries look for.
+//! The schema and queries are read from `create.sql` and `queries.sql` in the `postgresql` directory of a
+//! [ClickBench](https://github.com/ClickHouse/ClickBench) checkout. The original 100 million rows are a 14 GB download,
+//! so this workload generates synthetic rows that contain the values that the queries filter on.
 
 mod hits;
 
@@ -20,21 +20,21 @@ const TABLE: &str = "hits";
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// ClickBench's folder `postgresql`.
+    /// The `postgresql` directory of a ClickBench checkout.
     #[arg(long)]
     pub definition: PathBuf,
-    /// Rows of the table.
+    /// Number of rows to generate.
     #[arg(long, default_value_t = 1_000_000)]
     pub rows: u64,
-    /// Seed of everything random.
+    /// Random seed.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Who is asked what.
+    /// Queries and servers to measure.
     #[command(flatten)]
     pub asked: queries::Options,
 }
 
-/// Makes the rows, loads all servers and asks each query of each in turns.
+/// Generates the rows, loads all servers and runs each query in interleaved rounds.
 ///
 /// # Errors
 /// If a file is missing, and as [`queries::measure`].

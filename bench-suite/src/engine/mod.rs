@@ -1,25 +1,25 @@
-//! Engines under the access patterns of tables, beside key-value stores that promise the same.
+//! Storage engines under table access patterns, compared with key-value stores that give the same guarantees.
 //!
-//! A subject is anything behind [`Store`]: an engine of ours through [`through_trait::EngineStore`], or a library through
-//! an adapter in `bench-suite/peers`. Nobody syncs: durability is the log's, and peers run with their own log off or
-//! unsynced, as an engine under Cairn's log would. Rows are 100 bytes, keys 16 (a hash of the row's number, then the number),
-//! batches ten rows. Times are CPU time of the working thread, except for writes, where they are wall time, because
-//! stores write in the background too.
+//! A subject implements [`Store`]: a Cairn engine through [`EngineStore`], or a library through an adapter in
+//! `bench-suite/peers`. No subject syncs, because Cairn's WAL provides durability; peers run with their own log
+//! disabled or unsynced. Rows have 100 bytes, keys 16 (a hash of the row number, then the number), and batches ten
+//! rows. Reads are measured in the worker thread's CPU time. Writes are measured in wall time, because stores also
+//! write in background threads.
 //!
 //! | metric | meaning |
 //! |---|---|
 //! | `put ns` | loading all rows in random order, per row |
-//! | `get ns` | rows that exist, uniformly chosen |
-//! | `miss ns` | rows that do not exist |
-//! | `scan ns`, `scan back ns` | per row of scans of 100 |
-//! | `50/50 ns`, `95/5 ns` | reads and writes mixed, rows chosen with a Zipfian distribution (0.99, scrambled, as YCSB does) |
-//! | `old get ns` | `get` of a hot row at an old snapshot, 1,000 versions later; engines of ours only |
-//! | `collect ns` | dropping these versions when the snapshot has gone, per version; engines of ours only |
+//! | `get ns` | reading uniformly chosen existing rows |
+//! | `miss ns` | reading rows that do not exist |
+//! | `scan ns`, `scan back ns` | scans of 100 rows, per row |
+//! | `50/50 ns`, `95/5 ns` | mixed reads and writes with YCSB's scrambled Zipfian distribution (0.99) |
+//! | `old get ns` | reading a hot row at a snapshot that is 1,000 versions old; Cairn's engines only |
+//! | `collect ns` | garbage collection of those versions, per version; Cairn's engines only |
 //! | `delete ns` | deleting a tenth of the rows, per row |
-//! | `memory B`, `disk B` | per row after loading, as the store or the file system tells |
-//! | `get instructions`, `get allocations`, ... | [`crate::counts`] |
+//! | `memory B`, `disk B` | size per row after loading, as reported by the store or the file system |
+//! | `get instructions`, `get allocations`, ... | see [`crate::counts`] |
 //!
-//! `bench-suite engines` goes on with [`through_sql`] and shows all in one table.
+//! `bench-suite engines` then runs [`through_sql`] and prints both in one table.
 
 #[cfg(feature = "engines")]
 mod beneath;
@@ -51,38 +51,38 @@ use crate::run::{Metric, Run, Subject};
 const BATCH: usize = 10;
 const SCAN_ROWS: usize = 100;
 const ROW_BYTES: usize = 100;
-/// Versions of each hot row written under an old snapshot.
+/// Number of versions written to each hot row while an old snapshot is held.
 const PILED_VERSIONS: u64 = 1_000;
-/// The same when counting.
+/// The same number for runs under callgrind.
 const PILED_VERSIONS_COUNTED: u64 = 20;
 const HOT_ROWS: u64 = 100;
 
-/// A key of a row.
+/// The key of a row.
 pub type RowKey = [u8; 16];
 
-/// An ordered store of rows, one writer.
+/// An ordered row store with a single writer.
 pub trait Store {
-    /// Writes a batch of rows, new or not, atomically and unsynced.
+    /// Inserts or replaces a batch of rows atomically, without syncing.
     fn put(&mut self, rows: &[(RowKey, [u8; ROW_BYTES])]);
     /// Deletes a batch of rows.
     fn delete(&mut self, keys: &[RowKey]);
-    /// Appends the newest version of a row and says whether it is there.
+    /// Appends the newest version of a row to `out`. Returns whether the row exists.
     fn get(&self, key: &RowKey, out: &mut Vec<u8>) -> bool;
-    /// Visits up to `rows` rows from `from` on; how many there were, and the sum of their lengths.
+    /// Scans up to `rows` rows starting at `from`. Returns their number and total length.
     fn scan(&self, from: &RowKey, rows: usize, direction: Direction) -> (usize, usize);
-    /// All that is written is where it will stay: memory tables flushed, garbage collected.
+    /// Completes background work: flushes memtables and collects garbage.
     fn settle(&mut self);
-    /// Bytes of memory that rows take, if it knows.
+    /// Returns the memory used by rows, if the store reports it.
     fn memory_bytes(&self) -> Option<u64> {
         None
     }
-    /// Remembers now as a snapshot; `None` for a store that is not asked about old versions.
+    /// Takes a snapshot. Returns `None` if the adapter does not support snapshots.
     fn keep_snapshot(&mut self) -> Option<()> {
         None
     }
-    /// Gives the snapshot up and drops all versions that only it could see.
+    /// Releases the snapshot and collects the versions that only it could see.
     fn release_snapshot(&mut self) {}
-    /// [`Self::get`] at the snapshot kept.
+    /// Like [`Self::get`], but reads at the snapshot.
     fn get_old(&self, _key: &RowKey, _out: &mut Vec<u8>) -> bool {
         false
     }
@@ -91,22 +91,22 @@ pub trait Store {
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Rows.
+    /// Numbers of rows.
     #[arg(long, value_delimiter = ',', default_value = "500000")]
     pub rows: Vec<u64>,
-    /// Reads, and operations of the mixes, per sample.
+    /// Number of reads, or of mixed operations, per sample.
     #[arg(long, default_value_t = 200_000)]
     pub operations: u64,
-    /// Rounds, one sample each.
+    /// Number of rounds; each takes one sample.
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
-    /// Seed.
+    /// Random seed.
     #[arg(long, default_value_t = 42)]
     pub seed: u64,
-    /// Count instructions and allocations with so many rows, and as many operations; 0 for not at all.
+    /// Number of rows and operations for counting instructions and allocations; 0 disables counting.
     #[arg(long, default_value_t = 10_000)]
     pub counted_rows: u64,
-    /// Only count, this subject: how the suite calls itself.
+    /// Only count for this subject. The suite passes this option to its child processes.
     #[arg(long, hide = true)]
     pub counted: Option<String>,
 }
@@ -114,7 +114,7 @@ pub struct Options {
 /// Measures one round of a subject.
 pub type Round = Box<dyn Fn(&Work, &Path, &mut Meter)>;
 
-/// Somebody to measure.
+/// A store to measure.
 pub struct Entry {
     /// Name and version.
     pub subject: Subject,
@@ -134,7 +134,7 @@ pub struct Work {
 /// Runs all entries.
 ///
 /// # Errors
-/// If the hook fails, or a directory cannot be made.
+/// If the hook fails or a directory cannot be created.
 pub fn measure(
     options: &Options,
     entries: &[Entry],
@@ -171,10 +171,10 @@ pub fn measure(
     counts::measure(options.counted_rows, hook, run, directory)
 }
 
-/// Counts for the subject that `options` name, in a process of its own.
+/// Counts instructions and allocations for the subject in `options.counted`. Runs in a child process.
 ///
 /// # Errors
-/// If there is no such subject, or a directory cannot be made.
+/// If there is no such subject or a directory cannot be created.
 pub fn count(options: &Options, entries: &[Entry], directory: &Path) -> Result<Vec<Counted>, BenchError> {
     let entry = counts::named(entries, |entry| &entry.subject, options.counted.as_deref())?;
     let rows = options.counted_rows;
@@ -194,7 +194,7 @@ fn in_new_home(entry: &Entry, work: &Work, directory: &Path, meter: &mut Meter) 
     Ok(())
 }
 
-/// The key of row `n`: scattered over the key space.
+/// Returns the key of row `n`. Keys are scattered over the key space.
 pub fn key(n: u64) -> RowKey {
     let mut key = [0; 16];
     key[..8].copy_from_slice(&n.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes());
@@ -205,12 +205,12 @@ pub fn key(n: u64) -> RowKey {
 fn row(n: u64, rng: &mut SimRng) -> [u8; ROW_BYTES] {
     let mut row = [b'x'; ROW_BYTES];
     row[..8].copy_from_slice(&n.to_be_bytes());
-    // Half of a row is random, so that compression has something to do and not everything.
+    // Half of each row is random, so that rows are only partly compressible.
     row[50..].chunks_mut(8).for_each(|chunk| chunk.copy_from_slice(&rng.next_u64().to_be_bytes()[..chunk.len()]));
     row
 }
 
-/// One round on a store.
+/// Measures one round on a store.
 pub fn round<S: Store>(mut store: S, work: &Work, home: &Path, meter: &mut Meter) {
     let mut rng = SimRng::new(work.seed);
     let per_row = |bytes: u64| bytes as f64 / work.rows as f64;
@@ -220,7 +220,7 @@ pub fn round<S: Store>(mut store: S, work: &Work, home: &Path, meter: &mut Meter
         meter.add(Metric::lower("memory B"), per_row(bytes));
     }
     meter.add(Metric::lower("disk B"), per_row(bytes_below(home)));
-    // Twice, so that caches are as they are in service.
+    // Warm the caches first.
     read(&store, work, &mut rng);
     meter.stretch("get", Clock::Cpu, || read(&store, work, &mut rng));
     meter.stretch("miss", Clock::Cpu, || miss(&store, work, &mut rng));
@@ -320,7 +320,7 @@ fn delete<S: Store>(store: &mut S, rows: u64) -> u64 {
     rows
 }
 
-/// Bytes of all files below a directory, as far as they are allocated.
+/// Returns the allocated size of all files under `directory`.
 fn bytes_below(directory: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
@@ -328,7 +328,7 @@ fn bytes_below(directory: &Path) -> u64 {
         .map(|entry| match entry.metadata() {
             Ok(data) if data.is_dir() => bytes_below(&entry.path()),
             Ok(data) => data.blocks() * 512,
-            // It went away meanwhile.
+            // The file was removed during the listing.
             Err(_) => 0,
         })
         .sum()

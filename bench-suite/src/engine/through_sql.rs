@@ -1,6 +1,6 @@
-//! The same engines beneath whole statements: servers whose clients make their tables in each, beside PostgreSQL.
+//! Storage engines measured through SQL: one server per engine, compared with PostgreSQL.
 //!
-//! The scripts are [`pgbench`]'s, and so is the measuring; here only what tells engines apart is kept.
+//! [`pgbench`] provides the scripts and the measurement. This module keeps only the metrics that depend on the engine.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use crate::pgbench::{self, Mode, Script};
 use crate::run::{Run, Series};
 use crate::server::{Cairn, Way, query, subjects};
 
-/// Reads by key, small and larger transactions, short scans.
+/// Point reads, small and larger write transactions, and short range scans.
 const SCRIPTS: [Script; 4] = [Script::SelectOnly, Script::SimpleUpdate, Script::TpcbLike, Script::YcsbE];
 const CLIENTS: u32 = 8;
 const METRICS: [&str; 3] = ["tps", "p99 us", "server CPU us"];
@@ -21,7 +21,7 @@ const METRICS: [&str; 3] = ["tps", "p99 us", "server CPU us"];
 /// Options of the SQL workloads.
 #[derive(Clone, Debug, Args)]
 pub struct SqlOptions {
-    /// Seconds per sample of the SQL workloads; 0 for the engines alone.
+    /// Seconds per sample of the SQL workloads; 0 skips them.
     #[arg(long, default_value_t = 3)]
     pub seconds: u32,
     /// Size of the SQL workloads' tables: 100,000 rows per unit.
@@ -30,7 +30,7 @@ pub struct SqlOptions {
 }
 
 impl SqlOptions {
-    /// What pgbench does with the servers that `subjects` name.
+    /// Returns the pgbench options for `subjects`.
     fn pgbench(&self, subjects: Vec<String>, &Options { rounds, seed, .. }: &Options) -> pgbench::Options {
         pgbench::Options {
             scripts: SCRIPTS.to_vec(),
@@ -47,9 +47,9 @@ impl SqlOptions {
     }
 }
 
-/// Runs the SQL workloads on the engines that `using` names, and adds them to `run`, whose subjects have the same names;
-/// rounds and seed are those of the engines alone. An engine that the server was built without is a note, and so is what
-/// fails: the engines alone are measured already.
+/// Runs the SQL workloads on the engines in `using` and adds the results to the subjects of the same names in `run`.
+/// Rounds and seed come from `alone`. An engine that the server lacks, or any failure, only adds a note, so that the
+/// engine-level results are kept.
 pub fn measure(using: &[String], alone: &Options, options: &SqlOptions, hook: &Hook, run: &mut Run, directory: &Path) {
     if options.seconds == 0 {
         return;
@@ -67,7 +67,7 @@ pub fn measure(using: &[String], alone: &Options, options: &SqlOptions, hook: &H
     }
 }
 
-/// Of these engines those that the server has, and the peer.
+/// Returns the engines that the server supports, followed by PostgreSQL.
 fn served(using: &[String], run: &mut Run, directory: &Path) -> Result<Vec<String>, BenchError> {
     let mut names = Vec::new();
     for engine in using {
@@ -80,7 +80,7 @@ fn served(using: &[String], run: &mut Run, directory: &Path) -> Result<Vec<Strin
     Ok(names)
 }
 
-/// Why a server does not let its sessions make tables in this engine, if so.
+/// Returns the error with which the server rejects `engine` as the default table access method, if it does.
 fn refusal(engine: &str, directory: &Path) -> Result<Option<BenchError>, BenchError> {
     let home = tempfile::tempdir_in(directory).map_err(BenchError::io("create a directory in", directory))?;
     let server = Cairn::start(home.path(), engine)?;

@@ -1,4 +1,4 @@
-//! Engines of ours, through the contract that transactions use.
+//! Adapter from the [`Engine`] trait, which transactions use, to [`Store`].
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use cairn_engine_api::{
 
 use super::{RowKey, Store};
 
-/// Batches between two collections, as often as a busy server collects.
+/// Batches between garbage collections, about as many as on a busy server.
 const BATCHES_PER_COLLECTION: u64 = 64;
 
 /// One space of an engine.
@@ -17,12 +17,12 @@ pub struct EngineStore {
     engine: Arc<dyn Engine>,
     space: SpaceId,
     at: u64,
-    /// The snapshot kept, if there is one: the watermark stays below it.
+    /// The held snapshot, if any. The watermark does not advance past it.
     kept: Option<Timestamp>,
 }
 
 impl EngineStore {
-    /// A new space in an engine.
+    /// Creates a space in `engine`.
     pub fn new(engine: Arc<dyn Engine>, code: EngineCode) -> Self {
         let space = SpaceId::new(code, 1);
         let mut store = Self { engine, space, at: 0, kept: None };
@@ -48,7 +48,7 @@ impl EngineStore {
     }
 
     fn get_at(&self, key: &RowKey, at: Timestamp, out: &mut Vec<u8>) -> bool {
-        // As a core does it: from memory where the engine can say so, from the disk when it is not there.
+        // Like the server, try the non-blocking read from memory first and fall back to the read that may use the disk.
         match self.engine.capabilities().resident.map(|memory| memory.get_resident(self.space, key, at, out)) {
             Some(Ok(found)) => found,
             _ => self.engine.get(self.space, key, at, out).expect("the engine reads"),

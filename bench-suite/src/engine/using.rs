@@ -1,6 +1,6 @@
-//! `--using memtx,vinyl,...`: engines by the name that SQL knows them by.
+//! The engines that `--using` accepts, by their SQL names.
 //!
-//! A new engine needs one entry in `ENGINES` and nothing else: every workload then runs on it.
+//! Adding an entry to `ENGINES` is enough to run every engine workload on a new engine.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,22 +17,22 @@ use crate::error::BenchError;
 use crate::meter::Meter;
 use crate::run::Subject;
 
-/// For vinyl and for bare RocksDB: the defaults, and a block cache that all rows fit into.
+/// Returns the settings for vinyl and bare RocksDB: the defaults, with a block cache that holds all rows.
 fn vinyl_config() -> VinylConfig {
     VinylConfig { block_cache_bytes: 512 << 20, ..VinylConfig::default() }
 }
 
-/// One of our engines.
+/// One of Cairn's engines.
 struct Known {
     name: &'static str,
     code: EngineCode,
-    /// Opens it on an empty directory.
+    /// Opens the engine in an empty directory.
     open: fn(&Path) -> Arc<dyn Engine>,
-    /// The store beneath it that can be measured without it.
+    /// The underlying library, if it can be measured directly.
     beneath: Option<fn() -> Entry>,
 }
 
-/// Every engine of ours.
+/// All of Cairn's engines.
 const ENGINES: &[Known] = &[
     Known {
         name: "memtx",
@@ -64,7 +64,7 @@ const ENGINES: &[Known] = &[
     },
 ];
 
-/// The engines that `names` name, and the bare stores beneath them.
+/// Returns the named engines, followed by their underlying libraries.
 ///
 /// # Errors
 /// If there is no such engine.

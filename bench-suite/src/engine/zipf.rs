@@ -1,9 +1,9 @@
-//! YCSB's scrambled Zipfian choice of rows.
+//! YCSB's scrambled Zipfian distribution.
 
 use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
 
-/// YCSB's constant: how much more popular the popular rows are.
+/// YCSB's skew parameter.
 const THETA: f64 = 0.99;
 
 /// Draws ranks by the method of Gray et al., "Quickly Generating Billion-Record Synthetic Databases" (SIGMOD 1994).
@@ -16,14 +16,14 @@ pub struct Zipf {
 }
 
 impl Zipf {
-    /// Over this many rows; takes time proportional to it.
+    /// Creates a distribution over `items` ranks, in O(`items`) time.
     pub fn new(items: u64) -> Self {
         let zeta = zeta(items);
         let eta = (1.0 - (2.0 / items as f64).powf(1.0 - THETA)) / (1.0 - zeta_of_two() / zeta);
         Self { items, alpha: 1.0 / (1.0 - THETA), zeta, eta }
     }
 
-    /// A rank: 0 is the most popular.
+    /// Draws a rank; 0 is the most popular.
     pub fn rank(&self, rng: &mut SimRng) -> u64 {
         let uniform = (rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64;
         let scaled = uniform * self.zeta;
@@ -37,7 +37,7 @@ impl Zipf {
         rank.min(self.items - 1)
     }
 
-    /// A row: ranks scattered, so that popular rows are not neighbours.
+    /// Draws a row number. Ranks are scattered so that popular rows are not adjacent.
     pub fn scrambled(&self, rng: &mut SimRng) -> u64 {
         self.rank(rng).wrapping_mul(0xff51_afd7_ed55_8ccd) % self.items
     }

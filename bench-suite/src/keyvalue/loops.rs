@@ -1,4 +1,4 @@
-//! Clients: closed loops without thinking, a thread and a session each.
+//! Closed-loop clients without think time, each with its own thread and session.
 
 use std::time::{Duration, Instant};
 
@@ -6,35 +6,35 @@ use super::workload::{OwnRows, Source, Workload};
 use super::{Outcome, Session, Store};
 use crate::error::BenchError;
 
-/// An operation that meets others so often is an error.
+/// An operation that conflicts this many times is an error.
 const TRIES_MAX: u64 = 100_000;
 
-/// What clients have done.
+/// Totals of one or more clients.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
-    /// Operations that were answered.
+    /// Number of completed operations.
     pub(super) done: u64,
-    /// How often one was tried again.
+    /// Number of retries.
     pub(super) retried: u64,
-    /// Microseconds of each, tries included.
+    /// Latency of each operation in microseconds, including retries.
     pub(super) latencies: Vec<f64>,
-    /// Seconds from the first to the last.
+    /// Elapsed time of the run.
     pub(super) seconds: f64,
 }
 
-/// A case.
+/// The parameters of one sample.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) workload: Workload,
     pub(super) clients: u64,
     pub(super) rows: u64,
-    /// Nobody has used a key from here on.
+    /// The start of an unused key range.
     pub(super) new_keys: u64,
     pub(super) time: Duration,
     pub(super) seed: u64,
 }
 
-/// Connects all clients, then lets them run for a while.
+/// Connects all clients and runs them for `load.time`.
 pub(super) fn run(store: &dyn Store, load: Load) -> Result<Tally, BenchError> {
     let sessions = (0..load.clients).map(|_| store.connect()).collect::<Result<Vec<_>, _>>()?;
     let begun = Instant::now();
@@ -44,7 +44,7 @@ pub(super) fn run(store: &dyn Store, load: Load) -> Result<Tally, BenchError> {
             let source = Source::new(load.workload, load.rows, own, load.seed * 1000 + number as u64);
             threads.spawn(move || client(session, source, begun + load.time))
         });
-        // All are started before the first is waited for.
+        // Collect first, so that all threads start before the first join.
         let clients: Vec<_> = clients.collect();
         clients.into_iter().map(|client| client.join().expect("a client does not panic")).collect::<Vec<_>>()
     });

@@ -1,21 +1,20 @@
-//! Single rows and small transactions: Cairn and PostgreSQL beside stores that are no SQL servers, or are linked into the
-//! program. pgbench drives only the former, so the clients are the suite's own.
+//! Single-row operations and small transactions on Cairn, PostgreSQL, Redis, Tarantool and SQLite.
 //!
-//! Every client is a thread with a session, and a closed loop: the next operation when the last one is answered. All
-//! clients are equally small: [`crate::server::prepared`], [`crate::server::resp`] and [`crate::server::iproto`] write a
-//! request and read an answer. Every subject promises the same: what was answered is synced (Redis with
-//! `appendfsync always`, Tarantool with `wal_mode = 'fsync'`, SQLite with `synchronous = FULL`).
+//! pgbench can drive only the first two, so this workload has its own clients. Each is a thread that sends the next
+//! operation when the previous one completes. [`crate::server::prepared`], [`crate::server::resp`] and
+//! [`crate::server::iproto`] are equally minimal. All subjects sync before they acknowledge a write: Redis runs with
+//! `appendfsync always`, Tarantool with `wal_mode = 'fsync'`, and SQLite with `synchronous = FULL`.
 //!
 //! | metric | meaning |
 //! |---|---|
-//! | `ops/s` | operations answered per second; a transfer between two accounts is one |
-//! | `CPU us` | of the server's processes and the clients together, per operation: a store that is linked in has no server |
-//! | `server CPU us` | of the server's processes alone |
-//! | `p50 us`, `p99 us` | of single operations, what had to be tried again included |
-//! | `retried` | operations tried again after a conflict |
-//! | `lost` | increments that the hot row does not show, or what the sum of all accounts has changed by: has to be 0 |
-//! | `skews` | per 1000 transactions of `write-skew`, how often nobody was found on duty: 0 where transactions are serializable |
-//! | `flushes`, `written B` | of the whole disk per operation; other programs' are in it |
+//! | `ops/s` | completed operations per second; a transfer between two accounts is one operation |
+//! | `CPU us` | CPU time of server and clients per operation; comparable with embedded stores |
+//! | `server CPU us` | CPU time of the server's processes only |
+//! | `p50 us`, `p99 us` | latency of an operation, including retries |
+//! | `retried` | retries after a conflict |
+//! | `lost` | missing increments of the hot row, or change in the sum of all accounts; must be 0 |
+//! | `skews` | write skew anomalies per 1000 transactions; must be 0 at SERIALIZABLE |
+//! | `flushes`, `written B` | I/O of the whole disk per operation, including that of other programs |
 
 mod loops;
 mod redis;
@@ -47,7 +46,7 @@ use tarantool::{Asked, Language};
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// What clients do.
+    /// Operation mixes to run.
     #[arg(
         long,
         value_enum,
@@ -58,84 +57,84 @@ pub struct Options {
     /// Numbers of clients.
     #[arg(long, value_delimiter = ',', default_value = "1,8")]
     pub clients: Vec<u64>,
-    /// Who: engines of Cairn, `postgres`, `redis`, `tarantool`, `sqlite`. Of Cairn and PostgreSQL with a level of isolation
-    /// behind, as for `pgbench`.
+    /// Stores to measure: Cairn's engines, `postgres`, `redis`, `tarantool`, `sqlite`. Cairn and PostgreSQL accept an
+    /// isolation level suffix, as for `pgbench`.
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "memtx,vinyl,postgres,postgres-serializable,redis,tarantool,sqlite"
     )]
     pub subjects: Vec<String>,
-    /// Rows, of 100 bytes.
+    /// Number of 100-byte rows.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub rows: u64,
-    /// Rounds, one sample each.
+    /// Number of rounds; each takes one sample.
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
     /// Milliseconds per sample.
     #[arg(long, default_value_t = 3000)]
     pub millis: u64,
-    /// Seed.
+    /// Random seed.
     #[arg(long, default_value_t = 42)]
     pub seed: u64,
 }
 
-/// Somebody who keeps rows.
+/// A store to measure.
 pub trait Store {
-    /// Name in all tables.
+    /// Returns the name shown in results.
     fn name(&self) -> &str;
-    /// Whether it takes part in a workload.
+    /// Returns whether the store supports a workload.
     fn takes(&self, workload: Workload) -> bool;
-    /// The first process of a server; `None` of a store in this process.
+    /// Returns the server's root process, or `None` for an embedded store.
     fn process(&self) -> Option<u32>;
-    /// A new session.
+    /// Opens a session.
     ///
     /// # Errors
-    /// If it is refused.
+    /// If the store refuses the connection.
     fn connect(&self) -> Result<Box<dyn Session>, BenchError>;
-    /// A number that shows whether promises were kept: the hot row's, the sum of all accounts, how often nobody was on
-    /// duty. `None` for workloads that promise nothing.
+    /// Returns the value that verifies the workload's invariant: the hot row's counter, the sum of all accounts, or the
+    /// number of write skew anomalies. Returns `None` for workloads without an invariant.
     ///
     /// # Errors
-    /// If it cannot be asked.
+    /// If the query fails.
     fn witness(&self, workload: Workload) -> Result<Option<i64>, BenchError>;
 }
 
 /// One client's connection.
 pub trait Session: Send {
-    /// Does one thing, durably.
+    /// Performs one operation durably.
     ///
     /// # Errors
     /// If the store fails.
     fn perform(&mut self, operation: Operation<'_>) -> Result<Outcome, BenchError>;
 }
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// As it should.
+    /// The operation completed.
     Done,
-    /// Not at all, because of another one; it has to be tried again.
+    /// The operation conflicted with another one and must be retried.
     Conflict,
 }
 
-/// Opens and fills a store in an empty directory.
+/// Creates and loads a store in an empty directory.
 pub type Open = fn(&Path, &Options) -> Result<Box<dyn Store>, BenchError>;
 
-/// A store that the calling program links.
+/// An embedded store that the calling program links.
 pub struct Linked {
-    /// As options name it.
+    /// The name accepted by `--subjects`.
     pub name: &'static str,
-    /// As it says itself.
+    /// The version that the library reports.
     pub version: String,
-    /// Makes one.
+    /// Creates the store.
     pub open: Open,
 }
 
-/// Starts and fills everybody, runs every case and fills `run`.
+/// Starts and loads all stores, runs every case and adds the results to `run`.
 ///
 /// # Errors
-/// If Cairn is missing, or somebody fails. A missing peer is a note.
+/// If Cairn is missing or a store fails. A missing peer only adds a note.
 pub fn measure(
     options: &Options,
     linked: &[Linked],
@@ -177,7 +176,7 @@ pub fn measure(
     Ok(())
 }
 
-/// All that `options` name, in this order: SQL servers, other servers, what is linked.
+/// Starts the stores in `options`: first the SQL servers, then the other servers and embedded stores.
 fn start(
     options: &Options,
     linked: &[Linked],
@@ -219,7 +218,7 @@ fn start(
     Ok(stores)
 }
 
-/// What a program says; whether it is there at all is seen when it is started.
+/// Returns the version, or an empty string. A missing program is reported when it is started.
 fn version(said: Result<String, BenchError>) -> String {
     said.unwrap_or_default()
 }
@@ -231,7 +230,7 @@ fn both_languages(server: Tarantool) -> Vec<Box<dyn Store>> {
         .into()
 }
 
-/// One round of one case on one store.
+/// Measures one round of one case on one store.
 fn one(
     store: &dyn Store,
     load: Load,
@@ -242,7 +241,7 @@ fn one(
     let server_cpu = || store.process().map_or(Duration::ZERO, |id| process::usage_of_tree(id).cpu);
     let promised = store.witness(load.workload)?;
     let (server, own, disk) = (server_cpu(), process::own_cpu(), disk::done(directory));
-    // Not every error says who.
+    // Add the store's name, which some errors lack.
     let named = |error: BenchError| BenchError::Program { program: store.name().to_owned(), output: error.to_string() };
     let mut tally = loops::run(store, load).map_err(named)?;
     let (server, own) = (server_cpu().saturating_sub(server), process::own_cpu().saturating_sub(own));

@@ -1,4 +1,4 @@
-//! Redis: a row is a string under its number. One thread, and no isolation to choose: commands run one after the other.
+//! Redis adapter. A row is a string keyed by its number. Redis runs commands serially and has no isolation levels.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ const SKEWS: &[u8] = b"local s = tonumber(redis.call('GET', 'seen') or 0) for i 
     if redis.call('GET', 'duty' .. i .. ':0') + redis.call('GET', 'duty' .. i .. ':1') == 0 then s = s + 1 end end return s";
 const SUM: &[u8] = b"local s = 0 for i = 0, ARGV[1] - 1 do s = s + redis.call('GET', 'bank' .. i) end return s";
 
-/// Starts and fills Redis.
+/// Starts and loads Redis.
 pub(super) fn start(directory: &Path, options: &Options) -> Result<Redis, BenchError> {
     let server = Redis::start(directory, Keeps::Log)?;
     let mut connection = Resp::connect(server.port())?;
@@ -38,7 +38,7 @@ impl Store for Redis {
         "redis"
     }
 
-    /// Keys have no order, and there are no snapshots.
+    /// Redis has neither ordered keys nor snapshots.
     fn takes(&self, workload: Workload) -> bool {
         !matches!(workload, Workload::YcsbE | Workload::LongReaders)
     }
@@ -100,12 +100,12 @@ impl Session for Resp {
     }
 }
 
-/// Commands in one transaction, unless somebody has changed what this connection watches.
+/// Runs `commands` in one transaction. Returns a conflict if another client changed a watched key.
 fn unless_changed(connection: &mut Resp, commands: &[&[&[u8]]]) -> Result<Outcome, BenchError> {
     connection.push(&[b"MULTI"]);
     commands.iter().for_each(|command| connection.push(command));
     connection.push(&[b"EXEC"]);
-    // MULTI, commands that are queued, then an array of their answers.
+    // Replies arrive for MULTI, for each queued command, and then as an array of the commands' results.
     let mut answers = connection.send(commands.len() + 2)?;
     let executed = answers.pop();
     answers.into_iter().try_for_each(Reply::accepted)?;
@@ -119,7 +119,7 @@ fn unless_changed(connection: &mut Resp, commands: &[&[&[u8]]]) -> Result<Outcom
     }
 }
 
-/// Reads who is on duty, and watches both while it decides.
+/// Runs the write skew transaction, watching both keys of the pair.
 fn change_duty(connection: &mut Resp, pair: u64, side: u64) -> Result<Outcome, BenchError> {
     let [first, second] = [0, 1].map(|side| on_duty(pair, side));
     connection.push(&[b"WATCH", first.as_bytes(), second.as_bytes()]);

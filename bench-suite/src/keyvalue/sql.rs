@@ -1,4 +1,4 @@
-//! Servers that speak PostgreSQL's protocol: Cairn and PostgreSQL, with prepared statements.
+//! Adapter for Cairn and PostgreSQL, using prepared statements.
 
 use super::workload::{ACCOUNTS, BALANCE, HOLD, Operation, Workload};
 use super::{Options, Outcome, Session, Store};
@@ -7,7 +7,7 @@ use crate::error::BenchError;
 use crate::server::prepared::{Connection, End};
 use crate::server::{Subject, query};
 
-/// Rows of one statement when loading.
+/// Number of rows per INSERT during loading.
 const CHUNK_ROWS: u64 = 10_000;
 
 const STATEMENTS: [(&str, &str); 14] = [
@@ -27,7 +27,7 @@ const STATEMENTS: [(&str, &str); 14] = [
     ("rollback", "ROLLBACK"),
 ];
 
-/// Makes and fills the tables, unless another subject has done so on the same server.
+/// Creates and loads the tables, unless another subject has already loaded the same server.
 pub(super) fn load(subject: &Subject, options: &Options) -> Result<(), BenchError> {
     if subject.shared {
         return Ok(());
@@ -122,7 +122,7 @@ fn get(connection: &mut Connection, id: u64) -> Result<End, BenchError> {
     some(connection.execute("get", &[&id.to_string()])?, id)
 }
 
-/// Rows that have to be there.
+/// Fails if a statement returned no rows.
 fn some(end: End, id: u64) -> Result<End, BenchError> {
     match end {
         End::Rows(0, _) => Err(BenchError::parse("a row", &id.to_string())),
@@ -130,7 +130,7 @@ fn some(end: End, id: u64) -> Result<End, BenchError> {
     }
 }
 
-/// A transaction, each statement of which is sent when the one before is answered, as a program does it.
+/// Runs a transaction with one round trip per statement, as an application would.
 fn transaction(
     connection: &mut Connection,
     begin: &str,

@@ -1,4 +1,4 @@
-//! Tarantool: a row is a tuple of a space. Once by its own requests, once by its SQL.
+//! Tarantool adapter. A row is a tuple in a space. It is measured through both its native requests and its SQL.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use crate::server::iproto::{Field, Iproto, Prepared};
 const ROWS: u64 = 600;
 const HOT: u64 = 601;
 
-/// The spaces, their rows, and the functions that clients call.
+/// Creates and loads the spaces, and defines the stored functions that clients call.
 const SCRIPT: &str = "
     assert(box.execute('CREATE TABLE sql_rows (id INTEGER PRIMARY KEY, body TEXT)'))
     local function space(name, id)
@@ -66,22 +66,22 @@ const SCRIPT: &str = "
     end]])
 ";
 
-/// How a server is asked.
+/// The interface that clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Language {
-    /// By Tarantool's own requests, and by stored functions for what is more than one of them.
+    /// Native requests, and stored functions for multi-statement transactions.
     Requests,
-    /// By prepared statements.
+    /// Prepared SQL statements.
     Sql,
 }
 
-/// A server, asked in one way.
+/// A server together with the interface to measure.
 pub(super) struct Asked {
     pub(super) server: Rc<Tarantool>,
     pub(super) language: Language,
 }
 
-/// Starts and fills Tarantool.
+/// Starts and loads Tarantool.
 pub(super) fn start(directory: &Path, options: &Options) -> Result<Tarantool, BenchError> {
     let script = SCRIPT
         .replace("ROWS - 1", &format!("{}", options.rows - 1))

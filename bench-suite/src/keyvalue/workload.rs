@@ -1,4 +1,4 @@
-//! What clients ask for.
+//! Operation mixes of the key-value workload, and their random generator.
 
 use std::time::Duration;
 
@@ -9,48 +9,48 @@ use clap::ValueEnum;
 use crate::duty::PAIRS;
 use crate::engine::Zipf;
 
-/// Bytes of a row's text.
+/// Length of a row's text.
 pub(super) const BODY_BYTES: usize = 100;
-/// What every account of the bank begins with.
+/// Initial balance of each account.
 pub const BALANCE: i64 = 1_000;
-/// Accounts of the bank.
+/// Number of accounts.
 pub const ACCOUNTS: u64 = 10_000;
 /// How long a long reader holds its snapshot.
 pub const HOLD: Duration = Duration::from_millis(200);
-/// Most rows of a scan, as in YCSB.
+/// Maximum number of rows per scan, as in YCSB.
 const SCAN_ROWS_MAX: u64 = 100;
 
 /// A mix of operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Workload {
-    /// One row by key, all alike.
+    /// Reads of uniformly chosen rows.
     Get,
-    /// A new text for one row, all alike.
+    /// Updates of uniformly chosen rows.
     Put,
-    /// YCSB A: half reads, half updates, some rows far more often than others (Zipf, 0.99).
+    /// YCSB A: 50 % reads, 50 % updates, Zipfian distribution (0.99).
     YcsbA,
-    /// YCSB B: 95 % reads, 5 % updates, the same rows.
+    /// YCSB B: 95 % reads, 5 % updates, Zipfian distribution.
     YcsbB,
-    /// YCSB C: reads, the same rows.
+    /// YCSB C: only reads, Zipfian distribution.
     YcsbC,
-    /// YCSB D: 95 % reads of what this client inserted last, 5 % inserts.
+    /// YCSB D: 95 % reads of this client's latest inserts, 5 % inserts.
     YcsbD,
     /// YCSB E: 95 % scans of up to 100 rows, 5 % inserts.
     YcsbE,
-    /// YCSB F: half reads, half transactions that read a row and write it.
+    /// YCSB F: 50 % reads, 50 % read-modify-write transactions.
     YcsbF,
     /// YCSB B, and one operation in a hundred reads, holds its snapshot for 200 ms, and reads again.
     LongReaders,
-    /// Everybody adds 1 to the same row.
+    /// All clients increment the same row.
     HotRow,
-    /// A transaction of two updates: money moves from an account to another.
+    /// Transfers between two accounts, with two updates per transaction.
     Bank,
-    /// A transaction that decides by what it read, which only serializable ones do right: see [`crate::duty`].
+    /// Transactions that are correct only at SERIALIZABLE; see [`crate::duty`].
     WriteSkew,
 }
 
 impl Workload {
-    /// As it stands in cases.
+    /// Returns the name used in result cases.
     pub fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
@@ -68,34 +68,34 @@ impl Workload {
         }
     }
 
-    /// Whether nothing is written, so that levels of isolation make no difference.
+    /// Returns whether the workload is read-only, in which case the isolation level does not matter.
     pub(super) fn only_reads(self) -> bool {
         matches!(self, Self::Get | Self::YcsbC)
     }
 
-    /// Whether an operation is a transaction of several statements.
+    /// Returns whether the workload has multi-statement transactions.
     pub(super) fn has_transactions(self) -> bool {
         matches!(self, Self::YcsbF | Self::LongReaders | Self::Bank | Self::WriteSkew)
     }
 }
 
-/// One thing that a client asks for, durable when it is answered.
+/// One client operation. It is durable when acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation<'a> {
-    /// The row with this key, which is there.
+    /// Reads an existing row.
     Get(u64),
-    /// A new text for the row with this key.
+    /// Replaces the text of a row.
     Put(u64, &'a str),
-    /// A new row with this key and text.
+    /// Inserts a row.
     Insert(u64, &'a str),
-    /// Rows in the order of their keys.
+    /// Reads rows in key order.
     Scan {
-        /// The first key, which is there.
+        /// The first key, which exists.
         from: u64,
-        /// Most rows.
+        /// Maximum number of rows.
         rows: u64,
     },
-    /// Reads the row with this key, which is there, and gives it a new text, in one transaction.
+    /// Reads an existing row and replaces its text, in one transaction.
     Modify(u64, &'a str),
     /// Reads the row with this key, waits for [`HOLD`], and reads it again, at one snapshot.
     Hold(u64),
@@ -103,23 +103,23 @@ pub enum Operation<'a> {
     Increment,
     /// Moves an amount between two different accounts, in one transaction.
     Transfer {
-        /// Who pays.
+        /// The source account.
         from: u64,
-        /// Who is paid.
+        /// The destination account.
         to: u64,
-        /// How much.
+        /// The amount to transfer.
         amount: u64,
     },
-    /// One of a pair goes off duty or comes back, by what the transaction read: [`crate::duty::Change::decide`].
+    /// The write skew transaction; see [`crate::duty::Change::decide`].
     Duty {
-        /// Which pair.
+        /// The pair of doctors.
         pair: u64,
-        /// Who of the two: 0 or 1.
+        /// The doctor within the pair: 0 or 1.
         side: u64,
     },
 }
 
-/// Draws operations.
+/// A random generator of operations.
 pub(super) struct Source {
     workload: Workload,
     rows: u64,
@@ -129,14 +129,14 @@ pub(super) struct Source {
     body: String,
 }
 
-/// The rows that a client inserts, under keys that nobody else uses.
+/// The keys that one client inserts. They are disjoint from those of other clients.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OwnRows {
-    /// Key of the first.
+    /// The first key.
     pub(super) first: u64,
-    /// From one to the next.
+    /// The distance between consecutive keys.
     pub(super) step: u64,
-    /// How many there are.
+    /// Number of keys inserted so far.
     pub(super) count: u64,
 }
 
@@ -191,7 +191,7 @@ impl Source {
         if self.rng.below(100) < writes_percent { self.write(id) } else { Operation::Get(id) }
     }
 
-    /// The key of a new row.
+    /// Returns an insert with the next unused key.
     fn insert(&mut self) -> Operation<'_> {
         let id = self.own.key(self.own.count);
         self.own.count += 1;
@@ -199,7 +199,7 @@ impl Source {
         Operation::Insert(id, &self.body)
     }
 
-    /// A row that this client inserted a short time ago, or one of the last that were loaded.
+    /// Returns the key of a row that this client inserted recently, or of one of the last loaded rows.
     fn latest(&mut self) -> u64 {
         let back = self.zipf.rank(&mut self.rng);
         match self.own.count.checked_sub(back + 1) {
@@ -214,7 +214,7 @@ impl Source {
     }
 }
 
-/// A text for a row.
+/// Returns the text of a row.
 pub fn body(number: u64) -> String {
     format!("{number:0>width$}", width = BODY_BYTES)
 }

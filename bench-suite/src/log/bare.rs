@@ -1,4 +1,4 @@
-//! What the disk can do: one write of everybody's records, one sync, again.
+//! Baseline for the WAL: a loop that writes one record per writer in a single call and then syncs.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -9,13 +9,13 @@ use std::time::Instant;
 use super::{Counted, FILE_BYTES, Load, Measured, Stretch};
 use crate::error::{BenchError, output};
 
-/// More than a stretch of the default length writes.
+/// More than one sample of the default duration writes.
 const RESERVED_BYTES: u64 = 1 << 30;
 
-/// A file that is written round and round.
+/// A file that is overwritten cyclically.
 pub(super) struct Bare {
     path: PathBuf,
-    /// Written before; `None` if each stretch begins with space that is only reserved.
+    /// The zero-filled file, or `None` if each sample starts with space that is only reserved.
     written: Option<File>,
     group: Vec<u8>,
     offset: u64,
@@ -28,7 +28,7 @@ impl Bare {
         Ok(Self { path, written, group: vec![7; group_bytes], offset: 0 })
     }
 
-    /// One stretch, from where the one before ended.
+    /// Takes one sample, continuing at the previous offset.
     pub(super) fn write(&mut self, load: Load) -> Result<Measured, BenchError> {
         let failed = |verb: &'static str| BenchError::io(verb, &self.path);
         let group_bytes = self.group.len() as u64;
@@ -70,7 +70,7 @@ fn write_zeros(path: &Path) -> Result<File, BenchError> {
     Ok(file)
 }
 
-/// An empty file with space of its own.
+/// Creates an empty file and reserves its space with `fallocate`.
 fn reserve(path: &Path) -> Result<File, BenchError> {
     let failed = |verb: &'static str| BenchError::io(verb, path);
     let file = File::create(path).map_err(failed("create"))?;

@@ -1,21 +1,21 @@
-//! The write-ahead log beside what the disk can do.
+//! The write-ahead log compared with the disk's own limit.
 //!
-//! Writers are closed loops: each appends its next record as soon as its last one is durable. The peer is a bare loop on
-//! the same disk that writes the records of all writers in one `pwrite` and calls `fdatasync`: with one writer that is the
-//! latency of a commit that cannot be beaten, with many it is the ceiling (group size times the rate of syncs). Where its
-//! groups happen to fill whole blocks (64 records of 64 bytes, one of 4 KiB) it writes one block fewer than any log with
-//! frames; the framed loop writes the log's bytes at the log's offsets.
+//! Each writer appends its next record as soon as the previous one is durable. The baseline is a bare loop on the same
+//! disk that writes the records of all writers with one `pwrite` and calls `fdatasync`. With one writer this gives the
+//! minimum commit latency, and with many the maximum throughput. If a group fills whole blocks (64 records of 64 bytes,
+//! or one of 4 KiB), the bare loop writes one block fewer than any log with framing. The framed loop therefore writes
+//! the same number of bytes at the same offsets as the WAL.
 //!
-//! Everybody's files are made once for a case and then written in turns, a short stretch each: disks change their pace within
-//! seconds, and hundreds of megabytes of zeros before each stretch change it, too.
+//! All files are created once per case and then written in short interleaved samples. Disk speed varies within seconds,
+//! and writing hundreds of megabytes of zeros before each sample would also change it.
 //!
 //! | metric | meaning |
 //! |---|---|
 //! | `commits/s` | records made durable per second |
-//! | `p50 us`, `p99 us` | from append to durable |
-//! | `CPU us` | the whole process's, the kernel's work for it included, per record |
-//! | `syncs`, `writes` | per record |
-//! | `written B` | bytes given to the disk per record: payload, frames, headers |
+//! | `p50 us`, `p99 us` | latency from append to durable |
+//! | `CPU us` | user and system CPU time of the process per record |
+//! | `syncs`, `writes` | calls per record |
+//! | `written B` | bytes written per record, including frames and headers |
 
 mod bare;
 mod ours;
@@ -48,18 +48,18 @@ pub struct Options {
     /// Numbers of writers.
     #[arg(long, value_delimiter = ',', default_value = "1,8,64,256")]
     pub writers: Vec<usize>,
-    /// Bytes of a record's payload.
+    /// Payload sizes in bytes.
     #[arg(long, value_delimiter = ',', default_value = "64,300,4096,65536")]
     pub bytes: Vec<usize>,
-    /// Rounds, one stretch of each writer.
+    /// Number of rounds; each takes one sample.
     #[arg(long, default_value_t = 25)]
     pub rounds: usize,
-    /// Milliseconds per stretch.
+    /// Milliseconds per sample.
     #[arg(long, default_value_t = 200)]
     pub millis: u64,
 }
 
-/// One closed loop.
+/// The parameters of one sample.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     writers: usize,
@@ -67,16 +67,16 @@ struct Load {
     time: Duration,
 }
 
-/// Who writes.
+/// A way of writing the records.
 #[derive(Clone, Copy, Debug)]
 enum Writer {
-    /// `pwrite` and `fdatasync` in a file that is filled with zeros already.
+    /// `pwrite` and `fdatasync` in a zero-filled file.
     Bare,
-    /// The same with as many bytes as the log writes: a frame for each group, a head for each record.
+    /// Like `Bare`, but with as many bytes as the WAL writes, including frame and record headers.
     BareFramed,
-    /// The same as the first in a file whose space is reserved but never written (fallocate): each sync also changes metadata.
+    /// Like `Bare`, but in space reserved by `fallocate`, so that each sync also updates metadata.
     BareReserved,
-    /// The log.
+    /// Cairn's WAL.
     Log(DeviceKind, Durability),
 }
 
@@ -89,8 +89,8 @@ const WRITERS: [(&str, Writer); 6] = [
     ("wal, durability os", Writer::Log(DeviceKind::Auto, Durability::Os)),
 ];
 
-/// Those who sync take turns; the last one comes after all their rounds, because it fills the disk's own cache for whoever
-/// comes next.
+/// The writers that sync are interleaved. The last one, which does not sync, runs after all their rounds, because it
+/// fills the disk's write cache and would slow down its successor.
 const TURNS: [Range<usize>; 2] = [0..WRITERS.len() - 1, WRITERS.len() - 1..WRITERS.len()];
 
 /// Runs all writers over all cases.
@@ -139,7 +139,7 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
     Ok(())
 }
 
-/// What a writer writes to, in a directory that goes with it.
+/// A writer's files and the temporary directory that holds them.
 struct Files {
     kind: FilesKind,
     _directory: TempDir,
@@ -172,11 +172,11 @@ impl Files {
     }
 }
 
-/// A stretch of commits being measured.
+/// A sample in progress.
 struct Stretch {
     begun: Instant,
     cpu: Duration,
-    /// Microseconds per commit.
+    /// Latency of each commit in microseconds.
     latencies: Vec<f64>,
 }
 
@@ -191,7 +191,7 @@ impl Stretch {
     }
 }
 
-/// What the writer itself counted.
+/// The counters that the writer reports.
 #[derive(Clone, Copy)]
 struct Counted {
     syncs: u64,

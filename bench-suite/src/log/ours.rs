@@ -1,4 +1,4 @@
-//! The log under closed loops of writers, driven as the server's core drives it.
+//! Cairn's WAL under closed-loop writers, driven in the same way as by the server.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -12,14 +12,14 @@ use cairn_wal::{DeviceKind, Durability, Options, Place, Record, Resume, Wal};
 use super::{Counted, FILE_BYTES, Load, Measured, Stretch};
 use crate::error::BenchError;
 
-/// A log and those who write to it.
+/// A WAL and its writers.
 pub(super) struct Log {
     wal: Wal,
     writers: Writers,
 }
 
 impl Log {
-    /// A log in `directory` whose segments were all written before.
+    /// Creates a WAL in `directory` and writes to it until it recycles its segments.
     pub(super) fn make(
         directory: &Path,
         load: Load,
@@ -34,7 +34,7 @@ impl Log {
         Ok(Self { wal, writers: Writers { payload: vec![7; load.bytes], begun: VecDeque::new() } })
     }
 
-    /// One stretch of all writers.
+    /// Takes one sample.
     pub(super) fn write(&mut self, load: Load) -> Result<Measured, BenchError> {
         let Self { wal, writers } = self;
         let before = wal.stats();
@@ -59,7 +59,7 @@ impl Log {
             writes: after.writes - before.writes,
             written_bytes: after.written_bytes - before.written_bytes,
         });
-        // What was appended last is not part of this stretch, nor of the next.
+        // Exclude the last appended records from both this sample and the next.
         wal.sync().map_err(|error| failed("sync", &error))?;
         give_up(wal)?;
         writers.begun.clear();
@@ -67,9 +67,9 @@ impl Log {
     }
 }
 
-/// Fills segments and gives them up until the log goes round in files that were written before, as a log that has been in
-/// use for a while, and as the bare loop's file. Until then a helper fills the next segment with zeros beside whoever writes:
-/// the second and the third; the fourth is the first one again.
+/// Fills and truncates segments until the WAL reuses old files, as it does in steady state and as the bare loop does.
+/// Before that, a background thread zero-fills the second and third segments concurrently with the writers. The fourth
+/// segment reuses the first.
 fn fill_segments(wal: &mut Wal) -> Result<(), BenchError> {
     let payload = vec![7; 1 << 20];
     let mut rotations = 0;
@@ -87,10 +87,10 @@ fn fill_segments(wal: &mut Wal) -> Result<(), BenchError> {
     Ok(())
 }
 
-/// Bytes that the log writes for a group of all writers' records, asked of one on a simulated disk.
+/// Returns the number of bytes that the WAL writes for one record per writer, measured on a simulated disk.
 ///
 /// # Errors
-/// If the log refuses them.
+/// If the WAL rejects the records.
 pub(super) fn group_bytes(load: Load) -> Result<usize, BenchError> {
     let place = Place { disk: Arc::new(SimDisk::new()), dir: "/log".into() };
     let opened = Wal::open(place, Options::default(), &mut OsRng, Resume::EVERYTHING, &mut |_| Ok(()), &mut |_| {});
@@ -103,16 +103,16 @@ pub(super) fn group_bytes(load: Load) -> Result<usize, BenchError> {
     Ok(usize::try_from(stats.written_bytes).expect("a group fits into memory"))
 }
 
-/// Gives up all segments before the last one, as a checkpoint does.
+/// Truncates all segments before the current one, as a checkpoint does.
 fn give_up(wal: &mut Wal) -> Result<(), BenchError> {
     wal.truncate_before(wal.synced()).map_err(|error| failed("truncate", &error)).map(|_| ())
 }
 
-/// Those who wait, oldest first.
+/// The writers that are waiting for their records to become durable.
 struct Writers {
     payload: Vec<u8>,
-    /// Since when, and how many of them. Whoever comes back at the same time is looked up on the clock once, as in the bare loop:
-    /// on some machines a look takes as long as a record.
+    /// Append time and number of writers, oldest first. Writers that append together share one clock reading, as in the
+    /// bare loop, because on some machines reading the clock costs as much as appending a record.
     begun: VecDeque<(Instant, usize)>,
 }
 
@@ -127,7 +127,7 @@ impl Writers {
         Ok(())
     }
 
-    /// The records of the `count` oldest are durable. Adds how many microseconds each took.
+    /// Records the latencies of the `count` oldest records, which are now durable.
     fn end(&mut self, mut count: usize, latencies: &mut Vec<f64>) {
         let now = Instant::now();
         while count > 0 {

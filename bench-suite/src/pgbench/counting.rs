@@ -1,4 +1,4 @@
-//! Syncs and system calls per transaction, counted by `perf` in short runs of their own: counting costs time.
+//! Syncs and system calls per transaction. `perf` counts them in separate short runs, because counting is slow.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,13 +9,14 @@ use crate::process;
 use crate::run::{Metric, Run};
 use crate::server::Subject;
 
-/// Transactions of a counting run, all clients together.
+/// Total number of transactions in a counting run.
 const TRANSACTIONS: u32 = 4000;
 const SYSCALLS: &str = "raw_syscalls:sys_enter";
-/// Where a sync of a file enters ext4, whether it came from `fdatasync` or from a write that asked for it.
+/// The tracepoint for a file sync in ext4, whether caused by `fdatasync` or by a synchronous write.
 const SYNCS: &str = "ext4:ext4_sync_file_enter";
 
-/// Counts for every script and number of clients in the prepared protocol and the first of the ways. Where perf cannot count, a note says so.
+/// Counts for every script and number of clients, with prepared statements and the first transport. Adds a note if
+/// `perf` is unavailable.
 pub(super) fn measure(
     options: &Options,
     subjects: &[Subject],
@@ -59,7 +60,7 @@ fn count(case: Case, scale: u32, subject: &Subject, run: &mut Run, directory: &P
     Ok(())
 }
 
-/// The count of an event in `perf stat -x,`: `count,unit,event,...`.
+/// Extracts an event's count from the output of `perf stat -x,`, whose lines are `count,unit,event,...`.
 fn counter(text: &str, event: &str) -> Result<f64, BenchError> {
     let line = text.lines().find(|line| line.split(',').nth(2) == Some(event));
     let count = line.and_then(|line| line.split(',').next()?.parse().ok());

@@ -1,11 +1,10 @@
-//! Scripts of our own that promise something, and how it is seen that the promise was kept: contention, isolation, and
-//! transactions across engines.
+//! pgbench scripts with a checked invariant, for contention, isolation and transactions across engines.
 //!
-//! | script | what a transaction does | figure that has to be 0 |
-//! |---|---|---|
-//! | `hot-row` | adds 1 to the one row | `lost`: transactions that the row does not show |
-//! | `bank-across` | moves money from a table to a table in another engine | `money off`: change of the sum of both |
-//! | `write-skew` | one of a pair goes off duty if both are on, comes back if one or none is | `skews`: per 1000 transactions, how often nobody was found on duty; below SERIALIZABLE it need not be 0 |
+//! - `hot-row` increments a single row. `lost` counts missing increments and must be 0.
+//! - `bank-across` transfers money between tables in two engines. `money off` is the change in their total and must be
+//!   0.
+//! - `write-skew` is described in [`crate::duty`]. `skews` counts anomalies per 1000 transactions and must be 0 at
+//!   SERIALIZABLE.
 
 use std::path::Path;
 
@@ -15,7 +14,7 @@ use crate::error::BenchError;
 use crate::run::Metric;
 use crate::server::{Subject, query};
 
-/// Accounts of either table per unit of the scale.
+/// Accounts in each table per unit of scale.
 const ACCOUNTS_PER_SCALE: u32 = 10_000;
 
 const HOT_ROW: &str = "UPDATE hot SET n = n + 1 WHERE id = 1;\n";
@@ -38,7 +37,7 @@ const WRITE_SKEW: &str = "\\set p random(1, :pairs)\n\\set s random(0, 1)\n\
     \\endif\n\
     COMMIT;\n";
 
-/// Arguments for pgbench that run a script of this module; writes it into `directory`.
+/// Writes `script` into `directory` and returns the pgbench arguments that run it.
 pub(super) fn arguments(script: Script, scale: u32, directory: &Path) -> Result<Vec<String>, BenchError> {
     let (variable, text) = match script {
         Script::BankAcross => (format!("accounts={}", scale * ACCOUNTS_PER_SCALE), BANK_ACROSS),
@@ -50,7 +49,7 @@ pub(super) fn arguments(script: Script, scale: u32, directory: &Path) -> Result<
     Ok(vec!["-D".to_owned(), variable, "-f".to_owned(), path.display().to_string()])
 }
 
-/// Makes and fills the tables. On Cairn `bank_there` is in another engine than all the others.
+/// Creates and loads the tables. On Cairn, `bank_there` uses a different engine from the other tables.
 pub(super) fn load(subject: &Subject, scale: u32) -> Result<(), BenchError> {
     let elsewhere = match subject.engine.as_deref() {
         None => "",
@@ -70,7 +69,7 @@ pub(super) fn load(subject: &Subject, scale: u32) -> Result<(), BenchError> {
     statements.into_iter().try_for_each(|statement| query(subject.server.as_ref(), &statement).map(|_| ()))
 }
 
-/// A number in the tables that tells, before and after a run, whether a promise was kept.
+/// The value that verifies a script's invariant. It is read before and after each run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Witness {
     script: Script,
@@ -78,7 +77,7 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    /// Asks the server; `None` for scripts that promise nothing.
+    /// Reads the value from the server. Returns `None` for scripts without an invariant.
     pub(super) fn ask(script: Script, subject: &Subject) -> Result<Option<Self>, BenchError> {
         let question = match script {
             Script::HotRow => "select n from hot",
@@ -93,7 +92,7 @@ impl Witness {
         Ok(Some(Self { script, value }))
     }
 
-    /// What came out between the two answers, over so many transactions.
+    /// Returns the invariant's metric for a run of `transactions` transactions between `self` and `after`.
     pub(super) fn figure(self, after: Self, transactions: u64) -> (Metric, f64) {
         let change = after.value - self.value;
         match self.script {

@@ -1,10 +1,10 @@
-//! Single latencies out of pgbench's transaction logs.
+//! Per-transaction latencies from pgbench's log files.
 
 use std::path::Path;
 
 use crate::error::BenchError;
 
-/// Reads and removes the logs with this prefix. Microseconds; transactions that failed are not among them.
+/// Reads and removes the logs with this prefix. Returns the latencies of successful transactions in microseconds.
 pub(crate) fn take(prefix: &Path) -> Result<Vec<f64>, BenchError> {
     let directory = prefix.parent().unwrap_or(Path::new("."));
     let name = prefix.file_name().unwrap_or_default().to_string_lossy();
@@ -21,7 +21,7 @@ pub(crate) fn take(prefix: &Path) -> Result<Vec<f64>, BenchError> {
     Ok(latencies)
 }
 
-/// `client transaction TIME script seconds microseconds ...`
+/// Parses a log line: `client transaction LATENCY script seconds microseconds ...`.
 fn latency(line: &str) -> Option<f64> {
     line.split(' ').nth(2)?.parse().ok()
 }

@@ -1,19 +1,18 @@
-//! pgbench's built-in scripts, connections, YCSB's workloads, contention and transactions across engines against whole
-//! servers, all driven by pgbench.
+//! Server benchmarks driven by pgbench: its built-in scripts, connection rate, YCSB and contention.
 //!
-//! Each case is a script, a protocol and a number of clients. Every server is loaded once at the given scale; then each
-//! case is run on every server in turns. Servers that wait cost nothing but their background work.
+//! A case is a script, a protocol, a number of clients and a transport. Every server is loaded once, and each case then
+//! runs on all servers in interleaved rounds. Servers that are not being measured are paused.
 //!
-//! | metric | from |
+//! | metric | source |
 //! |---|---|
-//! | `tps` | pgbench, without the time of connecting; transactions that failed do not count |
+//! | `tps` | pgbench, excluding connection time and failed transactions |
 //! | `server CPU us` | `/proc/PID/stat` of the server's processes, per transaction |
-//! | `client CPU us` | pgbench's own CPU, per transaction: with it, the ceiling of one client thread is known |
-//! | `p50 us`, `p99 us` | pgbench's log of single transactions |
-//! | `failed`, `retried` | pgbench: transactions that never succeeded, transactions that were tried again after 40001 or 40P01 |
-//! | `flushes`, `written B` | flush requests and bytes written of the whole disk per transaction, from the system; other programs' are in it |
-//! | `lost`, `money off`, `skews` | whether promises were kept: see `invariants` |
-//! | `syncs`, `syscalls` | counted by `perf` in a short run of its own: entries to ext4's sync of a file, system calls, per transaction |
+//! | `client CPU us` | pgbench's CPU time per transaction, which bounds the throughput of one client thread |
+//! | `p50 us`, `p99 us` | pgbench's transaction log |
+//! | `failed`, `retried` | transactions that never succeeded, and those retried after 40001 or 40P01 |
+//! | `flushes`, `written B` | I/O of the whole disk per transaction, including that of other programs |
+//! | `lost`, `money off`, `skews` | invariant violations; see the `invariants` module |
+//! | `syncs`, `syscalls` | ext4 file syncs and system calls per transaction, counted by `perf` in a separate run |
 
 mod counting;
 mod invariants;
@@ -38,14 +37,14 @@ use crate::run::{Metric, Run, case_text};
 use crate::server::{Subject, Way, subjects};
 use invariants::Witness;
 
-/// Log every transaction of slow scripts, and this share of fast ones, so that writing the log costs the client little.
+/// The fraction of transactions logged for fast scripts, to limit the client's overhead. Slow scripts log all.
 const SAMPLED_SHARE: f64 = 0.1;
-/// pgbench tries a transaction again on 40001 and 40P01, so that servers that abort finish the same work.
+/// pgbench retries after 40001 and 40P01, so that servers that abort transactions complete the same work.
 const TRIES_MAX: u32 = 1000;
-/// Backends of a server end a moment after their client.
+/// How long to wait for PostgreSQL's backends to exit after their clients.
 const BACKENDS_END: Duration = Duration::from_secs(2);
 
-/// A script in a protocol with a number of clients, and how they connect.
+/// A script, a protocol, a number of clients and a transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Case {
     script: Script,
@@ -64,7 +63,7 @@ impl Case {
         key.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     }
 
-    /// Arguments that pgbench needs for it.
+    /// Returns the pgbench arguments for this case.
     fn arguments(self, scale: u32, directory: &Path) -> Result<Vec<String>, BenchError> {
         let clients = self.clients.to_string();
         let mut arguments = self.script.arguments(scale, directory)?;
@@ -73,10 +72,10 @@ impl Case {
     }
 }
 
-/// Starts the servers, loads them, runs every case and fills `run`.
+/// Starts and loads the servers, runs every case and adds the results to `run`.
 ///
 /// # Errors
-/// If Cairn or pgbench is missing or fails. A missing peer is a note.
+/// If Cairn or pgbench is missing or fails. A missing peer only adds a note.
 pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) -> Result<(), BenchError> {
     let subjects = subjects::start(&options.subjects, run, directory)?;
     for subject in &subjects {
@@ -110,7 +109,7 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
     Ok(())
 }
 
-/// One round of one case on one subject.
+/// Measures one round of one case on one subject.
 fn one(
     options: &Options,
     case: Case,
@@ -158,7 +157,7 @@ fn micros(time: Duration) -> f64 {
     time.as_secs_f64() * 1e6
 }
 
-/// All counters at one moment.
+/// A reading of the CPU and disk counters.
 struct Moment {
     usage: Usage,
     client: Duration,
@@ -174,7 +173,7 @@ impl Moment {
         }
     }
 
-    /// The counters after a run, when the processes that the run made have ended and are accounted for.
+    /// Reads the counters after a run, once its backend processes have exited and their CPU time is accounted for.
     fn after(&self, subject: &Subject, directory: &Path) -> Self {
         let deadline = Instant::now() + BACKENDS_END;
         loop {

@@ -1,4 +1,4 @@
-//! What to run.
+//! Command-line options of the pgbench workload.
 
 use std::path::Path;
 
@@ -12,41 +12,41 @@ use crate::server::Way;
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// What transactions do.
+    /// Scripts to run.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "select-only,simple-update,tpcb-like")]
     pub scripts: Vec<Script>,
-    /// Protocols.
+    /// Query protocols.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "prepared,extended,simple")]
     pub modes: Vec<Mode>,
-    /// Numbers of clients; pgbench serves them all from one thread.
+    /// Numbers of clients. pgbench drives them from one thread.
     #[arg(long, value_delimiter = ',', default_value = "1,8,32")]
     pub clients: Vec<u32>,
-    /// How clients connect.
+    /// Transports between client and server.
     #[arg(long = "through", value_enum, value_delimiter = ',', default_value = "tcp")]
     pub ways: Vec<Way>,
-    /// Who: `postgres` and engines of Cairn by name; with `-serializable`, `-repeatable-read` or `-read-committed` behind,
-    /// at that level instead of the server's default.
+    /// Servers to measure: `postgres` or the name of a Cairn engine. The suffixes `-serializable`, `-repeatable-read`
+    /// and `-read-committed` override the server's default isolation level.
     #[arg(long, value_delimiter = ',', default_value = "memtx,vinyl,postgres,postgres-serializable")]
     pub subjects: Vec<String>,
-    /// Size: 100,000 accounts (or rows of YCSB's table, or 10,000 of the bank's) per unit.
+    /// Scale factor. One unit is 100,000 pgbench accounts, 100,000 YCSB rows or 10,000 bank accounts.
     #[arg(long, default_value_t = 10)]
     pub scale: u32,
-    /// Rounds, one sample each.
+    /// Number of rounds; each takes one sample.
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
     /// Seconds per sample.
     #[arg(long, default_value_t = 5)]
     pub seconds: u32,
-    /// Count syncs and system calls in a short run of its own (needs perf and the right to use it).
+    /// Count syncs and system calls in a separate short run. Requires permission to use `perf`.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     pub count: bool,
-    /// Seed of pgbench's random numbers.
+    /// Random seed for pgbench.
     #[arg(long, default_value_t = 42)]
     pub seed: u64,
 }
 
 impl Options {
-    /// Every combination, scripts outermost.
+    /// Returns all combinations of the options, grouped by script.
     pub(super) fn cases(&self) -> Vec<Case> {
         let mut cases = Vec::new();
         for &script in &self.scripts {
@@ -60,16 +60,16 @@ impl Options {
     }
 }
 
-/// What a transaction does.
+/// A pgbench script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Script {
-    /// pgbench's own: one row by key.
+    /// Built in: reads one row by key.
     SelectOnly,
-    /// pgbench's own: change and read an account, append to the history.
+    /// Built in: updates and reads an account, and appends to the history.
     SimpleUpdate,
-    /// pgbench's own: five statements, with the hot rows of tellers and branches.
+    /// Built in: five statements, including updates of the hot teller and branch rows.
     TpcbLike,
-    /// One row by key, over a new connection each time.
+    /// Reads one row by key over a new connection.
     Connect,
     /// YCSB A: half reads, half updates.
     YcsbA,
@@ -77,7 +77,7 @@ pub enum Script {
     YcsbB,
     /// YCSB C: reads.
     YcsbC,
-    /// YCSB D: 95 % reads of what was inserted last, 5 % inserts.
+    /// YCSB D: 95 % reads of the latest inserts, 5 % inserts.
     YcsbD,
     /// YCSB E: 95 % scans of up to 100 rows, 5 % inserts.
     YcsbE,
@@ -85,16 +85,16 @@ pub enum Script {
     YcsbF,
     /// YCSB B, and one transaction in a hundred that reads, holds its snapshot for 200 ms, and reads again.
     LongReaders,
-    /// Everybody adds 1 to the same row.
+    /// All clients increment the same row.
     HotRow,
-    /// Money moves between two engines.
+    /// Transfers money between tables in two engines.
     BankAcross,
-    /// Decisions on what was read, which only SERIALIZABLE keeps right.
+    /// Transactions that are correct only at SERIALIZABLE.
     WriteSkew,
 }
 
 impl Script {
-    /// As it stands in cases.
+    /// Returns the name used in result cases.
     pub fn name(self) -> &'static str {
         match self {
             Self::SelectOnly => "select-only",
@@ -114,7 +114,7 @@ impl Script {
         }
     }
 
-    /// The letter of YCSB's workload, or `l` for ours with long readers.
+    /// Returns the letter of the YCSB workload, or `l` for the variant with long readers.
     fn ycsb(self) -> Option<char> {
         match self {
             Self::YcsbA => Some('a'),
@@ -128,7 +128,7 @@ impl Script {
         }
     }
 
-    /// The tables that it needs.
+    /// Returns the tables that the script needs.
     pub(super) fn tables(self) -> Tables {
         match self {
             Self::SelectOnly | Self::SimpleUpdate | Self::TpcbLike | Self::Connect => Tables::Pgbench,
@@ -139,17 +139,17 @@ impl Script {
         }
     }
 
-    /// Whether nothing is written, so that levels of isolation make no difference.
+    /// Returns whether the script is read-only, in which case the isolation level does not matter.
     pub(super) fn only_reads(self) -> bool {
         matches!(self, Self::SelectOnly | Self::Connect | Self::YcsbC)
     }
 
-    /// Whether there are so many transactions that logging each would slow the client.
+    /// Returns whether the script is so fast that logging every transaction would slow the client down.
     pub(super) fn is_fast(self) -> bool {
         matches!(self, Self::SelectOnly | Self::YcsbB | Self::YcsbC | Self::YcsbD | Self::LongReaders)
     }
 
-    /// Arguments that make pgbench run it. Scripts of our own are written into `directory`.
+    /// Returns the pgbench arguments that run the script. Custom scripts are written into `directory`.
     pub(super) fn arguments(self, scale: u32, directory: &Path) -> Result<Vec<String>, BenchError> {
         match (self.tables(), self.ycsb()) {
             (_, Some(workload)) => ycsb::arguments(workload, scale, directory),
@@ -160,19 +160,19 @@ impl Script {
     }
 }
 
-/// How statements are sent.
+/// A query protocol, as in `pgbench -M`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Mode {
-    /// Text in one message.
+    /// The simple query protocol.
     Simple,
-    /// Parsed each time, with parameters.
+    /// The extended protocol, parsing each statement every time.
     Extended,
-    /// Parsed once.
+    /// The extended protocol with prepared statements.
     Prepared,
 }
 
 impl Mode {
-    /// As pgbench calls it.
+    /// Returns pgbench's name for the mode.
     pub fn name(self) -> &'static str {
         match self {
             Self::Simple => "simple",

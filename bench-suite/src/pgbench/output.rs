@@ -1,21 +1,21 @@
-//! What pgbench prints at the end of a run.
+//! Parser for the summary that pgbench prints at the end of a run.
 
 use crate::error::BenchError;
 
-/// The figures in it.
+/// The figures of a pgbench summary.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Told {
     /// Transactions that succeeded.
     pub(crate) transactions: u64,
-    /// Those that never did.
+    /// Transactions that failed after all retries.
     pub(crate) failed: u64,
-    /// Those that were tried again.
+    /// Transactions that were retried.
     pub(crate) retried: u64,
-    /// Succeeded per second, without the time of connecting.
+    /// Successful transactions per second, excluding connection time.
     pub(crate) tps: f64,
 }
 
-/// Reads the report of PostgreSQL 15's pgbench.
+/// Parses the summary of PostgreSQL 15's pgbench.
 pub(crate) fn parse(text: &str) -> Result<Told, BenchError> {
     let first_word = |label: &str| {
         let line = text.lines().find_map(|line| line.strip_prefix(label));

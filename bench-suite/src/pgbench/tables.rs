@@ -1,4 +1,4 @@
-//! The tables that scripts need, and what has to hold in them afterwards.
+//! Loading of the tables that the scripts use, and their final consistency check.
 
 use super::{Case, Options, Script, invariants, ycsb};
 use crate::error::{BenchError, output};
@@ -8,15 +8,15 @@ use crate::server::{Subject, Way, query};
 /// Tables that several scripts share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tables {
-    /// pgbench's four.
+    /// pgbench's four tables.
     Pgbench,
-    /// YCSB's one.
+    /// YCSB's `usertable`.
     Ycsb,
-    /// Those of [`invariants`].
+    /// The tables of [`invariants`].
     Invariants,
 }
 
-/// Makes and fills the tables that the scripts need, unless another subject has done so on the same server.
+/// Creates and loads the tables that the scripts need, unless another subject has already loaded the same server.
 pub(super) fn load(subject: &Subject, options: &Options) -> Result<(), BenchError> {
     let needs = |tables| !subject.shared && options.scripts.iter().any(|script| script.tables() == tables);
     if needs(Tables::Ycsb) {
@@ -31,12 +31,12 @@ pub(super) fn load(subject: &Subject, options: &Options) -> Result<(), BenchErro
     Ok(())
 }
 
-/// Levels of isolation matter where something is written.
+/// Returns whether `case` runs on `subject`. Read-only scripts run only at the default isolation level.
 pub(super) fn runs(subject: &Subject, case: Case) -> bool {
     !subject.chooses_a_level() || !case.script.only_reads()
 }
 
-/// tpcb-like adds the same amounts to four tables: are the sums equal after everything? Notes it.
+/// Checks that the balances of the `tpcb-like` tables agree, and records the outcome in a note.
 pub(super) fn check(subject: &Subject, options: &Options, run: &mut Run) -> Result<(), BenchError> {
     if subject.shared || !options.scripts.contains(&Script::TpcbLike) {
         return Ok(());

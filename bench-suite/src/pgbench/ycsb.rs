@@ -1,9 +1,9 @@
 //! YCSB's workloads as pgbench scripts, so that every server is driven by the same client.
 //!
-//! The table is YCSB's: a key and ten fields of 100 bytes. Keys are chosen with a Zipfian distribution and scattered, as
-//! YCSB does; pgbench wants an exponent above 1, so it is 1.001 and not 0.99. In workload D a
-//! client reads what it inserted itself last: pgbench cannot name what others inserted. Before its first inserts it reads the
-//! rows that were loaded last.
+//! The table has a key and ten 100-byte fields, and keys follow a scrambled Zipfian distribution, as in YCSB. There are
+//! two differences. pgbench requires an exponent above 1, so it is 1.001 instead of 0.99. In workload D a client reads
+//! only its own latest inserts, because pgbench clients share no state; before its first insert it reads the last
+//! loaded rows.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use crate::error::BenchError;
 use crate::keys::never_used;
 use crate::server::{SqlServer, query};
 
-/// Rows per unit of the scale.
+/// Rows per unit of scale.
 const ROWS_PER_SCALE: u64 = 100_000;
 /// Rows inserted by one statement when loading.
 const CHUNK_ROWS: u64 = 5_000;
@@ -22,7 +22,7 @@ const VALUE: &str = "\\set v random(1000000000, 1999999999)\n";
 const UPDATE: &str = "UPDATE usertable SET field0 = repeat('x', 90) || :v WHERE ycsb_key = :k;\n";
 const INSERT: &str = "\\set n :rows + random(1, 1000000000000000)\n\
     INSERT INTO usertable (ycsb_key, field0) VALUES (:n, repeat('x', 100)) ON CONFLICT DO NOTHING;\n";
-/// The `own`th row of a client in this run, which the client's number keeps apart from those of others.
+/// Inserts the client's next row. The key includes the client id, so that clients never collide.
 const INSERT_NEXT: &str = "\\set own :own + 1\n\\set n :base + :own * 1024 + :client_id\n\
     INSERT INTO usertable (ycsb_key, field0) VALUES (:n, repeat('x', 100));\n";
 const CHOOSE_LATEST: &str = "\\set back random_zipfian(1, :rows, 1.001) - 1\n\
@@ -30,7 +30,7 @@ const CHOOSE_LATEST: &str = "\\set back random_zipfian(1, :rows, 1.001) - 1\n\
 const HOLD: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY;\n";
 const SCAN: &str = "\\set l random(1, 100)\nSELECT * FROM usertable WHERE ycsb_key >= :k ORDER BY ycsb_key LIMIT :l;\n";
 
-/// The operations of a workload, with their shares in percent.
+/// Returns the name, script and percentage of each operation in a workload.
 fn operations(workload: char) -> Vec<(&'static str, String, u32)> {
     let read = ("read", format!("{CHOOSE}{READ}"));
     let update = ("update", format!("{CHOOSE}{VALUE}{UPDATE}"));
@@ -52,7 +52,7 @@ fn operations(workload: char) -> Vec<(&'static str, String, u32)> {
     mix.into_iter().map(|((name, text), share)| (name, text, share)).collect()
 }
 
-/// Arguments for pgbench that run a workload; writes its scripts into `directory`.
+/// Writes a workload's scripts into `directory` and returns the pgbench arguments that run them.
 pub(super) fn arguments(workload: char, scale: u32, directory: &Path) -> Result<Vec<String>, BenchError> {
     let variables = [format!("rows={}", rows(scale)), format!("base={}", never_used()), "own=0".to_owned()];
     let mut arguments: Vec<String> = variables.into_iter().flat_map(|variable| ["-D".to_owned(), variable]).collect();
@@ -68,7 +68,7 @@ fn rows(scale: u32) -> u64 {
     u64::from(scale) * ROWS_PER_SCALE
 }
 
-/// Makes and fills the table.
+/// Creates and loads the table.
 pub(super) fn load(server: &dyn SqlServer, scale: u32) -> Result<(), BenchError> {
     let fields: Vec<String> = (0..10).map(|n| format!("field{n} text")).collect();
     query(server, &format!("create table usertable (ycsb_key bigint primary key, {})", fields.join(", ")))?;

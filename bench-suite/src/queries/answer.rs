@@ -1,22 +1,22 @@
-//! Answers and how they differ.
+//! Query results and their comparison.
 
 use std::collections::BTreeMap;
 
 use tokio_postgres::SimpleQueryMessage;
 
-/// The rows of an answer as text, how often each occurs.
+/// A query result, as a multiset of rows in text form.
 #[derive(Debug, Default)]
 pub(super) struct Answer(BTreeMap<Vec<Option<String>>, usize>);
 
 impl Answer {
-    /// Of these rows.
+    /// Creates a result from rows.
     pub(super) fn of(rows: Vec<Vec<Option<String>>>) -> Self {
         let mut answer = Self::default();
         rows.into_iter().for_each(|row| answer.add(row));
         answer
     }
 
-    /// Of what came over the wire.
+    /// Creates a result from simple query protocol messages.
     pub(super) fn of_messages(messages: &[SimpleQueryMessage]) -> Self {
         let rows = messages.iter().filter_map(|message| match message {
             SimpleQueryMessage::Row(row) => {
@@ -27,8 +27,8 @@ impl Answer {
         Self::of(rows.collect())
     }
 
-    /// The same rows with numbers in six significant digits and texts without blanks at the end, to be compared with those
-    /// of a system whose types are others.
+    /// Rounds numbers to six significant digits and trims trailing spaces, for comparison with a system that has
+    /// different types.
     pub(super) fn rounded(&self) -> Self {
         let mut rounded = Self::default();
         for (row, times) in &self.0 {
@@ -38,7 +38,7 @@ impl Answer {
         rounded
     }
 
-    /// Columns; 0 where there are no rows.
+    /// Returns the number of columns, or 0 if there are no rows.
     pub(super) fn width(&self) -> usize {
         self.0.keys().next().map_or(0, Vec::len)
     }
@@ -47,13 +47,13 @@ impl Answer {
         *self.0.entry(row).or_default() += 1;
     }
 
-    /// Rows that only one of the two has.
+    /// Returns the number of rows that occur in only one of the two results.
     pub(super) fn rows_unlike(&self, other: &Self) -> usize {
         self.beyond(other).map(|(_, times)| times).sum::<usize>()
             + other.beyond(self).map(|(_, times)| times).sum::<usize>()
     }
 
-    /// The first of these rows, on either side, for a message.
+    /// Describes the first differing row on each side.
     pub(super) fn first_unlike(&self, other: &Self) -> String {
         let (own, others) = (self.beyond(other).next(), other.beyond(self).next());
         format!("has {:?}, has not {:?}", own.map(|(row, _)| row), others.map(|(row, _)| row))

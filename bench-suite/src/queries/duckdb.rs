@@ -1,7 +1,7 @@
-//! DuckDB from its Python package: a process that loads the tables and answers queries (`duckdb_peer.py`).
+//! DuckDB peer: a Python process (`duckdb_peer.py`) that loads the tables and runs queries.
 //!
-//! Its averages are floating-point numbers and its `char(n)` has no padding, so its answers are compared with PostgreSQL's
-//! to six significant digits: see [`Answer::rounded`].
+//! DuckDB computes averages in floating point and does not pad `char(n)`, so its results are compared with PostgreSQL's
+//! to six significant digits; see [`Answer::rounded`].
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -20,11 +20,11 @@ const SCRIPT: &str = include_str!("duckdb_peer.py");
 pub(super) struct DuckDb {
     process: Child,
     answers: BufReader<ChildStdout>,
-    /// As it says itself.
+    /// The version that DuckDB reports.
     pub(super) version: String,
 }
 
-/// A line of the process: a version, rows and a time, or an error.
+/// One line of the process's output: a version, rows with a time, or an error.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Line {
@@ -35,7 +35,7 @@ struct Line {
 }
 
 impl DuckDb {
-    /// Starts it and loads the tables.
+    /// Starts the process and loads the tables.
     ///
     /// # Errors
     /// If no Python with DuckDB is installed, or the tables cannot be loaded.
@@ -55,10 +55,10 @@ impl DuckDb {
         Ok(started)
     }
 
-    /// The answer of a query and how long it took in milliseconds, or what DuckDB says instead.
+    /// Runs a query. Returns its result and duration in milliseconds, or DuckDB's error message.
     ///
     /// # Errors
-    /// If the process has ended.
+    /// If the process has exited.
     pub(super) fn ask(&mut self, sql: &str) -> Result<Result<(Answer, f64), String>, BenchError> {
         let line = self.exchange(sql)?;
         match line.rows {
@@ -79,13 +79,13 @@ impl DuckDb {
 
 impl Drop for DuckDb {
     fn drop(&mut self) {
-        // An error means that it has ended already.
+        // An error means that the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// A Python that has DuckDB: where `make bench-tools` puts it, or the one on the path.
+/// Finds a Python with DuckDB: the one that `make bench-tools` installs, or else `python3`.
 fn python() -> Result<PathBuf, BenchError> {
     let cache = std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache/cairn/tools"));
     let tools = std::env::var_os("CAIRN_TOOLS").map(PathBuf::from).or(cache);

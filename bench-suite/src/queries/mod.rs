@@ -1,15 +1,16 @@
-//! Benchmarks of queries: tables are loaded once, each query is asked of everybody in turns, answers are compared.
+//! Query benchmarks: loads the tables once, runs each query on all subjects in interleaved rounds, and verifies the
+//! results.
 //!
-//! A query's answer counts as right when it has the same values as PostgreSQL's, as text; rows that `ORDER BY` leaves in either order
-//! may come in either, and where a LIMIT then takes others, the query is asked once more [in whole order](ordered). DuckDB, which holds
-//! the tables in memory too, but whose types differ, is compared to six significant digits.
+//! A result is correct if it has the same rows, as text, as PostgreSQL's, in any order. If a `LIMIT` over a partial
+//! `ORDER BY` selects different rows, the query is run again with a total order. DuckDB, which keeps the tables in
+//! memory, has different types and is compared to six significant digits.
 //!
 //! | metric | meaning |
 //! |---|---|
-//! | `ms` | from sending a query to its last row; the first round runs on cold caches |
-//! | `wrong rows` | rows of the answer that PostgreSQL's does not have, and the other way round |
+//! | `ms` | time from sending a query to receiving its last row; the first round runs on cold caches |
+//! | `wrong rows` | rows that occur in only one of this result and PostgreSQL's |
 //!
-//! A query that a server refuses, or does not answer in time, has no figures: a note says so.
+//! A query that fails or times out gets a note instead of figures.
 
 mod answer;
 mod duckdb;
@@ -32,39 +33,40 @@ use duckdb::DuckDb;
 
 const DUCKDB: &str = "duckdb";
 
-/// Options of every benchmark of queries.
+/// Options shared by all query benchmarks.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Numbers of queries; all by default.
+    /// Numbers of the queries to run; all by default.
     #[arg(long, value_delimiter = ',')]
     pub queries: Vec<u8>,
-    /// Who: as for `pgbench`, `memtx/2` with its tables on two other clusters, and `duckdb`. The last `postgres` is who must be right.
+    /// Systems to measure: as for `pgbench`, `duckdb`, or `memtx/2` for tables sharded over two replica sets. The last
+    /// `postgres` provides the reference results.
     #[arg(long, value_delimiter = ',', default_value = "memtx,vinyl,postgres,duckdb")]
     pub subjects: Vec<String>,
-    /// Rounds, one sample each.
+    /// Number of rounds; each takes one sample.
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
-    /// Seconds that a query may take.
+    /// Statement timeout in seconds.
     #[arg(long, default_value_t = 300)]
     pub seconds: u32,
 }
 
-/// What is asked, and of which tables.
+/// The tables and queries of a benchmark.
 #[derive(Clone, Debug)]
 pub struct Benchmark {
-    /// `CREATE TABLE`s.
+    /// The `CREATE TABLE` statements.
     pub schema: String,
-    /// The columns by which tables are spread over clusters, where a server has some.
+    /// The distribution column of each sharded table, used if the server is sharded.
     pub spread_by: &'static [(&'static str, &'static str)],
-    /// Each has a file of its name among the data.
+    /// Table names. The data directory has one file of the same name for each.
     pub tables: Vec<String>,
-    /// For servers, once the tables are full.
+    /// The `CREATE INDEX` statements, run on SQL servers after loading.
     pub indexes: &'static str,
-    /// By number; one may be several statements.
+    /// The numbered queries. A query may consist of several statements.
     pub queries: Vec<(u8, String)>,
 }
 
-/// Loads all servers from `data`, one file a table, and asks each query of each in turns.
+/// Loads all subjects from the files in `data` and runs each query in interleaved rounds.
 ///
 /// # Errors
 /// If Cairn or psql is missing, there is no such query, a table cannot be loaded, or a connection breaks.
@@ -93,10 +95,10 @@ pub fn measure(
     Ok(())
 }
 
-/// Queries out of a text, where a line `-- 7` stands before the seventh.
+/// Splits a text into queries, each preceded by a line with its number, such as `-- 7`.
 ///
 /// # Panics
-/// If there is anything else behind a `-- `.
+/// If `-- ` is followed by anything but a number.
 #[must_use]
 pub fn numbered(text: &str) -> Vec<(u8, String)> {
     let parts = text.split("-- ").filter(|part| !part.is_empty());
@@ -108,14 +110,14 @@ pub fn numbered(text: &str) -> Vec<(u8, String)> {
         .collect()
 }
 
-/// Somebody who answers queries.
+/// A system that runs queries.
 enum Asked {
     Server(Subject),
     DuckDb(DuckDb),
 }
 
 impl Asked {
-    /// As it stands in tables.
+    /// Returns the name shown in results.
     fn name(&self) -> &str {
         match self {
             Self::Server(subject) => &subject.name,
@@ -123,7 +125,7 @@ impl Asked {
         }
     }
 
-    /// The first process of a server; `None` of a program that only works when it is asked.
+    /// Returns a server's root process, or `None` for DuckDB, which does no background work.
     fn process(&self) -> Option<u32> {
         match self {
             Self::Server(subject) => Some(subject.server.process()),
@@ -131,12 +133,12 @@ impl Asked {
         }
     }
 
-    /// Whether it must be right.
+    /// Returns whether this subject provides the reference results.
     fn is_reference(&self) -> bool {
         matches!(self, Self::Server(subject) if subject.engine.is_none())
     }
 
-    /// Rows of its answer that differ from the right one's, and the first of them.
+    /// Returns the number of rows that differ from the reference, and a description of the first.
     fn wrong_rows(&self, answer: &Answer, right: &Answer) -> (usize, String) {
         match self {
             Self::Server(_) => (answer.rows_unlike(right), answer.first_unlike(right)),
@@ -160,7 +162,7 @@ impl Asked {
     }
 }
 
-/// Starts and loads everybody. Who is not installed is left out with a note.
+/// Starts and loads all subjects. Skips those that are not installed, with a note.
 fn start(
     benchmark: &Benchmark,
     data: &Path,
@@ -189,7 +191,7 @@ fn start(
     Ok(asked)
 }
 
-/// Makes and fills the tables.
+/// Creates, loads and indexes the tables.
 pub(crate) fn load(subject: &Subject, benchmark: &Benchmark, data: &Path) -> Result<(), BenchError> {
     let server = subject.server.as_ref();
     query(server, &spread_schema(&benchmark.schema, benchmark.spread_by, server.clusters()))?;
@@ -200,7 +202,7 @@ pub(crate) fn load(subject: &Subject, benchmark: &Benchmark, data: &Path) -> Res
     query(server, "analyze").map(|_| ())
 }
 
-/// All rounds of one query, on all subjects.
+/// Runs all rounds of one query on all subjects.
 fn one(
     runtime: &Runtime,
     options: &Options,
@@ -213,7 +215,7 @@ fn one(
     let mut answers: Vec<Option<Answer>> = asked.iter().map(|_| None).collect();
     for round in 0..options.rounds {
         for place in interleave::order(asked.len(), round) {
-            // What was refused once is not asked again.
+            // Do not repeat a query that failed.
             if round > 0 && answers[place].is_none() {
                 continue;
             }
@@ -253,7 +255,7 @@ fn one(
     Ok(())
 }
 
-/// An answer and how long it took in milliseconds, or what the server said instead.
+/// Runs a query. Returns its result and duration in milliseconds, or the server's error message.
 fn ask(
     runtime: &Runtime,
     subject: &Subject,
@@ -266,7 +268,7 @@ fn ask(
         client.batch_execute(&limit).await.map_err(|error| client::failed(subject, &error))?;
         let begun = Instant::now();
         let mut messages = Vec::new();
-        // Each in a transaction of its own, as psql would send it.
+        // Run each statement in its own transaction, as psql would.
         for statement in text.split(';').filter(|statement| !statement.trim().is_empty()) {
             match client.simple_query(statement).await {
                 Ok(answer) => messages.extend(answer),

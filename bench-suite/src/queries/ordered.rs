@@ -1,6 +1,6 @@
-//! Queries whose ORDER BY leaves nothing open, so that LIMIT takes the same rows everywhere.
+//! Rewrites a query to have a total order, so that `LIMIT` selects the same rows on every system.
 
-/// A single query with all of its columns behind those that it sorts by; `None`: it is several statements.
+/// Appends all output columns to the query's `ORDER BY`. Returns `None` for multiple statements or no columns.
 pub(super) fn wholly(text: &str, columns: usize) -> Option<String> {
     let text = text.trim().trim_end_matches(';');
     if text.contains(';') || columns == 0 {
@@ -20,7 +20,7 @@ fn is_limit(word: &str) -> bool {
     ["limit", "offset", "fetch"].iter().any(|known| word.eq_ignore_ascii_case(known))
 }
 
-/// Words outside of parentheses and quotes, and where they begin.
+/// Returns the words outside parentheses and quotes, with their byte offsets.
 fn outer_words(text: &str) -> Vec<(usize, &str)> {
     let (mut words, mut begun, mut depth, mut quote) = (Vec::new(), None, 0, None);
     for (place, letter) in text.char_indices().chain([(text.len(), ' ')]) {

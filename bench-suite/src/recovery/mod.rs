@@ -1,16 +1,15 @@
-//! What a crash costs: a table is loaded, the server killed with SIGKILL, started again, and asked for a row.
+//! Crash recovery time: loads a table, kills the server with SIGKILL, restarts it and reads a row.
 //!
-//! Two states: `image`, where everything is in the last checkpoint, and `log`, where everything was written after it and
-//! has to be replayed. Rows are about 100 bytes of random hexadecimal digits. Redis has one or the other: in state `image`
-//! what `SAVE` writes (RDB), in state `log` the append-only file, synced before each answer.
+//! In state `image` all rows are in the last checkpoint. In state `log` all rows were written after it and must be
+//! replayed. Rows have about 100 bytes of random hexadecimal digits. Redis uses an RDB file written by `SAVE` for
+//! `image`, and an append-only file synced before each reply for `log`.
 //!
-//! | metric | meaning |
-//! |---|---|
-//! | `checkpoint MB/s` | rows' bytes written by `CHECKPOINT`, in state `image` |
-//! | `first answer s` | from the start of the program to the answer of a query for one row |
-//! | `in memory s` | until all rows can be read from memory: memtx and Redis hold them with their first answer; PostgreSQL after `pg_prewarm` of table and index; vinyl is not asked to |
-//! | `rows/s` | rows by `in memory s`, or by `first answer s` where that is missing |
-//! | `lost rows` | rows missing afterwards: has to be 0 |
+//! - `checkpoint MB/s`: row bytes written per second by `CHECKPOINT`, in state `image`.
+//! - `first answer s`: time from starting the program to the result of a single-row query.
+//! - `in memory s`: time until all rows are in memory. For memtx and Redis this is the time of the first result.
+//!   PostgreSQL runs `pg_prewarm` on the table and its index. vinyl has no such figure.
+//! - `rows/s`: rows divided by `in memory s`, or else by `first answer s`.
+//! - `lost rows`: rows missing after recovery; must be 0.
 
 mod redis;
 mod rows;
@@ -29,7 +28,7 @@ use crate::progress::Progress;
 use crate::run::{self, Metric, Run};
 use subject::{Kind, Survivor};
 
-/// Bytes of a row: key, text, and the ends of both.
+/// Size of a row: the key, the text and their delimiters.
 const ROW_BYTES: u64 = 100;
 
 /// Options of the workload.
@@ -38,16 +37,16 @@ pub struct Options {
     /// Sizes of the table in millions of bytes.
     #[arg(long, value_delimiter = ',', default_value = "1000")]
     pub megabytes: Vec<u64>,
-    /// What has to be read at the start.
+    /// Where the rows are stored at the time of the crash.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "image,log")]
     pub states: Vec<State>,
-    /// Who: `postgres`, `redis` and engines of Cairn by name.
+    /// Servers to measure: `postgres`, `redis` or the name of a Cairn engine.
     #[arg(long, value_delimiter = ',', default_value = "memtx,vinyl,postgres,redis")]
     pub subjects: Vec<String>,
-    /// Rounds, one sample each. Every round loads anew.
+    /// Number of rounds; each reloads the table and takes one sample.
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
-    /// Seed of the rows.
+    /// Random seed for the rows.
     #[arg(long, default_value_t = 42)]
     pub seed: u64,
 }
@@ -57,14 +56,14 @@ pub struct Options {
 pub enum State {
     /// In the last checkpoint.
     Image,
-    /// In the log alone.
+    /// Only in the log.
     Log,
 }
 
 /// Crashes every subject in every state.
 ///
 /// # Errors
-/// If Cairn or psql is missing, or a server does not come back.
+/// If Cairn or psql is missing, or a server does not restart.
 pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) -> Result<(), BenchError> {
     let kinds = subject::installed(&options.subjects, run);
     let steps = options.megabytes.len() * options.states.len() * options.rounds * kinds.len();
@@ -91,7 +90,7 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
     Ok(())
 }
 
-/// One crash; more of them where a start was disturbed and the next one has to do the same again.
+/// Measures one crash. Repeats it after CPU steal if the next restart has the same work to do.
 fn one(
     kind: &Kind,
     (state, case): (State, &[(String, String)]),
@@ -119,11 +118,11 @@ fn one(
         running = Some(server);
         Ok(())
     };
-    // Some servers write a checkpoint of what they have replayed: their next start would have less to do.
+    // Some servers checkpoint after replaying the log, so a repeated restart in state `log` would do less work.
     if state == State::Image { run.undisturbed(start) } else { start(run) }
 }
 
-/// From the start of the program until all is there again.
+/// Restarts the server and measures the time until its rows are available.
 fn back(
     kind: &Kind,
     state: State,

@@ -1,4 +1,4 @@
-//! Redis: an image by `SAVE`, or the append-only file.
+//! Recovery of Redis from an RDB file or the append-only file.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Servers that speak SQL: Cairn and PostgreSQL.
+//! Recovery of Cairn and PostgreSQL.
 
 use std::io::Write;
 use std::path::Path;
@@ -10,10 +10,10 @@ use crate::error::BenchError;
 use crate::server::{SqlServer, copy, query};
 
 const ROWS_PER_CHUNK: u64 = 50_000;
-/// Brings all rows into PostgreSQL's buffers.
+/// Loads the table and its index into PostgreSQL's shared buffers.
 const PREWARM: &str = "create extension if not exists pg_prewarm; select pg_prewarm('rows'), pg_prewarm('rows_pkey')";
 
-/// A server, and what brings its rows into memory.
+/// A SQL server and its way of loading rows into memory.
 pub(super) struct Sql {
     pub(super) server: Box<dyn SqlServer>,
     pub(super) warming: Warming,
@@ -35,7 +35,7 @@ impl Survivor for Sql {
         if state == State::Log { self.checkpoint() } else { Ok(()) }
     }
 
-    /// A chunk of rows at a time.
+    /// Loads the rows with one `COPY` per chunk.
     fn load(&self, rows: u64, seed: u64, directory: &Path) -> Result<(), BenchError> {
         let file = directory.join("chunk");
         let mut bodies = bodies(seed);

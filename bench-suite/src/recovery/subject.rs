@@ -1,4 +1,4 @@
-//! Servers that can be killed and started again on what they left.
+//! Servers that can be killed and restarted on the same data directory.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,41 +12,41 @@ use crate::{machine, process};
 
 const POSTGRES: &str = "postgres";
 const REDIS: &str = "redis";
-/// Large enough that no checkpoint begins by itself.
+/// Large enough to prevent automatic checkpoints.
 const NO_CHECKPOINTS: &str = "instance.checkpoint.log_bytes=1T";
-/// How long a killed process may take to vanish.
+/// How long to wait for a killed process to disappear.
 const VANISH: Duration = Duration::from_secs(30);
 
 /// A running server with one table of rows.
 pub(super) trait Survivor {
-    /// Its first process.
+    /// Returns the server's root process.
     fn process(&self) -> u32;
-    /// Makes the table, so that in state `log` all rows come after the last checkpoint.
+    /// Creates the table. In state `log`, also checkpoints, so that all rows follow the last checkpoint.
     fn prepare(&self, state: State) -> Result<(), BenchError>;
-    /// Fills the table. `directory` takes temporary files.
+    /// Loads the table, using `directory` for temporary files.
     fn load(&self, rows: u64, seed: u64, directory: &Path) -> Result<(), BenchError>;
-    /// Writes everything into an image.
+    /// Writes a checkpoint.
     fn checkpoint(&self) -> Result<(), BenchError>;
-    /// Reads a row that is there.
+    /// Reads an existing row.
     fn ask(&self, id: u64) -> Result<(), BenchError>;
-    /// Brings all rows into memory, if it can; whether they are there now.
+    /// Loads all rows into memory if the server supports it. Returns whether they are now in memory.
     fn warm(&self) -> Result<bool, BenchError>;
-    /// How many rows there are.
+    /// Returns the number of rows.
     fn count(&self) -> Result<u64, BenchError>;
 }
 
-/// How rows come into memory after a start.
+/// How rows get into memory after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Warming {
-    /// They are there with the first answer.
+    /// They are in memory before the server accepts queries.
     Resident,
-    /// PostgreSQL is asked for it.
+    /// `pg_prewarm` loads them.
     Prewarm,
-    /// Only as they are read.
+    /// They are loaded only on demand.
     Never,
 }
 
-/// A way to make a server.
+/// A kind of server.
 pub(super) enum Kind {
     /// Cairn with tables in this engine.
     Cairn(String),
@@ -54,7 +54,7 @@ pub(super) enum Kind {
     Redis,
 }
 
-/// The subjects that are installed, noted in the run.
+/// Returns the installed servers among `names` and records them in `run`.
 pub(super) fn installed(names: &[String], run: &mut Run) -> Vec<Kind> {
     let mut kinds = Vec::new();
     for name in names {
@@ -76,7 +76,7 @@ pub(super) fn installed(names: &[String], run: &mut Run) -> Vec<Kind> {
 }
 
 impl Kind {
-    /// As it stands in tables.
+    /// Returns the name shown in results.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Cairn(engine) => format!("cairn {engine}"),
@@ -101,7 +101,7 @@ impl Kind {
         self.open(home, state)
     }
 
-    /// Starts the server that was created in a directory.
+    /// Starts the server on an existing directory.
     pub(super) fn open(&self, home: &Path, state: State) -> Result<Box<dyn Survivor>, BenchError> {
         let (server, warming): (Box<dyn SqlServer>, _) = match self {
             Self::Redis => {
@@ -110,7 +110,7 @@ impl Kind {
             }
             Self::Cairn(engine) => {
                 let warming = if engine == "memtx" { Warming::Resident } else { Warming::Never };
-                // Half of the machine's memory, as it comes, does not hold 10 GB of rows in 24 GiB.
+                // The default limit, half of the machine's memory, is too small for 10 GB of rows on a 24 GiB machine.
                 let memory = format!("instance.memtx.memory={}", machine::memory_bytes() / 10 * 9);
                 (Box::new(Cairn::start_with(home, engine, &[NO_CHECKPOINTS, &memory])?), warming)
             }
@@ -120,10 +120,10 @@ impl Kind {
     }
 }
 
-/// SIGKILL to all processes of a server, and waiting until they are gone.
+/// Sends SIGKILL to all processes of a server and waits until they have exited.
 pub(super) fn crash(server: Box<dyn Survivor>) {
     let ids = process::tree(server.process());
-    // A process that has ended meanwhile is what was wanted; the first one is killed once more when dropped.
+    // Errors can be ignored: dropping the server kills its root process again.
     let _ = process::signal("-KILL", &ids);
     drop(server);
     let deadline = Instant::now() + VANISH;

@@ -1,8 +1,8 @@
-//! The way figures are written everywhere.
+//! Number formatting shared by all reports.
 
 use crate::run::{Better, Metric};
 
-/// Three significant digits, or whole numbers from 100 on; thousands apart.
+/// Formats a number with three significant digits, or from 100 upward as an integer with thousands separators.
 pub(super) fn number(value: f64) -> String {
     match value.abs() {
         _ if value.is_nan() => "-".to_owned(),
@@ -13,17 +13,17 @@ pub(super) fn number(value: f64) -> String {
     }
 }
 
-/// A ratio: `1.52x`.
+/// Formats a ratio: `1.52x`.
 pub(super) fn ratio(value: f64) -> String {
     if value.is_nan() { "-".to_owned() } else { format!("{value:.2}x") }
 }
 
-/// A share as percent: `3%`.
+/// Formats a fraction as a percentage: `3%`.
 pub(super) fn percent(share: f64) -> String {
     format!("{:.0}%", share * 100.0)
 }
 
-/// Whether a ratio to a peer says that we win.
+/// Returns whether Cairn is at least as good as the peer, given its ratio to the peer.
 pub(super) fn wins(metric: &Metric, ratio: f64) -> bool {
     match metric.better {
         Better::Higher => ratio >= 1.0,

@@ -1,4 +1,4 @@
-//! The page for the browser: one file that opens from disk.
+//! The HTML report: one self-contained file.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -17,10 +17,10 @@ const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;max-width:1400px;m
     svg .end{text-anchor:end}svg .mid{text-anchor:middle}svg .grid{stroke:#e4e4e4}\
     .key span{display:inline-block;margin-right:1.2em}.key i{display:inline-block;width:.9em;height:.9em;margin-right:.4em}";
 
-/// A title with more values than this would be a list.
+/// Maximum number of values listed in a section title.
 const TITLE_VALUES_MAX: usize = 8;
 
-/// A page with a section for each run.
+/// Renders a page with one section per run.
 pub fn page(runs: &[Run]) -> String {
     let mut html = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Cairn: measured</title><style>{STYLE}</style>\
@@ -39,7 +39,7 @@ pub fn page(runs: &[Run]) -> String {
     html + "</html>\n"
 }
 
-/// The workload, and what its first option was: `pgbench: select-only, tpcb-like`.
+/// Returns the workload's name and the values of its first case key: `pgbench: select-only, tpcb-like`.
 fn title(run: &Run) -> String {
     let all: Vec<&Series> = run.series.iter().collect();
     let first = all.first().and_then(|series| series.case.first());
@@ -73,7 +73,7 @@ fn section(html: &mut String, run: &Run) {
     }
 }
 
-/// The metrics of a run, in the order in which they were first measured.
+/// Returns the metrics of a run in the order of their first measurement.
 fn metrics(run: &Run) -> Vec<Metric> {
     let mut metrics: Vec<Metric> = Vec::new();
     for series in &run.series {
@@ -84,7 +84,7 @@ fn metrics(run: &Run) -> Vec<Metric> {
     metrics
 }
 
-/// A plot for each combination of what is not on the x axis. The x axis is the last part of the case that varies.
+/// Draws one plot for each combination of the other case keys. The x axis is the last key that varies.
 fn plots(html: &mut String, run: &Run, metric: &Metric) {
     let series: Vec<&Series> = run.series.iter().filter(|series| series.metric == *metric).collect();
     let Some(axis) = axis(&series) else { return };
@@ -118,21 +118,21 @@ fn plots(html: &mut String, run: &Run, metric: &Metric) {
     }
 }
 
-/// Least, median and most.
+/// Returns the minimum, median and maximum.
 fn extent(series: &Series) -> (f64, f64, f64) {
     let least = series.samples.iter().copied().fold(f64::INFINITY, f64::min);
     let most = series.samples.iter().copied().fold(f64::NEG_INFINITY, f64::max);
     (least, series.median(), most)
 }
 
-/// The last key of the cases that has more than one value, or the last one.
+/// Returns the last case key with more than one value, or else the last key.
 fn axis(series: &[&Series]) -> Option<String> {
     let keys: Vec<&String> = series.first()?.case.iter().map(|(key, _)| key).collect();
     let varies = keys.iter().rev().find(|key| distinct(series, key).len() > 1);
     varies.or(keys.last()).map(|key| (*key).clone())
 }
 
-/// Values of a key, in the order in which they occur.
+/// Returns the distinct values of a key in order of occurrence.
 fn distinct(series: &[&Series], key: &str) -> Vec<String> {
     let mut values: Vec<String> = Vec::new();
     for (_, value) in series.iter().flat_map(|series| &series.case).filter(|(found, _)| found == key) {

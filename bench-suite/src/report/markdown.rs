@@ -1,6 +1,6 @@
-//! Figures in documents: tables that come from a result and are checked against it.
+//! Markdown tables generated from result files.
 //!
-//! A document marks the place with two comments, and the table between them is the suite's:
+//! The suite replaces the text between two marker comments, which name a result file and a metric:
 //!
 //! ```text
 //! <!-- figures: bench-suite/results/pgbench-....json tps -->
@@ -20,10 +20,10 @@ const BEGIN: &str = "<!-- figures: ";
 const BEGIN_CLOSES: &str = " -->\n";
 const END: &str = "<!-- end of figures -->";
 
-/// The document with all its tables made anew. Results are looked for from `root` on.
+/// Returns `document` with all marked tables regenerated. Result paths are relative to `root`.
 ///
 /// # Errors
-/// If a mark is not closed, or a result cannot be read.
+/// If a marker is not closed or a result cannot be read.
 pub fn refresh(document: &str, root: &Path) -> Result<String, BenchError> {
     let mut fresh = String::new();
     let mut rest = document;
@@ -39,8 +39,8 @@ pub fn refresh(document: &str, root: &Path) -> Result<String, BenchError> {
     Ok(fresh + rest)
 }
 
-/// One metric of a run as a table, with the machine beneath it: medians with half of the spread, and the ratio of the first
-/// of ours to each peer behind the peer's figure.
+/// Formats one metric as a table, followed by the machine's description. A cell has the median and half the spread. A
+/// peer's cell also has the ratio of the first Cairn subject to that peer.
 fn markdown(run: &Run, metric: &str) -> String {
     let ours = run.subjects.iter().find(|subject| !subject.peer).map(|subject| subject.name.as_str());
     let mut text = format!("\n| {metric} |");

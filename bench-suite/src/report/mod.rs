@@ -1,4 +1,4 @@
-//! Results for people: a table for the terminal, a page with plots for the browser, tables in documents.
+//! Reports: terminal tables, an HTML page with plots, and Markdown tables.
 
 mod figures;
 mod html;

@@ -1,4 +1,4 @@
-//! Plots as inline SVG: no script, no font, no network.
+//! Plots as inline SVG, without scripts or external resources.
 
 use std::fmt::Write;
 
@@ -12,23 +12,23 @@ const TOP: f64 = 26.0;
 const BOTTOM: f64 = 34.0;
 const TICKS: usize = 4;
 
-/// Colours that stay apart for colour-blind readers (Okabe and Ito's).
+/// Okabe and Ito's palette, which colour-blind readers can distinguish.
 const COLOURS: [&str; 7] = ["#0072b2", "#e69f00", "#009e73", "#d55e00", "#cc79a7", "#56b4e9", "#000000"];
 
-/// The colour of a subject, by its place in the run.
+/// Returns the colour of the subject with this index.
 pub(super) fn colour(subject: usize) -> &'static str {
     COLOURS[subject % COLOURS.len()]
 }
 
-/// One line of a plot: its colour's number, and a value (least, median, most) at some of the ticks.
+/// One line of a plot.
 pub(super) struct Line {
-    /// For [`colour`].
+    /// The subject's index, for [`colour`].
     pub(super) subject: usize,
-    /// Per tick of the x axis.
+    /// Minimum, median and maximum at each x-axis tick, where measured.
     pub(super) values: Vec<Option<(f64, f64, f64)>>,
 }
 
-/// A line plot from zero upwards, ticks of the x axis evenly apart, a whisker from least to most at each point.
+/// Draws a line plot with a zero-based y axis, evenly spaced ticks, and whiskers from minimum to maximum.
 pub(super) fn lines(title: &str, x_label: &str, ticks: &[String], lines: &[Line]) -> String {
     let most = lines.iter().flat_map(|line| line.values.iter().flatten()).map(|value| value.2).fold(0.0, f64::max);
     let most = if most > 0.0 { most } else { 1.0 };
@@ -93,7 +93,7 @@ pub(super) fn lines(title: &str, x_label: &str, ticks: &[String], lines: &[Line]
     svg + "</svg>"
 }
 
-/// Text as it may stand in markup.
+/// Escapes text for HTML.
 pub(super) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

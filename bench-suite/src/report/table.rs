@@ -1,4 +1,4 @@
-//! The table for the terminal.
+//! Result tables for the terminal.
 
 use std::fmt::Write;
 
@@ -7,15 +7,17 @@ use crate::counts;
 use crate::run::{Run, Series, case_text};
 use crate::stats;
 
-/// More ratios than this have no columns of their own, so that lines stay short.
+/// With more ratios than this, they appear in brackets instead of separate columns, to keep lines short.
 const RATIO_COLUMNS_MAX: usize = 3;
 
-/// Suites that compare by many metrics in few cases.
+/// Workloads with many metrics and few cases, which are shown as one combined table.
 const SHEETS: [&str; 3] = ["engine", "engines", "recovery"];
 
-/// One line per case for each of `metrics`: medians of all subjects, spreads, then our ratios to each peer; where these are
-/// many, only the first of ours is divided by each peer, in brackets behind the peer's figure. Without names the metric that
-/// was measured first, or for engines and recovery a sheet of all but counts, with `all` every one.
+/// Formats a run with one table per metric in `metrics` and one line per case: medians, spreads and Cairn's ratios to
+/// each peer. If there are many ratios, only those of the first Cairn subject are shown, in brackets.
+///
+/// `all` selects every metric. An empty list selects the first metric, or for engine and recovery workloads a combined
+/// table of all metrics except counts.
 pub fn table(run: &Run, metrics: &[String]) -> String {
     let mut text = format!("{}  {}\n{}\n", run.suite, run.started, run.machine.summary());
     for subject in &run.subjects {
@@ -32,7 +34,7 @@ pub fn table(run: &Run, metrics: &[String]) -> String {
     text
 }
 
-/// A table for each metric, a line per case.
+/// Formats one table per metric, with one line per case.
 fn by_case(run: &Run, metrics: &[String]) -> String {
     let mut text = String::new();
     for metric in chosen(run, metrics) {
@@ -44,7 +46,7 @@ fn by_case(run: &Run, metrics: &[String]) -> String {
     text
 }
 
-/// One table of all metrics but counts, a line for each in each case.
+/// Formats one table of all metrics except counts, with one line per metric and case.
 fn sheet(run: &Run) -> String {
     let ours = run.subjects.iter().find(|subject| !subject.peer).map(|subject| subject.name.clone());
     let title = ours.as_ref().map_or_else(String::new, |ours| format!("in brackets {ours} divided by it\n"));
@@ -59,7 +61,7 @@ fn sheet(run: &Run) -> String {
     format!("\n{title}{}", aligned(&lines))
 }
 
-/// Names of the metrics to show.
+/// Returns the names of the metrics to show.
 fn chosen(run: &Run, names: &[String]) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
     for series in &run.series {
@@ -74,11 +76,11 @@ fn chosen(run: &Run, names: &[String]) -> Vec<String> {
     }
 }
 
-/// Where ratios stand.
+/// The placement of ratios in a table.
 struct Columns {
-    /// Ours and peers whose ratio has a column.
+    /// Pairs of a Cairn subject and a peer whose ratio has its own column.
     pairs: Vec<(String, String)>,
-    /// Who of ours is divided by each peer in the peer's column instead.
+    /// The Cairn subject whose ratios appear in brackets in the peers' columns.
     bracketed: Option<String>,
 }
 
@@ -94,7 +96,7 @@ impl Columns {
     }
 }
 
-/// The header and a row per case.
+/// Returns the header and one row per case.
 fn rows(run: &Run, metric: &str, columns: &Columns) -> Vec<Vec<String>> {
     let mut header = vec![String::new()];
     header.extend(run.subjects.iter().map(|subject| subject.name.clone()));
@@ -131,13 +133,13 @@ fn rows(run: &Run, metric: &str, columns: &Columns) -> Vec<Vec<String>> {
     rows
 }
 
-/// Each of ours with each peer.
+/// Returns every pair of a Cairn subject and a peer.
 pub(super) fn pairs(run: &Run) -> Vec<(String, String)> {
     let ours = run.subjects.iter().filter(|subject| !subject.peer);
     ours.flat_map(|ours| run.peers().map(|peer| (ours.name.clone(), peer.to_owned()))).collect()
 }
 
-/// Pairs for which this metric has a ratio somewhere: not those where all samples of the peer are zero.
+/// Returns the pairs that have a ratio for `metric`, omitting peers whose samples are all zero.
 fn pairs_with_ratios(run: &Run, metric: &str) -> Vec<(String, String)> {
     let mut pairs = pairs(run);
     pairs.retain(|(ours, peer)| {
@@ -156,7 +158,7 @@ fn figure(series: &Series) -> String {
     }
 }
 
-/// Columns of equal width; the first to the left, figures to the right.
+/// Aligns the first column to the left and the others to the right.
 fn aligned(rows: &[Vec<String>]) -> String {
     let columns = rows.first().map_or(0, Vec::len);
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);

@@ -1,7 +1,7 @@
-//! One server runs while it is measured; the others stand still.
+//! Pauses all servers except the one being measured.
 //!
-//! Servers go on after their clients have left: autovacuum, compaction, checkpoints. On two processors that was up to a fifth of what
-//! whoever came next could do. Standing still, everybody does such work in turns of their own.
+//! Servers do background work after their clients disconnect: autovacuum, compaction and checkpoints. On two CPUs this
+//! cost the next subject up to a fifth of its throughput. Pausing confines that work to each server's own samples.
 
 use std::io;
 use std::path::Path;
@@ -10,13 +10,12 @@ use crate::disk;
 use crate::error::BenchError;
 use crate::process;
 
-/// Holds all other servers still while it lives.
+/// A guard that keeps the other servers paused until it is dropped.
 #[derive(Debug)]
 pub struct Alone(Vec<u32>);
 
 impl Alone {
-    /// Stops those of the servers' first processes that are not `measured`, and their children, and has written what they left
-    /// in the system's memory.
+    /// Sends SIGSTOP to the process trees of all `servers` except `measured`, and then flushes dirty pages.
     ///
     /// # Errors
     /// If there is no `kill` program, or the disk fails.
@@ -27,7 +26,7 @@ impl Alone {
         Ok(alone)
     }
 
-    /// First processes come first: then they start no more children.
+    /// Signals each root process before its children, so that a stopped root cannot start new children.
     fn signal(&self, signal: &str) -> io::Result<()> {
         for &server in &self.0 {
             process::signal(signal, &[server])?;
@@ -39,7 +38,7 @@ impl Alone {
 
 impl Drop for Alone {
     fn drop(&mut self) {
-        // It worked a moment ago, and there is nobody to tell it to.
+        // The same call succeeded in `new`, and `drop` cannot return an error.
         let _ = self.signal("-CONT");
     }
 }

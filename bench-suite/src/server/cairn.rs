@@ -1,4 +1,4 @@
-//! `cairn run` on a temporary directory.
+//! A `cairn run` process on a temporary directory.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{SqlServer, leash, ports};
 use crate::error::{BenchError, output};
 
-/// A start may have to replay a long log.
+/// Startup timeout. It is long because startup may replay a large log.
 const START: Duration = Duration::from_secs(1800);
 
 /// A running Cairn, killed when dropped.
@@ -20,7 +20,7 @@ pub struct Cairn {
     session_options: String,
 }
 
-/// The binary to measure: `CAIRN_BIN`, or the release build in the target directory.
+/// Returns the binary to measure: `CAIRN_BIN`, or the release build in the target directory.
 ///
 /// # Errors
 /// If there is none.
@@ -35,7 +35,7 @@ pub fn binary() -> Result<PathBuf, BenchError> {
 }
 
 impl Cairn {
-    /// Starts a server on `directory`. Its sessions make tables in `engine` unless they say otherwise.
+    /// Starts a server in `directory`, with `engine` as its sessions' default table access method.
     ///
     /// # Errors
     /// If there is no binary, or it does not start.
@@ -43,7 +43,7 @@ impl Cairn {
         Self::start_with(directory, engine, &[])
     }
 
-    /// The same with settings, `name=value` each.
+    /// Like [`Self::start`], with additional settings of the form `name=value`.
     ///
     /// # Errors
     /// If there is no binary, or it does not start.
@@ -59,7 +59,7 @@ impl Cairn {
         for setting in settings {
             command.args(["-c", setting]);
         }
-        // The server reads CAIRN_* as its configuration; what is set here is meant for the suite.
+        // The server reads CAIRN_* variables as configuration, but those in this environment are meant for the suite.
         let own = std::env::vars_os().map(|(name, _)| name);
         for name in own.filter(|name| name.to_string_lossy().starts_with("CAIRN_")) {
             command.env_remove(name);
@@ -78,10 +78,10 @@ impl Cairn {
         }
     }
 
-    /// What the binary says about its version.
+    /// Returns the binary's version.
     ///
     /// # Errors
-    /// If there is none.
+    /// If there is no binary.
     pub fn version_installed() -> Result<String, BenchError> {
         Ok(output(Command::new(binary()?).arg("--version"))?.trim().to_owned())
     }
@@ -111,7 +111,7 @@ impl SqlServer for Cairn {
 
 impl Drop for Cairn {
     fn drop(&mut self) {
-        // An error means that it has ended already.
+        // An error means that the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

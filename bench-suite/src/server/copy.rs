@@ -1,4 +1,4 @@
-//! Filling tables from files.
+//! Bulk loading of tables from files.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -8,10 +8,10 @@ use std::process::{Child, Stdio};
 use super::{SqlServer, client_program};
 use crate::error::BenchError;
 
-/// Lines sent in one transaction: a server has to remember a transaction until it commits.
+/// Lines per transaction. The limit bounds the server's memory for uncommitted rows.
 const LINES_PER_TRANSACTION: usize = 50_000;
 
-/// Copies a file of lines with fields apart by `|` into a table, through `COPY` in psql. An empty field is NULL.
+/// Loads a `|`-separated file into a table with psql's `COPY`. An empty field is NULL.
 ///
 /// # Errors
 /// If the file cannot be read, psql is missing, or the server refuses a line.
@@ -26,7 +26,7 @@ pub fn copy(server: &dyn SqlServer, table: &str, file: &Path) -> Result<(), Benc
             chunk.extend_from_slice(&line.map_err(failed)?);
             chunk.push(b'\n');
         }
-        // When psql ends early the pipe breaks; what psql says about it is the better message.
+        // If psql exits early the pipe breaks, and psql's own error message is more useful.
         let sent = pipe.write_all(&chunk);
         drop(pipe);
         let output =

@@ -1,4 +1,4 @@
-//! A connection that speaks Tarantool's binary protocol and waits for each answer.
+//! A minimal synchronous client for Tarantool's binary protocol.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -6,15 +6,15 @@ use std::net::TcpStream;
 use super::msgpack::{self, Value};
 use crate::error::BenchError;
 
-/// Bytes of text that the server begins with.
+/// Length of the server's greeting.
 const GREETING_BYTES: usize = 128;
-/// A request begins with its length as a number of four bytes.
+/// A request starts with its length, as a MessagePack `uint32`.
 const LENGTH_BYTES: usize = 5;
 const LENGTH_HEAD: u8 = 0xce;
-/// Tuples from a key on, upwards.
+/// The iterator type for keys greater than or equal to the given key.
 const ITERATOR_GE: u64 = 5;
 
-/// Keys of headers and bodies.
+/// Map keys in headers and bodies.
 mod key {
     pub(super) const CODE: u64 = 0x00;
     pub(super) const SPACE: u64 = 0x10;
@@ -32,7 +32,7 @@ mod key {
     pub(super) const ERROR: i64 = 0x31;
 }
 
-/// Codes of requests.
+/// Request types.
 mod code {
     pub(super) const SELECT: u64 = 1;
     pub(super) const REPLACE: u64 = 3;
@@ -42,7 +42,7 @@ mod code {
     pub(super) const PREPARE: u64 = 13;
 }
 
-/// A value of a tuple, or of a statement's parameter.
+/// A tuple field or statement parameter.
 #[derive(Clone, Copy, Debug)]
 pub enum Field<'a> {
     /// A number.
@@ -67,7 +67,7 @@ impl Iproto {
     /// Connects to a server on this machine.
     ///
     /// # Errors
-    /// If nobody listens, or it is no Tarantool.
+    /// If the connection fails or the server sends no greeting.
     pub fn connect(port: u16) -> Result<Self, BenchError> {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
@@ -76,7 +76,7 @@ impl Iproto {
         Ok(Self { stream, request: Vec::new(), answer: Vec::new() })
     }
 
-    /// Whether a space has a tuple with this key.
+    /// Returns whether a space has a tuple with this key.
     ///
     /// # Errors
     /// If the connection breaks, or the server refuses.
@@ -88,7 +88,7 @@ impl Iproto {
         Ok(rows(&body).is_some_and(|rows| !rows.is_empty()))
     }
 
-    /// How many of the next `rows` tuples there are whose key is `from` or greater.
+    /// Reads up to `rows` tuples with keys from `from` upward, and returns their number.
     ///
     /// # Errors
     /// If the connection breaks, or the server refuses.
@@ -100,7 +100,7 @@ impl Iproto {
         Ok(self::rows(&body).map_or(0, <[Value]>::len))
     }
 
-    /// Writes a tuple, new or not.
+    /// Inserts or replaces a tuple.
     ///
     /// # Errors
     /// If the connection breaks, or the server refuses.
@@ -144,7 +144,7 @@ impl Iproto {
         }
     }
 
-    /// Prepares a statement of SQL.
+    /// Prepares a SQL statement.
     ///
     /// # Errors
     /// If the connection breaks, or the server refuses.
@@ -159,7 +159,7 @@ impl Iproto {
         }
     }
 
-    /// Runs a prepared statement and tells how many rows it returned.
+    /// Executes a prepared statement and returns its number of rows.
     ///
     /// # Errors
     /// If the connection breaks, or the server refuses.
@@ -170,7 +170,7 @@ impl Iproto {
         Ok(rows(&self.end()?).map_or(0, <[Value]>::len))
     }
 
-    /// Begins a request whose body has so many entries.
+    /// Starts a request whose body has `entries` entries.
     fn begin(&mut self, code: u64, entries: u8) {
         self.request.clear();
         self.request.resize(LENGTH_BYTES, 0);
@@ -194,7 +194,7 @@ impl Iproto {
         }
     }
 
-    /// Sends the request and returns the body of the answer.
+    /// Sends the request and returns the body of the response.
     fn end(&mut self) -> Result<Value, BenchError> {
         let length = u32::try_from(self.request.len() - LENGTH_BYTES).expect("requests are short");
         self.request[0] = LENGTH_HEAD;

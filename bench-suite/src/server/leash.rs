@@ -1,10 +1,10 @@
-//! Servers that end with the suite, also when it is killed and runs no destructor.
+//! Child processes that exit with the suite, even if it is killed and runs no destructors.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// A command for `program` that gets SIGKILL when this process ends. Where util-linux's `setpriv` is missing it is the
-/// plain command, and somebody who kills the suite has to end the servers too.
+/// Returns a command for `program` that receives SIGKILL when this process exits. Without util-linux's `setpriv` it
+/// returns a plain command, and killing the suite then leaves its servers running.
 pub(super) fn command(program: &Path) -> Command {
     let known = Command::new("setpriv").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     if !known.is_ok_and(|status| status.success()) {

@@ -1,4 +1,4 @@
-//! Servers that the suite starts itself: on free ports, on directories of its own, stopped and removed at the end.
+//! Servers that the suite starts on free ports and temporary directories, and removes at the end.
 
 mod alone;
 mod cairn;
@@ -33,23 +33,23 @@ use std::process::Command;
 
 /// A running server that speaks PostgreSQL's protocol.
 pub trait SqlServer {
-    /// Where it listens on 127.0.0.1.
+    /// Returns the port on 127.0.0.1.
     fn port(&self) -> u16;
-    /// The directory in which its Unix socket lies.
+    /// Returns the directory of the Unix socket.
     fn socket_directory(&self) -> &Path;
-    /// Its first process.
+    /// Returns the root process.
     fn process(&self) -> u32;
-    /// What it says about its version.
+    /// Returns the version that the server reports.
     fn version(&self) -> String;
-    /// Options for its sessions, in the form of `PGOPTIONS`; empty for none.
+    /// Returns the session options in the format of `PGOPTIONS`, or an empty string.
     fn session_options(&self) -> &str;
-    /// Over how many other clusters its tables are spread.
+    /// Returns the number of replica sets over which tables are sharded, or 0 if they are not.
     fn clusters(&self) -> usize {
         0
     }
 }
 
-/// A PostgreSQL client program with the environment that leads it to `server`.
+/// Returns a command for a PostgreSQL client program, with environment variables that point to `server`.
 pub fn client_program(server: &dyn SqlServer, program: &str) -> Command {
     let mut command = Command::new(postgres::client(program));
     command

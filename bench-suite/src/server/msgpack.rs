@@ -1,6 +1,6 @@
 //! The part of `MessagePack` that Tarantool's protocol needs.
 
-/// A value that came.
+/// A decoded value.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Value {
     Nil,
@@ -13,7 +13,7 @@ pub(super) enum Value {
 }
 
 impl Value {
-    /// What a map has under a number.
+    /// Returns a map's value for an integer key.
     pub(super) fn under(&self, key: i64) -> Option<&Value> {
         match self {
             Self::Map(entries) => entries.iter().find(|(found, _)| *found == Self::Number(key)).map(|(_, value)| value),
@@ -22,19 +22,19 @@ impl Value {
     }
 }
 
-/// Begins a map of so many entries; keys and values follow.
+/// Writes a map header. The keys and values must follow.
 pub(super) fn map(out: &mut Vec<u8>, entries: u8) {
     debug_assert!(entries < 16, "maps of requests are small");
     out.push(0x80 | entries);
 }
 
-/// Begins an array of so many values.
+/// Writes an array header.
 pub(super) fn array(out: &mut Vec<u8>, values: u8) {
     debug_assert!(values < 16, "arrays of requests are small");
     out.push(0x90 | values);
 }
 
-/// A number that is not negative, in its shortest form: Tarantool finds no key in a longer one.
+/// Writes an unsigned integer in its shortest form. Tarantool does not recognize keys in a longer form.
 pub(super) fn number(out: &mut Vec<u8>, number: u64) {
     let bytes = number.to_be_bytes();
     match number {
@@ -51,7 +51,7 @@ fn head(out: &mut Vec<u8>, head: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A text.
+/// Writes a string.
 pub(super) fn text(out: &mut Vec<u8>, text: &str) {
     let length = u16::try_from(text.len()).expect("texts of requests are short");
     out.push(0xda);
@@ -59,7 +59,7 @@ pub(super) fn text(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// Reads a value off the front of `bytes`; `None` if they are cut short or hold something that never comes.
+/// Decodes one value from the front of `bytes`. Returns `None` if it is truncated or has an unsupported type.
 pub(super) fn read(bytes: &mut &[u8]) -> Option<Value> {
     let head = *take(bytes, 1)?.first()?;
     match head {

@@ -1,14 +1,14 @@
-//! Free ports, and waiting until somebody listens.
+//! Allocation of free ports, and waiting for a server to listen.
 
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use crate::error::BenchError;
 
-/// Between two looks whether a server is there. No event tells; and starts are measured, the shortest take a few of these.
+/// Polling interval during startup. It is short because the recovery workload measures startup time.
 pub(super) const PAUSE: Duration = Duration::from_millis(2);
 
-/// A port that was free a moment ago.
+/// Returns a port that is currently free.
 pub(super) fn free_port() -> Result<u16, BenchError> {
     let listener = TcpListener::bind("127.0.0.1:0")
         .map_err(|source| BenchError::Io { context: "find a free port".to_owned(), source })?;
@@ -18,7 +18,7 @@ pub(super) fn free_port() -> Result<u16, BenchError> {
     Ok(address.port())
 }
 
-/// Waits until a connection is accepted; `false` when the time is up or `lives` says that nobody ever will.
+/// Waits until `port` accepts a connection. Returns `false` on timeout or when `lives` returns `false`.
 pub(super) fn wait_for(port: u16, time: Duration, mut lives: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + time;
     while Instant::now() < deadline && lives() {

@@ -1,4 +1,4 @@
-//! PostgreSQL from its Debian package, on a cluster of its own.
+//! PostgreSQL from its Debian package, with a temporary data directory.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -10,20 +10,20 @@ use std::time::{Duration, Instant};
 use super::{SqlServer, leash, ports};
 use crate::error::{BenchError, output};
 
-/// A start may have to replay a long log.
+/// Startup timeout. It is long because startup may replay a large log.
 const START: Duration = Duration::from_secs(1800);
 
-/// What differs from PostgreSQL's defaults, and why. It stays durable: `fsync` and `synchronous_commit` are on.
+/// Settings for PostgreSQL. Commits stay durable: `fsync` and `synchronous_commit` are on.
 const SETTINGS: &[(&str, &str)] = &[
     ("listen_addresses", "'127.0.0.1'"),
     ("max_connections", "300"),
     ("fsync", "on"),
     ("synchronous_commit", "on"),
     ("shared_buffers", "1GB"),
-    // No checkpoint falls into a measured stretch of one subject and not of the other.
+    // Prevents a checkpoint from slowing down only some samples.
     ("max_wal_size", "8GB"),
     ("checkpoint_timeout", "1h"),
-    // Predicate locks of SERIALIZABLE: the default of 64 makes it lock whole pages early.
+    // With the default of 64, SERIALIZABLE escalates predicate locks to whole pages early.
     ("max_pred_locks_per_transaction", "256"),
 ];
 
@@ -37,7 +37,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Makes a new cluster in `directory` and starts it.
+    /// Creates a data directory in `directory` and starts the server.
     ///
     /// # Errors
     /// If PostgreSQL is not installed, or does not start.
@@ -46,10 +46,10 @@ impl Postgres {
         Self::open(directory)
     }
 
-    /// Makes a new cluster in `directory`.
+    /// Runs `initdb` in `directory`.
     ///
     /// # Errors
-    /// If PostgreSQL is not installed, or refuses.
+    /// If PostgreSQL is not installed or `initdb` fails.
     pub fn create(directory: &Path) -> Result<(), BenchError> {
         let user = ServerUser::find();
         fs::create_dir_all(directory).map_err(BenchError::io("create", directory))?;
@@ -61,7 +61,7 @@ impl Postgres {
         append(&data.join("postgresql.conf"))
     }
 
-    /// Starts the cluster that [`Self::create`] made in `directory`.
+    /// Starts the server on the data directory that [`Self::create`] made in `directory`.
     ///
     /// # Errors
     /// If PostgreSQL is not installed, or does not start.
@@ -92,7 +92,7 @@ impl Postgres {
         }
     }
 
-    /// What the server's program says about its version.
+    /// Returns the installed server's version.
     ///
     /// # Errors
     /// If PostgreSQL is not installed.
@@ -100,7 +100,7 @@ impl Postgres {
         Ok(output(Command::new(programs()?.join("postgres")).arg("--version"))?.trim().to_owned())
     }
 
-    /// It accepts connections before it answers queries: while it recovers it refuses them.
+    /// Waits until a query succeeds. During recovery PostgreSQL listens on its port but rejects sessions.
     fn answers(&mut self) -> bool {
         let deadline = Instant::now() + START;
         while Instant::now() < deadline && matches!(self.process.try_wait(), Ok(None)) {
@@ -137,14 +137,13 @@ impl SqlServer for Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // SIGINT would end it in order; the directory goes away anyway, so SIGKILL to the first process is enough: the
-        // others notice and end.
+        // The data is discarded, so a clean shutdown is unnecessary. The other processes exit when the postmaster dies.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// The newest PostgreSQL 15 or later of Debian's packages, or what is on the path.
+/// Returns the directory of PostgreSQL's programs: the first Debian installation by name, or else one on `PATH`.
 fn programs() -> Result<PathBuf, BenchError> {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let debian = versions.map(|entry| entry.path().join("bin")).filter(|path| path.join("initdb").is_file()).min();
@@ -153,12 +152,12 @@ fn programs() -> Result<PathBuf, BenchError> {
     found.ok_or_else(|| BenchError::Missing("PostgreSQL's server (package postgresql-15)".to_owned()))
 }
 
-/// A client program. What Debian has on the path is a script that looks for the right version first, for which it needs 70 ms of a
-/// processor: as much as a small recovery, and beside one.
+/// Returns the path of a client program. It bypasses Debian's version-selecting wrapper script, whose 70 ms of CPU time
+/// would distort a short recovery measurement.
 pub(super) fn client(program: &str) -> PathBuf {
     match programs() {
         Ok(programs) if programs.join(program).is_file() => programs.join(program),
-        // Without a server here the client may still be installed; if not, calling it says so.
+        // The client may be installed without the server. If it is not, running it reports the error.
         _ => program.into(),
     }
 }
@@ -172,7 +171,7 @@ fn append(file: &Path) -> Result<(), BenchError> {
     fs::write(file, text).map_err(BenchError::io("write", file))
 }
 
-/// PostgreSQL refuses to run as root; then somebody else runs it.
+/// The account that runs PostgreSQL when the suite runs as root, which PostgreSQL refuses.
 struct ServerUser(Option<(u32, u32)>);
 
 impl ServerUser {
@@ -193,14 +192,14 @@ impl ServerUser {
     fn command(&self, program: &Path) -> Command {
         let mut command = leash::command(program);
         if let Some((user, group)) = self.0 {
-            // The current directory may be closed to that user.
+            // That user may lack access to the current directory.
             command.uid(user).gid(group).current_dir("/");
         }
         command
     }
 }
 
-/// User and group id of an account.
+/// Returns the user id and group id of an account.
 fn account(name: &str) -> Option<(u32, u32)> {
     let accounts = fs::read_to_string("/etc/passwd").ok()?;
     let line = accounts.lines().find(|line| line.split(':').next() == Some(name))?;

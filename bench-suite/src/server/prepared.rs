@@ -1,5 +1,5 @@
-//! A connection that speaks PostgreSQL's protocol with prepared statements, and waits for each answer. It does as little as
-//! the suite's other small clients ([`super::resp`], [`super::iproto`]), so that servers are compared and not drivers.
+//! A minimal synchronous PostgreSQL client with prepared statements. It does as little work as [`super::resp`] and
+//! [`super::iproto`], so that benchmarks compare servers rather than drivers.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -10,32 +10,32 @@ const PROTOCOL: i32 = 3 << 16;
 /// Serialization failure, and deadlock.
 const TRY_AGAIN: [&str; 2] = ["40001", "40P01"];
 
-/// How a statement ended.
+/// The outcome of a statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// With so many rows; the first column of the last one.
+    /// The number of rows, and the first column of the last row.
     Rows(usize, Option<String>),
-    /// It met another transaction, and the whole transaction has to be tried again.
+    /// A serialization failure or deadlock. The transaction must be retried.
     Conflict,
 }
 
-/// A row of an answer. Values are text.
+/// A result row in text format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row(Vec<u8>);
 
 impl Row {
-    /// The value of a column, counted from 0; `None` for NULL.
+    /// Returns the value of a zero-based column, or `None` for NULL.
     pub fn text(&self, column: usize) -> Option<&str> {
         value(&self.0, column).and_then(|bytes| std::str::from_utf8(bytes).ok())
     }
 }
 
-/// What a query found.
+/// The outcome of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// These rows.
+    /// The result rows.
     Rows(Vec<Row>),
-    /// It met another transaction, and the whole transaction has to be tried again.
+    /// A serialization failure or deadlock. The transaction must be retried.
     Conflict,
 }
 
@@ -48,10 +48,10 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to a server on this machine as `postgres`. `options` are for the session, in the form of `PGOPTIONS`.
+    /// Connects to a local server as `postgres`. `options` has the format of `PGOPTIONS`.
     ///
     /// # Errors
-    /// If nobody listens, or the server wants a password.
+    /// If the connection fails or the server requires a password.
     pub fn open(port: u16, options: &str) -> Result<Self, BenchError> {
         let stream = TcpStream::connect(("127.0.0.1", port)).map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
@@ -76,7 +76,7 @@ impl Connection {
         self.exchange(|_| ()).map(drop)
     }
 
-    /// Runs a prepared statement. Parameters and answers are text.
+    /// Executes a prepared statement. Parameters and results use the text format.
     ///
     /// # Errors
     /// If the connection breaks, or the server refuses for another reason than a conflict.
@@ -90,7 +90,7 @@ impl Connection {
         Ok(if met { End::Conflict } else { End::Rows(rows, last) })
     }
 
-    /// The same, for all rows.
+    /// Like [`Self::execute`], but returns all rows.
     ///
     /// # Errors
     /// As [`Self::execute`].
@@ -119,15 +119,15 @@ impl Connection {
         parts.iter().for_each(|part| self.request.extend_from_slice(part));
     }
 
-    /// Sends the request and reads until the server is ready for the next, and shows each row to `see`. Says whether it met
-    /// another transaction.
+    /// Sends the request and passes each row to `see` until `ReadyForQuery`. Returns whether the statement failed with
+    /// a retryable conflict.
     fn exchange(&mut self, mut see: impl FnMut(&[u8])) -> Result<bool, BenchError> {
         self.stream.get_mut().write_all(&self.request).map_err(failed)?;
         self.request.clear();
         let mut refused = None;
         loop {
             let kind = match self.receive() {
-                // A server that refuses a session says why and closes.
+                // A server that rejects a session sends an error and closes the connection.
                 Err(_) if refused.is_some() => break,
                 received => received?,
             };
@@ -150,7 +150,7 @@ impl Connection {
         }
     }
 
-    /// The kind of the next message, whose payload is then in place.
+    /// Reads the next message into `self.payload` and returns its type.
     fn receive(&mut self) -> Result<u8, BenchError> {
         let mut head = [0; 5];
         self.stream.read_exact(&mut head).map_err(failed)?;
@@ -166,7 +166,7 @@ fn length(bytes: usize) -> [u8; 4] {
     u32::try_from(bytes).expect("requests are short").to_be_bytes()
 }
 
-/// A value out of a row: the number of columns, then for each its length, -1 for NULL, and its bytes.
+/// Extracts a column from a `DataRow`: a column count, then for each column a length (-1 for NULL) and the bytes.
 fn value(row: &[u8], column: usize) -> Option<&[u8]> {
     let mut rest = row.get(2..)?;
     for place in 0.. {
@@ -181,7 +181,7 @@ fn value(row: &[u8], column: usize) -> Option<&[u8]> {
     None
 }
 
-/// The code and the message out of an error.
+/// Extracts the SQLSTATE and the message from an `ErrorResponse`.
 fn error_fields(payload: &[u8]) -> (String, String) {
     let field = |kind: u8| {
         let mut fields = payload.split(|&byte| byte == 0);

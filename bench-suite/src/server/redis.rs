@@ -8,16 +8,16 @@ use super::resp::{Reply, Resp};
 use super::{leash, ports};
 use crate::error::{BenchError, output};
 
-/// A start may have to load much.
+/// Startup timeout. It is long because startup may load a large data set.
 const START: Duration = Duration::from_secs(1800);
 const PROGRAM: &str = "redis-server";
 
-/// What Redis keeps on disk.
+/// Redis's persistence mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keeps {
-    /// Every change, in the append-only file, synced before it is answered: what the others promise.
+    /// An append-only file, synced before each reply, which matches the durability of the other subjects.
     Log,
-    /// What `SAVE` writes, and nothing else.
+    /// Only the RDB file that `SAVE` writes.
     Image,
 }
 
@@ -29,7 +29,7 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// Starts Redis on a directory, on what another one left there, and waits until it has loaded that.
+    /// Starts Redis in `directory` and waits until it has loaded any existing data.
     ///
     /// # Errors
     /// If it is not installed, or does not start.
@@ -54,7 +54,7 @@ impl Redis {
         }
     }
 
-    /// What the program says about its version.
+    /// Returns the installed version.
     ///
     /// # Errors
     /// If it is not installed.
@@ -63,17 +63,17 @@ impl Redis {
         Ok(text.split(" sha=").next().unwrap_or_default().trim().to_owned())
     }
 
-    /// Where it listens.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Its process.
+    /// Returns the process id.
     pub fn process(&self) -> u32 {
         self.process.id()
     }
 
-    /// While it loads it accepts connections and refuses commands.
+    /// Waits until a command succeeds. While loading, Redis accepts connections but rejects commands.
     fn has_loaded(&self) -> Result<bool, BenchError> {
         let deadline = Instant::now() + START;
         let mut connection = Resp::connect(self.port)?;
@@ -90,7 +90,7 @@ impl Redis {
 
 impl Drop for Redis {
     fn drop(&mut self) {
-        // An error means that it has ended already.
+        // An error means that the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

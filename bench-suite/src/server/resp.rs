@@ -1,22 +1,22 @@
-//! A connection that speaks Redis' protocol, RESP, and waits for each answer.
+//! A minimal synchronous client for RESP, the Redis protocol.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use crate::error::BenchError;
 
-/// An answer.
+/// A reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// `+OK`, or a string of bytes.
     Text(Vec<u8>),
     /// A number.
     Number(i64),
-    /// So many answers follow.
+    /// An array header. This many replies follow.
     Several(i64),
-    /// Nothing is there.
+    /// A null value.
     Nil,
-    /// The server refuses.
+    /// An error reply.
     Error(String),
 }
 
@@ -24,10 +24,10 @@ pub enum Reply {
 const CHUNK: u64 = 10_000;
 
 impl Reply {
-    /// Whether it is no error.
+    /// Converts an error reply into an error.
     ///
     /// # Errors
-    /// What the server said.
+    /// If the reply is an error.
     pub fn accepted(self) -> Result<(), BenchError> {
         match self {
             Self::Error(said) => Err(BenchError::Program { program: "redis".to_owned(), output: said }),
@@ -40,7 +40,7 @@ impl Reply {
 #[derive(Debug)]
 pub struct Resp {
     stream: BufReader<TcpStream>,
-    /// The commands that go out together.
+    /// The buffered commands.
     request: Vec<u8>,
 }
 
@@ -48,14 +48,14 @@ impl Resp {
     /// Connects to a server on this machine.
     ///
     /// # Errors
-    /// If nobody listens.
+    /// If the connection fails.
     pub fn connect(port: u16) -> Result<Self, BenchError> {
         let stream = TcpStream::connect(("127.0.0.1", port)).map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
         Ok(Self { stream: BufReader::new(stream), request: Vec::new() })
     }
 
-    /// One command and its answer.
+    /// Sends one command and returns its reply.
     ///
     /// # Errors
     /// If the connection breaks, or the server refuses.
@@ -79,7 +79,7 @@ impl Resp {
         }
     }
 
-    /// Sends what was pushed, in one piece, and reads so many answers.
+    /// Sends the buffered commands in one write and reads `answers` replies.
     ///
     /// # Errors
     /// If the connection breaks.
@@ -89,7 +89,7 @@ impl Resp {
         (0..answers).map(|_| self.reply()).collect()
     }
 
-    /// Sets the keys of rows 0 up to `rows`, many at a time. `row` makes a key and a value.
+    /// Sets `rows` keys in pipelined batches. `row` returns the key and value for a row number.
     ///
     /// # Errors
     /// If the connection breaks, or the server refuses.
@@ -121,7 +121,7 @@ impl Resp {
             '$' => match usize::try_from(number()?) {
                 Err(_) => Ok(Reply::Nil),
                 Ok(length) => {
-                    // The bytes, then the end of the line.
+                    // The payload is followed by CRLF.
                     let mut bytes = vec![0; length + 2];
                     self.stream.read_exact(&mut bytes).map_err(failed)?;
                     bytes.truncate(length);

@@ -1,4 +1,4 @@
-//! A Cairn whose tables are spread over further clusters: the subject `memtx/2` has two of them.
+//! Cairn with tables sharded over several replica sets. The subject `memtx/2` has two.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use super::{Cairn, SqlServer, binary, ports};
 use crate::error::{BenchError, output};
 
-/// Until a cluster has a leader.
+/// How long to wait for a replica set to elect a leader.
 const ELECTION: Duration = Duration::from_secs(60);
 
-/// The database's own server, and the clusters that have its tables' rows. Figures of processes are the first one's.
+/// A coordinator and the replica sets that store its rows. Process metrics cover only the coordinator.
 #[derive(Debug)]
 pub struct Spread {
     home: Cairn,
@@ -18,10 +18,10 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Starts all of them, on directories in this one.
+    /// Starts the coordinator and `clusters` replica sets of one instance each, in subdirectories of `directory`.
     ///
     /// # Errors
-    /// If there is no binary, or one does not start.
+    /// If there is no binary or an instance does not start.
     pub fn start(directory: &Path, engine: &str, clusters: usize) -> Result<Self, BenchError> {
         let place = |name: String| {
             let place = directory.join(name);
@@ -31,7 +31,7 @@ impl Spread {
         for number in 1..=clusters {
             let peer = format!("127.0.0.1:{}", ports::free_port()?);
             let listen = format!("instance.iproto.listen={peer}");
-            // More than one copy is wanted: else it would be no cluster.
+            // A replication factor above 1 makes the instance run as a replica set.
             let settings = [&listen, "instance.tier=hot", "cluster.default_replication_factor=2"];
             far.push(Cairn::start_with(&place(format!("hot{number}"))?, engine, &settings)?);
             until_led(&peer)?;
@@ -80,10 +80,11 @@ impl SqlServer for Spread {
     }
 }
 
-/// `CREATE TABLE`s for so many clusters: the tables that `by` names are spread by a column, the others are everywhere.
+/// Adapts `CREATE TABLE` statements to `clusters` replica sets. Tables in `by` are sharded by the given column, and the
+/// others become global tables.
 ///
 /// # Panics
-/// If there is anything but `CREATE TABLE`s.
+/// If `schema` contains other statements.
 #[must_use]
 pub fn spread_schema(schema: &str, by: &[(&str, &str)], clusters: usize) -> String {
     let spread = |table: &str| {

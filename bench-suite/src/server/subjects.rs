@@ -1,4 +1,4 @@
-//! The servers of a run, by the names that options give them.
+//! Starts the SQL servers that `--subjects` names.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,42 +8,42 @@ use super::{Alone, Cairn, Postgres, Spread, SqlServer, binary, client_program};
 use crate::error::BenchError;
 use crate::run::{self, Run};
 
-/// A name may end in one of these; the rest of it names the server.
+/// Isolation level suffixes of subject names, with their session options.
 const LEVELS: [(&str, &str); 3] = [
     ("-serializable", "-c default_transaction_isolation=serializable"),
     ("-repeatable-read", "-c default_transaction_isolation=repeatable\\ read"),
     ("-read-committed", "-c default_transaction_isolation=read\\ committed"),
 ];
 
-/// The peer's name.
+/// The subject name of PostgreSQL.
 pub const POSTGRES: &str = "postgres";
-/// In front of an engine's name in tables, where others are no engines of Cairn.
+/// Prefix of a Cairn engine's name in results.
 const OURS: &str = "cairn ";
 
-/// How clients reach a server of this machine.
+/// The transport between a client and a local server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Way {
     /// TCP over the loopback interface.
     Tcp,
-    /// A Unix socket: what PostgreSQL's programs take when they are told no host.
+    /// A Unix socket, which PostgreSQL's programs use by default.
     Unix,
 }
 
-/// A server under one name; the same server may stand under two, with different session options.
+/// A named server with session options. Subjects that differ only in isolation level share one server.
 pub struct Subject {
-    /// Name in all tables.
+    /// The name shown in results.
     pub name: String,
     /// The server.
     pub server: Rc<dyn SqlServer>,
-    /// The engine in which a Cairn's sessions make their tables; `None` of a peer.
+    /// The default engine of Cairn's sessions, or `None` for a peer.
     pub engine: Option<String>,
-    /// Whether an earlier subject is the same server, and has loaded it.
+    /// Whether an earlier subject uses the same server and loads its tables.
     pub shared: bool,
     level: &'static str,
 }
 
-/// Starts all servers that `names` name: `postgres`, or engines of Cairn, both with a level of isolation behind or not.
-/// Peers that are not installed are left out with a note.
+/// Starts the servers in `names`: `postgres` or a Cairn engine, each with an optional isolation level suffix. Skips
+/// PostgreSQL with a note if it is not installed.
 ///
 /// # Errors
 /// If a server does not start, or Cairn is missing.
@@ -82,12 +82,12 @@ pub fn start(names: &[String], run: &mut Run, directory: &Path) -> Result<Vec<Su
     Ok(subjects)
 }
 
-/// The engine that a subject's name in tables stands for; a peer keeps its name.
+/// Returns the engine name within a subject's displayed name. A peer's name is returned unchanged.
 pub fn engine_of(shown: &str) -> &str {
     shown.strip_prefix(OURS).unwrap_or(shown)
 }
 
-/// Lets only the server of `measured` run while the answer lives.
+/// Pauses all servers except that of `measured` until the returned guard is dropped.
 ///
 /// # Errors
 /// If the others cannot be stopped.
@@ -95,7 +95,7 @@ pub fn alone(measured: &Subject, subjects: &[Subject]) -> Result<Alone, BenchErr
     Alone::new(Some(measured.server.process()), subjects.iter().map(|subject| subject.server.process()))
 }
 
-/// Starts a server by name: `postgres`, an engine of Cairn, or `memtx/2` for one with tables over two clusters.
+/// Starts a server by name: `postgres`, a Cairn engine, or `memtx/2` for tables sharded over two replica sets.
 fn start_one(name: &str, directory: &Path) -> Result<Rc<dyn SqlServer>, BenchError> {
     let place = directory.join(name);
     std::fs::create_dir_all(&place).map_err(BenchError::io("create", &place))?;
@@ -110,17 +110,17 @@ fn start_one(name: &str, directory: &Path) -> Result<Rc<dyn SqlServer>, BenchErr
 }
 
 impl Subject {
-    /// Whether its sessions run at a level that its name chooses, instead of the server's default.
+    /// Returns whether the subject's name overrides the server's default isolation level.
     pub fn chooses_a_level(&self) -> bool {
         !self.level.is_empty()
     }
 
-    /// Options for its sessions, in the form of `PGOPTIONS`.
+    /// Returns the session options in the format of `PGOPTIONS`.
     pub fn session_options(&self) -> String {
         format!("{} {}", self.server.session_options(), self.level)
     }
 
-    /// A client program, to be run against this server at this level.
+    /// Returns a command for a client program that connects to this server with the subject's isolation level.
     pub fn program(&self, program: &str, way: Way) -> Command {
         let mut command = client_program(self.server.as_ref(), program);
         command.env("PGOPTIONS", self.session_options());

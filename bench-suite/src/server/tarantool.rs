@@ -1,4 +1,4 @@
-//! Tarantool from its Debian package, with its engine memtx.
+//! Tarantool from its Debian package, with its memtx engine.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -18,8 +18,8 @@ pub struct Tarantool {
 }
 
 impl Tarantool {
-    /// Starts Tarantool on an empty directory, runs a Lua script in it, and then lets it listen. A commit is answered when
-    /// it is synced, as the others promise.
+    /// Runs a Lua script in an empty directory and then starts Tarantool on the result. Commits are synced before they
+    /// are acknowledged, as for the other subjects.
     ///
     /// # Errors
     /// If it is not installed, or does not start, or the script fails.
@@ -35,8 +35,8 @@ impl Tarantool {
             directory.display(),
             log.display(),
         );
-        // The log's mode is fixed at the start, so what fills the database is a process of its own: nothing has to be synced
-        // row by row.
+        // `wal_mode` is fixed at startup, so a separate process without a WAL loads the data, to avoid one sync per
+        // row.
         std::fs::write(&file, text + "os.exit(0)\n").map_err(BenchError::io("write", &file))?;
         let told = || std::fs::read_to_string(&log).unwrap_or_default();
         output(Command::new(PROGRAM).arg(&file)).map_err(|_| failed(told()))?;
@@ -56,7 +56,7 @@ impl Tarantool {
         }
     }
 
-    /// What the program says about its version.
+    /// Returns the installed version.
     ///
     /// # Errors
     /// If it is not installed.
@@ -65,12 +65,12 @@ impl Tarantool {
         Ok(text.lines().next().unwrap_or_default().to_owned())
     }
 
-    /// Where it listens.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Its process.
+    /// Returns the process id.
     pub fn process(&self) -> u32 {
         self.process.id()
     }
@@ -82,7 +82,7 @@ fn failed(output: String) -> BenchError {
 
 impl Drop for Tarantool {
     fn drop(&mut self) {
-        // An error means that it has ended already.
+        // An error means that the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

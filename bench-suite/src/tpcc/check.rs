@@ -1,4 +1,5 @@
-//! The consistency conditions of clause 3.3.2, asked after the run. Condition 11 holds of the first population only.
+//! The consistency conditions of TPC-C clause 3.3.2, checked after the run. Condition 11 is omitted because it holds
+//! only for the initial population.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use crate::error::BenchError;
 use crate::run::{Metric, Run};
 use crate::server::{Subject, query};
 
-/// Each finds the rows that break a condition: how many there are.
+/// Each condition's number, and a query that counts the rows that violate it.
 pub const CONDITIONS: [(u32, &str); 11] = [
     (1, "select count(*) from warehouse where w_ytd <> (select sum(d_ytd) from district where d_w_id = w_id)"),
     (
@@ -80,7 +81,7 @@ pub const CONDITIONS: [(u32, &str); 11] = [
     ),
 ];
 
-/// Checks every server once; violations go into the run, as figures of all cases, and into its notes.
+/// Checks each server once, and records its violations as a metric of every case and in the notes.
 pub(super) fn all(subjects: &[Subject], run: &mut Run) -> Result<(), BenchError> {
     let mut of_server: BTreeMap<u32, u64> = BTreeMap::new();
     for subject in subjects {

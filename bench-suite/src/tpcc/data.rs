@@ -1,4 +1,4 @@
-//! The initial population (clause 4.3.3), as one file a table, in the form that [`crate::server::copy`] reads.
+//! The initial population (clause 4.3.3), as one file per table in the format that [`crate::server::copy`] reads.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -7,7 +7,7 @@ use std::path::Path;
 use super::Size;
 use super::random::Random;
 
-/// When everything that the population holds happened.
+/// The timestamp of all initial rows.
 const THEN: &str = "2026-01-01 00:00:00";
 
 /// The tables, in the order in which they are written and loaded.
@@ -58,7 +58,7 @@ pub fn write(directory: &Path, size: Size, seed: u64) -> io::Result<()> {
 
 fn write_warehouse(files: &mut Files, random: &mut Random, size: Size, warehouse: i32) -> io::Result<()> {
     let (name, address, tax) = (random.text(6, 10), address(random), tax(random));
-    // The sum of what its customers have paid.
+    // The sum of the payments of the warehouse's customers.
     let paid = size.customers * Size::DISTRICTS * 10;
     writeln!(files.of("warehouse"), "{warehouse}|{name}|{address}|{tax}|{paid}")?;
     for item in 1..=size.items {
@@ -120,7 +120,7 @@ fn write_orders(files: &mut Files, random: &mut Random, size: Size, warehouse: i
     Ok(())
 }
 
-/// Two streets, a city, a state, a code.
+/// Returns two street lines, a city, a state and a zip code.
 fn address(random: &mut Random) -> String {
     let streets = [random.text(10, 20), random.text(10, 20), random.text(10, 20)].join("|");
     format!("{streets}|{}|{}", random.text(2, 2), random.zip())

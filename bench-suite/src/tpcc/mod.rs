@@ -1,26 +1,28 @@
-//! TPC-C: the order processing of a wholesaler, all five transactions, checked afterwards.
+//! TPC-C with all five transactions, followed by its consistency checks.
 //!
 //! ```text
-//!   data.rs    the initial population, written once to files         load.rs   files -> tables, through COPY
-//!   terminal.rs   a client: draws a transaction from the deck, runs it, again after 40001 and 40P01
-//!   transactions/   New-Order 45 %, Payment 43 %, Order-Status 4 %, Delivery 4 %, Stock-Level 4 %
-//!   check.rs   the specification's consistency conditions (clause 3.3.2), each a query that has to find nothing
+//!   data.rs        writes the initial population to files
+//!   load.rs        loads the files with COPY
+//!   terminal.rs    a client: picks a random transaction, runs it, and retries after 40001 and 40P01
+//!   transactions/  New-Order 45 %, Payment 43 %, Order-Status 4 %, Delivery 4 %, Stock-Level 4 %
+//!   check.rs       the consistency conditions of clause 3.3.2
 //! ```
 //!
-//! What differs from the specification (revision 5.11), as everywhere where TPC-C is used to compare two databases on one
-//! machine: terminals neither think nor key in, so a warehouse yields more than 12.86 tpmC; a client keeps its warehouse
-//! and there may be fewer clients than ten per warehouse; deliveries are not queued. Figures are no TPC results.
-//! Every client is a thread with a connection of the suite's own ([`crate::server::prepared`]), as small as can be, and
-//! statements go one by one, prepared, as a driver sends them.
+//! The figures are not official TPC results. The workload differs from the specification (revision 5.11) in three ways.
+//! Terminals have no keying or think time, so a warehouse can exceed 12.86 tpmC. There may be fewer than ten clients
+//! per warehouse. Deliveries are not queued.
+//!
+//! Each client is a thread with a fixed home warehouse and a minimal connection ([`crate::server::prepared`]). It sends
+//! prepared statements one at a time, as a driver would.
 //!
 //! | metric | meaning |
 //! |---|---|
-//! | `tpmC` | New-Orders committed per minute; the one in a hundred that rolls back is not counted |
+//! | `tpmC` | committed New-Orders per minute, excluding the 1 % that roll back |
 //! | `tps` | transactions of all kinds per second |
-//! | `p50 ms`, `p99 ms` | of New-Order, retries included |
-//! | `retried` | transactions begun again after 40001 or 40P01, per 1000 |
-//! | `server CPU us` | of the server's processes, per transaction |
-//! | `violations` | rows that the consistency conditions found afterwards |
+//! | `p50 ms`, `p99 ms` | latency of New-Order, including retries |
+//! | `retried` | retries after 40001 or 40P01, per 1000 transactions |
+//! | `server CPU us` | CPU time of the server's processes per transaction |
+//! | `violations` | rows that violate a consistency condition after the run |
 
 mod check;
 mod data;
@@ -53,37 +55,37 @@ pub use terminal::{Tally, Terminal};
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Warehouses.
+    /// Number of warehouses.
     #[arg(long, default_value_t = 10)]
     pub warehouses: i32,
-    /// Customers (and first orders) per district; the specification says 3000. Less makes a short run.
+    /// Customers and initial orders per district. The specification requires 3000; fewer shorten the run.
     #[arg(long, default_value_t = 3000, value_parser = clap::value_parser!(i32).range(10..=3000))]
     pub customers: i32,
-    /// Items, and so rows of stock per warehouse; the specification says 100,000.
+    /// Number of items, and of stock rows per warehouse. The specification requires 100,000.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(i32).range(100..=100_000))]
     pub items: i32,
     /// Numbers of clients.
     #[arg(long, value_delimiter = ',', default_value = "8,32")]
     pub clients: Vec<usize>,
-    /// Who: as for `pgbench`; `memtx/2` has its tables on two other clusters.
+    /// Servers to measure: as for `pgbench`, or `memtx/2` for tables sharded over two replica sets.
     #[arg(long, value_delimiter = ',', default_value = "memtx,vinyl,postgres-serializable,postgres-read-committed")]
     pub subjects: Vec<String>,
-    /// Rounds, one sample each.
+    /// Number of rounds; each takes one sample.
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
     /// Seconds per sample.
     #[arg(long, default_value_t = 30)]
     pub seconds: u64,
-    /// Seconds that every subject runs before the first sample of a case. What was just loaded is not in its usual state:
-    /// PostgreSQL's first ten seconds have a third of its later throughput.
+    /// Seconds of warm-up for each subject before the first sample of a case. PostgreSQL reaches only a third of its
+    /// throughput in the first ten seconds after loading.
     #[arg(long, default_value_t = 10)]
     pub warm_up: u64,
-    /// Seed.
+    /// Random seed.
     #[arg(long, default_value_t = 42)]
     pub seed: u64,
 }
 
-/// How much there is of everything.
+/// The size of the database.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     /// Warehouses.
@@ -97,13 +99,13 @@ pub struct Size {
 impl Size {
     const DISTRICTS: i32 = 10;
 
-    /// The first order of a district that is not delivered yet when a run begins: the last three tenths are not.
+    /// Returns the first order of a district that is initially undelivered. The last 30 % are undelivered.
     fn first_undelivered(self) -> i32 {
         self.customers - self.customers * 3 / 10 + 1
     }
 }
 
-/// Loads all servers, runs all clients on each in turns, and checks.
+/// Loads all servers, measures them in interleaved rounds, and checks their consistency.
 ///
 /// # Errors
 /// If Cairn or psql is missing, or a server refuses a statement for another reason than a conflict.
@@ -144,7 +146,7 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
     check::all(&subjects, run)
 }
 
-/// One round on one subject.
+/// Measures one round on one subject.
 fn one(
     subject: &Subject,
     size: Size,

@@ -1,4 +1,4 @@
-//! The specification's ways to draw (clauses 2.1.6 and 4.3.2).
+//! Random values as specified in TPC-C clauses 2.1.6 and 4.3.2.
 
 use cairn_base::seam::Rng;
 use cairn_base::seam::sim::SimRng;
@@ -15,7 +15,7 @@ const C_ITEM: i32 = 7911;
 const SYLLABLES: [&str; 10] = ["BAR", "OUGHT", "ABLE", "PRI", "PRES", "ESE", "ANTI", "CALLY", "ATION", "EING"];
 const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";
 
-/// A source of everything random.
+/// The random generator of the loader or of one terminal.
 #[derive(Debug)]
 pub(super) struct Random(SimRng);
 
@@ -24,7 +24,7 @@ impl Random {
         Self(SimRng::new(seed))
     }
 
-    /// From `least` to `most`, both included.
+    /// Returns a uniform value in `least..=most`.
     pub(super) fn between(&mut self, least: i32, most: i32) -> i32 {
         let width = u64::from(most.abs_diff(least)) + 1;
         least + i32::try_from(self.0.below(width)).expect("it is below the width")
@@ -34,7 +34,7 @@ impl Random {
         self.between(1, 100) <= share
     }
 
-    /// NURand(A, x, y).
+    /// Computes the specification's NURand(A, x, y).
     fn uneven(&mut self, a: i32, c: i32, least: i32, most: i32) -> i32 {
         let mixed = self.between(0, a) | self.between(least, most);
         (mixed + c) % (most - least + 1) + least
@@ -48,23 +48,23 @@ impl Random {
         self.uneven(8191, C_ITEM, 1, size.items)
     }
 
-    /// A last name that some customer of every district has.
+    /// Returns a last name that exists in every district.
     pub(super) fn name_to_find(&mut self, size: Size) -> String {
         last_name(self.uneven(255, C_LAST_RUN, 0, size.customers.min(1000) - 1))
     }
 
-    /// The last name of a customer when loading: the first thousand have one each.
+    /// Returns a customer's last name for loading. The first thousand customers have distinct names.
     pub(super) fn name_to_load(&mut self, customer: i32) -> String {
         if customer <= 1000 { last_name(customer - 1) } else { last_name(self.uneven(255, C_LAST_LOAD, 0, 999)) }
     }
 
-    /// Letters and digits.
+    /// Returns a random alphanumeric string.
     pub(super) fn text(&mut self, least: i32, most: i32) -> String {
         let length = self.between(least, most);
         (0..length).map(|_| char::from(LETTERS[self.0.below(LETTERS.len() as u64) as usize])).collect()
     }
 
-    /// Digits.
+    /// Returns a random string of digits.
     pub(super) fn digits(&mut self, length: i32) -> String {
         (0..length).map(|_| char::from(b'0' + self.0.below(10) as u8)).collect()
     }
@@ -73,13 +73,13 @@ impl Random {
         self.digits(4) + "11111"
     }
 
-    /// Text in which one of ten says that it is an original.
+    /// Returns a random string that contains `ORIGINAL` in 10 % of cases.
     pub(super) fn data(&mut self) -> String {
         let text = self.text(26, 50);
         if self.percent(10) { format!("{}ORIGINAL{}", &text[..9], &text[17..]) } else { text }
     }
 
-    /// The numbers 1 to `count` in random order.
+    /// Returns the numbers 1 to `count` in random order.
     pub(super) fn permutation(&mut self, count: i32) -> Vec<i32> {
         let mut numbers: Vec<i32> = (1..=count).collect();
         for place in (1..numbers.len()).rev() {
@@ -89,7 +89,7 @@ impl Random {
     }
 }
 
-/// The last name with a number from 0 to 999.
+/// Returns the last name for a number from 0 to 999.
 fn last_name(number: i32) -> String {
     [number / 100, number / 10 % 10, number % 10].map(|digit| SYLLABLES[digit as usize]).concat()
 }

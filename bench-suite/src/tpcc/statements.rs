@@ -1,4 +1,4 @@
-//! A connection that prepares each statement once, and waits for each answer.
+//! A synchronous connection that prepares each statement on first use.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -7,15 +7,15 @@ use std::str::FromStr;
 use crate::error::BenchError;
 use crate::server::prepared::{Connection, Found, Row};
 
-/// Values of a statement.
+/// The parameters of a statement.
 pub(super) type Values<'a> = &'a [&'a dyn Display];
 
-/// Why a transaction did not come to its end.
+/// The reason why a transaction failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// It met another one, and has to be tried again.
+    /// It conflicted with another transaction and must be retried.
     Conflict,
-    /// It cannot.
+    /// Any other error, which ends the measurement.
     Error(BenchError),
 }
 
@@ -28,18 +28,18 @@ impl From<BenchError> for Failure {
 /// One client's connection.
 pub(super) struct Session {
     connection: Connection,
-    /// Names of statements by their texts.
+    /// Maps the text of each prepared statement to its name.
     prepared: HashMap<&'static str, String>,
 }
 
 impl Session {
-    /// Connects.
+    /// Connects to a local server.
     pub(super) fn connect(port: u16, options: &str) -> Result<Self, BenchError> {
         let connection = Connection::open(port, options)?;
         Ok(Self { connection, prepared: HashMap::new() })
     }
 
-    /// All rows.
+    /// Runs a statement and returns all rows.
     pub(super) fn query(&mut self, text: &'static str, values: Values<'_>) -> Result<Vec<Row>, Failure> {
         if !self.prepared.contains_key(text) {
             let name = format!("s{}", self.prepared.len());
@@ -54,7 +54,7 @@ impl Session {
         }
     }
 
-    /// The one row, if there is one.
+    /// Runs a statement that returns at most one row.
     pub(super) fn find(&mut self, text: &'static str, values: Values<'_>) -> Result<Option<Row>, Failure> {
         let mut rows = self.query(text, values)?;
         match rows.len() {
@@ -63,19 +63,19 @@ impl Session {
         }
     }
 
-    /// The one row.
+    /// Runs a statement that returns exactly one row.
     pub(super) fn get(&mut self, text: &'static str, values: Values<'_>) -> Result<Row, Failure> {
         let row = self.find(text, values)?;
         row.ok_or_else(|| Failure::Error(BenchError::parse("a row", text)))
     }
 
-    /// No rows. Also for `BEGIN`, `COMMIT`, `ROLLBACK`.
+    /// Runs a statement and discards its rows.
     pub(super) fn execute(&mut self, text: &'static str, values: Values<'_>) -> Result<(), Failure> {
         self.query(text, values).map(drop)
     }
 }
 
-/// A value of a row that is not NULL.
+/// Parses a column that must not be NULL.
 pub(super) fn value<T: FromStr>(row: &Row, column: usize) -> Result<T, Failure> {
     let found = row.text(column).and_then(|text| text.parse().ok());
     found.ok_or_else(|| Failure::Error(BenchError::parse("another value", &format!("{:?}", row.text(column)))))

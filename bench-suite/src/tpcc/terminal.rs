@@ -1,4 +1,4 @@
-//! Clients: closed loops without thinking, a thread and a connection each.
+//! Closed-loop clients without think time, each with its own thread and connection.
 
 use std::time::{Duration, Instant};
 
@@ -9,17 +9,17 @@ use super::transactions::{End, Work};
 use crate::error::BenchError;
 use crate::server::Subject;
 
-/// A transaction that fails so often is an error.
+/// A transaction that conflicts this many times is an error.
 const RETRIES_MAX: u64 = 10_000;
 
-/// What clients have done.
+/// Totals of one or more clients.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// Of all kinds, retries not counted.
+    /// Completed transactions of all kinds, excluding retries.
     pub transactions: u64,
-    /// Begun again after a conflict.
+    /// Retries after a conflict.
     pub retries: u64,
-    /// How long each New-Order took that committed.
+    /// Latency of each committed New-Order.
     pub new_order_millis: Vec<f64>,
 }
 
@@ -34,16 +34,16 @@ impl Tally {
     }
 }
 
-/// What happened between the first transaction and the last.
+/// The measurements of one sample.
 #[derive(Debug)]
 pub(super) struct Stretch {
     pub(super) tally: Tally,
     pub(super) seconds: f64,
-    /// What `cpu` rose by.
+    /// The server's CPU time during the sample.
     pub(super) cpu: Duration,
 }
 
-/// Runs the clients for a while. `cpu` tells what the server has used up to now.
+/// Runs the clients for `time`. `cpu` returns the server's total CPU time so far.
 pub(super) fn run(
     subject: &Subject,
     size: Size,
@@ -57,11 +57,11 @@ pub(super) fn run(
     let (begun, before) = (Instant::now(), cpu());
     let tallies = std::thread::scope(|threads| {
         let clients = terminals.iter_mut().map(|terminal| threads.spawn(move || terminal.work(begun + time)));
-        // All are started before the first is waited for.
+        // Collect first, so that all threads start before the first join.
         let clients: Vec<_> = clients.collect();
         clients.into_iter().map(|client| client.join().expect("a client does not panic")).collect::<Result<Vec<_>, _>>()
     });
-    // While connections are open: PostgreSQL's backends, and what they have used, go away with them.
+    // Read the CPU time while the connections are open, because PostgreSQL's backends exit when they close.
     let (seconds, after) = (begun.elapsed().as_secs_f64(), cpu());
     match tallies {
         Ok(tallies) => Ok(Stretch { tally: Tally::sum(tallies), seconds, cpu: after.saturating_sub(before) }),
@@ -72,7 +72,7 @@ pub(super) fn run(
     }
 }
 
-/// One client at its warehouse.
+/// One client with its home warehouse.
 pub struct Terminal {
     session: Session,
     random: Random,
@@ -81,10 +81,10 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Connects to a server on this machine. `options` are for the session, in the form of `PGOPTIONS`.
+    /// Connects to a local server. `options` has the format of `PGOPTIONS`.
     ///
     /// # Errors
-    /// If nobody listens, or the server wants a password.
+    /// If the connection fails or the server requires a password.
     pub fn connect(port: u16, options: &str, size: Size, number: usize, seed: u64) -> Result<Self, BenchError> {
         let home = 1 + i32::try_from(number).expect("there are few clients") % size.warehouses;
         let random = Random::new(seed.wrapping_mul(1_000_003).wrapping_add(number as u64));
@@ -99,7 +99,7 @@ impl Terminal {
         Ok(tally)
     }
 
-    /// The next transaction, until it has ended as it wanted to.
+    /// Runs one random transaction to completion, retrying after conflicts.
     ///
     /// # Errors
     /// If the connection breaks, or the server refuses a statement for another reason than a conflict.
@@ -114,7 +114,7 @@ impl Terminal {
         Ok(())
     }
 
-    /// Until it commits, or rolls back as it wanted to.
+    /// Retries `work` until it commits or rolls back intentionally.
     fn finish(&mut self, work: &Work, retries: &mut u64) -> Result<End, Failure> {
         for _ in 0..RETRIES_MAX {
             match self.attempt(work) {

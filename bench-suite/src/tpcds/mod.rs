@@ -1,10 +1,8 @@
-//! TPC-DS: the 99 queries, [compared value by value](crate::queries).
+//! TPC-DS: the 99 queries, with [verified results](crate::queries).
 //!
-//! Data and queries come from `make bench-tpcds`, which has DuckDB's `tpcds` extension write them ([`data.py`]). Its wording of
-//! the queries is the standard's, and PostgreSQL takes all of them as they are. Columns have the specification's types, tables their
-//! primary keys, and there is no other index.
-//!
-//! [`data.py`]: https://github.com/duckdb/duckdb/tree/main/extension/tpcds
+//! `make bench-tpcds` runs `data.py`, which generates the data and queries with DuckDB's [`tpcds`
+//! extension](https://github.com/duckdb/duckdb/tree/main/extension/tpcds). The queries have the standard wording, and
+//! PostgreSQL accepts them unchanged. Columns have the specification's types, and primary keys are the only indexes.
 
 use std::path::Path;
 
@@ -13,7 +11,7 @@ use crate::queries::Benchmark;
 
 const QUERIES: u8 = 99;
 
-/// Tables, and the queries that lie beside the data, one a file.
+/// Returns the schema, and the queries from `data/queries`, which has one file per query.
 ///
 /// # Errors
 /// If a file cannot be read.

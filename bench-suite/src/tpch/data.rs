@@ -1,4 +1,4 @@
-//! TPC-H's tables as files: what the specification's own dbgen makes.
+//! Generates the TPC-H tables as files, with the same rows as the specification's dbgen.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -33,7 +33,7 @@ fn table(directory: &Path, name: &str, rows: impl Iterator<Item = impl Display>)
     let write = || -> io::Result<()> {
         let mut file = BufWriter::new(File::create(&path)?);
         for row in rows {
-            // The specification's form ends each field, also the last one, with a bar.
+            // dbgen's format has a trailing `|` after the last field.
             let row = row.to_string();
             writeln!(file, "{}", row.strip_suffix('|').unwrap_or(&row))?;
         }

@@ -1,6 +1,7 @@
-//! TPC-H: the 22 queries with the specification's validation parameters, [compared value by value](crate::queries).
+//! TPC-H: the 22 queries with the specification's validation parameters, and [verified results](crate::queries).
 //!
-//! The data come from files that `bench-suite tpch-data` writes. The tables have their primary keys, and indexes on foreign keys, as the specification allows.
+//! `bench-suite tpch-data` writes the data files. The tables have primary keys and, as the specification allows,
+//! indexes on foreign keys.
 
 pub mod data;
 
@@ -17,7 +18,7 @@ const SPREAD_BY: [(&str, &str); 6] = [
     ("lineitem", "l_orderkey"),
 ];
 
-/// Tables and queries.
+/// Returns the schema and the queries.
 #[must_use]
 pub fn benchmark() -> Benchmark {
     Benchmark {

@@ -6,7 +6,7 @@ use cairn_bench_suite::engine::{RowKey, Store};
 use cairn_engine_api::Direction;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions};
 
-/// All rows fit.
+/// Large enough to hold all rows.
 const CACHE_BYTES: u64 = 512 << 20;
 
 /// A database with one keyspace.
@@ -16,7 +16,7 @@ pub(crate) struct Fjall {
 }
 
 impl Fjall {
-    /// A new database in a directory.
+    /// Creates a database in `directory`.
     pub(crate) fn open(directory: &Path) -> Self {
         let database = Database::builder(directory.join("fjall"))
             .cache_size(CACHE_BYTES)

@@ -8,7 +8,7 @@ use cairn_engine_api::Direction;
 use heed::types::Bytes;
 use heed::{Database, Env, EnvFlags, EnvOpenOptions};
 
-/// The most that the file may grow to.
+/// Maximum size of the database file.
 const MAP_BYTES: usize = 8 << 30;
 
 /// An environment with one database.
@@ -18,13 +18,13 @@ pub(crate) struct Lmdb {
 }
 
 impl Lmdb {
-    /// A new environment in a directory.
+    /// Creates an environment in `directory`.
     pub(crate) fn open(directory: &Path) -> Self {
         let mut options = EnvOpenOptions::new();
         options.map_size(MAP_BYTES);
         #[expect(unsafe_code, reason = "heed marks flags and opening as unsafe")]
-        // SAFETY: NO_SYNC can damage the file when the system crashes, and nobody reads it after that. The directory is
-        // new and ours, so nobody else maps the file, and it is opened once in this process.
+        // SAFETY: NO_SYNC can corrupt the file in a system crash, but the file is never read after one. The directory
+        // is new and private, so no other process maps the file, and this process opens it only once.
         let environment = unsafe {
             options.flags(EnvFlags::NO_SYNC);
             options.open(directory).expect("a new environment opens")

@@ -1,4 +1,4 @@
-//! Adapters of key-value stores.
+//! Adapters for embedded key-value stores.
 
 mod fjall;
 mod lmdb;
@@ -9,7 +9,7 @@ use cairn_bench_suite::engine::{EngineStore, Entry, round};
 use cairn_bench_suite::run::Subject;
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 
-/// Everybody, ours first.
+/// Returns all subjects, starting with memtx.
 pub(crate) fn entries() -> Vec<Entry> {
     vec![
         Entry {

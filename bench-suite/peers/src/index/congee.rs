@@ -29,7 +29,7 @@ impl Index for Congee {
         if direction == Direction::Backward {
             return None;
         }
-        // `range` fills what it is given and leaves the end out.
+        // `range` fills the given buffer and excludes the end key.
         let mut found = [([0; 8], 0_usize); 128];
         let most = rows.min(found.len());
         let seen = self.0.range(word(from), u64::MAX, &mut found[..most], &epoch::pin());

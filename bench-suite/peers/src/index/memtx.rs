@@ -1,11 +1,11 @@
-//! memtx: the tree alone, and the whole engine through its trait.
+//! memtx, measured both as a bare tree and through the engine trait.
 
 use cairn_bench_suite::index::Index;
 use cairn_engine_api::{Direction, Engine as _, KeyRange, LogIndex, Op, SpaceId, SpaceOptions, Stamp, Timestamp};
 use cairn_memtx::measure::TreeAlone;
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 
-/// The radix tree without directory, snapshots and batches.
+/// The radix tree without the space directory, snapshots or batches.
 #[derive(Default)]
 pub(crate) struct Tree(TreeAlone);
 
@@ -39,7 +39,7 @@ impl Index for Tree {
 
 const SPACE: SpaceId = SpaceId::new(MEMTX_CODE, 1);
 
-/// The engine as transactions see it: a batch per change, reads at a snapshot, rows copied.
+/// The engine as transactions use it: one batch per change, and snapshot reads that copy the row.
 pub(crate) struct Engine {
     engine: Memtx,
     at: u64,
@@ -68,7 +68,7 @@ impl Index for Engine {
     }
 
     fn get(&self, key: &[u8]) -> Option<u64> {
-        // The caller's buffer lives as long as its transaction.
+        // Reuse the buffer, as a transaction does.
         thread_local!(static ROW: std::cell::RefCell<Vec<u8>> = const { std::cell::RefCell::new(Vec::new()) });
         ROW.with_borrow_mut(|row| {
             row.clear();

@@ -1,4 +1,4 @@
-//! Adapters of ordered indexes in memory.
+//! Adapters for in-memory ordered indexes.
 
 mod congee;
 mod masstree;
@@ -12,7 +12,7 @@ use cairn_bench_suite::keys::KeyKind;
 use cairn_bench_suite::meter::Meter;
 use cairn_bench_suite::run::Subject;
 
-/// Everybody, ours first.
+/// Returns all subjects, starting with memtx.
 pub(crate) fn entries() -> Vec<Entry> {
     vec![
         ours("memtx tree", one::<memtx::Tree>),
@@ -39,7 +39,7 @@ fn one<I: Index + Default>(work: &Work<'_>, meter: &mut Meter) {
     round(I::default, work, meter);
 }
 
-/// Typed maps keep keys of one width as arrays: no allocation per key, and comparisons of known length.
+/// Uses array keys if all keys have the same length, so that generic maps need no allocation per key.
 fn by_width<Words, Composites, Texts>(work: &Work<'_>, meter: &mut Meter)
 where
     Words: Index + Default,
@@ -53,9 +53,9 @@ where
     }
 }
 
-/// A key as a typed map keeps it.
+/// The key type of a generic map.
 pub(crate) trait Key: Ord + Clone + Send + Sync + std::borrow::Borrow<[u8]> + 'static {
-    /// The key with these bytes.
+    /// Creates a key from its bytes.
     fn of(bytes: &[u8]) -> Self;
 }
 

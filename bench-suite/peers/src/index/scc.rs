@@ -1,4 +1,4 @@
-//! scc's TreeIndex: a B+ tree for reading, whose readers take no lock. Its range goes both ways.
+//! scc's TreeIndex: a read-optimized B+ tree with lock-free readers. It scans in both directions.
 
 use std::ops::Bound;
 

@@ -1,4 +1,4 @@
-//! The standard library's B-tree: one thread, no versions, what everybody has at hand.
+//! The standard library's `BTreeMap`, as a baseline without concurrent writes or versions.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -1,5 +1,5 @@
-//! SQLite in WAL mode: a connection per client, in the clients' own process, so nothing crosses a socket. Transactions are
-//! serializable, and one writes at a time; the others wait.
+//! SQLite in WAL mode, with one in-process connection per client and no socket. Transactions are serializable, and only
+//! one writes at a time.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use cairn_bench_suite::keyvalue::{
 };
 use rusqlite::{Connection, ErrorCode, OptionalExtension, TransactionBehavior, params};
 
-/// How long a writer waits for the others before it is told to try again.
+/// SQLite's busy timeout. A writer that exceeds it retries.
 const WAIT: Duration = Duration::from_secs(10);
 const TABLES: &str = "
     CREATE TABLE rows (id INTEGER PRIMARY KEY, body TEXT NOT NULL);
@@ -26,13 +26,13 @@ const INSERT: &str = "INSERT INTO rows VALUES (?1, ?2)";
 const SCAN: &str = "SELECT body FROM rows WHERE id >= ?1 ORDER BY id LIMIT ?2";
 const MOVE: &str = "UPDATE bank SET balance = balance + ?2 WHERE id = ?1";
 
-/// A file of tables.
+/// The path of the database file.
 struct Sqlite(PathBuf);
 
-/// A client's connection. Statements are prepared once and kept.
+/// A client's connection, with cached prepared statements.
 struct Client(Connection);
 
-/// Makes and fills the tables.
+/// Creates and loads the tables.
 pub(crate) fn open(directory: &Path, options: &Options) -> Result<Box<dyn Store>, BenchError> {
     let store = Sqlite(directory.join("rows.sqlite"));
     fill(&store.0, options.rows).map_err(|error| failed(&error))?;
@@ -54,7 +54,7 @@ fn fill(file: &Path, rows: u64) -> rusqlite::Result<()> {
     transaction.commit()
 }
 
-/// Durable: a commit is synced before it returns.
+/// Opens a connection that syncs each commit before it returns.
 fn connect(file: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open(file)?;
     connection.pragma_update(None, "journal_mode", "WAL")?;
@@ -116,7 +116,7 @@ impl Client {
                 let texts = statement.query_map([from as i64, rows as i64], |row| row.get::<_, String>(0))?;
                 texts.map(|text| text.map(drop)).collect()
             }
-            // It reads first, and has to try again when somebody else writes before it does.
+            // The transaction starts as a reader, and must retry if another client writes before it does.
             Operation::Modify(id, body) => {
                 let transaction = connection.transaction()?;
                 get(&transaction, id)?;
@@ -138,7 +138,7 @@ impl Client {
             }
             Operation::Increment => connection.prepare_cached(INCREMENT)?.execute([]).map(drop),
             Operation::Transfer { from, to, amount } => {
-                // It says at once that it will write: two that read first and then want to write would have to try again.
+                // Take the write lock at BEGIN, because upgrading from a read lock can fail and force a retry.
                 let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
                 for (id, amount) in [(from, -(amount as i64)), (to, amount as i64)] {
                     transaction.prepare_cached(MOVE)?.execute([id as i64, amount])?;

@@ -1,4 +1,4 @@
-//! Stores that are beneath our own engines: what the engine adds is the difference.
+//! The libraries beneath Cairn's engines, used directly. The difference to the engine is the engine's overhead.
 
 mod redb;
 mod rocksdb;

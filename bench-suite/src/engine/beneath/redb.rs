@@ -9,14 +9,14 @@ use crate::engine::{RowKey, Store};
 
 const ROWS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("rows");
 
-/// A database.
+/// A redb database with one table.
 pub(crate) struct BareRedb(Database);
 
 impl BareRedb {
-    /// A new database in a directory.
+    /// Creates a database in `directory`.
     pub(crate) fn open(directory: &Path) -> Self {
         let mut store = Self(Database::create(directory.join("rows.redb")).expect("a new file opens"));
-        // Makes the table.
+        // An empty write creates the table.
         store.put(&[]);
         store
     }

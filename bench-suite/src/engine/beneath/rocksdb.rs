@@ -1,4 +1,4 @@
-//! RocksDB without versions, as an engine under a log of its own would use it: vinyl's settings, no log.
+//! RocksDB with vinyl's settings, without MVCC versions and with its own WAL disabled.
 
 use std::path::Path;
 
@@ -8,14 +8,14 @@ use rocksdb::{DB, Direction as Way, IteratorMode, WriteBatch, WriteOptions};
 
 use crate::engine::{RowKey, Store};
 
-/// A database.
+/// A RocksDB database.
 pub(crate) struct BareRocksDb {
     db: DB,
     unlogged: WriteOptions,
 }
 
 impl BareRocksDb {
-    /// A new database with these settings.
+    /// Creates a database in `directory`.
     pub(crate) fn open(directory: &Path, config: &VinylConfig) -> Self {
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);

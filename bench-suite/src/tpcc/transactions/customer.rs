@@ -1,4 +1,4 @@
-//! A customer as terminals name one: six of ten by the last name.
+//! Customer selection: by last name in 60 % of cases, otherwise by number.
 
 use super::super::Size;
 use super::super::random::Random;
@@ -16,7 +16,7 @@ impl Customer {
         if random.percent(60) { Self::LastName(random.name_to_find(size)) } else { Self::Number(random.customer(size)) }
     }
 
-    /// Its number: of several with the same last name the middle one, by first name.
+    /// Returns the customer's number. Among several with the same last name, picks the middle one by first name.
     pub(super) fn number(&self, session: &mut Session, warehouse: i32, district: i32) -> Result<i32, Failure> {
         let name = match self {
             Self::Number(number) => return Ok(*number),

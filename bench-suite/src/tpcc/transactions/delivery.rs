@@ -1,10 +1,10 @@
-//! Delivery (clause 2.7): the oldest new order of each district.
+//! Delivery (clause 2.7): delivers the oldest new order of each district.
 
 use super::super::Size;
 use super::super::random::Random;
 use super::super::statements::{Failure, Session, value};
 
-/// Locked, so that two deliveries wait for each other and do not deliver the same order.
+/// Locks the row, so that concurrent deliveries do not deliver the same order.
 const OLDEST: &str =
     "select no_o_id from new_order where no_w_id = $1 and no_d_id = $2 order by no_o_id limit 1 for update";
 const TAKE: &str = "delete from new_order where no_w_id = $1 and no_d_id = $2 and no_o_id = $3";

@@ -1,4 +1,4 @@
-//! The five transactions, a file each: what is drawn at random, so that a retry does the same again, and the statements.
+//! The five transactions. Each draws its random input first, so that a retry repeats the same work.
 
 mod customer;
 mod delivery;
@@ -17,7 +17,7 @@ pub(super) use order_status::OrderStatus;
 pub(super) use payment::Payment;
 pub(super) use stock_level::StockLevel;
 
-/// How a transaction wants to end.
+/// The intended end of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Commit,
@@ -36,7 +36,8 @@ pub(super) enum Work {
 }
 
 impl Work {
-    /// With the shares of clause 5.2.3: what is not at least 43, 4, 4 and 4 percent is New-Order.
+    /// Draws a transaction with the mix of clause 5.2.3: the minimum shares of 43, 4, 4 and 4 %, and New-Order
+    /// otherwise.
     pub(super) fn draw(random: &mut Random, size: Size, home: i32) -> Self {
         match random.between(1, 100) {
             1..=45 => Self::NewOrder(NewOrder::draw(random, size, home)),
@@ -47,7 +48,7 @@ impl Work {
         }
     }
 
-    /// Its statements, between `BEGIN` and the end that it wants.
+    /// Runs the statements after `BEGIN` and returns whether to commit or roll back.
     pub(super) fn run(&self, session: &mut Session) -> Result<End, Failure> {
         match self {
             Self::NewOrder(work) => return work.run(session),
@@ -60,7 +61,7 @@ impl Work {
     }
 }
 
-/// A warehouse that is not `home`, if there is another.
+/// Returns a random warehouse other than `home`, or `home` if there is only one.
 fn other_warehouse(random: &mut Random, size: Size, home: i32) -> i32 {
     match size.warehouses {
         1 => home,

@@ -1,4 +1,4 @@
-//! New-Order (clause 2.4): the order of a customer, five to fifteen lines.
+//! New-Order (clause 2.4): enters a customer's order of 5 to 15 lines.
 
 use std::fmt::Display;
 
@@ -53,7 +53,7 @@ impl NewOrder {
                 Line { item: random.item(size), supply, quantity: random.between(1, 10) }
             })
             .collect();
-        // In one order everywhere, so that orders that meet wait for each other and do not deadlock.
+        // Lock stock rows in a fixed order, so that concurrent orders do not deadlock.
         lines.sort_by_key(|line| (line.supply, line.item));
         if random.percent(1) {
             lines.last_mut().expect("there are five").item = NO_ITEM;

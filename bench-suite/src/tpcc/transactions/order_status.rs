@@ -1,4 +1,4 @@
-//! Order-Status (clause 2.6): the last order of a customer. Reads only.
+//! Order-Status (clause 2.6): reads a customer's last order.
 
 use super::super::Size;
 use super::super::random::Random;

@@ -1,4 +1,4 @@
-//! Payment (clause 2.5): a customer pays, the warehouse and the district count it. The hot rows of TPC-C.
+//! Payment (clause 2.5): records a customer's payment. It updates TPC-C's hot warehouse and district rows.
 
 use super::super::Size;
 use super::super::random::Random;
@@ -14,7 +14,7 @@ const CUSTOMER: &str = "update customer set c_balance = c_balance - $4::bigint *
     where c_w_id = $1 and c_d_id = $2 and c_id = $3 \
     returning c_credit, c_first, c_middle, c_last, c_street_1, c_street_2, c_city, c_state, c_zip, c_phone, c_since, \
     c_credit_lim::text, c_discount::text, c_balance::text";
-/// Customers with bad credit carry along who they are and what they paid.
+/// For customers with bad credit, the payment is prepended to `c_data`.
 const BAD_CREDIT: &str = "update customer set c_data = substr($4::text || c_data, 1, 500) \
     where c_w_id = $1 and c_d_id = $2 and c_id = $3";
 const HISTORY: &str = "insert into history (h_c_id, h_c_d_id, h_c_w_id, h_d_id, h_w_id, h_date, h_amount, h_data) \
@@ -25,7 +25,7 @@ const HISTORY: &str = "insert into history (h_c_id, h_c_d_id, h_c_w_id, h_d_id, 
 pub(crate) struct Payment {
     warehouse: i32,
     district: i32,
-    /// Where the customer belongs.
+    /// The customer's own warehouse.
     home_warehouse: i32,
     home_district: i32,
     customer: Customer,

@@ -1,4 +1,4 @@
-//! Stock-Level (clause 2.8): how many items of the last twenty orders run short. Reads only.
+//! Stock-Level (clause 2.8): counts the items of the last twenty orders that are low in stock. It is read-only.
 
 use super::super::Size;
 use super::super::random::Random;
@@ -8,7 +8,7 @@ const NEXT_ORDER: &str = "select d_next_o_id from district where d_w_id = $1 and
 const SHORT: &str = "select count(distinct s_i_id) from order_line join stock on s_w_id = ol_w_id and s_i_id = ol_i_id \
     where ol_w_id = $1 and ol_d_id = $2 and ol_o_id >= $3 and ol_o_id < $4 and s_quantity < $5";
 
-/// Orders looked at.
+/// Number of recent orders to examine.
 const ORDERS: i32 = 20;
 
 /// The input.
